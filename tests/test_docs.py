@@ -11,7 +11,12 @@ import pytest
 from exchange.config.file import TABLES
 
 ROOT = Path(__file__).parents[1]
-PAGES = sorted((*ROOT.glob("*.md"), *ROOT.glob("[!.]*/**/*.md")))
+BUILT = {"build", "dist"}
+PAGES = sorted(
+    page
+    for page in (*ROOT.glob("*.md"), *ROOT.glob("[!.]*/**/*.md"))
+    if page.relative_to(ROOT).parts[0] not in BUILT
+)
 INTERFACES = ("fix.md", "market-data.md", "ouch.md", "web.md")
 _BLOCK = re.compile(r"^```.*?^```$", re.DOTALL | re.MULTILINE)
 _CODE = re.compile(r"`[^`\n]+`")

@@ -170,14 +170,19 @@ def test_a_disk_that_is_put_back_in_place_is_noticed_by_who_remembers_more(tmp_p
     async def scenario() -> None:
         async with trading(cluster) as load:
             leader = (await cluster.answers(1))["leader_id"]
-            node = next(each for each in cluster.processes if each != leader)
+            node, third = (each for each in cluster.processes if each != leader)
             cluster.send_signal(node, signal.SIGKILL)
             folder = tmp_path / f"node-{node}"
             before = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
             cluster.start(node)
             await cluster.votes(node)
-            await load.new_order_is_answered()
             await cluster.caught_up(node)
+            # A node applies entries before its disk has them. Only an answer that needs this node
+            # for its majority proves that the leader has its acknowledgement.
+            await stopped(cluster, third)
+            await load.new_order_is_answered()
+            cluster.start(third)
+            await cluster.caught_up(third)
             cluster.send_signal(node, signal.SIGKILL)
             put_back_in_place(folder, before)
             cluster.start(node)
