@@ -12,7 +12,7 @@ from math import gcd
 from typing import Final
 
 from oms.accounts.ledger import AccountState, Security, share
-from oms.accounts.limits import Scope, Status
+from oms.accounts.limits import HIGHEST_VALUE, Scope, Status
 from oms.accounts.statuses import Party
 from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind, TradingState
@@ -70,11 +70,13 @@ def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
     problem = ""
     if listing is None or (other is None and (into or new_shares)) or listing is other:
         problem = f"{symbol} and {into} must be two instruments that are listed here"
+        if not into and not new_shares:
+            problem = f"{symbol} is not listed here: `exchange instruments list` shows what is"
     elif listing.trading_state not in _CLOSED:
-        problem = f"{symbol} must be closed, as it is between two trading days"
+        problem = _not_closed(symbol)
     elif not (0 <= new_shares <= MOST_SHARES and 1 <= old_shares <= MOST_SHARES):
         problem = f"{new_shares} for {old_shares} shares is not between 0 and {MOST_SHARES:,}"
-    elif not 0 <= cash <= HIGHEST_PRICE or not (cash or new_shares):
+    elif not 0 <= cash <= HIGHEST_PRICE or (keeps and not (cash or new_shares)):
         problem = "holders must get cash or shares"
     elif keeps and cash >= listing.auction_reference:
         problem = "a share cannot pay out more than it is worth"
@@ -106,6 +108,13 @@ def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
     return events + put_status(state, Party(_EVERYBODY, "", symbol), _HALTED)
 
 
+def _not_closed(symbol: str) -> str:
+    return (
+        f"{symbol} must be closed: wait for the end of the day, or type `exchange market close "
+        f"{symbol}` first"
+    )
+
+
 def _results(security: Security) -> dict[AccountState, int]:
     """The result of the day until now of each account with a position in an instrument."""
     accounts = [position.account for position in security.positions.values()]
@@ -135,18 +144,21 @@ def _convert(
         account = position.account
         count += 1
         money = quantity * cash
-        cost = 0 if keeps else position.cost
+        whole = share(quantity, new_shares, old_shares)
+        # The cost goes to the new shares; without any it counts against the cash as realized.
+        cost = position.cost if whole and not keeps else 0
         if not keeps:
-            position.transfer(-quantity, -position.cost)
+            position.transfer(-quantity, -cost)
         if into is not None:
-            whole = share(quantity, new_shares, old_shares)
             parts = quantity * new_shares - whole * old_shares
             money += share(parts * into.mark, 1, old_shares)
-            account.position_in(into).transfer(whole, cost)
+            if whole:
+                account.position_in(into).transfer(whole, cost)
+        position.paid -= money
         paid += money
         account.cash += money
         account.equity += money
-    return count, paid
+    return count, max(min(paid, HIGHEST_VALUE), -HIGHEST_VALUE)
 
 
 def change_instruments(state: ExchangeState, command: Command) -> list[Event]:
@@ -157,8 +169,10 @@ def change_instruments(state: ExchangeState, command: Command) -> list[Event]:
     changed = []
     for symbol, tick_size, lot_size, price_band_bps, max_quantity in rows:
         listing = state.listings.get(symbol)
-        if listing is None or listing.trading_state not in _CLOSED:
-            return [(_COMMAND_REFUSED, "", f"{symbol} must be listed, and closed")]
+        if listing is None:
+            return [(_COMMAND_REFUSED, "", f"{symbol} is not listed here")]
+        if listing.trading_state not in _CLOSED:
+            return [(_COMMAND_REFUSED, "", _not_closed(symbol))]
         instrument = listing.instrument._replace(
             tick_size=tick_size,
             lot_size=lot_size,

@@ -116,7 +116,10 @@ def test_an_action_that_makes_no_sense_changes_nothing(
 def test_nothing_is_converted_while_it_trades(exchange):
     exchange.do(31, "", 2, "")
     (event,) = convert(exchange, "", 0, 1, 1_0000, True)
-    assert event[2] == "AAPL must be closed, as it is between two trading days"
+    assert event[2] == (
+        "AAPL must be closed: wait for the end of the day, or type `exchange market close AAPL` "
+        "first"
+    )
 
 
 def test_another_tick_cancels_the_orders_that_may_be_off_the_grid(exchange):
@@ -130,3 +133,26 @@ def test_another_tick_cancels_the_orders_that_may_be_off_the_grid(exchange):
     exchange.do(31, "", 2, "")
     assert exchange.do(1, "L", 1, "", "B", "AAPL", 1, 2, 0, 10, 99_0100)[0][16] == 11
     assert exchange.do(1, "L", 1, "", "C", "AAPL", 1, 2, 0, 10, 99_0500)[0][0] == 1
+
+
+def results(exchange, session="L"):
+    """(cost, realized result) by symbol."""
+    return {row[0]: (row[2], row[2] - row[3]) for row in exchange.account(session).positions}
+
+
+@pytest.mark.parametrize(
+    ("action", "expected"),
+    [
+        (("", 0, 1, 2_0000, True), {"AAPL": (9_090_0000, 202_0000)}),
+        (("", 0, 1, 120_0000, False), {"AAPL": (0, 101 * 30_0000)}),
+        (("", 0, 1, 0, False), {"AAPL": (0, -9_090_0000)}),
+        (("INTC", 3, 1, 5_0000, False), {"AAPL": (0, 505_0000), "INTC": (9_090_0000, 0)}),
+        (("INTC", 1, 202, 0, False), {"AAPL": (0, 15_0000 - 9_090_0000)}),
+    ],
+    ids=["dividend", "cash merger", "expiry", "shares and cash", "only a part of a share"],
+)
+def test_the_cash_of_an_action_is_a_realized_result(exchange, action, expected):
+    convert(exchange, *action)
+    assert results(exchange) == expected
+    opposite = {symbol: (-cost, -result) for symbol, (cost, result) in expected.items()}
+    assert results(exchange, "S") == opposite
