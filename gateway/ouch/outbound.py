@@ -155,6 +155,7 @@ REJECT_REASONS: Final[dict[RejectReason, int]] = {
     RejectReason.SHORT_SALE_NOT_ALLOWED: ouch50_codes.RejectReason.RISK_SHORT_SELL_NOT_ALLOWED,
     RejectReason.SHARES_NOT_LOCATED: ouch50_codes.RejectReason.RISK_LOCATE_REQUIRED,
     RejectReason.STATUS_SUSPENDED: ouch50_codes.RejectReason.FIRM_NOT_AUTHORIZED,
+    RejectReason.RESTRICTED: ouch50_codes.RejectReason.RISK_RESTRICTED_STOCK,
     RejectReason.STATUS_REDUCING: ouch50_codes.RejectReason.FIRM_NOT_AUTHORIZED,
 }
 """OUCH 5.0, Appendix C."""

@@ -246,9 +246,10 @@ _TEXTS: Final[dict[int, str]] = {
     RejectReason.SHARES_NOT_LOCATED: "the exchange has no located shares for this short sale: "
     "{found}",
     RejectReason.STATUS_SUSPENDED: "{found} is suspended from trading",
+    RejectReason.RESTRICTED: "the instrument is on the restricted list: {found}",
     RejectReason.STATUS_REDUCING: "{found} may only enter orders that reduce a position",
 }
-_OF_LIMITS: Final = range(int(RejectReason.BUYING_POWER), int(RejectReason.STATUS_REDUCING) + 1)
+_OF_LIMITS: Final = range(int(RejectReason.BUYING_POWER), int(RejectReason.RESTRICTED) + 1)
 
 
 def refusal_text(refusal: Refusal) -> str:

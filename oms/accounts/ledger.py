@@ -108,14 +108,15 @@ class Security:
 
 class Meter:
     """How much of one limit is used. It reports 50, 75, 90 and 100 percent, each once until the use
-    has fallen five points below. Between `down` and `up` there is nothing to report."""
+    has fallen five points below. Between `down` and `up` there is nothing to report. `used` is
+    the use at the last reading."""
 
-    __slots__ = ("control", "down", "level", "most", "up")
+    __slots__ = ("control", "down", "level", "most", "up", "used")
 
     def __init__(self, control: str, most: int) -> None:
         self.control = control
         self.most = most
-        self.level = self.up = self.down = 0
+        self.level = self.up = self.down = self.used = 0
         self.set_level(0)
 
     def set_level(self, level: int) -> None:
@@ -127,6 +128,7 @@ class Meter:
 
     def read(self, used: int) -> int:
         """The level that is newly reached, in percent; 0 for none."""
+        self.used = used
         if self.down <= used < self.up:
             return 0
         if used < self.down:
@@ -230,6 +232,7 @@ class DaySums:
         self.order_count = order_count
         for meter, level in zip(self.meters, levels, strict=True):
             meter.set_level(level)
+            meter.used = self.used(meter.control)
         self.set_quiet_range()
 
     def start_day(self) -> None:
@@ -342,12 +345,12 @@ class AccountState(DaySums):
         if self.order_count >= self.quiet_orders or firm.order_count >= firm.quiet_orders:
             self.touched.append(self)
 
-    def traded(self, symbol: str) -> tuple[int, int]:
-        """Shares and value traded today in an instrument; "" in all, and only the value."""
-        if not symbol:
-            return 0, self.bought_value + self.sold_value
-        position = self.positions.get(symbol)
-        return (0, 0) if position is None else (position.traded_qty, position.traded_value)
+    def count_for_quotes(self, symbol: str, quantity: int, value: int) -> None:
+        """Count a trade in the protection of its instrument, and in that of all instruments."""
+        for where in (symbol, ""):
+            guard = self.quotes.get(where)
+            if guard is not None:
+                guard.count(quantity, value)
 
     def pay(self, amount: int) -> None:
         """Book cash that comes in (below 0: goes out) and is no result of trading."""
@@ -376,7 +379,6 @@ class Position:
         "quantity",
         "security",
         "traded_qty",
-        "traded_value",
     )
 
     def __init__(self, account: AccountState, security: Security) -> None:
@@ -389,7 +391,6 @@ class Position:
         self.open_sell = 0
         self.located = 0
         self.traded_qty = 0
-        self.traded_value = 0
         self.need = 0
         self.exposure = 0
 
@@ -427,9 +428,10 @@ class Position:
         account.gross_value += value
         firm.gross_value += value
         self.traded_qty += quantity
-        self.traded_value += value
         if account.meters or firm.meters or account.quotes:
             account.touched.append(account)
+            if account.quotes:
+                account.count_for_quotes(self.security.symbol, quantity, value)
         self.book(quantity if is_buy else -quantity, value if is_buy else -value)
 
     def bust(self, is_buy: bool, quantity: int, value: int, is_of_today: bool) -> None:
@@ -438,7 +440,6 @@ class Position:
         account = self.account
         if is_of_today:
             self.traded_qty -= quantity
-            self.traded_value -= value
             for sums in (account, account.firm):
                 if is_buy:
                     sums.bought_value -= value
@@ -564,8 +565,8 @@ class Ledger:
         self.securities: dict[str, Security] = {}
         self.firms: dict[str, DaySums] = {}
         self.accounts: dict[str, AccountState] = {}
-        self.frozen: dict[tuple[str, str], int] = {}
-        """Until when market makers are blocked, by account and symbol."""
+        self.frozen: dict[tuple[str, str], tuple[int, int]] = {}
+        """Until when market makers are blocked, and their Status then, by account and symbol."""
         self.touched: list[AccountState] = []
         """Accounts with limits for which something has changed by the command at hand."""
         self.limits: dict[tuple[int, str], dict[int, Limits]] = {}
@@ -596,13 +597,11 @@ class Ledger:
             account.start_day()
             if account.meters or account.firm.meters:
                 self.touched.append(account)
-            for guard in account.quotes.values():
-                guard.start_day()
         for firm in self.firms.values():
             firm.start_day()
         for security in self.securities.values():
             for position in security.positions.values():
-                position.traded_qty = position.traded_value = 0
+                position.traded_qty = 0
 
     def end_day(self) -> None:
         """What accounts are worth now is what the next day is measured by. Located shares were for

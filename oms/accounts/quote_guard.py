@@ -1,7 +1,6 @@
 """Protection of market makers: too much traded in too short a time, and their quotes are out.
 
-What an account has traded in a sliding window is counted in tenths of it, so a burst is seen after
-at most a tenth more than the window.
+Trades are counted in tenths of the window: in the present tenth, and in the nine before it.
 """
 
 from __future__ import annotations
@@ -24,30 +23,34 @@ class QuoteRules(NamedTuple):
 
 
 class QuoteGuard:
-    """What one account has traded lately, in one instrument or in all."""
+    """The recent trades of one account, in one instrument or in all."""
 
-    __slots__ = ("_parts", "_seen", "rules")
+    __slots__ = ("_parts", "_quantity", "_value", "rules")
 
-    def __init__(self, rules: QuoteRules, traded: tuple[int, int]) -> None:
-        """Begin to count; `traded` are shares and value of the day until now."""
+    def __init__(self, rules: QuoteRules) -> None:
         self.rules = rules
-        self._seen = traded
+        self._quantity = self._value = 0
         self._parts: deque[tuple[int, int, int]] = deque()
 
-    def is_exceeded(self, traded: tuple[int, int], now_ns: int) -> bool:
-        """Take shares and value of the day as they are now. Whether that is too much; the window is
-        empty then."""
-        quantity, value = traded[0] - self._seen[0], traded[1] - self._seen[1]
-        self._seen = traded
+    def count(self, quantity: int, value: int) -> None:
+        """Count a trade. `is_exceeded` must follow within the same command."""
+        self._quantity += quantity
+        self._value += value
+
+    def is_exceeded(self, now_ns: int) -> bool:
+        """Whether the trades of this command make the window too full; it is empty then."""
+        quantity, value = self._quantity, self._value
+        if not quantity:
+            return False
+        self._quantity = self._value = 0
         rules, parts = self.rules, self._parts
-        if quantity > 0 or value > 0:
-            number = now_ns // max(rules.window_ns // _PARTS, 1)
-            if parts and parts[-1][0] == number:
-                _, before_qty, before_value = parts.pop()
-                quantity, value = quantity + before_qty, value + before_value
-            parts.append((number, quantity, value))
-            while parts[0][0] <= number - _PARTS:
-                parts.popleft()
+        number = now_ns // max(rules.window_ns // _PARTS, 1)
+        if parts and parts[-1][0] == number:
+            _, before_qty, before_value = parts.pop()
+            quantity, value = quantity + before_qty, value + before_value
+        parts.append((number, quantity, value))
+        while parts[0][0] <= number - _PARTS:
+            parts.popleft()
         quantity = sum(part[1] for part in parts)
         value = sum(part[2] for part in parts)
         exceeds = 0 < rules.max_quantity < quantity or 0 < rules.max_value < value
@@ -55,19 +58,15 @@ class QuoteGuard:
             parts.clear()
         return exceeds
 
-    def start_day(self) -> None:
-        """Sums of the day begin again."""
-        self._seen = 0, 0
-
     def values(self) -> tuple[Any, ...]:
         """What `restore` takes."""
-        return tuple(self.rules), self._seen, tuple(self._parts)
+        return tuple(self.rules), tuple(self._parts)
 
     @classmethod
     def restore(cls, values: Sequence[Any]) -> QuoteGuard:
         """Go on with what `values` gave; lists pass for tuples."""
-        rules, (quantity, value), parts = values
-        guard = cls(QuoteRules(*rules), (quantity, value))
+        rules, parts = values
+        guard = cls(QuoteRules(*rules))
         guard._parts.extend(
             (number, part_qty, part_value) for number, part_qty, part_value in parts
         )

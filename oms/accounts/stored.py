@@ -61,7 +61,7 @@ def ledger_values(ledger: Ledger) -> tuple[Any, ...]:
             for setter, limits in by_setter.items()
             if limits != NO_LIMITS
         ),
-        tuple((*whose, until_ns) for whose, until_ns in ledger.frozen.items()),
+        tuple((*whose, *pause) for whose, pause in ledger.frozen.items()),
     )
 
 
@@ -76,7 +76,6 @@ def position_rows(ledger: Ledger) -> Iterator[tuple[Any, ...]]:
             as_number(position.cost),
             position.located,
             position.traded_qty,
-            as_number(position.traded_value),
         )
 
 
@@ -99,8 +98,8 @@ def restore_ledger(values: Sequence[Any]) -> Ledger:
         account.equity_before = int(equity_before)
         account.restore_day(*sums)
         account.quotes = {symbol: QuoteGuard.restore(fields) for symbol, fields in quotes}
-    for name, symbol, until_ns in frozen:
-        ledger.frozen[name, symbol] = until_ns
+    for name, symbol, until_ns, status in frozen:
+        ledger.frozen[name, symbol] = until_ns, status
     for name, *sums in firms:
         ledger.firms[name].restore_day(*sums)
     return ledger
@@ -108,7 +107,7 @@ def restore_ledger(values: Sequence[Any]) -> Ledger:
 
 def restore_positions(ledger: Ledger, rows: Iterable[Sequence[Any]]) -> None:
     """Add the positions that `position_rows` gave."""
-    for name, symbol, quantity, paid, cost, located, traded_qty, traded_value in rows:
+    for name, symbol, quantity, paid, cost, located, traded_qty in rows:
         account = ledger.accounts[name]
         position = account.position_in(ledger.securities[symbol])
         position.quantity = quantity
@@ -116,7 +115,6 @@ def restore_positions(ledger: Ledger, rows: Iterable[Sequence[Any]]) -> None:
         position.cost = int(cost)
         position.located = located
         position.traded_qty = traded_qty
-        position.traded_value = int(traded_value)
         account.equity += quantity * position.security.mark
         if account.weighs:
             position.weigh()

@@ -110,6 +110,7 @@ class RejectReason(IntEnum):
     SHARES_NOT_LOCATED = 61
     STATUS_SUSPENDED = 62  # found: who, as "firm FIRM1 in AAPL"; limit: Status
     STATUS_REDUCING = 63
+    RESTRICTED = 64  # suspended in this instrument only
 
 
 class CancelRejectedResponseTo(IntEnum):

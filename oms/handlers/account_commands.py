@@ -43,6 +43,8 @@ _COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)
 _CLOSED: Final = (int(TradingState.CLOSED), int(TradingState.EMERGENCY_CLOSED))
 _HIGHEST_RATE_BPS: Final = 1_000_000
 _LONGEST_SECTOR: Final = 32
+_HIGHEST_TRANSFER: Final = 10**16
+"""Far below HIGHEST_VALUE, since prices rise and an account has many positions."""
 _NOT_COUNTED: Final = (
     "this exchange does not count cash and positions: risk.enabled = true in exchange.toml, then "
     "`exchange risk start` between two trading days, begins it"
@@ -130,8 +132,9 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
         security = state.ledger.securities.get(symbol)
         if security is None:
             return _refused(f"{symbol} is not listed here")
-        if max(abs(quantity), abs(cost)) > HIGHEST_VALUE // 2:
-            return _refused(f"{name} in {symbol}: more than can be counted")
+        if max(abs(quantity) * security.mark, abs(cost)) > _HIGHEST_TRANSFER:
+            most = format_amount(_HIGHEST_TRANSFER)
+            return _refused(f"{name} in {symbol}: {quantity:,} shares are worth more than {most}")
         changes.append((account.position_in(security), quantity, cost))
     for position, quantity, cost in changes:
         position.transfer(quantity, cost)
@@ -229,7 +232,7 @@ def protect_quotes(state: ExchangeState, command: Command) -> list[Event]:
     problem = quote_problems(rules)
     if problem:
         return _refused(problem)
-    account.quotes[symbol] = QuoteGuard(QuoteRules(*rules), account.traded(symbol))
+    account.quotes[symbol] = QuoteGuard(QuoteRules(*rules))
     return []
 
 

@@ -51,6 +51,8 @@ def refusal_of_session(
         if _reduces(session.guard, symbol, side, more):
             return None
         return RejectReason.STATUS_REDUCING, party.describe(), status
+    if status == Status.SUSPENDED and party.symbol:
+        return RejectReason.RESTRICTED, party.describe(), status
     return RejectReason.STATUS_SUSPENDED, party.describe(), status
 
 

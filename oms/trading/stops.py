@@ -23,8 +23,6 @@ from oms.trading.cancels import continue_cancels
 _STATUS_SET: Final = int(EventKind.STATUS_SET)
 _LIMIT_NEARED: Final = int(EventKind.LIMIT_NEARED)
 _HALTED: Final = int(CancelReason.HALTED_BY_STATUS)
-_BREACH: Final = 100
-"""The level of a meter, in percent."""
 _STATUS_OF: Final = {
     int(BreachAction.BLOCK): int(Status.REDUCING),
     int(BreachAction.KILL): int(Status.HALTED),
@@ -79,8 +77,8 @@ def put_status(state: ExchangeState, party: Party, status: int) -> list[Event]:
 
 def watch_limits(state: ExchangeState) -> list[Event]:
     """Read the meters of the accounts that the last command has touched: LimitNeared for each level
-    that is newly reached; a net value above its limit is followed by what the limit says. Accounts
-    come first, then firms, each by name."""
+    that is newly reached. The action of a breach follows when the net value reaches its limit, and
+    whenever it rises further. Accounts come first, then firms, each by name."""
     ledger = state.ledger
     assert ledger is not None, "nobody counts"
     events: list[Event] = []
@@ -91,16 +89,17 @@ def watch_limits(state: ExchangeState) -> list[Event]:
         for sums in (*accounts, *firms):
             for meter in sums.meters:
                 used = sums.used(meter.control)
+                has_risen = used > meter.used
                 level = meter.read(used)
                 if level:
                     head = (_LIMIT_NEARED, sums.session, sums.scope, sums.name)
                     events.append((*head, meter.control, used, meter.most, level))
-                if level >= _BREACH and meter.control == NET_VALUE:
-                    events += _act_on_breach(state, sums)
+                if meter.control == NET_VALUE and used >= meter.most and (level or has_risen):
+                    events += _act_on_breach(state, ledger, sums)
             sums.set_quiet_range()
         for account in accounts:
             for symbol, guard in account.quotes.items():
-                if guard.is_exceeded(account.traded(symbol), state.last_time_ns):
+                if guard.is_exceeded(state.last_time_ns):
                     events += _freeze(state, ledger, account, symbol, guard.rules.frozen_ns)
     return events
 
@@ -110,36 +109,40 @@ def _freeze(
 ) -> list[Event]:
     """Take the quotes of a market maker out, and block new ones for a time."""
     party = Party(int(Scope.ACCOUNT), account.name, symbol)
-    if state.statuses.of(party) == Status.HALTED:
+    before = state.statuses.of(party)
+    if before == Status.HALTED:
         return []
     events = put_status(state, party, int(Status.HALTED))
     if frozen_ns:
-        ledger.frozen[account.name, symbol] = state.last_time_ns + frozen_ns
+        ledger.frozen[account.name, symbol] = state.last_time_ns + frozen_ns, before
     return events
 
 
 def thaw_is_due(state: ExchangeState, now_ns: int) -> bool:
     """Whether a market maker may quote again."""
     ledger = state.ledger
-    return ledger is not None and any(now_ns >= each for each in ledger.frozen.values())
+    return ledger is not None and any(now_ns >= until for until, _ in ledger.frozen.values())
 
 
 def thaw(state: ExchangeState) -> list[Event]:
-    """Reinstate the market makers whose pause is over."""
+    """Give market makers whose pause is over the status that they would have without it."""
     ledger = state.ledger
     if ledger is None:
         return []
     events: list[Event] = []
-    for (name, symbol), until_ns in list(ledger.frozen.items()):
+    for (name, symbol), (until_ns, status) in list(ledger.frozen.items()):
         if state.last_time_ns >= until_ns:
-            events += put_status(state, Party(int(Scope.ACCOUNT), name, symbol), int(Status.ACTIVE))
+            events += put_status(state, Party(int(Scope.ACCOUNT), name, symbol), status)
     return events
 
 
-def _act_on_breach(state: ExchangeState, sums: DaySums) -> list[Event]:
+def _act_on_breach(state: ExchangeState, ledger: Ledger, sums: DaySums) -> list[Event]:
     """What the limits of a firm or an account say about a net value that is too high."""
     status = _STATUS_OF.get(sums.limits.breach_action)
     party = Party(sums.scope, sums.name, "")
-    if status is None or state.statuses.of(party) >= status:
+    if status is None:
         return []
-    return put_status(state, party, status)
+    if sums.scope == Scope.ACCOUNT and (sums.name, "") in ledger.frozen:
+        until_ns, after = ledger.frozen[sums.name, ""]
+        ledger.frozen[sums.name, ""] = until_ns, max(after, status)  # the breach outlasts a pause
+    return put_status(state, party, status) if state.statuses.of(party) < status else []

@@ -5,7 +5,8 @@
 Each seed is an exchange of its own, with another share of special orders, and every other one has
 more of the clock and of protection. With `accounts` it counts cash and positions, and has limits
 and statuses. After each command the events of engine and oracle are compared and the invariants
-checked. Prints the first difference, and how to see it again; exit code 1. The suite
+checked. After every 100 commands all sums of accounts are compared, and the engine is restored from
+a snapshot. Prints the first difference, and how to see it again; exit code 1. The suite
 (test_random_runs.py) runs a share of this.
 """
 

@@ -45,6 +45,9 @@ class NaiveAccounts:
         self.set_statuses: dict = {}  # by scope, name and symbol
         self.locates: list[tuple] = []  # (account, symbol, day, shares) that may be sold short
         self.told_limits: set = set()  # (scope, name, control, percent)
+        self.nets: dict = {}  # net values after the command before, by scope and name
+        self.guards: dict = {}  # rules of market makers and their trades, by account and symbol
+        self.pauses: dict = {}  # [end, status after it], by account and symbol
 
     # What accounts have
 
@@ -72,6 +75,9 @@ class NaiveAccounts:
                     "day": day,
                 }
                 self.entries.append(entry)
+                for (account, symbol), guard in self.guards.items():
+                    if event[0] == 2 and account == event[4] and symbol in ("", event[5]):
+                        guard["trades"].append((self.now, shares, entry["value"]))
 
     def position(self, account, symbol):
         """(shares, what they have cost, paid less received) after all that happened."""
@@ -85,6 +91,9 @@ class NaiveAccounts:
                 for_parts = trunc((new - shares) * entry["price"])
                 cost -= for_parts
                 paid -= for_parts
+                continue
+            if entry["what"] == "payout":
+                paid -= entry["value"]
                 continue
             change = entry["quantity"] if entry["buys"] else -entry["quantity"]
             value = entry["value"] if entry["buys"] else -entry["value"]
@@ -131,7 +140,7 @@ class NaiveAccounts:
             if entry["symbol"] == symbol and entry["what"] == "split":
                 shares = shares * entry["new"] // entry["old"]
             elif (entry["account"], entry["symbol"], entry["day"]) == (account, symbol, self.days):
-                shares += {"trade": 1, "bust": -1, "moved": 0}[entry["what"]] * entry["quantity"]
+                shares += {"trade": 1, "bust": -1}.get(entry["what"], 0) * entry["quantity"]
         return shares
 
     # What open orders hold
@@ -242,11 +251,17 @@ class NaiveAccounts:
 
     def status(self, owner, symbol):
         """The strictest one that applies."""
+        return max(status for status, _ in self.statuses_of(owner, symbol))
+
+    def statuses_of(self, owner, symbol):
+        """(status, its instrument) of all that apply, from everybody's to the session's."""
         account = self.sessions[owner]["account"]
         whose = [(0, ""), (1, self.accounts[account]["firm"]), (2, account), (3, owner)]
-        return max(
-            self.set_statuses.get((*who, where), ACTIVE) for who in whose for where in ("", symbol)
-        )
+        return [
+            (self.set_statuses.get((*who, where), ACTIVE), where)
+            for who in whose
+            for where in ("", symbol)
+        ]
 
     def status_refusal(self, owner, symbol, side, more, only_less=False):
         """Why a session may not have so many more shares in an instrument."""
@@ -254,7 +269,8 @@ class NaiveAccounts:
         if status == ACTIVE or (only_less and status != HALTED):
             return None
         if status != REDUCING:
-            return (62, "?", "?")
+            where = next(where for each, where in self.statuses_of(owner, symbol) if each == status)
+            return (64 if status == SUSPENDED and where else 62, "?", "?")
         account, buys = self.sessions[owner]["account"], side == 1
         shares = self.shares(account, symbol)
         there = self.open_orders([account], buys, symbol)[0] + more
@@ -362,7 +378,35 @@ class NaiveAccounts:
                 most = self.limit(scope, name, what)
                 if most:
                     told += self.watch_one(scope, name, accounts, what, most)
+        for account in sorted(self.accounts):
+            for (name, symbol), guard in self.guards.items():
+                if name == account:
+                    told += self.watch_quotes(account, symbol, guard)
         return told
+
+    def watch_quotes(self, account, symbol, guard):
+        """Too much in this tenth of the window and the nine before it halts a market maker."""
+        window, most_shares, most_value, pause = guard["rules"]
+        tenth = window // 10
+        recent = [each for each in guard["trades"] if self.now // tenth - each[0] // tenth < 10]
+        shares, value = (sum(each[place] for each in recent) for place in (1, 2))
+        if shares <= (most_shares or MOST) and value <= (most_value or MOST):
+            return []
+        guard["trades"] = []
+        before = self.set_statuses.get((2, account, symbol), ACTIVE)
+        if before == HALTED:
+            return []
+        events = self.put_status(2, account, symbol, HALTED)
+        if pause:
+            self.pauses[account, symbol] = [self.now + pause, before]
+        return events
+
+    def end_pauses(self):
+        events = []
+        for (account, symbol), (end, status) in list(self.pauses.items()):
+            if self.now >= end:
+                events += self.put_status(2, account, symbol, status)
+        return events
 
     def watch_one(self, scope, name, accounts, what, most):
         used = {"gross": self.gross, "net": self.net, "orders": self.accepted_today}[what](accounts)
@@ -373,14 +417,21 @@ class NaiveAccounts:
             for *whose, percent in self.told_limits
             if tuple(whose) != key or used * 100 >= (percent - 5) * most
         }
-        if not reached or (*key, reached[-1]) in self.told_limits:
-            return []
-        self.told_limits |= {(*key, percent) for percent in reached}
-        first = [owner for owner, each in self.sessions.items() if each["account"] in accounts]
-        events = [(85, first[0], scope, name, CONTROLS[what], used, most, reached[-1])]
+        is_new = bool(reached) and (*key, reached[-1]) not in self.told_limits
+        events = []
+        if is_new:
+            self.told_limits |= {(*key, percent) for percent in reached}
+            first = [owner for owner, each in self.sessions.items() if each["account"] in accounts]
+            events.append((85, first[0], scope, name, CONTROLS[what], used, most, reached[-1]))
+        if what != "net":
+            return events
+        has_risen = used > self.nets.get((scope, name), 0)
+        self.nets[scope, name] = used
         action = self.limit(scope, name, "action")
-        if what == "net" and reached[-1] == 100 and action > 1:
+        if used >= most and (is_new or has_risen) and action > 1:
             status = REDUCING if action == 2 else HALTED
+            if scope == 2 and (name, "") in self.pauses:
+                self.pauses[name, ""][1] = max(self.pauses[name, ""][1], status)
             if status > self.set_statuses.get((scope, name, ""), ACTIVE):
                 events += self.put_status(scope, name, "", status)
         return events
@@ -496,6 +547,8 @@ class NaiveAccounts:
 
     def put_status(self, scope, name, symbol, status):
         self.set_statuses[scope, name, symbol] = status
+        if scope == 2:
+            self.pauses.pop((name, symbol), None)
         concerned = []
         for owner, session in self.sessions.items():
             account = session["account"]
@@ -538,6 +591,86 @@ class NaiveAccounts:
         self.entries.append(split)
         for account, equity in before.items():
             self.equities[account] += self.equity(account) - equity
+
+    def protect_quotes(self, account, symbol, rules):
+        known = account in self.accounts and symbol in ("", *self.instruments)
+        if self.revalue is None or not known or (rules and not any(rules[1:3])):
+            return [(86, "", "?")]
+        if rules:
+            self.guards[account, symbol] = {"rules": rules, "trades": []}
+        else:
+            self.guards.pop((account, symbol), None)
+        return []
+
+    def convert(self, symbol, into, new, old, cash, keeps):
+        """A dividend, a merger, a spin-off or an expiry. Nobody wins or loses by it today."""
+        instrument, other = self.instruments.get(symbol), self.instruments.get(into)
+        if instrument is None or other is instrument or (other is None and (into or new)):
+            return [(86, "", "?")]
+        price = instrument["last"] or instrument["reference"]
+        if instrument["state"] not in (0, 7) or (keeps and (cash >= price or not (cash or new))):
+            return [(86, "", "?")]
+        counted = [] if self.revalue is None else list(self.accounts)
+        before = {account: self.equity(account) for account in counted}
+        holders = [account for account in counted if self.shares(account, symbol)]
+        paid = sum(self.pay_out(each, symbol, into, new, old, cash, keeps) for each in holders)
+        if keeps:
+            less = cash + ((other["last"] or other["reference"]) * new // old if other else 0)
+            tick = instrument["tick"]
+            for word in ("reference", "last", "last_before", "close"):
+                if instrument[word]:
+                    instrument[word] = max((instrument[word] - less) // tick, 1) * tick
+            instrument.update(middle=instrument["close"], middle_since=self.now, moves=[])
+            instrument.update(mark=instrument["last"] or instrument["reference"])
+            instrument.update(marked_at=self.now)
+        for account, equity in before.items():
+            self.equities[account] += self.equity(account) - equity
+        events = [(87, "", symbol, into, new, old, cash, keeps, len(holders), paid)]
+        if not keeps:
+            return events + self.put_status(0, "", symbol, HALTED)
+        return events + self.begin_cancel(
+            29,
+            list(self.sessions),
+            lambda order: order["symbol"] == symbol,
+            before=lambda count: [(17, "", "", symbol, 0, count, 0, "", "")],
+        )
+
+    def pay_out(self, account, symbol, into, new, old, cash, keeps):
+        """Give a holder shares and cash; return the cash."""
+        shares, cost, _ = self.position(account, symbol)
+        gets = Fraction(shares * new, old)
+        whole = trunc(gets)
+        money = shares * cash
+        if new:
+            money += trunc((gets - whole) * self.instruments[into]["mark"])
+        cost = cost if whole and not keeps else 0
+        moves = [("payout", symbol, 0, money)]
+        moves += [] if keeps else [("moved", symbol, -shares, -cost)]
+        moves += [("moved", into, whole, cost)] if whole else []
+        for what, where, quantity, value in moves:
+            whose = {"what": what, "account": account, "symbol": where, "day": self.days}
+            self.entries.append({**whose, "buys": True, "quantity": quantity, "value": value})
+        return money
+
+    def sums(self):
+        """All sums of each account and firm, as agreement.py takes them from the engine."""
+        if self.revalue is None:
+            return {}
+        found = {}
+        for account in self.accounts:
+            for scope, name, accounts in self.parties(account):
+                if (scope, name) not in found:
+                    values = [self.today(accounts, buys) for buys in (True, False)]
+                    day = (self.gross(accounts), self.accepted_today(accounts))
+                    found[scope, name] = (*values, *day)
+            money = (self.cash(account), self.equity(account), self.equities[account])
+            found["money", account] = (*money, self.available(account))
+            for symbol in self.instruments:
+                held = [self.open_orders([account], buys, symbol)[0] for buys in (True, False)]
+                row = (*self.position(account, symbol), *held, self.shares_traded(account, symbol))
+                if any(row):
+                    found[account, symbol] = row
+        return found
 
     def locate(self, account, symbol, quantity):
         known = account in self.accounts and symbol in self.instruments

@@ -30,6 +30,7 @@ class NaiveDay:
             events += self.begin_cancel(21, None, lambda order: self.is_due(order, now))
         self.note_limit_states()  # that of an instrument whose phase began just now, too
         events += self.watch()
+        events += self.end_pauses()
         self.take_marks(self.revalue or 1)
         for symbol, instrument in self.instruments.items():
             seconds = [time // self.interval for time in (instrument["told"], self.now)]

@@ -140,6 +140,8 @@ class NaiveExchange(
             51: self.securities,
             52: self.locate,
             53: self.query_account,
+            54: self.convert,
+            55: self.protect_quotes,
             59: self.query_positions,
         }
         if command[0] in (5, 6, 7, 8, 9, 13, 14):

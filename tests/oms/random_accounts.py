@@ -32,6 +32,7 @@ class AccountCommands(RandomCommands):
         self._weights = WEIGHTS | {
             **{1: 250, 31: 9, 32: 1, 33: 0.2, 34: 2, 35: 0.1, 37: 3, 41: 8},
             **{45: 0.5, 46: 0.5, 47: 3, 48: 4, 49: 9, 50: 12, 51: 2, 52: 2, 53: 12, 59: 4},
+            **{54: 5, 55: 3},
         }
         self._stopped: list[tuple] = []
         self._last: tuple = ()
@@ -159,6 +160,24 @@ class AccountCommands(RandomCommands):
 
     def _command_53(self) -> tuple:
         return (53, *self._request())
+
+    def _command_54(self) -> tuple:
+        """Dividends, spin-offs, mergers and expiries; the last two end an instrument for a time."""
+        random = self._random
+        symbol, keeps = self._symbol(), random.random() < 0.7
+        into = random.choice(("", random.choice(SYMBOLS)))
+        shares = (1, random.choice((2, 7, 300))) if into else (0, 1)
+        if not keeps:
+            self._stopped.append((0, "", symbol))
+        return (54, symbol, into, *shares, random.choice((0, 25, 100, 2_500)), keeps)
+
+    def _command_55(self) -> tuple:
+        random = self._random
+        account, symbol = self._account(), random.choice(("", "", *SYMBOLS, "aapl"))
+        most = random.choice((0, 20, 100)), random.choice((0, VALUE // 2, 3 * VALUE))
+        window_ns, pause_ns = random.choice((10, 200)), random.choice((0, 5, 30, 30))
+        rules = (window_ns * self.step_ns, *most, pause_ns * self.step_ns)
+        return (55, account, symbol, rules if random.random() < 0.85 else ())
 
     def _command_59(self) -> tuple:
         return (59, *self._request(), self._symbol("", ""))

@@ -192,6 +192,32 @@ def test_an_order_for_nothing_is_refused_alike_after_a_restart():
     assert restored.apply(order, exchange.now_ns) == exchange.together(order)
 
 
+def test_a_reinstated_account_is_stopped_again_when_its_net_value_rises_further():
+    exchange = Exchange()
+    exchange.limit(max_net_value=10 * AAPL, breach_action=BreachAction.KILL)
+    exchange.trade("A1", "B1", 20)
+    exchange.stop("A", Status.ACTIVE, Scope.ACCOUNT)
+    exchange.machine = ExchangeStateMachine.restore(exchange.machine.snapshot_parts())
+    exchange.trade("B1", "A1", 5)
+    assert exchange.report().status == Status.ACTIVE, "it is above the limit, but less so"
+    exchange.trade("A1", "B1", 1)
+    assert exchange.report().status == Status.HALTED
+
+
+def test_a_suspension_in_one_instrument_is_the_restricted_list():
+    exchange = Exchange()
+    exchange.stop("F", Status.SUSPENDED, Scope.FIRM, "AAPL")
+    assert reasons(exchange.order("C1", BUY, 1)) == [RejectReason.RESTRICTED]
+    assert reasons(exchange.order("C1", BUY, 1, 50_0000, symbol="MSFT")) == []
+    assert reasons(exchange.order("B1", BUY, 1)) == []
+
+
+def test_shares_that_are_worth_more_than_can_be_counted_are_refused():
+    exchange = Exchange()
+    (refused,) = exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "AAPL", 10**12, 0),))
+    assert "1,000,000,000,000 shares are worth more than" in refused[2]
+
+
 # The traps: what is easily forgotten when orders and trades change the sums of an account. Each
 # command checks all sums against open orders and positions (Exchange.together).
 

@@ -391,8 +391,8 @@ def test_runs_meet_every_event_and_every_reason():
                     )
     expected = {kind.name for kind in EventKind}
     expected -= {"OPERATOR_ACTED"}  # a node's own
-    # test_corporate_actions.py, test_approvals.py and test_users.py have these.
-    expected -= {"SHARES_CONVERTED", "CHANGE_PROPOSED", "APPROVALS_SET", "USERS_REPORTED"}
+    # test_approvals.py and test_users.py have these.
+    expected -= {"CHANGE_PROPOSED", "APPROVALS_SET", "USERS_REPORTED"}
     expected |= {f"canceled {reason.name}" for reason in CancelReason}
     expected |= {f"rejected {reason.name}" for reason in RejectReason}
     expected |= {f"{word} rejected {reason}" for word, reason in product(WORDS, CHANGE_REASONS)}

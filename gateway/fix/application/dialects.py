@@ -76,6 +76,7 @@ REJECT_CODES: Final[dict[int, RejectCodes]] = {
     RejectReason.SHARES_NOT_LOCATED: RejectCodes(0, 2),
     RejectReason.STATUS_SUSPENDED: RejectCodes(0, 2),
     RejectReason.STATUS_REDUCING: RejectCodes(0, 2),
+    RejectReason.RESTRICTED: RejectCodes(0, 2),
 }
 """In the latest version; a dialect has its own code in the place of what it does not know."""
 

@@ -267,6 +267,9 @@ REJECT_TEXTS: Final[dict[int, Callable[[Facts], str]]] = {
     RejectReason.STATUS_SUSPENDED: lambda f: (
         f"The exchange has blocked order entry for {f.found}; ask its operator"
     ),
+    RejectReason.RESTRICTED: lambda f: (
+        f"Restricted list: no orders are accepted from {f.found}; ask the exchange's operator"
+    ),
     RejectReason.STATUS_REDUCING: lambda f: (
         f"Only orders that reduce a position are accepted from {f.found}"
     ),
