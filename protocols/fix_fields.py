@@ -2,7 +2,7 @@
 
 Names and types are those of FIX 4.4, and of FIX 5.0 SP2 for fields that came later. 8013 is what
 several venues take in a Logon(A); 7928 and 8000 are self-trade prevention before it was standard.
-Types are FIX data types, upper case; protocols/fix_types.py says what a value of each looks like.
+Types are FIX data types, upper case; protocols/fix_validation.py checks their values.
 """
 
 from __future__ import annotations

@@ -1,19 +1,202 @@
-"""Holds a FIX message against a dictionary: what a session-level Reject(3) has to say about it.
+"""Validates a FIX message against a dictionary: data types, message layouts, session-level rejects.
 
-A message that is laid out like one before it takes one short loop over its values; everything else
-is looked at field by field, in wire order, to name the first thing that is wrong. The dictionaries
-are in protocols/fix_dictionary.py.
+A message with the same tags as an earlier valid one takes one short loop over its values. Any other
+is checked field by field, in wire order, to name the first error. The dictionaries are in
+protocols/fix_dictionary.py.
 """
 
 from __future__ import annotations
 
+import re
+from collections.abc import Callable, Iterable, Iterator
+from datetime import date
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from protocols.fix import MAX_LEARNED_FIELDS, FixMessage, LongMessage
-from protocols.fix_rules import APPL_VER_ID, HEADER, FieldTypes, Group, MessageRules, make_rules
-from protocols.fix_tables import VersionTables, parse_tag_ranges
-from protocols.fix_types import FREE_TEXT, TYPE_CHECKS, Check
+from protocols.fix import MAX_LEARNED_FIELDS, FixMessage, LongMessage, parse_utc_timestamp
+from protocols.fix_fields import FIELDS
+from protocols.fix_tables import LayoutField, VersionTables, parse_layout, parse_tag_ranges
+
+Check = Callable[[str], object]
+"""True when a value is well-formed (ASCII is checked for the whole message at once)."""
+
+MULTIPLE_VALUES: Final = "MULTIPLEVALUESTRING"
+"""The type of a field that holds several values of its list, separated by single blanks."""
+
+_FLOAT: Final = re.compile(r"-?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)").fullmatch
+_POSITIVE: Final = re.compile("[0-9]{1,10}").fullmatch
+_WORD: Final = re.compile(r"[!-~](?:[ -~]*[!-~])?").fullmatch
+_MONTH_DAY: Final = "(?:0[1-9]|1[0-2])(?:0[1-9]|[12][0-9]|3[01])"
+_MINUTE: Final = "(?:[01][0-9]|2[0-3]):[0-5][0-9]"
+_SECOND: Final = r":(?:[0-5][0-9]|60)(?:\.[0-9]{3}(?:[0-9]{3}){0,3})?"
+_DATE: Final = re.compile("[0-9]{4}" + _MONTH_DAY).fullmatch
+
+
+def _is_date(value: str) -> bool:
+    if not _DATE(value):
+        return False
+    try:
+        date(int(value[:4]), int(value[4:6]), int(value[6:]))
+    except ValueError:  # 31 February, year 0
+        return False
+    return True
+
+
+def _is_timestamp(value: str) -> bool:
+    return parse_utc_timestamp(value) is not None
+
+
+TYPE_CHECKS: Final[dict[str, tuple[Check, str]]] = {
+    "STRING": (str.isprintable, "printable characters"),
+    "CHAR": (re.compile("[!-~]").fullmatch, "one character"),
+    "BOOLEAN": (frozenset("YN").__contains__, "Y or N"),
+    "INT": (re.compile("-?[0-9]{1,10}").fullmatch, "a whole number"),
+    "LENGTH": (_POSITIVE, "a whole number"),
+    "SEQNUM": (_POSITIVE, "a whole number"),
+    "NUMINGROUP": (_POSITIVE, "a whole number"),
+    "DAYOFMONTH": (re.compile("0?[1-9]|[12][0-9]|3[01]").fullmatch, "a day of a month"),
+    "FLOAT": (_FLOAT, "a decimal number"),
+    "QTY": (_FLOAT, "a decimal number"),
+    "PRICE": (_FLOAT, "a decimal number"),
+    "PRICEOFFSET": (_FLOAT, "a decimal number"),
+    "AMT": (_FLOAT, "a decimal number"),
+    "PERCENTAGE": (_FLOAT, "a decimal number"),
+    "CURRENCY": (re.compile("[A-Z]{3}").fullmatch, "three capital letters"),
+    "COUNTRY": (re.compile("[A-Z]{2}").fullmatch, "two capital letters"),
+    "LANGUAGE": (re.compile("[a-z]{2}").fullmatch, "two small letters"),
+    "EXCHANGE": (_WORD, "a market code"),
+    MULTIPLE_VALUES: (re.compile("[!-~]+(?: [!-~]+)*").fullmatch, "words and single blanks"),
+    "UTCTIMESTAMP": (_is_timestamp, "YYYYMMDD-HH:MM:SS[.sss]"),
+    "UTCTIMEONLY": (re.compile(_MINUTE + _SECOND).fullmatch, "HH:MM:SS[.sss]"),
+    "UTCDATEONLY": (_is_date, "YYYYMMDD"),
+    "TZTIMEONLY": (
+        re.compile(f"{_MINUTE}(?:{_SECOND})?(?:Z|[+-][0-9]{{2}}(?::[0-9]{{2}})?)?").fullmatch,
+        "HH:MM[:SS][Z]",
+    ),
+    "LOCALMKTDATE": (_is_date, "YYYYMMDD"),
+    "MONTHYEAR": (
+        re.compile("[0-9]{4}(?:0[1-9]|1[0-2])(?:[0-3][0-9]|w[1-5])?").fullmatch,
+        "YYYYMM[DD]",
+    ),
+    "DATA": (lambda value: True, "any bytes"),
+}
+"""Type -> (check, what a value should have been)."""
+
+FREE_TEXT: Final = frozenset((58, 148))
+"""Text and Headline: for people to read, so any latin-1 character is taken."""
+
+
+def one_of(values: str, type_name: str) -> Check:
+    """The check of a field that has a list of values; `values` are separated by blanks."""
+    allowed = frozenset(values.split())
+    if type_name == MULTIPLE_VALUES:
+        return lambda value: allowed.issuperset(value.split(" "))
+    return allowed.__contains__
+
+
+HEADER: Final = 0
+BODY: Final = 1
+TRAILER: Final = 2
+
+APPL_VER_ID: Final = 1128
+
+
+class Group(NamedTuple):
+    """A repeating group of one message. Its first field starts each entry; members may be groups
+    themselves. `order`: tag -> place within an entry."""
+
+    count_tag: int
+    first_tag: int
+    order: dict[int, int]
+    required: tuple[int, ...]
+
+
+class MessageRules(NamedTuple):
+    """One message type, header and trailer included."""
+
+    name: str
+    required: tuple[int, ...]
+    fields: dict[int, tuple[int, Check]]
+    """Each field, also those inside of groups -> (section, check)."""
+    top_level: frozenset[int]
+    """The fields that may stand outside of repeating groups."""
+    groups: dict[int, Group]
+    """The tag that counts the entries -> the group."""
+    shapes: dict[tuple[int, ...], tuple[tuple[int, Check], ...]]
+    """Tags of messages that were right -> what remains to be checked: clients send few shapes."""
+
+
+class FieldTypes:
+    """Names, types, enumerations and checks of the fields of one version."""
+
+    def __init__(self, tables: VersionTables) -> None:
+        self.names: dict[int, str] = {}
+        self.types: dict[int, str] = {}
+        for fields in (FIELDS, tables.fields):
+            for type_name, text in fields.items():
+                for entry in text.split(","):
+                    number, name = entry.split()
+                    self.names[int(number)] = name
+                    self.types[int(number)] = type_name
+        self.enumerations = {tag: tuple(text.split()) for tag, text in tables.enumerations.items()}
+        self._checks = {
+            tag: one_of(text, self.types[tag]) for tag, text in tables.enumerations.items()
+        }
+        if tables.appl_ver_id:
+            self._checks[APPL_VER_ID] = frozenset((tables.appl_ver_id,)).__contains__
+
+    def check_of(self, tag: int) -> Check:
+        """The strictest check of a field's value: the list of its values, or else its type."""
+        return self._checks.get(tag) or TYPE_CHECKS[self.types[tag]][0]
+
+    def keep_only(self, tags: frozenset[int]) -> None:
+        """Forget the fields that no message of the version has."""
+        self.enumerations = {tag: v for tag, v in self.enumerations.items() if tag in tags}
+        self.names = {tag: name for tag, name in self.names.items() if tag in tags}
+        self.types = {tag: type_name for tag, type_name in self.types.items() if tag in tags}
+
+
+def make_rules(tables: VersionTables, types: FieldTypes) -> dict[str, MessageRules]:
+    """MsgType -> rules of all messages of a version."""
+    header, trailer = parse_layout(tables.header), parse_layout(tables.trailer)
+    return {
+        msg_type: _rules_of(
+            name, ((HEADER, header), (BODY, parse_layout(body)), (TRAILER, trailer)), types
+        )
+        for msg_type, (name, body) in tables.messages.items()
+    }
+
+
+def _rules_of(
+    name: str, sections: Iterable[tuple[int, tuple[LayoutField, ...]]], types: FieldTypes
+) -> MessageRules:
+    rules = MessageRules(name, (), {}, frozenset(), {}, {})
+    required: list[int] = []
+    top_level: list[int] = []
+    for section, layout in sections:
+        top_level += [field.tag for field in layout]
+        if section != TRAILER:  # without a CheckSum(10) there is no message
+            required += [field.tag for field in layout if field.is_required]
+        for field in _with_members(layout):
+            rules.fields[field.tag] = section, types.check_of(field.tag)
+            if field.members:
+                rules.groups[field.tag] = _group_of(field)
+    assert len(set(top_level)) == len(top_level), f"{name} has a field twice: {sorted(top_level)}"
+    return rules._replace(required=tuple(required), top_level=frozenset(top_level))
+
+
+def _with_members(layout: Iterable[LayoutField]) -> Iterator[LayoutField]:
+    """The fields, and those inside of the groups among them."""
+    for field in layout:
+        yield field
+        yield from _with_members(field.members)
+
+
+def _group_of(field: LayoutField) -> Group:
+    tags = [member.tag for member in field.members]
+    required = tuple(member.tag for member in field.members if member.is_required)
+    return Group(field.tag, tags[0], {tag: place for place, tag in enumerate(tags)}, required)
+
 
 _MAX_SHAPES: Final = 256
 _SESSION_REJECT_REASON: Final = 373

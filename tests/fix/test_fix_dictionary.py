@@ -21,8 +21,7 @@ from protocols.fix import FixDecoder, check_sum
 from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2, VERSIONS
 from protocols.fix_fields import FIELDS
 from protocols.fix_tables import LayoutField, parse_layout, parse_tag_ranges
-from protocols.fix_types import TYPE_CHECKS
-from protocols.fix_validation import SessionRejectReason
+from protocols.fix_validation import TYPE_CHECKS, SessionRejectReason
 
 HEADER_TAGS = {8, 9, 35, 49, 56, 34, 52}
 IDS = [f"{dictionary.name}-{msg_type}" for dictionary, msg_type, _ in EVERY_EXAMPLE]
