@@ -22,7 +22,7 @@ from oms.state.trading_state import AUCTIONS, COLLECTING
 
 OUTAGE_S: Final = 5
 """An absence of this length is an outage. Failovers take less than a second, and gateways refuse
-orders that have waited for as long (gateway/absence.py)."""
+orders that have waited for as long (gateway/outage.py)."""
 
 _CLOSED: Final = int(TradingState.CLOSED)
 

@@ -1,7 +1,7 @@
-"""What an operator may tell a running gateway: HTTP over a Unix socket in its data folder.
+"""Operator commands for a running gateway: HTTP over a Unix socket in its data folder.
 
-The TCP port for HTTP shows and changes nothing, for it asks nobody who he is. This socket is for
-whoever may open it: the user that the gateway runs as (mode 0600), on this machine.
+The gateway's TCP port for HTTP has no authentication, so it is read-only. Only the gateway's user
+can open this socket (mode 0600).
 
     POST /disconnect  {"session": "CLIENT1"}    200 {"session": "CLIENT1"}
     POST /reset       {"session": "CLIENT1"}    409 and a sentence: that cannot be done
@@ -23,13 +23,13 @@ from cluster.http_library import web
 FILE_NAME: Final = "control.sock"
 
 _MAX_BODY_BYTES: Final = 4_096
-_PATIENCE_S: Final = 0.5
+_SHUTDOWN_TIMEOUT_S: Final = 0.5
 
 logger = logging.getLogger(__name__)
 
 
 class Refused(Exception):
-    """What the operator wants cannot be done; the text says why."""
+    """The operator's command cannot be carried out; the text gives the reason."""
 
 
 Order = Callable[[str], None]
@@ -40,8 +40,8 @@ Handler = Callable[[web.Request], Awaitable[web.Response]]
 
 @contextmanager
 def short_name(path: Path) -> Iterator[str]:
-    """Another name of a file, good while this lasts: that of a socket has at most 107 bytes, and a
-    data folder may be anywhere. Raises OSError when there is no such folder."""
+    """A temporary short path to a file. A socket's path is limited to 107 bytes, but a data
+    folder's is not. Raises OSError if the folder does not exist."""
     folder = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{folder}/{path.name}"
@@ -50,7 +50,7 @@ def short_name(path: Path) -> Iterator[str]:
 
 
 class Control:
-    """The socket of one gateway. `orders` has a function for each page."""
+    """The control socket of one gateway. `orders` has a function for each route."""
 
     def __init__(self, path: Path, orders: Mapping[str, Order]) -> None:
         self._path = path
@@ -59,12 +59,12 @@ class Control:
         self._server: asyncio.AbstractServer | None = None
 
     async def start(self) -> None:
-        """Listen. Raises OSError when the folder takes no socket."""
+        """Start listening. Raises OSError if the socket cannot be created."""
         application = web.Application(client_max_size=_MAX_BODY_BYTES)
         for page, order in self._orders.items():
             application.router.add_post(f"/{page}", self._handler(page, order))
-        # An order that has met a bug is never answered.
-        runner = web.AppRunner(application, access_log=None, shutdown_timeout=_PATIENCE_S)
+        # A request whose handler hit a bug is never answered, so shutdown must not wait for it.
+        runner = web.AppRunner(application, access_log=None, shutdown_timeout=_SHUTDOWN_TIMEOUT_S)
         await runner.setup()
         assert runner.server is not None, "setup() makes it"
         listening = self._open_socket()
@@ -74,9 +74,9 @@ class Control:
         )
 
     def _open_socket(self) -> socket.socket:
-        self._path.unlink(missing_ok=True)  # of a process that was killed
+        self._path.unlink(missing_ok=True)  # left by a killed process
         listening = socket.socket(socket.AF_UNIX)
-        os.fchmod(listening.fileno(), 0o600)  # before it has a name: nobody else gets in between
+        os.fchmod(listening.fileno(), 0o600)  # before bind(), so it is never open to others
         with short_name(self._path) as name:
             listening.bind(name)
         return listening
@@ -95,7 +95,7 @@ class Control:
                 name = str((await request.json())["session"])
             except (ValueError, KeyError, TypeError):
                 return web.Response(text='send {"session": NAME}\n', status=400)
-            logger.info("the operator wants to %s %r", page, name)
+            logger.info("operator command: %s %r", page, name)
             refusal = await _carry_out(order, name)
             if refusal is not None:
                 return web.Response(text=f"{refusal}\n", status=409)
@@ -105,8 +105,8 @@ class Control:
 
 
 async def _carry_out(order: Order, name: str) -> Refused | None:
-    """Returns why it cannot be done. It is done in a callback of the loop: an exception in there (a
-    full disk, a bug) stops the gateway as any other would, where aiohttp would answer 500."""
+    """Run a command and return its refusal, if any. It runs in a loop callback, so an exception (a
+    full disk, a bug) stops the gateway instead of becoming an HTTP 500."""
     loop = asyncio.get_running_loop()
     done: asyncio.Future[Refused | None] = loop.create_future()
 
@@ -116,7 +116,7 @@ async def _carry_out(order: Order, name: str) -> Refused | None:
             order(name)
         except Refused as refusal:
             found = refusal
-        if not done.done():  # nobody waits any more when the operator's connection is lost
+        if not done.done():  # cancelled if the operator's connection was lost
             done.set_result(found)
 
     loop.call_soon(act)

@@ -1,6 +1,6 @@
-"""What every gateway process is: a cluster on one side, a listening port on the other, HTTP beside.
+"""The process around every gateway: cluster client, listening port, HTTP server and metrics.
 
-A protocol brings its order entry and its connections; this brings everything around them.
+Each protocol supplies its order entry and its connections.
 """
 
 from __future__ import annotations
@@ -10,11 +10,19 @@ import logging
 import resource
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import fields
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import CollectorRegistry, Histogram, generate_latest
+from prometheus_client.core import (
+    CounterMetricFamily,
+    GaugeMetricFamily,
+    Metric,
+    SummaryMetricFamily,
+)
+from prometheus_client.registry import Collector
 
 from cluster.admission.password_checks import CheckThreads
 from cluster.admission.tls import ListenerTls, client_listener
@@ -28,19 +36,90 @@ from cluster.reader_share import ReaderShare
 from cluster.settings import Address
 from cluster.timings import Timings
 from cluster.tls import Listener
-from gateway.absence import TICKS_PER_S
 from gateway.control import FILE_NAME as CONTROL_SOCKET
 from gateway.control import Control
-from gateway.metrics import StageCollector
+from gateway.outage import TICKS_PER_S
 from oms.commands import Command
 
 logger = logging.getLogger(__name__)
 
 _TICK_S = 1 / TICKS_PER_S
-_CLOSE_PATIENCE_S = 2.0
+_CLOSE_TIMEOUT_S = 2.0
 _PROGRESS_S = 5.0
 _PAGES_SHARE = 0.05
-"""Of the gateway's time, at most, goes into /metrics and /sessions."""
+"""Largest share of the gateway's time spent on /metrics and /sessions."""
+_LATENCY_BUCKETS: Final = (
+    0.0005, 0.001, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10,
+)  # fmt: skip
+
+
+class Gauge(NamedTuple):
+    """A value that is read at each scrape."""
+
+    help: str
+    value: Callable[[], int]
+
+
+class _Collector(Collector):
+    """Reads plain integer counters at each scrape, which keeps counting cheap."""
+
+    def __init__(
+        self, prefix: str, counters: Any, helps: Mapping[str, str], gauges: Mapping[str, Gauge]
+    ) -> None:
+        self._prefix = prefix
+        self._counters = counters
+        self._helps = helps
+        self._gauges = gauges
+
+    def collect(self) -> Iterator[Metric]:
+        """Every counter and gauge."""
+        for counter in fields(self._counters):
+            yield CounterMetricFamily(
+                f"{self._prefix}_{counter.name}",
+                self._helps[counter.name],
+                value=getattr(self._counters, counter.name),
+            )
+        for name, gauge in self._gauges.items():
+            yield GaugeMetricFamily(f"{self._prefix}_{name}", gauge.help, value=gauge.value())
+
+
+class StageCollector(Collector):
+    """Sums and counts of the stages of an order in a gateway."""
+
+    def __init__(self, stages: Mapping[str, tuple[str, Timings]]) -> None:
+        """Name of a metric -> its help, its timings."""
+        self._stages = stages
+
+    def collect(self) -> Iterator[Metric]:
+        """Every stage."""
+        for name, (text, timings) in self._stages.items():
+            yield SummaryMetricFamily(
+                name, text, count_value=timings.count, sum_value=timings.total_s
+            )
+
+
+class GatewayMetrics:
+    """The metrics registry of one gateway. `prefix` starts every name, for example exchange_fix."""
+
+    def __init__(self, prefix: str) -> None:
+        self.registry = CollectorRegistry()
+        self._prefix = prefix
+        self._latency = Histogram(
+            f"{prefix}_answer_seconds",
+            "From the bytes of a message to its answer: the slowest of a session and batch",
+            registry=self.registry,
+            buckets=_LATENCY_BUCKETS,
+        )
+
+    def observe_latency_ns(self, latency_ns: int) -> None:
+        """Count one answer."""
+        self._latency.observe(latency_ns / 1e9)
+
+    def register(
+        self, counters: Any, helps: Mapping[str, str], gauges: Mapping[str, Gauge]
+    ) -> None:
+        """Export these. `counters` is a dataclass of integers; `helps` has a help text for each."""
+        self.registry.register(_Collector(self._prefix, counters, helps, gauges))
 
 
 class CommandQueue(Protocol):
@@ -52,10 +131,10 @@ class CommandQueue(Protocol):
 
     @property
     def state(self) -> ConnectionState:
-        """Whether a leader is being talked to."""
+        """The state of the connection to the leader."""
 
     def change_pending(self, change: Callable[[Command], Command]) -> None:
-        """Let something else stand for each command without an answer."""
+        """Replace each unanswered command with `change(command)`."""
 
     def submit(self, command: Command) -> int:
         """Send a command; returns its number. Raises QueueFull."""
@@ -103,13 +182,13 @@ class OrderEntry(Protocol):
 
     @property
     def queue_capacity(self) -> int:
-        """What the command queue must hold."""
+        """The required size of the command queue."""
 
     def attach(self, queue: CommandQueue) -> None:
-        """Name the cluster; called once, before anything else."""
+        """Set the command queue; called once, before anything else."""
 
     def close_left_open(self) -> None:
-        """The cluster is ready, clients come next: close what an earlier process left open."""
+        """Close sessions that an earlier process left open; called before clients connect."""
 
     def on_batch(self, batch: EventBatch) -> None:
         """Take events from the cluster."""
@@ -121,23 +200,23 @@ class OrderEntry(Protocol):
         """Before the gateway stops: end every session."""
 
     def abandon(self) -> None:
-        """Something went wrong: be like a killed process from now on."""
+        """Behave like a killed process after a failure."""
 
     def close(self) -> None:
-        """Close whatever is open."""
+        """Close all files and connections."""
 
     def disconnect(self, name: str) -> None:
-        """The operator ends the connection of a session. Raises Refused."""
+        """Disconnect a session for the operator. Raises Refused."""
 
     def reset(self, name: str) -> None:
-        """The operator lets the numbers of a session begin again. Raises Refused."""
+        """Restart the numbers of a session for the operator. Raises Refused."""
 
     def session_facts(self) -> list[dict[str, Any]]:
-        """What /sessions shows: an object per session, of strings and numbers."""
+        """The content of /sessions: one JSON object per session."""
 
 
 class ProcessSettings(Protocol):
-    """What the settings of every gateway have."""
+    """The settings common to all gateways."""
 
     @property
     def bind(self) -> Address:
@@ -149,11 +228,11 @@ class ProcessSettings(Protocol):
 
     @property
     def tls(self) -> ListenerTls | None:
-        """What clients are shown; None: they speak plain TCP."""
+        """TLS for clients; None: plain TCP."""
 
     @property
     def http_names(self) -> tuple[str, ...]:
-        """Host names under which HTTP is asked: see cluster/known_hosts.py."""
+        """Host names that the HTTP server accepts: see cluster/known_hosts.py."""
 
     @property
     def nodes(self) -> dict[int, Address]:
@@ -165,7 +244,7 @@ class ProcessSettings(Protocol):
 
     @property
     def gateway_id(self) -> str:
-        """Name towards the cluster."""
+        """The gateway's client ID in the cluster."""
 
 
 class GatewayProcess(ABC):
@@ -176,9 +255,9 @@ class GatewayProcess(ABC):
     """
 
     protocol: str
-    """Its name for people."""
+    """The protocol's name in log lines."""
     if_events_are_gone: str
-    """What to do when the nodes have dropped events that this gateway has not seen: a sentence."""
+    """Advice for the operator when the nodes have dropped events that this gateway has not seen."""
 
     def __init__(self, settings: ProcessSettings, cluster: ClusterFactory = ClusterClient) -> None:
         self._process_settings = settings
@@ -195,7 +274,7 @@ class GatewayProcess(ABC):
         self._batch_timings = Timings()
         self._threads = CheckThreads()
 
-    # ---- what a protocol brings ----
+    # ---- supplied by each protocol ----
 
     @abstractmethod
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OrderEntry:
@@ -209,7 +288,7 @@ class GatewayProcess(ABC):
     @property
     @abstractmethod
     def _registry(self) -> CollectorRegistry:
-        """What /metrics shows."""
+        """The content of /metrics."""
 
     @abstractmethod
     def _connection(self) -> asyncio.Protocol:
@@ -221,7 +300,7 @@ class GatewayProcess(ABC):
         """How long the TLS handshake of a client may take."""
 
     def _make_listener(self) -> Listener:
-        """What clients connect to. Raises TlsError when its certificate cannot be used."""
+        """Create the listener for clients. Raises TlsError if its certificate is unusable."""
         return client_listener(
             f"{self.protocol} port",
             lambda names: self._connection(),
@@ -229,7 +308,7 @@ class GatewayProcess(ABC):
             self._handshake_timeout_s,
         )
 
-    # ---- life ----
+    # ---- life cycle ----
 
     @property
     def address(self) -> Address:
@@ -244,10 +323,10 @@ class GatewayProcess(ABC):
         return self._http.address
 
     async def start(self) -> None:
-        """Open what must be open, serve HTTP, wait for the cluster, then listen for clients.
+        """Open the order entry, serve HTTP, wait for the cluster, then listen for clients.
 
-        Raises OSError for a port that is taken or a certificate that cannot be used, and what the
-        order entry raises for its files.
+        Raises OSError for a port in use or an unusable certificate, and the order entry's file
+        errors.
         """
         settings = self._process_settings
         _allow_open_files()
@@ -281,12 +360,13 @@ class GatewayProcess(ABC):
         logger.info("%s gateway %s listens on %s", self.protocol, settings.gateway_id, self.address)
 
     async def run(self) -> None:
-        """Wait until close() or until something went wrong, which is raised."""
+        """Wait until close(), or raise the failure that stopped the gateway."""
         assert self._stopped is not None, "start() comes first"
         await self._stopped
 
     async def close(self) -> None:
-        """Log every client out, tell the cluster, close the files. Can be called twice."""
+        """Log out every client, close its session in the cluster and close the files.
+        Idempotent."""
         if self._is_closing:
             return
         self._is_closing = True
@@ -332,8 +412,8 @@ class GatewayProcess(ABC):
         )
 
     async def _catch_up(self, cluster: Cluster) -> None:
-        """Return when everything that happened until now is known here: the answers to the first
-        commands come behind it. Raises what has stopped the gateway meanwhile."""
+        """Wait until all earlier events are read: the answers to the first commands follow them.
+        Raises a failure that stopped the gateway meanwhile."""
         assert self._stopped is not None, "start() comes first"
         while cluster.pending and not self._stopped.done():
             self._all_answered.clear()
@@ -344,23 +424,23 @@ class GatewayProcess(ABC):
             )
             answered.cancel()
             if not done:
-                logger.info("reads what happened before, and listens to clients afterwards")
+                logger.info("reading earlier events; clients are accepted afterwards")
         self._raise_failure()
 
     def _raise_failure(self) -> None:
-        """Raise what has stopped the gateway, if anything has."""
+        """Raise the failure that stopped the gateway, if any."""
         if self._stopped is not None and self._stopped.done():
             self._stopped.result()
 
     async def _wait_for_answers(self, cluster: Cluster) -> None:
-        """Give the last commands a moment to be answered; unanswered ones stay unknown, and the
-        clients will be asked for them again, or send them again."""
+        """Wait briefly for the last answers. Commands that stay unanswered have an unknown outcome,
+        and their clients resend them."""
         if cluster.pending:
             self._all_answered.clear()
             try:
-                await asyncio.wait_for(self._all_answered.wait(), _CLOSE_PATIENCE_S)
+                await asyncio.wait_for(self._all_answered.wait(), _CLOSE_TIMEOUT_S)
             except TimeoutError:
-                logger.warning("%d commands are left without an answer", cluster.pending)
+                logger.warning("%d commands remain unanswered", cluster.pending)
 
     def _tick(self) -> None:
         assert self._order_entry is not None, "start() comes first"
@@ -407,7 +487,7 @@ class GatewayProcess(ABC):
         await self._http.start(self._process_settings.http_bind)
 
     async def _index(self, request: web.Request) -> web.Response:
-        return web.Response(text="there are /healthz /readyz /metrics /sessions\n")
+        return web.Response(text="routes: /healthz /readyz /metrics /sessions\n")
 
     async def _healthz(self, request: web.Request) -> web.Response:
         return web.Response(text="ok\n")
@@ -430,7 +510,7 @@ class GatewayProcess(ABC):
 
 
 def _allow_open_files() -> None:
-    """Open as many files as the system lets us. The usual 1,024 are fewer than the connections that
-    strangers may hold open, and a store that cannot be opened stops the gateway."""
+    """Raise the limit on open files to the system's maximum. Unauthenticated connections could
+    exhaust the usual 1,024, and a store that cannot be opened stops the gateway."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))

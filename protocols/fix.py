@@ -16,6 +16,8 @@ import zlib
 from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
 
+from oms.price import parse_price
+
 SOH = "\x01"
 NS_PER_SECOND = 1_000_000_000
 MAX_MESSAGE_BYTES = 8_192
@@ -27,7 +29,7 @@ _MAX_BODY_LENGTH_DIGITS = 7
 _TRAILER_LENGTH = 7  # 10=ddd|
 _TRAILERS = tuple(b"10=%03d\x01" % value for value in range(256))
 _CHECK_SUM_OF_END = {b"\x01" + trailer: value for value, trailer in enumerate(_TRAILERS)}
-"""The trailer and the SOH before it -> the CheckSum that it tells."""
+"""The trailer with the SOH before it -> its CheckSum."""
 _MAX_HEAD_LENGTH = 30  # 8=...|9=...|35=
 _MAX_FRAME_SIZES = 4_096
 _HEAD = re.compile(rb"8=FIX[^\x01]{0,10}\x019=([0-9]{1,%d})\x0135=" % _MAX_BODY_LENGTH_DIGITS)
@@ -40,10 +42,10 @@ _OWN_FRAME = re.compile(
 _TAG_NUMBERS = {str(number): number for number in range(1, 10_000)}
 _MAX_TAG_TUPLES = 1_024
 MAX_LEARNED_FIELDS = 100
-"""Messages with more fields are not remembered: what hostile clients send must not fill memory."""
+"""Layouts with more fields are not cached, so hostile clients cannot fill memory."""
 _PRINTABLE = bytes(byte for byte in range(0x20, 0x7F) if byte != ord("="))
 _PLAIN = b"=\x01" * 4_096
-"""What is left of a plain message without its _PRINTABLE bytes is the beginning of this."""
+"""A plain message without its _PRINTABLE bytes is a prefix of this."""
 _TAG_NUMBER = re.compile("[1-9][0-9]{0,8}")
 DATA_FIELD_OF_LENGTH = {
     90: 91, 93: 89, 95: 96, 212: 213, 348: 349, 350: 351, 352: 353, 354: 355, 356: 357, 358: 359,
@@ -56,17 +58,17 @@ _LANDMARK = re.compile(
     rb"\x01(?:10=[0-9]{3}\x018=FIX|(%b)=([0-9]{1,%d})\x01([0-9]{1,4})=)"
     % ("|".join(map(str, DATA_FIELD_OF_LENGTH)).encode(), _MAX_BODY_LENGTH_DIGITS)
 )
-"""A trailer with the start of another message behind it, or the start of a data field."""
+"""A trailer followed by the start of another message, or the start of a data field."""
 _MAX_LANDMARK = 20
 
 
 class FixMessage:
     """A message whose BeginString, BodyLength, MsgType position and CheckSum were right.
 
-    `tags` and `values` are its fields in wire order, header and trailer included; a field whose
-    tag is not a number stands there as tag 0 with the whole field as its value. `get(tag)` is the
-    value of the last field with that tag, or None. `is_plain`: every value is printable ASCII
-    without `=` and not empty; a message that is not may still be right.
+    `tags` and `values` are its fields in wire order, header and trailer included; a field whose tag
+    is not a number appears as tag 0 with the whole field as its value. `get(tag)` is the value of
+    the last field with that tag, or None. `is_plain`: every value is printable ASCII without `=`
+    and not empty; other messages may still be valid.
     """
 
     __slots__ = ("begin_string", "get", "is_plain", "msg_type", "tags", "values")
@@ -97,8 +99,8 @@ class FixMessage:
 def check_sum(data: bytes) -> int:
     """Sum of all bytes modulo 256 (CheckSum(10)).
 
-    The low half of Adler-32 is the byte sum modulo 65521, six times faster than sum(): exact for
-    as many bytes as cannot reach that.
+    The low half of Adler-32 is the byte sum modulo 65521, six times faster than sum(): it is exact
+    for chunks whose sum stays below that.
     """
     if len(data) <= 256 or (len(data) <= 512 and data.isascii()):
         return zlib.adler32(data, 0) & 0xFF
@@ -109,8 +111,8 @@ def check_sum(data: bytes) -> int:
 
 
 _tag_tuples: dict[str, tuple[int, ...]] = {}
-"""`8=9=35=...`, the tags of messages seen before -> their numbers: clients send few kinds of
-messages. One text is looked up in a third of the time that a tuple of texts takes."""
+"""Cache from the tags of a message, as `8=9=35=...`, to their numbers. Clients send few layouts,
+and a text is looked up three times faster than a tuple of texts."""
 
 
 def parse_message(data: bytes) -> FixMessage:
@@ -128,7 +130,7 @@ def parse_message(data: bytes) -> FixMessage:
 
 
 def _learn_tags(tag_texts: str) -> tuple[int, ...] | None:
-    """The numbers; None when one needs care: it is no number, or the length of a data field."""
+    """The tags as numbers; None if one is not a number or is the length of a data field."""
     tags = tuple([_TAG_NUMBERS.get(text, 0) for text in tag_texts.split("=")])
     if 0 in tags or not _LENGTH_TAGS.isdisjoint(tags):
         return None
@@ -164,7 +166,7 @@ def _split_fields_with_care(text: str) -> list[tuple[int, str]]:
 
 
 _frame_sizes: dict[bytes, int] = {}
-"""`8=FIX.4.4|9=150|35=` -> size of the whole frame in bytes: most messages begin like others."""
+"""Cache from `8=FIX.4.4|9=150|35=` to the frame size in bytes; most messages share their start."""
 
 
 def _learn_size(head: re.Match[bytes]) -> int:
@@ -176,8 +178,8 @@ def _learn_size(head: re.Match[bytes]) -> int:
 
 
 def _find_next_frame(data: bytes, position: int) -> tuple[int, int]:
-    """Where another message starts inside of what should be one, and from where to search again
-    when more has arrived; -1: nowhere. A data field may contain whole messages and is skipped."""
+    """The position of another message inside a supposed frame (-1: none), and where to resume the
+    search when more data arrives. Data fields may contain whole messages and are skipped."""
     while found := _LANDMARK.search(data, position):
         length_tag, length, data_tag = found.groups()
         if length_tag is None:
@@ -205,7 +207,7 @@ class LongMessage(FixMessage):
 
 
 class _LongFrame:
-    """A message above the limit on its way: its beginning is kept, the rest is only added up."""
+    """An oversized message being received: its start is kept, the rest is only checksummed."""
 
     def __init__(self, size: int, limit: int) -> None:
         self.beginning = b""
@@ -217,8 +219,8 @@ class _LongFrame:
         self._search_from = 0  # position in the message
 
     def feed(self, data: bytes) -> tuple[LongMessage | None, bytes] | None:
-        """Take the next bytes of the stream. None: the message goes on; else the message, None when
-        it is garbled, and the bytes behind it."""
+        """Consume the next bytes. Returns None while the message is incomplete; otherwise the
+        message (None if garbled) and the bytes after it."""
         own = data[: self._size - self._arrived]
         seen = self._end + own
         seen_from = self._arrived - len(self._end)
@@ -297,7 +299,7 @@ class FixDecoder:
         return messages
 
     def _feed_long(self, frame: _LongFrame, data: bytes, messages: list[FixMessage]) -> bytes:
-        """Go on with a message above the limit; returns what is behind it."""
+        """Continue an oversized message; returns the bytes after it."""
         end = frame.feed(data)
         if end is None:
             return b""
@@ -325,8 +327,7 @@ class FixDecoder:
         return found
 
     def _frame_at(self, buffer: bytes, start: int) -> bytes | None:
-        """The frame that starts at `start`; b"" when it is still on its way; None when there is
-        none, or a garbled one."""
+        """The frame at `start`; b"" if it is incomplete; None if there is none or it is garbled."""
         head_end = buffer.find(b"\x0135=", start, start + _MAX_HEAD_LENGTH) + 4
         size = _frame_sizes.get(buffer[start:head_end])  # not found: no key is that short
         if size is None:
@@ -346,7 +347,7 @@ class FixDecoder:
         return frame
 
     def _judge_head(self, buffer: bytes, start: int) -> bytes | None:
-        """b"" when more bytes can make what is there the beginning of a message, else None."""
+        """b"" if the data could still become the start of a message, else None."""
         if not buffer.startswith(_FRAME_START, start):
             return None
         begin_string_end = buffer.find(b"\x01", start, start + _MAX_BEGIN_STRING_FIELD)
@@ -363,10 +364,10 @@ class FixDecoder:
         return b"" if b"35="[: len(rest)] == rest and len(rest) < 3 else None
 
     def _unfinished(self, buffer: bytes, start: int) -> bytes | None:
-        """Tell a frame that is still on its way, b"", from one whose BodyLength is too large, None.
+        """Distinguish an incomplete frame (b"") from one whose BodyLength is too large (None).
 
-        When a trailer and the start of another message already arrived inside what BodyLength
-        claims, waiting for the rest would swallow that message.
+        If a trailer and the start of another message lie within the claimed BodyLength, waiting for
+        the rest would swallow that message.
         """
         if buffer.find(_FRAME_START, start + 1) < 0:
             return b""
@@ -502,3 +503,24 @@ def _parse_utc_timestamp(text: str) -> int | None:
         _timestamp_cache.clear()
     _timestamp_cache[text] = time_ns
     return time_ns
+
+
+_QUANTITY = re.compile(r"-?[0-9]{1,12}(?:\.0*)?")
+
+
+def parse_quantity(text: str) -> int | None:
+    """OrderQty(38) as a whole number of shares, or None if it is invalid or has over 12 digits."""
+    if len(text) <= 12 and text.isascii() and text.isdigit():
+        return int(text)
+    return int(text.partition(".")[0]) if _QUANTITY.fullmatch(text) else None
+
+
+def parse_fix_price(text: str) -> int | None:
+    """Price(44) in 1/10,000, or None if it is invalid. FIX also writes 23 as `23.`."""
+    return parse_price(text.removesuffix("."))
+
+
+def parse_offset(text: str) -> int | None:
+    """PegOffsetValue(211) in 1/10,000: a price with an optional sign; None if it is invalid."""
+    amount = parse_fix_price(text.removeprefix("-"))
+    return -amount if amount is not None and text.startswith("-") else amount

@@ -131,7 +131,7 @@ ENUMERATIONS: Final[dict[int, str]] = {
 }
 
 _FIELDS: Final = {
-    # What later versions named or typed otherwise.
+    # Fields that later versions renamed or retyped.
     "STRING": "22 IDSource, 23 IOIid",
     "CHAR": """63 SettlmntTyp, 77 OpenClose, 286 OpenCloseSettleFlag, 291 FinancialStatus,
         292 CorporateAction""",

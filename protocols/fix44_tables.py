@@ -40,7 +40,7 @@ _INSTRUMENT: Final = """65 48 22 454(455 456) 460 461 167 762 200 541 201 224 22
     255 543 470 471 472 240 202 947 206 231 223 207 106 348 349 107 350 351 691 667 875 876
     864(865 866 867 868) 873 874"""
 
-# The terms of an order, in the order itself and in its reports; and what only orders have.
+# The terms that orders and their reports share, and the fields of orders only.
 TERMS: Final = f"""526 583 229 75 1 660 581 589 590 591 63 64 544 635 21 18 110 111 854 {QUANTITY}
     423 44 99 {SPREAD_AND_YIELD} 211 835 836 837 838 840 {DISCRETION} 847 848 849 376 377 15 59
     168 432 126 427 12 13 479 497 528 529 582 120 775 {TEXT} 193 192 77 210 480 481 513 494"""
@@ -77,7 +77,7 @@ _INQUIRY: Final = f"1 581 11 37 198 526 124(17) 897(571 818) {FINANCING} 64 53 8
 
 
 def account_messages(parties: str, instrument: str) -> dict[str, tuple[str, str]]:
-    """What concerns positions and collateral, with the blocks of a version."""
+    """The messages about positions and collateral, with the component blocks of a version."""
     listed = f"{parties} {_OF_POSITIONS} 55 {instrument}"
     inquiry = f"{parties} {_INQUIRY} 55 {instrument}"
     values = f"""899 900 901 768(769 770 771) 54 44 423 159 920 921 922 {SPREAD_AND_YIELD}

@@ -2,8 +2,8 @@
 
 The notation is that of protocols/fix_tables.py. Session messages, header and trailer are those of
 FIXT.1.1. Legs and underlyings are left out, and the terms of an instrument that only derivatives
-have; of the extension packs there is what an exchange for shares has a use for.
-Source: FIXT 1.1, FIX 5.0 SP2 and its extension packs.
+have; the extension packs are included as far as a stock exchange needs them. Source: FIXT 1.1, FIX
+5.0 SP2 and its extension packs.
 """
 
 from __future__ import annotations

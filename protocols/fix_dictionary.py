@@ -1,8 +1,8 @@
-"""The versions of FIX that we speak, ready for use: `FIX44.validate(message)`.
+"""The dictionaries of the supported FIX versions: `FIX44.validate(message)`.
 
-`validate` tells what a session-level Reject(3) has to say about a message, or None. The tables are
-in protocols/fix42_tables.py, fix44_tables.py and fix50sp2_tables.py; a later version takes over
-from an earlier one what the standard left alone.
+`validate` returns the reason for a session-level Reject(3), or None. The tables are in
+protocols/fix42_tables.py, fix44_tables.py and fix50sp2_tables.py; a later version reuses the parts
+that the standard did not change.
 """
 
 from __future__ import annotations

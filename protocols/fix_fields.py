@@ -1,8 +1,8 @@
-"""The fields of all versions: tag, name and type. A version says itself what it has otherwise.
+"""The fields of all versions: tag, name and type. Each version lists its own exceptions.
 
-Names and types are those of FIX 4.4, and of FIX 5.0 SP2 for fields that came later. 8013 is what
-several venues take in a Logon(A); 7928 and 8000 are self-trade prevention before it was standard.
-Types are FIX data types, upper case; protocols/fix_validation.py checks their values.
+Names and types are those of FIX 4.4, and of FIX 5.0 SP2 for fields that came later. Several venues
+use 8013 in a Logon(A); 7928 and 8000 are self-trade prevention before it was standard. Types are
+FIX data types, upper case; protocols/fix_validation.py checks their values.
 """
 
 from __future__ import annotations

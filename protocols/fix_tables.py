@@ -1,4 +1,4 @@
-"""How a version of FIX is written down: one NamedTuple of texts, and the notation of a layout.
+"""The notation for a FIX version: one NamedTuple of texts, and message layouts.
 
 A layout lists the fields of a message, tags separated by blanks. `11!` must be there. `453(448)`
 counts the entries of a repeating group; in the parentheses are the fields of an entry, which keep
@@ -16,13 +16,13 @@ from typing import Final, NamedTuple
 
 
 class VersionTables(NamedTuple):
-    """One version of the standard, as far as we support it; protocols/fix42_tables.py is one."""
+    """The supported part of one FIX version; protocols/fix42_tables.py is an example."""
 
     name: str
-    """`FIX.5.0SP2`, while `begin_string` is what BeginString(8) says: `FIXT.1.1`."""
+    """`FIX.5.0SP2`, whereas `begin_string` is BeginString(8): `FIXT.1.1`."""
     begin_string: str
     appl_ver_id: str
-    """What DefaultApplVerID(1137) says, "" where BeginString(8) says it all."""
+    """DefaultApplVerID(1137); "" if BeginString(8) identifies the version."""
     defined_tags: str
     """The tags of the standard, supported or not: `1-100 102-219`."""
     fields: Mapping[str, str]
@@ -49,7 +49,7 @@ _TOKEN: Final = re.compile(r"\s*(?:([0-9]+)(!?)(\(?)|(\)))\s*")
 
 
 def parse_layout(text: str) -> tuple[LayoutField, ...]:
-    """The fields of a layout. ValueError when the text is none."""
+    """The fields of a layout. Raises ValueError for invalid notation."""
     return _parse_fields(_tokens(text), "")
 
 

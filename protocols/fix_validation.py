@@ -80,10 +80,10 @@ TYPE_CHECKS: Final[dict[str, tuple[Check, str]]] = {
     ),
     "DATA": (lambda value: True, "any bytes"),
 }
-"""Type -> (check, what a value should have been)."""
+"""Type -> (check, description of valid values)."""
 
 FREE_TEXT: Final = frozenset((58, 148))
-"""Text and Headline: for people to read, so any latin-1 character is taken."""
+"""Text and Headline are free text, so any latin-1 character is accepted."""
 
 
 def one_of(values: str, type_name: str) -> Check:
@@ -119,11 +119,11 @@ class MessageRules(NamedTuple):
     fields: dict[int, tuple[int, Check]]
     """Each field, also those inside of groups -> (section, check)."""
     top_level: frozenset[int]
-    """The fields that may stand outside of repeating groups."""
+    """The fields allowed outside repeating groups."""
     groups: dict[int, Group]
     """The tag that counts the entries -> the group."""
     shapes: dict[tuple[int, ...], tuple[tuple[int, Check], ...]]
-    """Tags of messages that were right -> what remains to be checked: clients send few shapes."""
+    """Tags of valid messages -> the value checks that remain. Clients send few shapes."""
 
 
 class FieldTypes:
@@ -204,7 +204,7 @@ _IS_STRING: Final = TYPE_CHECKS["STRING"][0]
 
 
 class SessionRejectReason(IntEnum):
-    """SessionRejectReason(373) of FIX 4.4 and FIXT 1.1; `reject_reason` says what a version has."""
+    """SessionRejectReason(373) of FIX 4.4 and FIXT 1.1; `reject_reason` maps it to a version."""
 
     INVALID_TAG_NUMBER = 0
     REQUIRED_TAG_MISSING = 1
@@ -226,7 +226,7 @@ class SessionRejectReason(IntEnum):
 
 
 class SessionReject(NamedTuple):
-    """Why a message is rejected on session level. `ref_tag` None: no single tag is to blame."""
+    """Why a message is rejected at session level. `ref_tag` is None if no single tag is wrong."""
 
     ref_tag: int | None
     reason: SessionRejectReason
@@ -236,7 +236,7 @@ class SessionReject(NamedTuple):
 class FixDictionary:
     """The supported messages of one version of FIX.
 
-    `name` tells the version, `begin_string` is its BeginString(8) and `appl_ver_id` its
+    `name` is the version, `begin_string` is its BeginString(8) and `appl_ver_id` its
     DefaultApplVerID(1137), "" where there is none.
     """
 
@@ -245,7 +245,7 @@ class FixDictionary:
         self.begin_string = tables.begin_string
         self.appl_ver_id = tables.appl_ver_id
         self.msg_types = frozenset(tables.msg_types.split())
-        """All that the version has, supported or not."""
+        """All MsgTypes of the version, supported or not."""
         types = FieldTypes(tables)
         self._rules = make_rules(tables, types)
         types.keep_only(frozenset(tag for rules in self._rules.values() for tag in rules.fields))
@@ -264,16 +264,16 @@ class FixDictionary:
         return f"{self.names[tag]}({tag})" if tag in self.names else f"tag {tag}"
 
     def reject_reason(self, reason: int) -> int | None:
-        """What SessionRejectReason(373) says in this version; None: leave it out.
+        """This version's SessionRejectReason(373); None: omit the field.
 
-        FIX 4.2 ends at 11 and has no number for "other": Text(58) says it all there.
+        FIX 4.2 ends at 11 and has no code for "other", so only Text(58) gives the reason.
         """
         return int(reason) if reason in self._reject_reasons else None
 
     def validate(self, message: FixMessage) -> SessionReject | None:
-        """What is wrong with a message of a supported MsgType, None when nothing is.
+        """The first error in a message, or None.
 
-        A MsgType that is not supported is only told from one that does not exist (reason 11).
+        For an unsupported MsgType, only its existence in this version is checked (reason 11).
         """
         rules = self._rules.get(message.msg_type)
         if rules is None:
@@ -302,14 +302,14 @@ class FixDictionary:
         return SessionReject(
             35,
             SessionRejectReason.INVALID_MSG_TYPE,
-            f"MsgType(35) {printable(msg_type)} is not one of {self.name}",
+            f"MsgType(35) {printable(msg_type)} is not defined in {self.name}",
         )
 
     def _learn_shape(self, message: FixMessage, rules: MessageRules) -> None:
-        """Remember what is still to be checked of a message with the tags of this right one.
+        """Cache the value checks for messages with the same tags as this valid one.
 
         Any printable value is a STRING. With the same tags in the same order, repeating groups are
-        right when they count what they counted here.
+        valid if their counts are the same.
         """
         value_checks: list[tuple[int, Check]] = []
         for position, tag in enumerate(message.tags):
@@ -322,7 +322,7 @@ class FixDictionary:
         rules.shapes[message.tags] = tuple(value_checks)
 
     def _explain(self, message: FixMessage, rules: MessageRules) -> SessionReject | None:
-        """Look at every field in wire order and name the first thing that is wrong."""
+        """Check every field in wire order and return the first error."""
         if isinstance(message, LongMessage):
             return SessionReject(
                 None,
@@ -345,7 +345,7 @@ class FixDictionary:
                 return SessionReject(
                     tag,
                     SessionRejectReason.TAG_NOT_DEFINED_FOR_MESSAGE,
-                    f"{self.field_name(tag)} stands outside of its repeating group",
+                    f"{self.field_name(tag)} is outside its repeating group",
                 )
             if tag in seen:
                 return SessionReject(
@@ -360,7 +360,7 @@ class FixDictionary:
                 return SessionReject(
                     tag,
                     SessionRejectReason.TAG_OUT_OF_ORDER,
-                    f"{self.field_name(tag)} belongs into the {place}, before the fields there",
+                    f"{self.field_name(tag)} is out of order; it belongs in the {place}",
                 )
             last_section = section
             position += 1
@@ -379,7 +379,7 @@ class FixDictionary:
         )
 
     def _explain_field(self, tag: int, value: str, rules: MessageRules) -> SessionReject | None:
-        """What is wrong with one field by itself."""
+        """Check one field by itself."""
         name = self.field_name(tag)
         if tag not in self.names and tag not in self._defined_tags:
             return SessionReject(
@@ -414,7 +414,7 @@ class FixDictionary:
         return SessionReject(
             tag,
             SessionRejectReason.VALUE_OUT_OF_RANGE,
-            f"{name} {printable(value)} is none of {' '.join(self.enumerations[tag])}",
+            f"{name} {printable(value)} is not one of {' '.join(self.enumerations[tag])}",
         )
 
     def _walk_group(
@@ -462,7 +462,7 @@ class FixDictionary:
             return SessionReject(
                 group.count_tag,
                 SessionRejectReason.WRONG_NUM_IN_GROUP,
-                f"{self.field_name(group.count_tag)} says {count}, the message has {found}",
+                f"{self.field_name(group.count_tag)} is {count}, but the message has {found}",
             )
         return (self._missing_in_entry(group, seen) if found else None) or position
 
@@ -477,7 +477,7 @@ class FixDictionary:
     def _misplaced_in_entry(
         self, tag: int, last_tag: int, group: Group, seen: set[int]
     ) -> SessionReject | None:
-        """What is wrong with the place of a field that is not the first of its entry."""
+        """Check the position of a field that is not the first of its entry."""
         if tag in seen:
             return SessionReject(
                 tag,
@@ -489,8 +489,8 @@ class FixDictionary:
             return SessionReject(
                 tag,
                 SessionRejectReason.GROUP_FIELDS_OUT_OF_ORDER,
-                f"{self.field_name(tag)} must stand before {self.field_name(last_tag)} in an entry"
-                f" of {self.field_name(group.count_tag)}",
+                f"{self.field_name(tag)} must precede {self.field_name(last_tag)} in an entry of "
+                f"{self.field_name(group.count_tag)}",
             )
         return None
 
@@ -507,23 +507,23 @@ class FixDictionary:
 
 
 def _without_tag(fields: list[tuple[int, str]]) -> SessionReject:
-    """What is wrong with the first field that does not begin with a tag."""
+    """The error for the first field that does not start with a tag."""
     position = next(position for position, (tag, _) in enumerate(fields) if tag == 0)
     found = fields[position][1]
     if "=" in found:
         return SessionReject(
             None,
             SessionRejectReason.INVALID_TAG_NUMBER,
-            f"field {printable(found)} does not begin with a tag number and =",
+            f"field {printable(found)} does not start with a tag number and =",
         )
     return SessionReject(
         fields[position - 1][0],
         SessionRejectReason.VALUE_CONTAINS_SOH,
-        f"{printable(found)} is no field: it has no =, or the value before it contains SOH",
+        f"{printable(found)} is not a field: it has no =, or the value before it contains SOH",
     )
 
 
 def printable(value: str) -> str:
-    """A value as it may stand in Text(58): ASCII, without control characters, not too long."""
+    """A value quoted for Text(58): ASCII, without control characters, truncated."""
     shown = "".join(c if " " <= c <= "~" else "?" for c in value[:40])
     return f"'{shown}...'" if len(value) > 40 else f"'{shown}'"

@@ -3,11 +3,11 @@
     encode(AddOrder(...)) -> bytes          decode(bytes) -> AddOrder(...) | ItchError
 
 `encode` and `decode` work for all 23 types from one table of layouts. The types that make up nearly
-all of a day (A E D U X P) have an encoder and a decoder of their own, which tests hold equal to the
-table. Who wants plain numbers, of every message of a day, has a `body_decoder` from the same table.
-A message is exactly as long as its type says: shorter or longer is an ItchError, as are unknown
-types and text that is not printable ASCII. Whether a code ("market category M") is known is not
-judged here, because new editions add codes; whoever acts on a field judges it.
+all of a day (A E D U X P) have an encoder and a decoder of their own, which tests compare with the
+table. `body_decoder` returns raw fields, for readers of a whole day. A message is exactly as long
+as its type says: shorter or longer is an ItchError, as are unknown types and text that is not
+printable ASCII. Codes such as the market category are not validated, because new editions add
+codes.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class ItchError(ValueError):
 
 
 LayoutError: Final = struct.error
-"""What a `body_decoder` and the encoders of single types raise; `check` says it in words."""
+"""Raised by a `body_decoder` and by the packers of single types; `check` gives the reason."""
 
 
 # Message class, type, total length, struct formats of the body in field order.
@@ -116,7 +116,7 @@ def stock_field(symbol: str) -> bytes:
 
 
 class _Layout:
-    """How one message type lies on the wire."""
+    """The wire layout of one message type."""
 
     __slots__ = ("_code", "_message_class", "_struct", "_text_fields")
 
@@ -180,15 +180,15 @@ def decode(data: bytes) -> Message:
 
 
 def decode_by_table(data: bytes) -> Message:
-    """As `decode`, without the fast decoders: what tests compare them with."""
+    """Like `decode`, without the fast decoders; tests compare the two."""
     check(data)
     return _LAYOUT_BY_CODE[data[0]].decode(data)
 
 
 def body_decoder(message_type: str) -> Callable[[bytes], tuple[Any, ...]]:
-    """What turns a message of a type into a tuple: its stock locate, and the fields that come
-    after the timestamp in its class, text as bytes with all blanks. The tuple is not looked at any
-    further. Raises LayoutError when the length is wrong; the type is not looked at."""
+    """A function from a message of this type to a tuple: the stock locate and the fields after the
+    timestamp, with text as padded bytes. It raises LayoutError for a wrong length and checks
+    nothing else."""
     return _struct(_LOCATE_ONLY, message_type).unpack
 
 
@@ -217,12 +217,12 @@ def placed_order_of(data: bytes) -> int | None:
 
 
 def is_well_formed(data: bytes) -> bool:
-    """True when `data` has a known type and that type's length. Cheap; text is not looked at."""
+    """Whether `data` has a known type and that type's length. Text fields are not checked."""
     return _LENGTHS_BY_CODE.get(data[:1]) == len(data)
 
 
 def are_well_formed(messages: Sequence[bytes]) -> bool:
-    """True when each of them is; for those of a whole datagram, at a third of the cost."""
+    """Whether all messages are well formed, at a third of the cost of single checks."""
     length_of = _LENGTHS_BY_CODE.get
     return [length_of(message[:1]) for message in messages] == [*map(len, messages)]
 
@@ -235,7 +235,7 @@ def check(data: bytes) -> None:
         raise ItchError("empty message: at least the type byte is needed")
     length = _LENGTHS_BY_CODE.get(data[:1])
     if length is None:
-        raise ItchError(f"message type {data[:1]!r}: known are {' '.join(LENGTHS)}")
+        raise ItchError(f"message type {data[:1]!r}: must be one of {' '.join(LENGTHS)}")
     raise ItchError(f"message type {chr(data[0])}: {len(data)} bytes, must be {length}")
 
 
@@ -255,10 +255,10 @@ def decode_end_of_snapshot(data: bytes) -> int:
     and nothing else."""
     digits = data[1:].strip(b" ")
     if len(data) != END_OF_SNAPSHOT_LENGTH or data[:1] != b"G" or not digits.isdigit():
-        raise ItchError(f"{data[:40]!r} is no End of Snapshot: G and 20 characters with a number")
+        raise ItchError(f"{data[:40]!r} is not an End of Snapshot: G and a number in 20 characters")
     number = int(digits)
     if not 0 < number < 1 << 64:
-        raise ItchError(f"End of Snapshot says {number}: must be 1 to {(1 << 64) - 1}")
+        raise ItchError(f"End of Snapshot number {number}: must be 1 to {(1 << 64) - 1}")
     return number
 
 

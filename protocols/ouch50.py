@@ -6,13 +6,12 @@
 A letter means one thing inbound and another outbound, so there are two decoders. One table of
 layouts codes everything. A message has a fixed part and, most of them, an appendage
 (protocols/ouch50_appendage.py): `u16 length` and elements. In some messages the length is always
-there, in others ("optional") the message may end before it, and is so encoded when there is nothing
-to say. A message is exactly as long as type and appendage say: shorter or longer is an Ouch50Error,
-as are unknown types and text that is not printable ASCII. Codes are passed through unjudged.
+there, in others ("optional") the message may end before it, and is so encoded when the appendage is
+empty. Type and appendage determine the exact length: shorter or longer is an Ouch50Error, as are
+unknown types and text that is not printable ASCII. Codes are not validated.
 
-For a gateway, which has little time: the raw fields of plain messages are in
-protocols/ouch50_plain.py, encoders that answer from the bytes of an order in
-protocols/ouch50_outbound.py.
+The gateway uses faster paths: raw fields of plain messages in protocols/ouch50_plain.py, encoders
+that answer from the bytes of an order in protocols/ouch50_outbound.py.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ from protocols.ouch50_fields import (
 from protocols.ouch50_messages import InboundMessage, OutboundMessage
 
 ENTER_TAIL_OFFSET = 26
-"""Where, in an Enter Order, begins what an answer repeats: its Time in Force."""
+"""The offset in an Enter Order from which an answer repeats it: its Time in Force."""
 REPLACE_TAIL_OFFSET = 21
 """The same in a Replace Order."""
 
@@ -127,7 +126,7 @@ def decode_appended(data: bytes, offset: int) -> Appendage:
         raise AppendageError(f"appendage length of {found + 2} bytes: must be 2")
     length = data[offset] << 8 | data[offset + 1]
     if length != found:
-        raise AppendageError(f"appendage says {length} bytes and has {found}")
+        raise AppendageError(f"appendage length is {length}, but {found} bytes follow")
     return decode_appendage(data[offset + 2 :]) if length else NO_APPENDAGE
 
 
@@ -138,7 +137,7 @@ def encode_appended(appendage: Appendage) -> bytes:
 
 
 class _Layout(Generic[_Message]):
-    """How one message type lies on the wire."""
+    """The wire layout of one message type."""
 
     __slots__ = ("_appended", "_code", "_length", "_message_class", "_struct", "_text_fields")
 
@@ -241,4 +240,4 @@ def decode_outbound(data: bytes) -> OutboundMessage:
 def _unknown_type(data: bytes, lengths: dict[str, int]) -> Ouch50Error:
     if not data:
         return Ouch50Error("empty message: at least the type byte is needed")
-    return Ouch50Error(f"message type {data[:1]!r}: known are {' '.join(lengths)}")
+    return Ouch50Error(f"message type {data[:1]!r}: must be one of {' '.join(lengths)}")

@@ -25,8 +25,6 @@ _AIQ_CANCELED = struct.Struct(">cQIIcIQcc")
 _EXECUTED = struct.Struct(">cQIIQcQ")
 _BROKEN_TRADE = struct.Struct(">cQIQc14s")
 _REJECTED = struct.Struct(">cQIH14s")
-_NUMBER_ONLY = struct.Struct(">cQI")
-_PRIORITY_UPDATE = struct.Struct(">cQIQcQ")
 _MODIFIED = struct.Struct(">cQIcI")
 
 _NONE = b"\x00\x00"
@@ -166,31 +164,6 @@ def encode_rejected(
     """J. `cl_ord_id` is the 14 bytes of the tail of what is refused."""
     return (
         _REJECTED.pack(b"J", timestamp, user_ref_num, reason, cl_ord_id) + _OPTIONAL[user_ref_idx]
-    )
-
-
-def encode_cancel_pending(timestamp: int, user_ref_num: int, user_ref_idx: int = 0) -> bytes:
-    """P."""
-    return _NUMBER_ONLY.pack(b"P", timestamp, user_ref_num) + _OPTIONAL[user_ref_idx]
-
-
-def encode_cancel_reject(timestamp: int, user_ref_num: int, user_ref_idx: int = 0) -> bytes:
-    """I."""
-    return _NUMBER_ONLY.pack(b"I", timestamp, user_ref_num) + _OPTIONAL[user_ref_idx]
-
-
-def encode_order_priority_update(
-    timestamp: int,
-    user_ref_num: int,
-    price: int,
-    display: bytes,
-    order_reference_number: int,
-    user_ref_idx: int = 0,
-) -> bytes:
-    """T."""
-    return (
-        _PRIORITY_UPDATE.pack(b"T", timestamp, user_ref_num, price, display, order_reference_number)
-        + _OPTIONAL[user_ref_idx]
     )
 
 

@@ -1,29 +1,24 @@
-"""All that the gateway has on one client: its FIX session, store, connection, open commands.
+"""The gateway's state for one client: FIX session, store, connection and open commands.
 
-With `reset_daily` both directions of a session start at 1 again with each trading period, whether
-the client is connected or not. Reports from then on have numbers of the new period, and messages of
-the old one are forgotten. Reports that were made while the client was away are the first of the new
-numbers. The store names the period of its numbers, so a gateway that was down at the time makes up
-for it when it starts.
+With `reset_daily`, both directions of a session restart at 1 with each trading period, whether or
+not the client is connected. Messages of the old period are discarded, except reports made while the
+client was disconnected: they become the first messages of the new period. The store records its
+period, so a gateway that was down at the change restarts the numbers when it starts.
 
-The cluster remembers the highest MsgSeqNum of each session that became a command, and does not
-know of periods. The first OpenSession of the new numbers has its reset flag set. Until the cluster
-has carried that out, the store says that the reset is owed:
-1. The store starts a new file, which contains the debt and replaces the old one in one step. A
-   gateway that is killed before that finds the old period, and starts the new one again.
-2. Each OpenSession sets the flag for as long as the reset is owed. A gateway that is killed before
-   it has read the SessionOpened sets it again. No order of the new numbers is a command by then,
-   since the Logon has no answer.
-3. With the SessionOpened the store writes that nothing is owed. That is in the file before the
-   Logon is answered, and only then can an order of the new numbers become a command.
-If orders came before step 3 was written, a killed gateway would reset a second time: the cluster
-would forget what it has carried out, and the client would be asked for the order again. If step 3
-were written before the SessionOpened, a killed gateway might never reset, and the new numbers would
-be too low for the cluster.
+The cluster keeps each session's highest MsgSeqNum that became a command and knows no periods. The
+first OpenSession with new numbers sets the reset flag. Until the cluster has applied it, the store
+records a pending reset:
+1. The store atomically replaces its file with one that records the pending reset. A gateway killed
+earlier finds the old period and starts the new one again.
+2. Every OpenSession sets the flag while the reset is pending, also after a crash. No order with a
+new number is a command yet, because the Logon is unanswered.
+3. On SessionOpened the store clears the pending reset, before the Logon is answered.
+If orders preceded step 3, a killed gateway would reset twice: the cluster would forget applied
+orders and the client would be asked for them again. If step 3 preceded SessionOpened, a killed
+gateway might never reset, and the cluster would find the new numbers too low.
 
-A command that has no answer yet when the period starts was sent under a number that nobody can ask
-for any more. It stays with the cluster, ahead of the OpenSession, and its reports belong to the new
-period.
+A command that is unanswered when the period starts has a number that can no longer be requested. It
+stays queued ahead of the OpenSession, and its reports belong to the new period.
 """
 
 from __future__ import annotations
@@ -66,11 +61,10 @@ class TimedEvent(NamedTuple):
 class ClientSession:
     """One configured client. Lives as long as the gateway.
 
-    `leaving` is the connection on which the session has ended, while the client may still close it.
-    `opening` is the number of the OpenSession that waits for its answer since `opening_since_ns`,
-    `verdict` the latest SessionOpened or SessionRefused seen meanwhile (it may answer an older
-    OpenSession: only when `opening` counts as answered it is certain), `held` the events that came
-    after the verdict.
+    `leaving` is the connection of an ended session until the client closes it. `opening` is the
+    number of the OpenSession that is unanswered since `opening_since_ns`. `verdict` is the latest
+    SessionOpened or SessionRefused since then; it may answer an older OpenSession and is final only
+    when `opening` is answered. `held` are the events after the verdict.
     """
 
     def __init__(
@@ -82,7 +76,9 @@ class ClientSession:
     ) -> None:
         self.settings = settings
         self.store = store
-        if not store.unsent_from:  # killed while the client was logged on: it got all that is here
+        if (
+            not store.unsent_from
+        ):  # killed while the client was logged on: all messages count as sent
             store.append_unsent(store.next_out)
         self.fix = FixSession(
             Role.ACCEPTOR,
@@ -109,7 +105,7 @@ class ClientSession:
         self.verdict: TimedEvent | None = None
         self.held: list[TimedEvent] = []
         self.is_open_in_cluster = False
-        self.close_is_owed = False
+        self.close_pending = False
         self._gateway = gateway
         self._day_began_ns = 0
         self._describe_sender()
@@ -129,7 +125,7 @@ class ClientSession:
         )
 
     def begin_trading_day(self, transact_time: str) -> None:
-        """ClOrdIDs are free again, and orders from before this time are none of this day."""
+        """Start a trading day: ClOrdIDs are free again, and older resent orders are rejected."""
         self._day_began_ns = parse_utc_timestamp(transact_time) or 0
         self._describe_sender()
 
@@ -137,34 +133,33 @@ class ClientSession:
 
     @property
     def version(self) -> str:
-        """The name of the version of FIX that the numbers are in, "" when that is not decided yet:
-        by the first Logon, or by a report before that."""
+        """The FIX version of the current numbers; "" until the first Logon or report decides it."""
         numbering = self.store.numbering
         return "" if numbering.is_version_open else numbering.version
 
     def version_problem(self, name: str) -> str | None:
-        """Why a Logon that keeps the numbers cannot have this version, as a sentence."""
+        """Text(58) if a Logon that keeps the numbers cannot use this version, else None."""
         if self.version in {"", name}:
             return None
         return (
-            f"This session speaks {self.version}; to begin anew with {name} log on"
-            " with ResetSeqNumFlag(141)=Y"
+            f"This session uses {self.version}; to change to {name}, log on with "
+            "ResetSeqNumFlag(141)=Y"
         )
 
     def set_version(self, version: str) -> None:
-        """Remember in which version of FIX the session goes on."""
+        """Set and store the session's FIX version."""
         self.fix.speak(version)
         numbering = self.store.numbering._replace(version=version, is_version_open=False)
         self.store.append_numbering(numbering)
         self._describe_sender()
 
-    # ---- numbers that start at 1 again ----
+    # ---- restarts of the numbers ----
 
     def reset_numbers(self, event_seq: int, version: str) -> None:
         """A Logon restarts the numbers at 1, in this version of FIX; events up to `event_seq`
         belong to the earlier numbers."""
         numbering = self.store.numbering._replace(
-            version=version, is_reset_owed=False, is_version_open=False
+            version=version, reset_pending=False, is_version_open=False
         )
         self.store.reset(event_seq, numbering)
         self.fix.speak(version)
@@ -172,29 +167,29 @@ class ClientSession:
         self._describe_sender()
 
     def restart_numbers(self, event_seq: int, period_s: int, sending_time: str) -> None:
-        """Restart the numbers at 1 for another reason than a Logon; nobody is connected.
+        """Restart the numbers at 1 without a Logon, while no client is connected.
 
-        Events up to `event_seq` belong to the earlier numbers. Reports that have not been sent are
-        the first messages of the new ones, in the version of the old ones. The reset is owed to the
-        cluster: see the top of this file.
+        Events up to `event_seq` belong to the earlier numbers. Unsent reports become the first new
+        messages and keep their FIX version. The reset in the cluster stays pending: see the module
+        docstring.
         """
         assert self.connection is None, f"{self.settings.comp_id} is connected"
-        self.let_go()
+        self.detach_leaving()
         store = self.store
         unsent = self._unsent_reports()
         numbering = store.numbering._replace(
-            period_s=period_s, is_reset_owed=True, is_version_open=not unsent
+            period_s=period_s, reset_pending=True, is_version_open=not unsent
         )
         store.reset(event_seq, numbering, self._renumbered(unsent, sending_time))
         if not unsent:
             store.append_unsent(1)
         self.fix.restart_numbers(period_s * NS_PER_SECOND)
         self._describe_sender()
-        self.unanswered.clear()  # the numbers they came with are gone
+        self.unanswered.clear()  # their numbers no longer exist
 
     def _unsent_reports(self) -> list[int]:
-        """The numbers of the reports that were made while the client was away. Of a client that
-        never comes only the last ones are kept: its store must not grow from day to day."""
+        """The numbers of reports made while the client was disconnected. Only the latest are kept,
+        so the store of a client that never connects does not grow from day to day."""
         first, last = self.store.unsent_from, self.store.next_out - 1
         if first > last:
             return []
@@ -204,7 +199,7 @@ class ClientSession:
         limit = self._gateway.max_backlog_messages
         if len(reports) > limit:
             logger.warning(
-                "%s has been away for %d reports; the first %d are forgotten",
+                "%s missed %d reports while disconnected; the first %d are discarded",
                 self.settings.comp_id,
                 len(reports),
                 len(reports) - limit,
@@ -220,20 +215,20 @@ class ClientSession:
                 yield message.event_seq, possible_resend(message.frame, seq, sending_time)
 
     def set_numbering(self, numbering: Numbering) -> None:
-        """Write down at once what belongs to the numbers, which go on."""
+        """Store and flush changed properties of the current numbers."""
         self.store.append_numbering(numbering)
         self.store.flush()
 
     # ---- connections ----
 
     def note_unsent(self) -> None:
-        """The client goes without the messages that it still had to get. If it was not logged on
-        yet, it misses what it missed before."""
+        """Record the first message that the client has not received. If it was not logged on yet,
+        the earlier mark stays."""
         if not self.store.unsent_from:
             self.store.append_unsent(self.fix.unsent_from)
 
-    def let_go(self) -> None:
-        """The session goes on, without the connection on which it has ended."""
+    def detach_leaving(self) -> None:
+        """Detach the connection on which the session ended."""
         if self.leaving is not None:
             self.leaving.session = None
             self.leaving = None

@@ -1,4 +1,4 @@
-"""One TCP connection of a FIX session: bytes to messages, and what its session sends to bytes."""
+"""One TCP connection of a FIX session: decodes received bytes and writes the session's output."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ from gateway.fix.session_layer.session import FixSession, Traffic
 from protocols.fix import FixDecoder, FixMessage
 
 _PIECE_BYTES = 64 << 10
-"""Decoded and acted on before others have their turn: some hundred orders. Their answers are one
-write; a client that stops reading for a while and gets much smaller ones is slow for good."""
+"""Bytes decoded in one turn of the loop: some hundred orders, answered by one write. With much
+smaller writes, a client that pauses reading stays slow afterwards."""
 _KEEPALIVE = (
     (socket.TCP_KEEPIDLE, 30),
     (socket.TCP_KEEPINTVL, 10),
     (socket.TCP_KEEPCNT, 3),
     (socket.TCP_USER_TIMEOUT, 60_000),
 )
-"""A client whose machine died is gone after a minute (s, s, probes, ms). With a HeartBtInt(108) of
-an hour its session would take until then to notice, and nobody else may log on as this client. The
-last is for one that died with a report on its way: Linux sends no probes until that has arrived."""
+"""Detects a dead client machine within a minute (s, s, probes, ms). With a HeartBtInt(108) of an
+hour the session would stay occupied that long. The last option covers a client that died with
+unacknowledged data, for which Linux sends no probes."""
 
 Inbox: TypeAlias = deque[tuple[FixMessage, int]]
-"""Messages in the order of arrival, each with the time at which it came."""
+"""Messages in order of arrival, each with its arrival time."""
 
 
 class Endpoint(Protocol):
-    """Whose connections these are: the order entry of a gateway, or a client."""
+    """The owner of connections: a gateway's order entry, or a client."""
 
     traffic: Traffic
     max_message_bytes: int
@@ -44,30 +44,31 @@ class Endpoint(Protocol):
     def connection_opened(self, connection: Connection) -> None: ...
     def connection_lost(self, connection: Connection) -> None: ...
     def take(self, connection: Connection, inbox: Inbox) -> None:
-        """Remove from the left what can be dealt with now. drain() lets it go on with the rest."""
+        """Process and remove messages from the left while possible. drain() offers the rest
+        again."""
 
 
 class Connection(asyncio.Protocol):
     """Reads as fast as its endpoint takes messages, and writes what its session has to send.
 
-    Behind a Logout it reads on until the client has closed the connection. What the client has sent
-    meanwhile would otherwise meet a closed socket, and the answer to that can destroy messages that
-    the client has not read yet, the Logout among them.
+    After a Logout it keeps reading until the client closes. Otherwise late data would meet a closed
+    socket, and the resulting TCP reset could destroy messages that the client has not read,
+    including the Logout.
     """
 
     def __init__(self, endpoint: Endpoint) -> None:
         self.session: FixSession | None = None
-        """Whose messages go out here."""
+        """The session that writes to this connection."""
         self.is_logged_on = False
         self.was_password_checked = False
-        """The one in its Logon: right, or the session says that it is wrong."""
+        """The Logon's password is right, or the session will report that it is wrong."""
         self.peer = ""
         self.names: Names = frozenset()
-        """Those in the client's certificate, if it has shown one."""
+        """The names in the client's certificate, if it presented one."""
         self.opened_ns = 0
         self.closing_since_ns = 0
         self.is_reading_paused = False
-        """While the endpoint does not listen to this client."""
+        """True while the endpoint does not read from this client."""
         self._endpoint = endpoint
         self._decoder = FixDecoder(endpoint.max_message_bytes, returns_long_messages=True)
         self._transport: asyncio.Transport | None = None
@@ -75,10 +76,10 @@ class Connection(asyncio.Protocol):
         self._unread = b""
         self._received_ns = 0
         self._reads_later = False
-        """Whether a later turn of the loop goes on with `_unread`."""
+        """Whether a later turn of the loop continues with `_unread`."""
         self._writes_later = False
-        """Whether a later turn of the loop goes on with what the session has."""
-        self._strangers_room = endpoint.max_message_bytes
+        """Whether a later turn of the loop continues writing."""
+        self._bytes_before_logon = endpoint.max_message_bytes
         self._is_writing_paused = False
         self._is_over = False
         """Nothing more is read, or written."""
@@ -88,7 +89,7 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports do not derive from asyncio's.
         self._transport = stream = cast(asyncio.Transport, transport)
-        name = transport.get_extra_info("peername")  # None when it has gone already
+        name = transport.get_extra_info("peername")  # None if already disconnected
         self.peer = ":".join(map(str, name[:2])) if name else "unknown"
         self.names = names_of(transport)
         connected: socket.socket | None = transport.get_extra_info("socket")
@@ -130,8 +131,8 @@ class Connection(asyncio.Protocol):
     # ---- reading ----
 
     def drain(self) -> None:
-        """Work through what was received, a piece in each turn of the loop, as far as the endpoint
-        takes it."""
+        """Process received data, one piece per turn of the loop, as far as the endpoint accepts
+        it."""
         inbox = self._inbox
         if inbox:
             self._endpoint.take(self, inbox)
@@ -154,15 +155,14 @@ class Connection(asyncio.Protocol):
         self.drain()
 
     def _may_read_on(self) -> bool:
-        """Whether there is more to decode: of who has not logged on no more than a Logon can
-        have."""
-        return bool(self._unread) and (self.is_logged_on or self._strangers_room > 0)
+        """Whether to decode more. Before logon, only the maximum size of one message is decoded."""
+        return bool(self._unread) and (self.is_logged_on or self._bytes_before_logon > 0)
 
     def _next_piece(self) -> bytes:
-        size = _PIECE_BYTES if self.is_logged_on else min(_PIECE_BYTES, self._strangers_room)
+        size = _PIECE_BYTES if self.is_logged_on else min(_PIECE_BYTES, self._bytes_before_logon)
         piece, self._unread = self._unread[:size], self._unread[size:]
         if not self.is_logged_on:
-            self._strangers_room -= len(piece)
+            self._bytes_before_logon -= len(piece)
         return piece
 
     def _decode(self, data: bytes) -> None:
@@ -208,24 +208,24 @@ class Connection(asyncio.Protocol):
     # ---- ending ----
 
     def finish(self, now_ns: int, *, is_logged_out: bool = False) -> None:
-        """Close once what was written is out. `is_logged_out`: the last of it is a Logout, and the
-        client closes; what it still has to get goes on."""
+        """Close after the written data is sent. With `is_logged_out`, the data ends with a Logout:
+        the client closes the connection, and its remaining messages are still sent."""
         self.closing_since_ns = now_ns or 1
         if not is_logged_out:
             self.close()
             return
         if not self.is_logged_on:
             self.session = None
-        self._read_later()  # what has come behind the message that ended the session
+        self._read_later()  # data after the message that ended the session
 
     def close(self) -> None:
-        """Close once what was written is out. Nothing is read any more."""
+        """Stop reading, and close after the written data is sent."""
         self._end()
         if self._transport is not None:
             self._transport.close()
 
     def abort(self) -> None:
-        """Close at once, whatever has not been written."""
+        """Close at once and discard unsent data."""
         self._end()
         if self._transport is not None:
             self._transport.abort()

@@ -1,4 +1,4 @@
-"""What the order entry counts, and what Prometheus says about it."""
+"""Counters of the FIX gateway and their help texts for Prometheus."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from gateway.fix.session_layer.session import Traffic
 
 @dataclass(slots=True)
 class Counters(Traffic):
-    """What has happened since the start."""
+    """Totals since the start of the process."""
 
     connections: int = 0
     connections_refused: int = 0
@@ -25,18 +25,18 @@ class Counters(Traffic):
 
 
 HELP: Final = {
-    "messages_in": "FIX messages received, garbled ones left out",
+    "messages_in": "FIX messages received, excluding garbled ones",
     "messages_out": "FIX messages sent for the first time",
     "garbled": "Messages ignored because BodyLength, CheckSum or the first fields were wrong",
     "resent": "Messages sent again, gap fills included",
     "connections": "TCP connections accepted",
     "connections_refused": "Connections closed before a session was found for them",
     "logons": "Sessions opened",
-    "disconnects": "Connections of a session that ended, however",
+    "disconnects": "Session connections that ended for any reason",
     "commands": "Messages that became commands",
     "answered_by_gateway": "Application messages answered without asking the cluster",
-    "over_limit": "Application messages refused because their session sent too many",
+    "over_limit": "Application messages rejected by the rate limit",
     "batches": "Event batches received from the cluster",
     "events": "Events received from the cluster",
-    "pauses": "Times that a client was not read from because too many commands waited",
+    "pauses": "Times that reading from a client paused because too many commands were waiting",
 }

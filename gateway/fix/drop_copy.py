@@ -1,11 +1,11 @@
-"""The drop copy: sessions that read what other sessions are told about their orders, and send none.
+"""The drop copy: read-only sessions that receive the order reports of other sessions.
 
-A risk desk or a clearing firm sees each order, trade and cancel of the sessions it may watch, over
-FIX or OUCH, at whatever gateway. Each report is a copy with OnBehalfOfCompID(115), whose order it
-is, and CopyMsgIndicator(797)=Y where the version knows it. ExecID(17) is that of the original.
+A risk desk or clearing firm sees each order, trade and cancel of the sessions that it may watch,
+whichever protocol and gateway they use. Each copy has OnBehalfOfCompID(115), the order's session,
+and CopyMsgIndicator(797)=Y if the version defines it. ExecID(17) is that of the original.
 
-The sessions live in this gateway only: the cluster has nothing to open for them. Everything since
-the first event of the log is in their stores, so that a client may ask for the whole day again.
+The sessions exist only in this gateway, not in the cluster. Their stores start with the oldest
+event that the nodes kept, so a client can request the day again.
 """
 
 from __future__ import annotations
@@ -40,8 +40,7 @@ COPIED_KINDS: Final = frozenset(
         EventKind.LIMIT_NEARED,
     )
 )
-"""What is copied: what happened to orders, limits that are near, who may not trade; and no answers
-to questions."""
+"""Order events, limit warnings and status changes are copied; answers to queries are not."""
 _WITHOUT_MARK: Final = (
     int(EventKind.CANCEL_REJECTED),
     int(EventKind.STATUS_SET),
@@ -54,12 +53,11 @@ _MEMOS: Final = {
     int(EventKind.ORDER_REPLACED): OrderReplaced._fields.index("memo"),
     int(EventKind.ORDER_REJECTED): OrderRejected._fields.index("memo"),
 }
-"""Where an event has the memo of a request, which of an OUCH order is the end of the message."""
+"""The position of the memo in an event. The memo of an OUCH order is the end of its message."""
 
 
 def _secondary_cl_ord_id(event: Event) -> str:
-    """SecondaryClOrdID(526): the ClOrdID that an OUCH client gave its order. In ClOrdID(11) stands
-    the UserRefNum, by which the exchange knows it."""
+    """SecondaryClOrdID(526): the ClOrdID of an OUCH order. ClOrdID(11) holds its UserRefNum."""
     place = _MEMOS.get(event[0], len(event))
     memo = event[place] if place < len(event) else b""
     if memo[:1] == b"O":
@@ -72,8 +70,7 @@ def _secondary_cl_ord_id(event: Event) -> str:
 
 
 class DropCopy(OrderEntry):
-    """All drop copy sessions of one gateway. The cluster knows nothing of them, and is asked
-    nothing."""
+    """All drop copy sessions of one gateway. They submit no commands."""
 
     def _owners(self, client: FixSessionSettings) -> tuple[str, ...]:
         """The trading sessions that it watches."""
@@ -81,17 +78,17 @@ class DropCopy(OrderEntry):
 
     @property
     def queue_capacity(self) -> int:
-        """Nothing is asked of the cluster."""
+        """A drop copy submits no commands."""
         return 1
 
     def close_left_open(self) -> None:
-        """The cluster knows nothing of these sessions."""
+        """These sessions do not exist in the cluster."""
 
     def _follow_cluster(self, now_ns: int) -> None:
-        """Whether it takes orders is nothing to these sessions."""
+        """Outages of order entry are not reported to these sessions."""
 
     def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
-        """The session is open at once, and all that has been stored is before its Logon."""
+        """Open the session at once; all stored messages precede the Logon's answer."""
         self._flush(session, now_ns)  # before a Logon restarts the numbers
         name, gateway_id = session.settings.comp_id, self.settings.gateway_id
         opened = (int(EventKind.SESSION_OPENED), name, gateway_id, 0)
@@ -101,12 +98,12 @@ class DropCopy(OrderEntry):
     def _deliver(
         self, session: ClientSession, received: Received, now_ns: int, received_ns: int
     ) -> None:
-        """Whatever is not about the session itself is refused."""
+        """Reject every application message."""
         message, seq, _ = received
         if seq in session.store.answered or message.msg_type in REJECTS:
             return
         reason = NOT_AUTHORIZED if session.dialect.copy_msg_indicator else OTHER
-        text = "A drop copy session only reads: it gets copies of the reports of other sessions"
+        text = "A drop copy session is read-only: it receives copies of other sessions' reports"
         answer = business_reject(message, seq, reason, text)
         self._answer(session, answer, seq, format_utc_timestamp(now_ns))
 
@@ -118,7 +115,7 @@ class DropCopy(OrderEntry):
         sending_time: str,
         transact_time: str,
     ) -> None:
-        """Copy the report of an event of COPIED_KINDS; all others are not for this session."""
+        """Copy the report of an event of COPIED_KINDS; ignore other events."""
         if event[0] not in COPIED_KINDS or event_seq <= session.store.last_event_seq:
             return
         dialect = session.dialect
@@ -130,7 +127,7 @@ class DropCopy(OrderEntry):
         self._send(session, msg_type, f"115={event[1]}\x01{body}{mark}", sending_time, event_seq)
 
     def session_facts(self) -> list[dict[str, Any]]:
-        """What /sessions shows: also whom each session reads."""
+        """The content of /sessions, with the sessions that each client watches."""
         return [
             {**facts, "copies_of": list(self.sessions[facts["comp_id"]].settings.copies_of)}
             for facts in super().session_facts()

@@ -11,13 +11,13 @@ again, and one that was lost on the way is asked for with a ResendRequest.
 Exactly once, out: a report is stored with the number of its event before it goes on the socket.
 After a crash the events are read again from a little earlier, and those stored already are skipped.
 
-A Logon is answered when the cluster has opened the session. Events go on meanwhile, and each must
-get its number on the right side of that answer: those before the SessionOpened are numbered before
-it, those behind it are held until the Logon has been answered.
+A Logon is answered when the cluster has opened the session. Events keep arriving meanwhile: those
+before the SessionOpened are numbered before the answer, and later ones are held until the Logon is
+answered.
 
-While the exchange is away (gateway/absence.py) messages do not become commands, but are refused. A
-refusal is in the store, with the number that it answers, before it is sent: a client that has read
-it knows that the message never will become one, even if it has to be sent again after a crash.
+During an outage (gateway/outage.py) the gateway rejects requests. It stores each rejection, with
+the number of the rejected message, before it sends it. So the message never becomes a command, even
+if the client resends it after a crash.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ from urllib.parse import quote
 from cluster.admission.password_checks import PasswordChecks, RunAside, a_turn_later
 from cluster.client import EventBatch, QueueFull
 from cluster.codec import THE_OLDEST
-from gateway.absence import Absence, outdated
 from gateway.control import Refused
+from gateway.fix.admission import ConnectionAdmission
 from gateway.fix.application.open_requests import (
     LISTED_KINDS,
     LONG_ANSWERS,
@@ -53,7 +53,6 @@ from gateway.fix.application.texts import Facts, reject_text
 from gateway.fix.client_session import ClientSession, TimedEvent, Unanswered
 from gateway.fix.connection import Connection, Inbox
 from gateway.fix.counters import Counters
-from gateway.fix.lobby import Lobby
 from gateway.fix.session_layer.logon import logon_problem, unknown_version, version_of
 from gateway.fix.session_layer.schedule import Periods
 from gateway.fix.session_layer.session import (
@@ -68,6 +67,7 @@ from gateway.fix.session_layer.session import (
 from gateway.fix.session_layer.session import Event as SessionEvent
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.fix.session_layer.store import ProgressFile, SessionStore
+from gateway.outage import OutageMonitor, expire_stale
 from gateway.process import CommandQueue
 from oms.commands import CloseSession, CommandKind, OpenSession
 from oms.events import Event, EventKind
@@ -87,19 +87,22 @@ _SESSION_REFUSED: Final = int(EventKind.SESSION_REFUSED)
 _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
 _TRADING_DAY_STARTED: Final = int(EventKind.TRADING_DAY_STARTED)
 _NEWS: Final = "B"
-_NOT_REACHED: Final = "the exchange cannot be reached at the moment"
-"""Why a Logon that the cluster does not answer gets no answer either."""
-_AWAY: Final = "The exchange cannot take requests at the moment"
-_REFUSED: Final = f"{_AWAY}; nothing was entered, send it again later"
-_NEWS_OF_ABSENCE: Final = {
-    True: (_AWAY, "Orders without an answer will be carried out in the next seconds, or refused"),
-    False: ("The exchange takes requests again", "What was refused meanwhile was not entered"),
+_NOT_REACHED: Final = "the exchange is unavailable"
+"""The logged reason for disconnecting a client whose Logon the cluster does not answer."""
+_UNAVAILABLE: Final = "The exchange is temporarily unavailable"
+_REFUSED: Final = f"{_UNAVAILABLE}; the request was not entered. Send it again later"
+_OUTAGE_NEWS: Final = {
+    True: (_UNAVAILABLE, "Unanswered orders will be processed or rejected within the next seconds"),
+    False: (
+        "The exchange is available again",
+        "Requests that were rejected during the outage were not entered",
+    ),
 }
-"""Headline(148) and line of text when the exchange is away, and when it is back."""
+"""Headline(148) and text at the start and the end of an outage."""
 
 
 class OrderEntry:
-    """All sessions of one gateway. Everything runs on one event loop, nothing waits."""
+    """All sessions of one gateway. Everything runs on one event loop and nothing blocks."""
 
     _queue: CommandQueue
 
@@ -114,8 +117,8 @@ class OrderEntry:
     ) -> None:
         """Opens the stores. Raises StoreError when one of them cannot be used.
 
-        `run_aside` does what would stop the loop; without it that is done a turn of the loop later.
-        `observe_latency_ns` is told how long each answer of the cluster took.
+        `run_aside` runs blocking work off the loop; without it that work runs in the next turn.
+        `observe_latency_ns` receives the latency of each answer from the cluster.
         """
         self.settings = settings
         self.clock_ns = clock_ns
@@ -125,9 +128,9 @@ class OrderEntry:
         self.counters = Counters()
         self.traffic: Traffic = self.counters
         self._observe_latency_ns = observe_latency_ns
-        self._absence = Absence()
+        self._outage = OutageMonitor()
         self._stalled: dict[Connection, None] = {}
-        self._waiting: dict[ClientSession, None] = {}  # those with commands without an answer
+        self._waiting: dict[ClientSession, None] = {}  # with unanswered commands
         self._transact_times = UtcTimestampCache()
         self._is_abandoned = False
         settings.data_dir.mkdir(parents=True, exist_ok=True)
@@ -135,7 +138,7 @@ class OrderEntry:
         self.last_event_seq = self._progress.event_seq
         self.sessions: dict[str, ClientSession] = {}
         self._audience: dict[str, tuple[ClientSession, ...]] = {}
-        """Whose events are reported to whom."""
+        """Trading session -> the client sessions that receive its events."""
         for comp_id, client in settings.sessions.items():
             path = settings.data_dir / f"{quote(comp_id, safe='')}.store"
             store = SessionStore(path, sync=settings.store_sync)
@@ -145,41 +148,43 @@ class OrderEntry:
                 self._audience[owner] = (*self._audience.get(owner, ()), session)
         passwords = PasswordChecks(clock_ns, run_aside or a_turn_later(call_soon))
         self._periods = Periods(settings.schedule)
-        self._lobby = Lobby(settings, self.sessions, passwords, self.counters, clock_ns)
+        self._admission = ConnectionAdmission(
+            settings, self.sessions, passwords, self.counters, clock_ns
+        )
 
     def _owners(self, client: FixSessionSettings) -> tuple[str, ...]:
-        """The trading sessions whose events this one is told of: its own."""
+        """The trading sessions whose events this client receives: its own."""
         return (client.comp_id,)
 
     @property
     def from_event_seq(self) -> int:
-        """The first event that may not be in the stores yet. In a new folder that is the oldest
-        there is: nobody was told of any, and stores that were put there skip what they have."""
+        """The first event that may be missing from the stores. A new folder starts with the oldest
+        event kept; stores copied into it skip the events that they have."""
         return self._progress.event_seq + 1 if self._progress.event_seq else THE_OLDEST
 
     @property
     def queue_capacity(self) -> int:
-        """What the command queue must hold: the limit for orders, and room for what cannot wait:
-        messages that came early, books, pages of lists, the opening and closing of sessions."""
+        """The required size of the command queue: the limit for orders, plus commands that cannot
+        wait (early messages, books, pages of lists, opening and closing of sessions)."""
         books = MAX_BOOKS + MAX_SYMBOLS
         per_session = self.settings.max_early_messages + books + MAX_LISTINGS + 2
         return self.settings.max_pending + per_session * len(self.sessions) + 1_000
 
     def attach(self, queue: CommandQueue) -> None:
-        """Name the cluster; to be called once, before anything else."""
+        """Set the command queue. Call it once, before anything else."""
         self._queue = queue
 
     def close_left_open(self) -> None:
-        """To be called when the cluster is ready, before clients connect: an earlier process of
-        this gateway may have died with sessions open, and its clients were disconnected."""
+        """Close sessions that a killed gateway left open. Call it when the cluster is ready, before
+        clients connect."""
         for session in self.sessions.values():
             self._close_in_cluster(session)
 
     # ---- messages of clients ----
 
     def take(self, connection: Connection, inbox: Inbox) -> None:
-        """Take messages in the order of arrival, as long as there is room for them. drain() of the
-        connection brings the others again."""
+        """Process messages in order of arrival while there is room. Connection.drain() offers the
+        rest again."""
         while inbox and self._accept(connection, *inbox[0]):
             if inbox:  # closing the connection has emptied it
                 inbox.popleft()
@@ -187,7 +192,7 @@ class OrderEntry:
             self._flush(self.sessions[connection.session.peer], self.clock_ns())
 
     def _accept(self, connection: Connection, message: FixMessage, received_ns: int) -> bool:
-        """Take a message. False: not now."""
+        """Process a message. Returns False if it must wait."""
         fix = connection.session
         if connection.closing_since_ns:
             self._accept_late(connection, message)
@@ -202,7 +207,7 @@ class OrderEntry:
             self._stalled[connection] = None
             self.counters.pauses += 1
             return False
-        # A message may have waited here for long: its answers are of now.
+        # A message may have waited for long; its answers carry the current time.
         now_ns = self.clock_ns() if connection.is_reading_paused else received_ns
         self._act(session, fix.receive(message, now_ns, received_ns), now_ns, received_ns)
         return True
@@ -210,15 +215,17 @@ class OrderEntry:
     def _accept_first(self, connection: Connection, message: FixMessage, now_ns: int) -> bool:
         self._follow_schedule(now_ns)
         if self._is_full():
-            self._lobby.refuse(connection, "the exchange is not reached, the queue is full", now_ns)
+            self._admission.refuse(
+                connection, "the exchange is unavailable and the queue is full", now_ns
+            )
             return True
-        session = self._lobby.admit(connection, message, now_ns)
+        session = self._admission.admit(connection, message, now_ns)
         if session is not None:
             self._act(session, session.fix.receive(message, now_ns, now_ns), now_ns, now_ns)
-        return not self._lobby.is_checking(connection)
+        return not self._admission.is_checking(connection)
 
     def _accept_late(self, connection: Connection, message: FixMessage) -> None:
-        """A message behind the Logout of one side."""
+        """Process a message that follows a Logout."""
         if connection.session is not None:
             connection.session.receive_late(message)
             connection.flush(self.clock_ns())
@@ -226,9 +233,9 @@ class OrderEntry:
             connection.close()
 
     def _is_full(self, session: ClientSession | None = None) -> bool:
-        """Whether messages must wait where they are: those of this session, or of everybody."""
-        if self._absence.is_long:
-            return False  # there is an answer to everything
+        """Whether the messages of this session, or of all sessions, must wait."""
+        if self._outage.is_long:
+            return False  # every request is rejected at once
         settings = self.settings
         if session is not None and len(session.unanswered) >= settings.max_pending_per_session:
             return True
@@ -237,16 +244,16 @@ class OrderEntry:
     def _act(
         self, session: ClientSession, event: SessionEvent | None, now_ns: int, received_ns: int = 0
     ) -> None:
-        """Act on what a session has found, and on what follows from it; _flush() comes later."""
+        """Handle a session event and all that follow from it. The caller flushes."""
         while event is not None:
             if isinstance(event, Received):
                 self._deliver(session, event, now_ns, received_ns)
             elif isinstance(event, LogonReceived):
-                self._judge_logon(session, event.message, now_ns, received_ns)
+                self._check_logon(session, event.message, now_ns, received_ns)
             elif isinstance(event, LimitIgnored):
                 self._log_out(session, event.text, now_ns)
                 if event.is_over_resends:
-                    session.let_go()
+                    session.detach_leaving()
             elif isinstance(event, Ended):
                 self._disconnect(session, event, now_ns)
             event = session.fix.next_event(now_ns)
@@ -257,13 +264,13 @@ class OrderEntry:
         """Turn an application message into commands, or answer it."""
         message, seq, is_over_limit = received
         if seq in session.store.answered:
-            return  # before a crash; the answer has been stored
+            return  # answered before a crash; the answer is in the store
         sending_time = format_utc_timestamp(now_ns)
         outcome: Outcome
         if is_over_limit:
             self.counters.over_limit += 1
             outcome = business_reject(message, seq, OTHER, session.fix.limit_text)
-        elif self._absence.is_long and message.msg_type in REQUESTS:
+        elif self._outage.is_long and message.msg_type in REQUESTS:
             outcome = business_reject(message, seq, NOT_AVAILABLE, _REFUSED)
         elif message.msg_type in LONG_ANSWERS and (refusal := session.listings.refusal(message)):
             outcome = business_reject(message, seq, OTHER, refusal)
@@ -274,7 +281,7 @@ class OrderEntry:
             return
         if not outcome:
             name, said = session.settings.comp_id, printable(message.get(58) or "")
-            logger.warning("%s rejects message %s: %s", name, message.get(45), said)
+            logger.warning("%s rejected message %s: %s", name, message.get(45), said)
             return
         if message.msg_type in LONG_ANSWERS:
             session.listings.begin(message.msg_type, outcome)
@@ -298,18 +305,18 @@ class OrderEntry:
         event_seq: int = 0,
         answered_seq: int = 0,
     ) -> None:
-        """Store an application message and let it wait for _flush()."""
+        """Store an application message and queue it for _flush()."""
         if session.store.numbering.is_version_open or not session.store.numbering.version:
-            session.set_version(session.fix.dictionary.name)  # it decides before the first Logon
+            session.set_version(session.fix.dictionary.name)  # a report before any Logon decides
         session.fix.send(
             msg_type, body, sending_time, event_seq=event_seq, answered_seq=answered_seq
         )
 
     def _flush(self, session: ClientSession, now_ns: int) -> None:
-        """Store what this turn of the loop made, then give it to the connection."""
+        """Write this turn's messages to the store, then to the connection."""
         store = session.store
-        # Never beyond the first message whose command has no answer: if the process died now,
-        # that command might be lost, and the client must be asked for the message again.
+        # Stop before the first message with an unanswered command: a crash may lose that command,
+        # and the client must then resend the message.
         unanswered = session.unanswered
         through = unanswered[0].seq - 1 if unanswered else session.fix.next_in - 1
         if through != store.received_through:
@@ -322,7 +329,7 @@ class OrderEntry:
 
     # ---- logging on ----
 
-    def _judge_logon(
+    def _check_logon(
         self, session: ClientSession, logon: FixMessage, now_ns: int, received_ns: int
     ) -> None:
         closed = self.settings.schedule.why_closed(now_ns)
@@ -346,9 +353,9 @@ class OrderEntry:
         self._open(session, is_reset=logon.get(141) == "Y", now_ns=now_ns)
 
     def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
-        """Ask the cluster to open the session of an accepted Logon; _decide_opening() follows.
-        `is_reset`: the cluster forgets the earlier MsgSeqNums, as it does when a reset is owed."""
-        if self._absence.is_long:
+        """Ask the cluster to open the session of a valid Logon; _decide_opening() follows. With
+        `is_reset` or a pending reset, the cluster forgets the earlier MsgSeqNums."""
+        if self._outage.is_long:
             self._act(session, session.fix.turn_away(_NOT_REACHED), now_ns)
             return
         command = OpenSession(
@@ -356,17 +363,17 @@ class OrderEntry:
             session.settings.comp_id,
             self.settings.gateway_id,
             session.cancels_on_disconnect,
-            is_reset or session.store.numbering.is_reset_owed,
+            is_reset or session.store.numbering.reset_pending,
         )
         session.opening = self._queue.submit(command)
         session.opening_since_ns = now_ns
         session.verdict = None
         session.is_open_in_cluster = True
-        session.close_is_owed = False
+        session.close_pending = False
         self._waiting[session] = None
 
     def _decide_opening(self, session: ClientSession, now_ns: int) -> None:
-        """The OpenSession has been carried out: answer the Logon."""
+        """Answer the Logon after the cluster has applied the OpenSession."""
         verdict, session.verdict = session.verdict, None
         session.opening = None
         if verdict is None:
@@ -382,10 +389,10 @@ class OrderEntry:
 
     def _accept_logon(self, session: ClientSession, opened: TimedEvent, now_ns: int) -> None:
         self.counters.logons += 1
-        if session.store.numbering.is_reset_owed:
-            # The cluster has forgotten the earlier numbers, too. The store must say so before an
-            # order of the new ones can become a command.
-            session.set_numbering(session.store.numbering._replace(is_reset_owed=False))
+        if session.store.numbering.reset_pending:
+            # The cluster has forgotten the earlier numbers. The store must record that before an
+            # order with a new number becomes a command.
+            session.set_numbering(session.store.numbering._replace(reset_pending=False))
         if session.connection is not None:
             session.connection.is_logged_on = True
         fix, logon = session.fix, session.fix.logon
@@ -432,7 +439,7 @@ class OrderEntry:
         for session in touched:
             self._flush(session, now_ns)
         if self._stalled:
-            self._go_on_with_stalled()
+            self._resume_stalled()
 
     def _on_event(
         self,
@@ -454,7 +461,10 @@ class OrderEntry:
             and event[2] == self.settings.gateway_id
             and session.fix.state is SessionState.ACTIVE
         ):
-            text = "The exchange has closed the session: the gateway was away for too long"
+            text = (
+                "The exchange has closed the session because the gateway was disconnected for "
+                "too long"
+            )
             session.is_open_in_cluster = False
             self._log_out(session, text, self.clock_ns())
 
@@ -466,7 +476,7 @@ class OrderEntry:
         sending_time: str,
         transact_time: str,
     ) -> None:
-        """Tell a session of an event of REPORTED_KINDS."""
+        """Report an event of REPORTED_KINDS to a session."""
         msg_type, body = application_message(
             event, event_seq, transact_time, session.dialect, session.notes
         )
@@ -477,10 +487,10 @@ class OrderEntry:
                 self._queue.submit(next_page)
 
     def _hold(self, session: ClientSession, timed: TimedEvent, sending_time: str) -> None:
-        """An event of a session that waits for its opening.
+        """Handle an event of a session that is being opened.
 
-        A SessionOpened may answer an older OpenSession of this gateway. When another one follows,
-        what was held behind the older one comes before the answer to the Logon after all.
+        A SessionOpened may answer an older OpenSession of this gateway. If another one follows, the
+        events held so far precede the answer to the Logon.
         """
         event, due = timed.event, [timed]
         if event[0] in {_SESSION_OPENED, _SESSION_REFUSED} and event[2] == self.settings.gateway_id:
@@ -499,7 +509,7 @@ class OrderEntry:
             self._on_event(session, event_seq, event, sending_time, transact_time)
 
     def _on_answered(self, session: ClientSession, answered: int, now_ns: int) -> None:
-        """All commands up to number `answered` have been carried out."""
+        """The cluster has applied all commands up to number `answered`."""
         unanswered, first_received_ns = session.unanswered, 0
         while unanswered and unanswered[0].command_number <= answered:
             first_received_ns = first_received_ns or unanswered[0].received_ns
@@ -507,7 +517,7 @@ class OrderEntry:
         if first_received_ns:
             self._observe_latency_ns(now_ns - first_received_ns)
         if session.opening is not None and session.opening <= answered:
-            self._flush(session, now_ns)  # what was numbered before the answer to the Logon
+            self._flush(session, now_ns)  # messages numbered before the Logon's answer
             connection = session.connection
             self._decide_opening(session, now_ns)
             self._flush(session, now_ns)
@@ -516,7 +526,7 @@ class OrderEntry:
         if not unanswered and session.opening is None:
             self._waiting.pop(session, None)
 
-    def _go_on_with_stalled(self) -> None:
+    def _resume_stalled(self) -> None:
         if not self._is_full():
             for connection in list(self._stalled):
                 fix = connection.session
@@ -527,8 +537,7 @@ class OrderEntry:
     # ---- time ----
 
     def on_time(self) -> None:
-        """Heartbeats, time limits, progress; news about outages. To be called about ten times a
-        second."""
+        """Handle heartbeats, timeouts, progress and outages. Call it TICKS_PER_S times a second."""
         if self._is_abandoned:
             return
         now_ns = self.clock_ns()
@@ -536,7 +545,7 @@ class OrderEntry:
         for session in self.sessions.values():
             if session.connection is not None:
                 self._on_time_of(session, session.connection, now_ns)
-        self._lobby.on_time(now_ns)
+        self._admission.on_time(now_ns)
         # Events that are read but not stored must be read again after a crash.
         is_holding = any(session.held for session in self.sessions.values())
         if self.last_event_seq > self._progress.event_seq and not is_holding:
@@ -556,15 +565,15 @@ class OrderEntry:
             if period_s and numbering.period_s == 0:  # numbers go on until the next period
                 session.set_numbering(numbering._replace(period_s=period_s))
             elif numbering.period_s < period_s:
-                text = "A new trading day begins; log on again, with MsgSeqNum(34) 1"
+                text = "A new trading day starts; log on again with MsgSeqNum(34) 1"
                 self._restart_numbers(session, text, period_s, now_ns)
 
     def _on_time_of(self, session: ClientSession, connection: Connection, now_ns: int) -> None:
         fix = session.fix
         if connection.is_reading_paused:
-            fix.heard(now_ns)  # it is we who do not listen
+            fix.heard(now_ns)  # the gateway is not reading, so silence is not the client's fault
         if fix.backlog > self.settings.max_backlog_messages:
-            text = f"The client reads too slowly: {fix.backlog} messages wait for it"
+            text = f"The client reads too slowly: {fix.backlog} messages are queued for it"
             self._log_out(session, text, now_ns)
             connection.abort()
             return
@@ -576,43 +585,44 @@ class OrderEntry:
         self._flush(session, now_ns)
 
     def _follow_cluster(self, now_ns: int) -> None:
-        if self._absence.tick(self._queue.state):
-            self._tell_of_absence(now_ns)
-        if self._absence.outdates_orders:
-            self._queue.change_pending(outdated)
+        if self._outage.tick(self._queue.state):
+            self._report_outage(now_ns)
+        if self._outage.expires_orders:
+            self._queue.change_pending(expire_stale)
         for session in self.sessions.values():
-            if session.close_is_owed and session.connection is None:
+            if session.close_pending and session.connection is None:
                 self._close_in_cluster(session)
 
-    def _tell_of_absence(self, now_ns: int) -> None:
-        """News(B) to everybody; who is logging on is turned away, and who was not listened to gets
-        the refusals."""
-        headline, line = _NEWS_OF_ABSENCE[self._absence.is_long]
+    def _report_outage(self, now_ns: int) -> None:
+        """Send News(B) to all sessions, disconnect clients that are logging on, and resume paused
+        connections so that they get their rejections."""
+        headline, line = _OUTAGE_NEWS[self._outage.is_long]
         for session in self.sessions.values():
             if session.fix.state is SessionState.ACTIVE:
                 self._send_news(session, headline, line, now_ns)
             elif session.fix.state is SessionState.OPENING:
                 self._act(session, session.fix.turn_away(_NOT_REACHED), now_ns)
             self._flush(session, now_ns)
-        self._go_on_with_stalled()
+        self._resume_stalled()
 
     def _send_news(self, session: ClientSession, headline: str, line: str, now_ns: int) -> None:
-        """An application message: a client that did not hear it gets it at its next Logon."""
+        """News is an application message, so a client that misses it gets it after its next
+        Logon."""
         news = encode_body([(148, headline), (33, 1), (58, line)])
         self._send(session, _NEWS, news, format_utc_timestamp(now_ns))
 
     # ---- connections ----
 
     def connection_opened(self, connection: Connection) -> None:
-        """Count a new connection. One too many makes another one go."""
+        """Register a new connection. At the limit, this or another connection is closed."""
         if self._is_abandoned:
             connection.abort()
             return
-        self._lobby.enter(connection, connection.opened_ns)
+        self._admission.enter(connection, connection.opened_ns)
 
     def connection_lost(self, connection: Connection) -> None:
         """The socket is gone."""
-        self._lobby.leave(connection)
+        self._admission.leave(connection)
         self._stalled.pop(connection, None)
         fix, connection.session = connection.session, None
         session = self.sessions[fix.peer] if fix is not None else None
@@ -622,7 +632,7 @@ class OrderEntry:
             self._unbind(session, "the connection was lost")
 
     def _disconnect(self, session: ClientSession, ended: Ended, now_ns: int) -> None:
-        """The session has ended; what it has just said goes out."""
+        """Send the last messages of a session that has ended and close its connection."""
         connection = session.connection
         if connection is not None:
             self._flush(session, now_ns)
@@ -632,7 +642,7 @@ class OrderEntry:
         self._unbind(session, ended.reason)
 
     def _unbind(self, session: ClientSession, reason: str) -> None:
-        """After the end of a connection: the session stays, the cluster is told."""
+        """Detach the connection from its session and close the session in the cluster."""
         logger.info("%s disconnected: %s", session.settings.comp_id, reason)
         self.counters.disconnects += 1
         session.listings.clear()
@@ -647,21 +657,21 @@ class OrderEntry:
             self._close_in_cluster(session)
 
     def _close_in_cluster(self, session: ClientSession) -> None:
-        """Say that a session ended. When the queue is full that is owed: on_time() tries again."""
+        """Submit CloseSession. If the queue is full, on_time() tries again."""
         name, gateway_id = session.settings.comp_id, self.settings.gateway_id
         session.is_open_in_cluster = False
-        session.close_is_owed = True
+        session.close_pending = True
         try:
             self._queue.submit(CloseSession(int(CommandKind.CLOSE_SESSION), name, gateway_id))
         except QueueFull:
             return
-        session.close_is_owed = False
+        session.close_pending = False
 
     # ---- ending ----
 
     def _log_out(self, session: ClientSession, text: str, now_ns: int) -> None:
-        """End a session from our side, for no fault in the protocol: News(B), then the Logout. A
-        client that is logging on is turned away."""
+        """End a session for a reason other than a protocol error: News(B), then Logout. A client
+        that is logging on is disconnected without an answer."""
         if session.fix.state is not SessionState.ACTIVE:
             self._act(session, session.fix.turn_away(text), now_ns)
             return
@@ -678,20 +688,22 @@ class OrderEntry:
         for session in self.sessions.values():
             if session.fix.state is not SessionState.DISCONNECTED:
                 self._log_out(session, text, now_ns)
-        self._lobby.finish(now_ns)
+        self._admission.finish(now_ns)
 
     def disconnect(self, name: str) -> None:
         """End the connection of a session with a Logout. Raises Refused."""
         session = self._find(name)
         if session.connection is None:
             raise Refused(f"{name} is not connected")
-        self._log_out(session, "The operator of the exchange ends this connection", self.clock_ns())
+        self._log_out(
+            session, "The exchange operator has disconnected this session", self.clock_ns()
+        )
 
     def reset(self, name: str) -> None:
-        """Let both directions of a session begin again at 1. A client that is connected is logged
-        out before; what was stored for it is forgotten. Raises Refused."""
+        """Restart both sequence numbers of a session at 1 and discard its stored messages. A
+        connected client is logged out first. Raises Refused."""
         session, now_ns = self._find(name), self.clock_ns()
-        text = "The operator resets the numbers; log on again, with MsgSeqNum(34) 1"
+        text = "The operator has reset the sequence numbers; log on again with MsgSeqNum(34) 1"
         self._restart_numbers(session, text, session.store.numbering.period_s, now_ns)
 
     def _restart_numbers(
@@ -700,7 +712,7 @@ class OrderEntry:
         if session.connection is not None:
             self._log_out(session, text, now_ns)
         session.restart_numbers(self.last_event_seq, period_s, format_utc_timestamp(now_ns))
-        logger.info("the numbers of %s start at 1 again", session.settings.comp_id)
+        logger.info("the sequence numbers of %s restart at 1", session.settings.comp_id)
 
     def _find(self, name: str) -> ClientSession:
         if name not in self.sessions:
@@ -708,7 +720,7 @@ class OrderEntry:
         return self.sessions[name]
 
     def session_facts(self) -> list[dict[str, Any]]:
-        """What /sessions shows; `version` of FIX is None until it is decided."""
+        """The content of /sessions. `version` is None until the FIX version is decided."""
         return [
             {
                 "comp_id": comp_id,
@@ -724,16 +736,16 @@ class OrderEntry:
         ]
 
     def abandon(self) -> None:
-        """Something went wrong, perhaps in the middle of storing: be like a killed process from now
-        on. Nothing is written, sent or taken any more; the next process goes on from the stores."""
+        """Behave like a killed process after a failure, which may have interrupted a write. Nothing
+        more is stored, sent or read; the next process continues from the stores."""
         self._is_abandoned = True
-        self._lobby.abort()
+        self._admission.abort()
         for session in self.sessions.values():
             session.connection = None
 
     def close(self) -> None:
         """Close the stores. Everything that was sent is in them."""
-        self._lobby.abort()
+        self._admission.abort()
         for session in self.sessions.values():
             if self._is_abandoned:
                 session.store.abandon()

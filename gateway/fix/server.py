@@ -1,4 +1,4 @@
-"""The FIX gateway process: its order entry and connections in what every gateway process is."""
+"""The processes of the FIX gateway and the drop copy."""
 
 from __future__ import annotations
 
@@ -14,12 +14,11 @@ from gateway.fix.drop_copy import DropCopy
 from gateway.fix.order_entry import OrderEntry
 from gateway.fix.session_layer.session import SessionState
 from gateway.fix.session_layer.settings import FixGatewaySettings
-from gateway.metrics import GatewayMetrics, Gauge
-from gateway.process import ClusterFactory, GatewayProcess
+from gateway.process import ClusterFactory, GatewayMetrics, GatewayProcess, Gauge
 
 _IF_EVENTS_ARE_GONE = (
-    "Its clients have missed reports: move its folder away and start it again; they log on with "
-    "ResetSeqNumFlag(141)=Y and ask for the state of their orders"
+    "Its clients have missed reports. Move its folder away and start it again; the clients then "
+    "log on with ResetSeqNumFlag(141)=Y and query the status of their orders"
 )
 
 
@@ -70,7 +69,7 @@ class FixGateway(GatewayProcess):
                 lambda: sum(len(session.unanswered) for session in sessions),
             ),
             "event_seq": Gauge(
-                "Number of the last event that this gateway has passed",
+                "Number of the last event that this gateway has processed",
                 lambda: order_entry.last_event_seq,
             ),
         }
@@ -84,7 +83,7 @@ class FixGateway(GatewayProcess):
 
 
 class DropCopyGateway(FixGateway):
-    """A FIX gateway for those who only read what others are told."""
+    """A FIX gateway for read-only sessions that receive the reports of other sessions."""
 
     protocol = "FIX drop copy"
     if_events_are_gone = _IF_EVENTS_ARE_GONE

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.metrics import GatewayMetrics, Gauge
 from gateway.ouch.order_entry import OuchOrderEntry
+from gateway.process import GatewayMetrics, Gauge
 
 _HELP: Final = {
     "connections": "TCP connections accepted",

@@ -18,7 +18,6 @@ from typing import Any
 from cluster.admission.password_checks import PasswordChecks, RunAside, a_turn_later
 from cluster.client import EventBatch, QueueFull
 from cluster.connection_slots import oldest_of_the_crowd
-from gateway.absence import Absence, outdated
 from gateway.control import Refused
 from gateway.ouch.client_session import (
     EXPECTED_BACK_NS,
@@ -34,6 +33,7 @@ from gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
 from gateway.ouch.stream import StreamLost
 from gateway.ouch.trading_days import DayBeginnings, SessionBefore, session_of_day
 from gateway.ouch.translate import translate
+from gateway.outage import OutageMonitor, expire_stale
 from gateway.process import CommandQueue
 from oms.commands import CloseSession, Command, CommandKind, OpenSession
 from oms.events import Event, EventKind
@@ -94,7 +94,7 @@ class OuchOrderEntry:
         self._unanswered: deque[tuple[int, int]] = deque()
         """Number of the last command of those that came together, and when they came."""
         self._is_abandoned = False
-        self._absence = Absence()
+        self._outage = OutageMonitor()
         settings.data_dir.mkdir(parents=True, exist_ok=True)
         self._days = DayBeginnings(settings.data_dir / "day", settings.session, settings.users)
         self._directory = settings.data_dir / "sessions"
@@ -199,7 +199,7 @@ class OuchOrderEntry:
         session.connection = None
         self.counters.disconnects += 1
         session.close_is_owed, session.close_due_ns = True, 0
-        if not self._absence.is_long:
+        if not self._outage.is_long:
             self._pay_close(session)
 
     def connection_lost(self, connection: Connection) -> None:
@@ -288,7 +288,7 @@ class OuchOrderEntry:
             if session is None:
                 return None
             if self._logins.is_to_today(session, request):
-                if self._absence.is_long:
+                if self._outage.is_long:
                     raise LoginRefused(LoginRejectReason.SESSION_NOT_AVAILABLE, NOT_REACHED)
                 return session, request
             self._strangers.pop(connection, None)
@@ -459,15 +459,15 @@ class OuchOrderEntry:
         now_ns = self.clock_ns()
         assert self._queue is not None, "attach() comes first"
         self._passwords.on_time()
-        self._absence.tick(self._queue.state)
-        if self._absence.outdates_orders:
-            self._queue.change_pending(outdated)
+        self._outage.tick(self._queue.state)
+        if self._outage.expires_orders:
+            self._queue.change_pending(expire_stale)
         for connection in list(self._connections):
-            if self._absence.is_long:
+            if self._outage.is_long:
                 connection.turn_away()
             connection.on_time(now_ns)
         for session in self.sessions.values():
-            if self._absence.is_long:
+            if self._outage.is_long:
                 session.close_due_ns = now_ns + EXPECTED_BACK_NS
             is_due = session.close_is_owed and now_ns >= session.close_due_ns
             if is_due and session.connection is None:

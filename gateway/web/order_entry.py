@@ -15,8 +15,8 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from cluster.client import ClientRefused, EventBatch, QueueFull
-from gateway.absence import Absence, outdated
 from gateway.control import Refused
+from gateway.outage import OutageMonitor, expire_stale
 from gateway.process import CommandQueue
 from gateway.web.counters import Counters
 from gateway.web.errors import ApiError, Code
@@ -95,7 +95,7 @@ class WebOrderEntry:
         self._requests: dict[tuple[str, str], Request] = {}
         self._unanswered: deque[Request] = deque()
         self._later: set[Request] = set()
-        self._absence = Absence()
+        self._outage = OutageMonitor()
         self._queue: CommandQueue | None = None
         self._is_abandoned = False
         self._now_ns = 0
@@ -183,9 +183,9 @@ class WebOrderEntry:
         if self._is_abandoned:
             return
         assert self._queue is not None, "attach() comes first"
-        self._absence.tick(self._queue.state)
-        if self._absence.outdates_orders:
-            self._queue.change_pending(outdated)
+        self._outage.tick(self._queue.state)
+        if self._outage.expires_orders:
+            self._queue.change_pending(expire_stale)
         self._give_up()
         self.journal.flush()
         for tick in self.on_tick:
@@ -251,7 +251,7 @@ class WebOrderEntry:
             asyncio.get_running_loop().create_future(), last_kind, is_patient=is_patient
         )
         try:
-            if self._absence.is_long:
+            if self._outage.is_long:
                 raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"})
             request.number = self._queue.submit(command)
         except (QueueFull, ClientRefused) as error:

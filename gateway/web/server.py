@@ -14,8 +14,7 @@ from cluster.client import ClusterClient, EventBatch
 from cluster.failures import report_failure
 from cluster.http_library import web
 from cluster.http_server import HttpServer
-from gateway.metrics import GatewayMetrics, Gauge
-from gateway.process import Cluster, ClusterFactory, GatewayProcess
+from gateway.process import Cluster, ClusterFactory, GatewayMetrics, GatewayProcess, Gauge
 from gateway.web.alpaca import account as alpaca_account
 from gateway.web.alpaca import market as alpaca_market
 from gateway.web.alpaca import orders as alpaca_orders

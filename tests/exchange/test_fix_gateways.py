@@ -69,7 +69,7 @@ async def disconnect_and_reset(exchange: LocalExchange) -> None:
     for name in ("CLIENT3", "OUCH1"):
         assert await sessions(exchange, "--disconnect", name) == 0
     await wait_for(lambda: client.disconnects == 1, "CLIENT3 is disconnected", 5.0)
-    assert client.last_logout_text == "The operator of the exchange ends this connection"
+    assert client.last_logout_text == "The exchange operator has disconnected this session"
     await wait_for(lambda: user.logins == 2, "OUCH1 was disconnected and is back", 5.0)
     await client.wait_logged_on()
     await client.stop()

@@ -9,7 +9,7 @@ import pytest
 import uvloop
 
 from cluster.limited_log import LimitedLog
-from gateway.fix import lobby
+from gateway.fix import admission
 from gateway.ouch import connection
 
 
@@ -25,6 +25,6 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
 @pytest.fixture(autouse=True)
 def fresh_allowance(monkeypatch: pytest.MonkeyPatch) -> None:
     """The log has as many lines about strangers as if no test had been before this one."""
-    for module in (lobby, connection):
+    for module in (admission, connection):
         log = LimitedLog(logging.getLogger(module.__name__))
         monkeypatch.setattr(module, "_of_strangers", log)

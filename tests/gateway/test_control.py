@@ -149,7 +149,7 @@ async def test_a_reset_lets_a_client_that_lost_its_numbers_begin_at_1(
         assert await tell_gateway(tmp_path, "reset", "CLIENT1") is None
         if is_connected:
             await until(lambda: trader.client.last_logout_text, "it is told why")
-            assert "The operator resets the numbers" in trader.client.last_logout_text
+            assert "The operator has reset the sequence numbers" in trader.client.last_logout_text
         await trader.client.stop()
         assert numbers(gateway) == (1, 1)
         if not is_restarted:

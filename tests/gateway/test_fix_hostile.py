@@ -100,7 +100,7 @@ def test_a_client_that_asks_again_and_again_is_logged_out(tmp_path):
     requests = b"".join(player.message("1", f"35=2|34={seq}|7=1|16=0") for seq in range(2, 40))
     player.send("1", requests)
     player._settle()
-    assert "ResendRequests come faster" in player.output[-2]
+    assert "ResendRequests arrive faster" in player.output[-2]
     assert player.output[-1] == "disconnected"
 
 
@@ -111,7 +111,7 @@ def test_a_client_with_a_limit_cannot_go_on_with_test_requests(tmp_path):
     player.play([f"-> 35=1|34={seq}|112=x" for seq in range(2, 13)])
     answers = [line for line in player.output if line.startswith("<- 35=0")]
     assert len(answers) == 11
-    assert "at most 5 application messages per second, and went on" in player.output[-2]
+    assert "at most 5 application messages per second and kept exceeding" in player.output[-2]
     assert player.output[-1] == "disconnected"
 
 
@@ -152,7 +152,7 @@ def test_an_answer_repeats_nothing_that_nobody_has_checked(tmp_path, caplog):
     player.play(["-> 35=E|34=4|43=Y|122=\x1b\n"])
     assert "122|372=E|373=6|58=OrigSendingTime(122) '??' is not" in player.output[-1]
     player.play(["-> 35=j|34=5|45=2|372=D|380=0|354=3|355=a\nb|58=why"])
-    assert caplog.messages[-1] == "CLIENT1 rejects message 2: 'why'"
+    assert caplog.messages[-1] == "CLIENT1 rejected message 2: 'why'"
 
 
 def order(seq):
@@ -194,7 +194,7 @@ def test_a_thousand_lists_of_books_behind_a_gap_are_survived(tmp_path):
         body = f"262={seq}|263=0|264=0|267=1|269=0|146=50|{symbols}"
         player.send("1", player.message("1", f"35=V|34={seq}|{body}"))
     player.play(["-> 35=0|34=2", "auto"])
-    refused = [line for line in player.output if "books are being answered" in line]
+    refused = [line for line in player.output if "books are still being answered" in line]
     assert len(refused) == 999
     assert len([line for line in player.output if line.startswith("<- 35=Y")]) == 50
 

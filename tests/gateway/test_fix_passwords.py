@@ -125,7 +125,7 @@ async def test_a_password_in_clear_cannot_be_guessed_quickly_either(tmp_path, mo
                 gateway.address, "CLIENT1", "guess"
             )
         waiting = asyncio.create_task(answer_to_logon(gateway.address, "CLIENT1", "guess"))
-        await until(lambda: gateway._fix._lobby._passwords.under_way == 1, "it waits")
+        await until(lambda: gateway._fix._admission._passwords.under_way == 1, "it waits")
         assert b"\x0135=A\x01" in await answer_to_logon(gateway.address, "CLIENT2", "secret")
         assert not waiting.done()
         waiting.cancel()

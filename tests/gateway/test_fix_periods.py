@@ -35,12 +35,12 @@ def player(tmp_path):
 
 def test_the_debt_is_paid_in_the_store_before_an_order_is_submitted(player, tmp_path, monkeypatch):
     player.play([LOGON, f"-> 35=D|34=2|11=a|{ORDER}", "advance 1"])
-    assert stored_numbering(tmp_path).is_reset_owed
+    assert stored_numbering(tmp_path).reset_pending
     submitted = []
     submit = FakeClusterClient.submit
 
     def watch(self, command):
-        submitted.append((command[0], stored_numbering(tmp_path).is_reset_owed))
+        submitted.append((command[0], stored_numbering(tmp_path).reset_pending))
         return submit(self, command)
 
     monkeypatch.setattr(FakeClusterClient, "submit", watch)

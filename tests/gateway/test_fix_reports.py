@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from gateway.fix.application.dialects import DIALECTS
 from gateway.fix.application.reports import REPORTED_KINDS, average_price, execution_report_body
-from gateway.fix.application.terms import parse_offset, parse_quantity
 from gateway.fix.application.texts import CANCEL_TEXTS, Facts, reject_text
 from oms.events import CancelReason, EventKind, OrderRejected, OrdStatus, RejectReason
+from protocols.fix import parse_offset, parse_quantity
 from protocols.fix_dictionary import VERSIONS
 
 FOUND = {

@@ -15,7 +15,7 @@ from gateway.fix.session_layer.store import Numbering, ProgressFile, SessionStor
 
 HEADER_SIZE = 28
 RECEIVED_RECORD_SIZE = 8 + 9
-NUMBERING = Numbering("FIX.4.4", 1_704_187_800, is_reset_owed=True, is_version_open=False)
+NUMBERING = Numbering("FIX.4.4", 1_704_187_800, reset_pending=True, is_version_open=False)
 
 
 def fill(store):

@@ -113,7 +113,7 @@ async def test_a_client_that_does_not_read_costs_no_memory_over_tls_either(tmp_p
     async with running(tmp_path, lab.tls, write_buffer_bytes=1 << 14) as gateway:
         client = await Client.connect(gateway.address, lab.client())
         await client.log_on()
-        (connection,) = gateway._fix._lobby.connections
+        (connection,) = gateway._fix._admission.connections
         connection._transport.get_extra_info("socket").setsockopt(
             socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 14
         )

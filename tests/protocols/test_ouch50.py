@@ -316,7 +316,7 @@ def test_unknown_and_missing_types_are_named_in_the_error() -> None:
             decode(b"Z" + bytes(60))
         with pytest.raises(Ouch50Error, match="empty"):
             decode(b"")
-    with pytest.raises(Ouch50Error, match="known are O U X M C D E Q"):
+    with pytest.raises(Ouch50Error, match="must be one of O U X M C D E Q"):
         ouch50.decode_inbound(b"A" + bytes(63))
 
 
@@ -330,7 +330,7 @@ ENTER = m.EnterOrder(1, "B", 100, "AAPL", 1_872_500, "0", "Y", "A", "N", "N", "O
         (30, b"\x7f", BadField, "only printable ASCII"),
         (10, b"\xc9", BadField, "text field"),
         (31, b"\n", BadField, "text field"),
-        (45, b"\x00\x01", AppendageError, "says 1 bytes and has 0"),
+        (45, b"\x00\x01", AppendageError, "length is 1, but 0 bytes follow"),
         (45, b"\x00\x03\x02\x08\x00", UnknownTag, "tag 8: not assigned"),
         (45, b"\x00\x02\x02\x1c", AppendageError, "cut short"),
     ],

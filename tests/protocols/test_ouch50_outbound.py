@@ -254,12 +254,6 @@ def test_short_answers_say_what_the_codec_says_and_carry_the_index_of_the_order(
             out.encode_rejected(time, number, reason, raw_id, index),
             m.Rejected(time, number, reason, cl_ord_id, app),
         ),
-        (out.encode_cancel_pending(time, number, index), m.CancelPending(time, number, app)),
-        (out.encode_cancel_reject(time, number, index), m.CancelReject(time, number, app)),
-        (
-            out.encode_order_priority_update(time, number, price, raw, match, index),
-            m.OrderPriorityUpdate(time, number, price, code, match, app),
-        ),
         (
             out.encode_order_modified(time, number, raw, quantity, index),
             m.OrderModified(time, number, code, quantity, app),
@@ -284,4 +278,4 @@ def test_numbers_out_of_range_are_not_sent() -> None:
     with pytest.raises(struct.error):
         ouch50_outbound.encode_rejected(1, 1, 2**16, b"A" * 14)
     with pytest.raises(IndexError):
-        ouch50_outbound.encode_cancel_reject(1, 1, 256)
+        ouch50_outbound.encode_order_canceled(1, 1, 3, b"U", 256)

@@ -1,4 +1,4 @@
-"""What a session asks about its account, and what it is told of limits and statuses.
+"""Answers to a session's account queries, and news about its limits and statuses.
 
     AN RequestForPositions  -> AO RequestForPositionsAck, then a PositionReport(AP) of each position
     BB CollateralInquiry    -> BA CollateralReport, or BG
@@ -29,12 +29,12 @@ _THEORETICAL: Final = 2  # SettlPriceType(731)
 _ASSIGNED: Final = 3  # CollStatus(910)
 _INQUIRY_REJECTED, _OTHER = 4, 99  # CollInquiryStatus(945), CollInquiryResult(946)
 _CUSTOMER, _HOUSE = 1, 3  # AccountType(581)
-NOT_COUNTED: Final = "This exchange does not count cash and positions"
+NOT_COUNTED: Final = "This exchange does not track cash and positions"
 
 _STATUS_LINES: Final = {
     int(Status.ACTIVE): "Orders are accepted again",
     int(Status.REDUCING): "Only orders that reduce a position are accepted",
-    int(Status.SUSPENDED): "No new orders are accepted; open orders stay",
+    int(Status.SUSPENDED): "No new orders are accepted; open orders remain",
     int(Status.HALTED): "No new orders are accepted, and open orders are canceled",
 }
 
@@ -42,7 +42,7 @@ _STATUS_LINES: Final = {
 def positions_refused(
     report_id: str, request_id: str, account: str, account_type: str, reason: int, text: str
 ) -> str:
-    """RequestForPositionsAck(AO) of a request that no command carries."""
+    """RequestForPositionsAck(AO) for a request that the gateway rejects."""
     return (
         f"721={report_id}\x01710={request_id}\x01727=0\x01728={reason}\x01729={_REJECTED}\x01"
         f"1={account}\x01581={account_type}\x0158={text}\x01"
@@ -61,7 +61,7 @@ def _whose(account: str, firm: str, account_type: int) -> str:
 
 
 def position_message(event: Event, event_seq: int, transact_time: str) -> tuple[str, str]:
-    """(MsgType, body) of a PositionListed: the first one of an answer says how many follow."""
+    """(MsgType, body) of a PositionListed. The first event of an answer gives the count."""
     listed = PositionListed(*event)
     head = f"721={event_seq}\x01710={listed.request_id}\x01"
     whose = _whose(listed.account, listed.firm, listed.account_type)

@@ -1,9 +1,9 @@
-"""What each version of FIX calls what we have to say: which tags it knows, and with which codes.
+"""The tags and codes that each FIX version uses in reports.
 
-A client's engine drops, or rejects, what the dictionary of its version does not have, so a report
-says no more than that. What a version has no code for is its "other" (99; in FIX 4.2, which has no
-such code, 0 or 2, "broker / exchange option"), and Text(58) says the rest in every version.
-Sources: the field dictionaries of FIX 4.2, 4.4 and 5.0 SP2.
+A client's engine drops or rejects fields outside its version's dictionary, so reports contain none.
+A reason without a code gets the version's "other" code (99; in FIX 4.2 0 or 2, "broker / exchange
+option"), and Text(58) gives the details. Sources: the field dictionaries of FIX 4.2, 4.4 and 5.0
+SP2.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from oms.events import RejectReason
 
 
 class RejectCodes(NamedTuple):
-    """How FIX names a reason: OrdRejReason(103) and CxlRejReason(102)."""
+    """The FIX codes of a reason: OrdRejReason(103) and CxlRejReason(102)."""
 
     ord_rej_reason: int
     cxl_rej_reason: int
@@ -78,12 +78,12 @@ REJECT_CODES: Final[dict[int, RejectCodes]] = {
     RejectReason.STATUS_REDUCING: RejectCodes(0, 2),
     RejectReason.RESTRICTED: RejectCodes(0, 2),
 }
-"""In the latest version; a dialect has its own code in the place of what it does not know."""
+"""Codes of the latest version; a dialect replaces those that it lacks."""
 
 
 class Dialect(NamedTuple):
-    """One version. The `highest_...` codes are the last that it knows of OrdRejReason(103) and
-    CxlRejReason(102), the `other_...` ones stand for those above."""
+    """One FIX version. `highest_...` is its last code of OrdRejReason(103) or CxlRejReason(102);
+    `other_...` replaces higher codes."""
 
     name: str
     highest_ord_rej_reason: int
@@ -91,20 +91,19 @@ class Dialect(NamedTuple):
     highest_cxl_rej_reason: int
     other_cxl_rej_reason: int
     order_types: Mapping[str, int]
-    """OrdType(40) as asked for -> OrderType."""
+    """OrdType(40) of a request -> OrderType."""
     types_at_the_close: Mapping[str, int]
-    """The same of types that say by themselves that an order is at the close."""
+    """The same for order types that imply "at the close"."""
     times_in_force: Mapping[str, int]
-    """TimeInForce(59) as asked for -> TimeInForce."""
+    """TimeInForce(59) of a request -> TimeInForce."""
     type_and_time: Mapping[tuple[int, int], tuple[str, str]]
-    """(OrderType, TimeInForce) -> OrdType(40) and TimeInForce(59) of a report, as they stand in
-    it."""
+    """(OrderType, TimeInForce) -> the encoded OrdType(40) and TimeInForce(59) of a report."""
     exec_trans_type: bool
     """ExecTransType(20) is required, a trade is ExecType(150) 1 or 2, a status has no own 150."""
     replaced_status: int
-    """OrdStatus(39) of a replaced order that has not traded, 0 (new) where it stays that."""
+    """OrdStatus(39) of a replaced order that has not traded; 0 if it stays New."""
     match_number_tag: int
-    """Where the number of the trade stands, 0: nowhere."""
+    """The tag of the match number; 0 if there is none."""
     highest_last_liquidity: int
     """The last code of LastLiquidityInd(851), which is left out when it would be higher; 0: the
     version has no such field."""
@@ -115,13 +114,13 @@ class Dialect(NamedTuple):
     components: bool
     """DisplayInstruction, PegInstructions and SelfMatchPreventionID(2362) exist."""
     unsolicited_reason: int
-    """ExecRestatementReason(378) of what nobody asked for and that has no code of its own."""
+    """ExecRestatementReason(378) of an unsolicited change without a code of its own."""
     halt_reason: int
-    """The same of what a halt of the symbol has ended."""
+    """The same for an order that a halt has canceled."""
     refresh_reason: int
-    """The same of an iceberg that displays its next part."""
+    """The same for an iceberg that displays its next part."""
     self_trade_reasons: Mapping[int, int]
-    """SelfTradeAction -> the same of shares taken off instead of a self-trade."""
+    """SelfTradeAction -> the same for self-trade prevention."""
     mass_action_report_id: bool
     """OrderMassCancelReport(r) needs a MassActionReportID(1369)."""
     trading_rules: bool
@@ -129,11 +128,10 @@ class Dialect(NamedTuple):
     security_status_text: bool
     """SecurityStatus(f) has a Text(58)."""
     highest_security_status: int
-    """The last code of SecurityTradingStatus(326): 20 (unknown) stands for pre-open where that has
-    none."""
+    """The last code of SecurityTradingStatus(326). Without a code for pre-open, 20 (unknown) is
+    sent."""
     copy_msg_indicator: bool
-    """CopyMsgIndicator(797) and SecondaryClOrdID(526) exist, and BusinessRejectReason(380) 6 for
-    what nobody may ask."""
+    """CopyMsgIndicator(797), SecondaryClOrdID(526) and BusinessRejectReason(380) 6 exist."""
     last_update_time: bool
     """MarketDataSnapshotFullRefresh(W) needs a LastUpdateTime(779)."""
 
@@ -148,7 +146,7 @@ class Dialect(NamedTuple):
         return code if code <= self.highest_cxl_rej_reason else self.other_cxl_rej_reason
 
     def gateway_ord_rej_reason(self, code: int) -> int:
-        """OrdRejReason(103) of what the gateway refuses by itself, given in the latest version."""
+        """This version's OrdRejReason(103) for a code of the latest version."""
         return code if code <= self.highest_ord_rej_reason else self.other_ord_rej_reason
 
 
@@ -165,7 +163,7 @@ _ORDER_TYPES_42: Final[dict[str, int]] = {
     text: order_type for text, order_type in _ORDER_TYPES.items() if text != "K"
 }
 _AT_THE_CLOSE_42: Final = {"5": int(OrderType.MARKET), "B": int(OrderType.LIMIT)}
-"""4.2 has no market-to-limit, and no time for orders at the close."""
+"""4.2 has no market-to-limit order and no TimeInForce for the close."""
 _TIMES_IN_FORCE_42: Final[dict[str, int]] = {
     text: time for text, time in _TIMES_IN_FORCE.items() if time != TimeInForce.AT_THE_CLOSE
 }
@@ -174,8 +172,8 @@ _TIMES_IN_FORCE_42: Final[dict[str, int]] = {
 def _type_and_time(
     types: Mapping[str, int], at_the_close: Mapping[str, int], times: Mapping[str, int]
 ) -> dict[tuple[int, int], tuple[str, str]]:
-    """What reports say of an order. `at_the_close` are the types that say the time, too; what a
-    market-to-limit order is where there is no such type, is a limit order once it is accepted."""
+    """The type and time fields of reports. `at_the_close` are the types that imply the time. A
+    version without market-to-limit orders reports them as limit orders."""
     texts = {order_type: text for text, order_type in _ORDER_TYPES.items() if text in types}
     texts.setdefault(int(OrderType.MARKET_TO_LIMIT), "2")
     known = {

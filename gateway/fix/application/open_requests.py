@@ -1,14 +1,13 @@
-"""What the gateway remembers of requests until they are answered; after a crash it is gone.
+"""State that the gateway keeps for unanswered requests. A crash loses it.
 
-`Notes` are what a request said that its answer must repeat and that no command carries. The cluster
-answers in the order in which it was asked, so notes of the same name are taken in the order in
-which they were made; after a crash the answer goes without them.
+`Notes` hold request values that the answer must repeat but no command carries. The cluster answers
+in order, so notes with the same name form a queue. After a crash the answer omits them.
 
-`Listings` are questions with long answers. An OrderMassStatusRequest(AF), a SecurityListRequest(x)
-or a MarketDataRequest(V) is short, and its answer is not: a thousand of them would hold up every
-node of the cluster, and so everybody else. The cluster tells at most ORDERS_PER_PAGE orders in one
-answer to an AF; the gateway asks for the next page when it has read one. A request that a crash
-interrupts ends without LastRptRequested(912)=Y.
+`Listings` bound queries with long answers: OrderMassStatusRequest(AF), SecurityListRequest(x),
+MarketDataRequest(V) and RequestForPositions(AN). A thousand of them would delay every node and so
+every client. The cluster lists at most ORDERS_PER_PAGE orders per command, and the gateway requests
+the next page after it has read one. A request that a crash interrupts ends without
+LastRptRequested(912)=Y.
 """
 
 from __future__ import annotations
@@ -23,12 +22,13 @@ from protocols.fix import FixMessage
 
 
 class Notes:
-    """The notes of one session. A name is the letter of the answer and how the request is called:
-    `9` + ClOrdID(11) the sentence for a refused replace or cancel, `I` + ClOrdID the
+    """The notes of one session. A name is the answer's letter followed by the request's ID: `9` +
+    ClOrdID(11) holds the text for a rejected replace or cancel, `I` + ClOrdID the
     OrdStatusReqID(790) of a query, `W` + MDReqID(262) + `:` + Symbol(55) the MDEntryTypes(269).
 
-    `copies` are the ClOrdIDs of orders that came with PossResend(97)=Y, and the MsgSeqNum of each:
-    nobody knows whether the answer is to the copy or to the original, so it takes none of them."""
+    `copies` maps the ClOrdIDs of orders with PossResend(97)=Y to their MsgSeqNums. An answer may
+    belong to the copy or to the original, so answers do not remove entries.
+    """
 
     __slots__ = ("_texts", "copies")
 
@@ -44,7 +44,7 @@ class Notes:
         self._texts.setdefault(name, deque()).append(text)
 
     def take(self, name: str) -> str | None:
-        """The oldest note of this name, which is forgotten; None when there is none."""
+        """Remove and return the oldest note with this name, or None."""
         texts = self._texts.get(name)
         if texts is None:
             return None
@@ -59,9 +59,9 @@ class Notes:
 
 
 MAX_LISTINGS: Final = 16
-"""OrderMassStatusRequests(AF) of one session that may be under way, and SecurityListRequests(x)."""
+"""Limit on one session's open requests of each type: AF, x and AN."""
 MAX_BOOKS: Final = 50
-"""With so many books of one session under way, no MarketDataRequest(V) more is taken."""
+"""A session with this many unanswered books cannot send another MarketDataRequest(V)."""
 
 _ORDER_MASS_STATUS_REQUEST: Final = "AF"
 _SECURITY_LIST_REQUEST: Final = "x"
@@ -84,18 +84,18 @@ _POSITION_LISTED: Final = int(EventKind.POSITION_LISTED)
 LISTED_KINDS: Final = frozenset(
     (_ORDER_LISTED, _INSTRUMENTS_LISTED, _BOOK_REPORTED, _POSITION_LISTED)
 )
-"""The events that such an answer is made of."""
+"""The events that form a long answer."""
 
 
 class _Listing(NamedTuple):
-    """The request, and how many orders of its present page were told."""
+    """A request and the number of orders reported on its current page."""
 
     request: QueryOrders
     told: int
 
 
 class Listings:
-    """The questions of one session that are being answered; AF by MassStatusReqID(584)."""
+    """The open queries of one session; AF by MassStatusReqID(584)."""
 
     def __init__(self) -> None:
         self._open: dict[str, _Listing] = {}
@@ -104,25 +104,34 @@ class Listings:
         self._position_lists = 0
 
     def refusal(self, message: FixMessage) -> str | None:
-        """Why a question of LONG_ANSWERS must wait, as a sentence; None: it need not."""
+        """Text(58) if a query in LONG_ANSWERS exceeds a limit, else None."""
         msg_type = message.msg_type
         if msg_type == _MARKET_DATA_REQUEST:
             if self._books >= MAX_BOOKS:
-                return f"{self._books} books are being answered; wait for them"
+                return f"{self._books} books are still being answered; wait for the answers"
         elif msg_type == _SECURITY_LIST_REQUEST:
             if self._instrument_lists >= MAX_LISTINGS:
-                return f"{MAX_LISTINGS} SecurityListRequests are being answered; wait for them"
+                return (
+                    f"{MAX_LISTINGS} SecurityListRequests are still being answered; wait for the "
+                    "answers"
+                )
         elif msg_type == _REQUEST_FOR_POSITIONS:
             if self._position_lists >= MAX_LISTINGS:
-                return f"{MAX_LISTINGS} RequestsForPositions are being answered; wait for them"
+                return (
+                    f"{MAX_LISTINGS} RequestsForPositions are still being answered; wait for the "
+                    "answers"
+                )
         elif message.get(584) in self._open:
             return f"MassStatusReqID(584) {message.get(584)} is being answered; use another one"
         elif len(self._open) >= MAX_LISTINGS:
-            return f"{MAX_LISTINGS} OrderMassStatusRequests are being answered; wait for them"
+            return (
+                f"{MAX_LISTINGS} OrderMassStatusRequests are still being answered; wait for the "
+                "answers"
+            )
         return None
 
     def begin(self, msg_type: str, commands: tuple[Command, ...]) -> None:
-        """The commands of a message go to the cluster."""
+        """Count the commands of a query that goes to the cluster."""
         if msg_type == _MARKET_DATA_REQUEST:
             self._books += len(commands)
         elif msg_type == _SECURITY_LIST_REQUEST:
@@ -130,20 +139,20 @@ class Listings:
         elif msg_type == _REQUEST_FOR_POSITIONS:
             self._position_lists += 1
         elif msg_type == _ORDER_MASS_STATUS_REQUEST:
-            # The first page uses up the MsgSeqNum. Those that follow have none: numbers may have
-            # begun again at 1 before they are carried out.
+            # The first page consumes the MsgSeqNum. Later pages carry none, because the numbers may
+            # restart at 1 before they are applied.
             request = QueryOrders(*commands[0])
             later = request._replace(msg_seq_num=0)
             self._open[request.request_id] = _Listing(later, 0)
 
     def count(self, event: Event) -> QueryOrders | None:
-        """Take note of an event of LISTED_KINDS; returns the request for the next page with the
-        last OrderListed of a page."""
+        """Count an event of LISTED_KINDS. After the last order of a page, return the request for
+        the next page."""
         kind = event[0]
         if kind == _ORDER_LISTED:
             return self._next_page(OrderListed(*event))
         if kind == _BOOK_REPORTED:
-            self._books = max(0, self._books - 1)  # the question may be that of an earlier process
+            self._books = max(0, self._books - 1)  # an earlier process may have asked
         elif kind == _POSITION_LISTED:
             if PositionListed(*event).remaining == 0:
                 self._position_lists = max(0, self._position_lists - 1)
@@ -167,7 +176,7 @@ class Listings:
         return None
 
     def clear(self) -> None:
-        """The connection ended: nobody waits for the rest. What the cluster was asked is answered
-        before the next Logon."""
+        """Forget all queries after a disconnect. Submitted commands are answered before the next
+        Logon."""
         self._open.clear()
-        self._instrument_lists = self._books = 0
+        self._instrument_lists = self._position_lists = self._books = 0

@@ -1,24 +1,28 @@
-"""Events to FIX messages: application_message() knows which message tells which event.
+"""Translates events to FIX messages; application_message() selects the message type.
 
     orders  ExecutionReport(8), OrderCancelReject(9), OrderMassCancelReport(r)
     market  x -> SecurityList(y)                  e -> SecurityStatus(f)
             g -> TradingSessionStatus(h)          V -> MarketDataSnapshotFullRefresh(W), or Y
 
 A report is a pure function of the event, its number, its time and the version of FIX, so a report
-that is made again after a crash is the same but for the session header. ExecID(17) is the number
-of the event, 0 when the report answers a question. Each function returns the fields after the
-standard header as `tag=value|...|` text.
+rebuilt after a crash differs only in the session header. ExecID(17) is the number of the event, 0
+when the report answers a question. Each function returns the fields after the standard header as
+`tag=value|...|` text.
 
-What a version does not know is left out or said in its own way (dialects.py): the match number is
+Each version gets only its own fields and codes (dialects.py): the match number is
 SecondaryExecID(527) in 4.4 and TrdMatchID(880) in 5.0 SP2; a trade is ExecType(150) F, in 4.2 1 or
 2. A replaced order is 150=5 with the status that it has, or in 4.2 39=5 when it has not traded.
+
+Terms have one notation, whichever the client chose, and only fields in the version's standard
+dictionary. Reports of acceptance, replacement and status carry all terms. Other reports carry only
+StopPx(99) and ExpireTime(126), which FIX requires in every report of such an order.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import Final
+from typing import Any, Final
 
 from gateway.fix.application.accounts import (
     collateral_message,
@@ -28,10 +32,10 @@ from gateway.fix.application.accounts import (
 )
 from gateway.fix.application.dialects import Dialect
 from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.terms import lasting_terms_text, terms_text
 from gateway.fix.application.texts import CANCEL_TEXTS, Facts, money, reject_text
-from matching.types import OrderType
+from matching.types import OrderType, PegType, SelfTradeAction
 from oms.events import (
+    BEFORE_TERMS,
     ORDER_FIELDS,
     BookReported,
     CancelReason,
@@ -56,6 +60,8 @@ from oms.events import (
 )
 from oms.price import format_price
 from oms.state.trading_state import DayStatistics
+from oms.terms import Instruction, Terms
+from protocols.fix import format_utc_timestamp
 
 EXECUTION_REPORT: Final = "8"
 ORDER_CANCEL_REJECT: Final = "9"
@@ -70,13 +76,13 @@ _ORDER_FIELDS: Final = len(ORDER_FIELDS)
 _TERMS_OF_ACCEPTED: Final = OrderAccepted._fields.index("terms")
 _TERMS_OF_REPLACED: Final = OrderReplaced._fields.index("terms")
 _PREVENTED_OF_REDUCED: Final = OrderReduced._fields.index("prevented")
-_UNSAID: Final = ("", "")
-_TELL_THE_LIMIT: Final = (
+_OMITTED: Final = ("", "")
+_CARRY_THE_LIMIT: Final = (
     int(EventKind.ORDER_ACCEPTED),
     int(EventKind.ORDER_REPLACED),
     int(EventKind.ORDER_REJECTED),
 )
-"""The events of a pegged order that say its limit; others say where it stands."""
+"""The events of a pegged order that carry its limit; the others carry its pegged price."""
 _UNSOLICITED: Final = frozenset((
     CancelReason.SESSION_CLOSED,
     CancelReason.SYSTEM,
@@ -84,7 +90,7 @@ _UNSOLICITED: Final = frozenset((
     CancelReason.EMERGENCY_CLOSED,
     CancelReason.HALTED_BY_STATUS,
 ))  # fmt: skip
-"""What ends an order that nobody has canceled, and whose terms have not ended it."""
+"""Cancel reasons that neither the client nor the order's terms caused."""
 _REDUCED: Final = int(EventKind.ORDER_REDUCED)
 _PARTIAL_DECLINE: Final = 5  # ExecRestatementReason(378)
 _CORPORATE_ACTION: Final = 0
@@ -100,11 +106,11 @@ _LAST_LIQUIDITY: Final = {
     int(Liquidity.OPENING_AUCTION): 4,
     int(Liquidity.CLOSING_AUCTION): 4,
 }
-"""LastLiquidityInd(851): FIX knows no more than this."""
+"""LastLiquidityInd(851); FIX has no finer distinction."""
 _EXPIRED: Final = chr(OrdStatus.EXPIRED)  # ExecType(150) and OrdStatus(39)
 _RESTATED: Final = "D"  # ExecType(150)
 _TRADE_CANCEL: Final = "H"
-_BUSTED_TEXT: Final = "The exchange has busted the trade; its shares do not come back"
+_BUSTED_TEXT: Final = "The exchange has busted the trade; its quantity is not restored to the order"
 _TRIGGERED_TEXT: Final = "A trade has triggered the stop order"
 _NO_EXEC_ID: Final = 0
 """ExecID(17) of a status."""
@@ -116,9 +122,9 @@ _ORDERS_OF_SYMBOL: Final = 1
 _MASS_CANCEL_REFUSED: Final = 0
 _MASS_CANCEL_REJECT_REASONS: Final = {RejectReason.UNKNOWN_SYMBOL: 1}  # 532; all others are 99
 _UNDISCLOSED: Final = 7
-"""Side(54) where nothing has one."""
+"""Side(54) of a report without a side."""
 _NO_SYMBOL: Final = "[N/A]"
-"""Symbol(55) where nothing has one: of all orders, and of an OUCH order with a blank Symbol."""
+"""Symbol(55) of a report about all orders, or of an OUCH order with a blank Symbol."""
 _price_text = lru_cache(maxsize=65_536)(format_price)
 
 
@@ -145,8 +151,8 @@ def _order_report(
     more: str,
     dialect: Dialect,
 ) -> str:
-    """The ExecutionReport of an event that begins with ORDER_FIELDS. `orig` is the OrigClOrdID(41)
-    or ""; `more` are the fields of this kind of event only."""
+    """The ExecutionReport of an event that starts with ORDER_FIELDS. `orig` is OrigClOrdID(41) or
+    ""; `more` holds the fields specific to the event."""
     (
         kind,
         _,
@@ -167,11 +173,11 @@ def _order_report(
     ) = event[:16]
     orig_text = f"41={orig}\x01" if orig else ""
     price_text = f"44={_price_text(price)}\x01" if price > 0 else ""
-    if order_type == _PEGGED and kind not in _TELL_THE_LIMIT:
+    if order_type == _PEGGED and kind not in _CARRY_THE_LIMIT:
         is_told = price > 0 and dialect.working_indicator
         price_text = f"839={_price_text(price)}\x01" if is_told else ""
     status: object = _EXPIRED if ord_status == _STATUS_EXPIRED else ord_status
-    type_text, time_text = dialect.type_and_time.get((order_type, time_in_force), _UNSAID)
+    type_text, time_text = dialect.type_and_time.get((order_type, time_in_force), _OMITTED)
     average = average_price(cum_value, cum_qty) if cum_qty else "0"
     return (
         f"37={order_id or NO_ORDER_ID}\x0111={cl_ord_id}\x01{orig_text}17={exec_id}\x01"
@@ -180,6 +186,88 @@ def _order_report(
         f"38={quantity}\x01{type_text}{price_text}{time_text}{lasting_terms_text(event)}{more}"
         f"151={leaves_qty}\x0114={cum_qty}\x016={average}\x0160={transact_time}\x01"
     )
+
+
+_POST_ONLY: Final = "6"
+_ALL_OR_NONE: Final = "G"
+_TRAILING_STOP: Final = "a"
+_TRAILING_STOP_PEG: Final = 8  # PegPriceType(1094)
+_PEGS: Final = {
+    int(PegType.PRIMARY): ("R", 5),
+    int(PegType.MARKET): ("P", 4),
+    int(PegType.MIDPOINT): ("M", 2),
+}
+"""PegType -> ExecInst(18) and PegPriceType(1094)."""
+_SELF_TRADE_INSTRUCTIONS: Final = {
+    int(SelfTradeAction.CANCEL_NEWEST): 1,
+    int(SelfTradeAction.CANCEL_OLDEST): 2,
+    int(SelfTradeAction.CANCEL_BOTH): 3,
+}
+"""SelfTradeAction -> SelfMatchPreventionInstruction(2964), which knows no decrement."""
+
+
+def terms_text(values: Sequence[Any], dialect: Dialect) -> str:
+    """The FIX fields of terms, in the order of oms.terms.Terms."""
+    terms = Terms(*values)
+    fields: list[tuple[int, object]] = []
+    words = []
+    if terms.instructions & Instruction.POST_ONLY:
+        words.append(_POST_ONLY)
+    if terms.instructions & Instruction.ALL_OR_NONE:
+        words.append(_ALL_OR_NONE)
+    if terms.stop_price:
+        fields.append((99, format_price(max(terms.stop_price, 0))))
+    if terms.trail_amount or terms.peg:
+        word, peg_price_type = _PEGS.get(terms.peg, (_TRAILING_STOP, _TRAILING_STOP_PEG))
+        if dialect.components:
+            fields.append((1094, peg_price_type))
+        elif terms.peg or dialect.working_indicator:
+            words.append(word)
+        offset = terms.trail_amount or terms.peg_offset
+        if offset:
+            fields.append((211, f"{'-' if offset < 0 else ''}{format_price(abs(offset))}"))
+    fields += _display_fields(terms, dialect)
+    if terms.min_qty:
+        fields.append((110, terms.min_qty))
+    if words:
+        fields.append((18, " ".join(words)))
+    if terms.self_trade_group and dialect.components:
+        fields.append((2362, terms.self_trade_group))
+        instruction = _SELF_TRADE_INSTRUCTIONS.get(terms.self_trade_action)
+        if instruction:
+            fields.append((2964, instruction))
+    if terms.expire_time_ns:
+        fields.append((126, format_utc_timestamp(terms.expire_time_ns)))
+    return "".join(f"{tag}={value}\x01" for tag, value in fields)
+
+
+def lasting_terms_text(event: Event) -> str:
+    """The terms that every report of an order carries."""
+    before = BEFORE_TERMS.get(event[0])
+    if before is None or len(event) <= len(before):
+        return ""
+    terms = Terms(*event[-1])
+    stop = f"99={format_price(max(terms.stop_price, 0))}\x01" if terms.stop_price else ""
+    end = format_utc_timestamp(terms.expire_time_ns) if terms.expire_time_ns else ""
+    return f"{stop}126={end}\x01" if end else stop
+
+
+def _display_fields(terms: Terms, dialect: Dialect) -> list[tuple[int, object]]:
+    """The display fields of an order; none if it is fully displayed."""
+    is_hidden = terms.instructions & Instruction.HIDDEN
+    if not (is_hidden or terms.display_qty):
+        return []
+    if not dialect.components:
+        return [(111, 0 if is_hidden else terms.display_qty)]
+    if is_hidden:
+        return [(1138, 0), (1084, 4)]
+    if not terms.display_range:
+        return [(1138, terms.display_qty), (1084, 1)]
+    lowest, highest = (
+        terms.display_qty - terms.display_range,
+        terms.display_qty + terms.display_range,
+    )
+    return [(1138, terms.display_qty), (1084, 3), (1085, lowest), (1086, highest)]
 
 
 def _plain(dialect: Dialect) -> str:
@@ -210,8 +298,8 @@ def _executed(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
 
 
 def _busted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    """A trade is void: Trade Cancel, in 4.2 by the ExecTransType(20). ExecRefID(19) is the ExecID
-    of the report that told the trade."""
+    """Trade Cancel, in 4.2 by ExecTransType(20). ExecRefID(19) is the ExecID of the trade's
+    report."""
     last_qty, last_price, match_number, execution_seq = event[_ORDER_FIELDS : _ORDER_FIELDS + 4]
     more = f"19={execution_seq}\x0132={last_qty}\x0131={_price_text(last_price)}\x01"
     more += f"58={_BUSTED_TEXT}\x01"
@@ -242,7 +330,7 @@ def _canceled(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
 
 
 def status_text(ord_status: int) -> str:
-    """OrdStatus(39), and the ExecType(150) of what ends with it."""
+    """OrdStatus(39), which is also the ExecType(150) of an order's final report."""
     return _EXPIRED if ord_status == OrdStatus.EXPIRED else str(ord_status)
 
 
@@ -256,8 +344,8 @@ def _replaced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
 
 
 def _reduced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    """Shares were taken off, or the kind of sale changed, under the same name: over OUCH; or shares
-    were taken off instead of a self-trade, which nobody asked for."""
+    """An OUCH client reduced the order or changed its kind of sale, or self-trade prevention
+    reduced it."""
     is_prevented = event[0] == _REDUCED and len(event) > _PREVENTED_OF_REDUCED
     if is_prevented and event[_PREVENTED_OF_REDUCED]:
         more = f"{_plain(dialect)}378={_PARTIAL_DECLINE}\x01"
@@ -305,7 +393,7 @@ def _status(event: Event, transact_time: str, dialect: Dialect, more: str) -> st
 
 
 def _no_order(event: Event, transact_time: str, dialect: Dialect, name: str, more: str) -> str:
-    """A status report that has nothing to report. `name` is the ClOrdID(11) that was asked for."""
+    """A status report without an order. `name` is the requested ClOrdID(11)."""
     exec_type, transaction = ("8", _STATUS_MESSAGE) if dialect.exec_trans_type else ("I", "")
     name_text = f"11={name}\x01" if name else ""
     symbol, side = event[5], event[6]
@@ -321,7 +409,7 @@ def _status_reported(event: Event, exec_id: int, transact_time: str, dialect: Di
         more = terms_text(event[_ORDER_FIELDS], dialect) if len(event) > _ORDER_FIELDS else ""
         return _status(event, transact_time, dialect, more)
     name = event[2]
-    more = f"103=5\x0158=ClOrdID(11) {name} names no order that this session can still ask for\x01"
+    more = f"103=5\x0158=ClOrdID(11) {name} matches no order that this session can still query\x01"
     return _no_order(event, transact_time, dialect, name, more)
 
 
@@ -334,12 +422,12 @@ def _listed(event: Event, exec_id: int, transact_time: str, dialect: Dialect) ->
         if listed.terms:
             more = terms_text(listed.terms, dialect) + more
         return _status(event[:_ORDER_FIELDS], transact_time, dialect, more)
-    more += "58=No open order of this session fits the request\x01"
+    more += "58=No open order of this session matches the request\x01"
     return _no_order(event, transact_time, dialect, "", more)
 
 
 def cancel_reject_body(event: Event, transact_time: str, dialect: Dialect, text: str | None) -> str:
-    """OrderCancelReject(9) of a CancelRejected; `text` replaces the sentence that belongs to it."""
+    """OrderCancelReject(9) of a CancelRejected; `text` overrides the standard Text(58)."""
     refused = CancelRejected(*event)
     facts = Facts(refused.found, refused.limit, refused.symbol, refused.orig_cl_ord_id)
     sentence = text or reject_text(refused.reason, facts)
@@ -370,8 +458,7 @@ def mass_cancel_body(event: Event, event_seq: int, transact_time: str, dialect: 
 
 
 def mass_cancel_head(report_id: str, cl_ord_id: str, asked: int | str, dialect: Dialect) -> str:
-    """The fields that every OrderMassCancelReport(r) begins with. `asked` is its
-    MassCancelRequestType(530)."""
+    """The first fields of every OrderMassCancelReport(r). `asked` is MassCancelRequestType(530)."""
     action_id = f"1369={report_id}\x01" if dialect.mass_action_report_id else ""
     return f"11={cl_ord_id}\x0137={report_id}\x01{action_id}530={asked}\x01"
 
@@ -392,7 +479,7 @@ _REPORTS: Final[dict[int, Callable[[Event, int, str, Dialect], str]]] = {
 }
 
 EXECUTION_REPORT_KINDS: Final = frozenset(_REPORTS)
-"""The events that an ExecutionReport(8) tells."""
+"""The events that become an ExecutionReport(8)."""
 
 
 def execution_report_body(
@@ -427,9 +514,9 @@ ENTRY_TYPES: Final = {
     _AVERAGE: "average by volume",
     _VOLUME: "volume of the day",
 }
-"""What a MarketDataRequest(V) may ask for by MDEntryType(269)."""
+"""Supported MDEntryType(269) values of a MarketDataRequest(V)."""
 TRADING_SESSION: Final = "1"
-"""TradingSessionID(336): the day, the only one there is."""
+"""TradingSessionID(336) of the only trading session, the day."""
 
 _NO_INSTRUMENT: Final = 2  # SecurityRequestResult(560)
 _SECURITY_TRADING_STATUS: Final = {
@@ -521,14 +608,14 @@ def news_body(event: Event) -> str:
     """News(B) of an EmergencyClosed."""
     closed = EmergencyClosed(*event)
     what = f"Symbol(55) {closed.symbol}" if closed.symbol else "Every symbol"
-    line = "Open orders are canceled, new ones are refused until the exchange opens it again"
+    line = "Open orders are canceled and new orders are rejected until the exchange reopens it"
     return f"148={what} is closed in an emergency\x0133=1\x0158={line}\x01"
 
 
 def book_answer(
     event: Event, transact_time: str, entry_types: frozenset[str], dialect: Dialect
 ) -> tuple[str, str]:
-    """(MsgType, body) of a BookReported: as much as was asked for, or why there is no book."""
+    """(MsgType, body) of a BookReported: the requested entries, or a rejection."""
     book = BookReported(*event)
     if not book.is_known:
         text = f"Symbol(55) {book.symbol} is not listed here"
@@ -550,7 +637,7 @@ def book_answer(
 
 
 def _day_entries(day: DayStatistics, entry_types: frozenset[str]) -> list[str]:
-    """What has traded in the day, as far as it was asked for; nothing before the first trade."""
+    """The requested statistics of the day; none before the first trade."""
     if day.trade_count == 0:
         return []
     values = {
@@ -600,12 +687,12 @@ REPORTED_KINDS: Final = EXECUTION_REPORT_KINDS | {
     _STATUS_SET,
     _LIMIT_NEARED,
 }
-"""The events that a client is told of."""
+"""The events that are reported to a client."""
 
 _NOTE_APPLIES: Final = frozenset(
     (RejectReason.INVALID_QUANTITY, RejectReason.INVALID_PRICE, RejectReason.ORDER_MISMATCH)
 )
-"""The refusals that a request with a note can be meant to get: see requests.py."""
+"""The rejections that a note can explain: see requests.py."""
 
 
 def application_message(
@@ -616,7 +703,7 @@ def application_message(
     kind = event[0]
     if kind in EXECUTION_REPORT_KINDS:
         if kind == _REJECTED and event[2] in notes.copies and event[3]:
-            # The client asked whether we have the order: yes (FIX, order state changes, F.1.b).
+            # A PossResend copy of a known order gets its status (FIX, order state changes, F.1.b).
             event = (_STATUS_REPORTED, *event[1 : len(ORDER_FIELDS)])
         body = execution_report_body(event, event_seq, transact_time, dialect)
         if kind == _STATUS_REPORTED and notes:
@@ -645,7 +732,7 @@ def application_message(
         return collateral_message(event, event_seq)
     if kind == _MARKET_STATUS:
         return TRADING_SESSION_STATUS, trading_session_status_body(event)
-    assert kind == _BOOK_REPORTED, f"no message tells an event of kind {kind}"
+    assert kind == _BOOK_REPORTED, f"no message reports an event of kind {kind}"
     asked = notes.take(f"W{event[2]}:{event[3]}")
     entry_types = frozenset(ENTRY_TYPES if asked is None else asked)
     return book_answer(event, transact_time, entry_types, dialect)

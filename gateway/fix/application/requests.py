@@ -1,18 +1,17 @@
-"""FIX application messages to commands; translate() knows who translates which.
+"""Translates FIX application messages to commands; translate() selects the handler.
 
     D  NewOrderSingle               q  OrderMassCancelRequest       x  SecurityListRequest
     F  OrderCancelRequest           AF OrderMassStatusRequest       e  SecurityStatusRequest
     G  OrderCancelReplaceRequest    V  MarketDataRequest            g  TradingSessionStatusRequest
     H  OrderStatusRequest           AN RequestForPositions          BB CollateralInquiry
 
-A value that no command can carry is answered here. But a replace or cancel is never refused here:
-only the cluster knows the status of the order, which OrderCancelReject(9) must tell. What cannot be
-carried becomes NOT_REPRESENTABLE, which the rules of the exchange refuse, and a note keeps the
-sentence for Text(58) until that refusal comes back.
+The gateway rejects a value that no command can carry, except in a replace or cancel:
+OrderCancelReject(9) must report the order's status, which only the cluster knows. Such a value
+becomes NOT_REPRESENTABLE, the state machine rejects it, and a note keeps Text(58) until the
+rejection arrives.
 
-Questions about the market go through the log like orders, so an answer is of a definite moment
-between the client's orders. They are answered once; the feed (ITCH) is for those who follow the
-market.
+Market queries pass through the log like orders, so each answer describes a definite point between
+the client's orders. They are answered once; continuous updates come from the ITCH feed.
 """
 
 from __future__ import annotations
@@ -49,8 +48,6 @@ from gateway.fix.application.terms import (
     TOO_LATE_TO_ENTER,
     UNSUPPORTED_CHARACTERISTIC,
     Refusal,
-    parse_fix_price,
-    parse_quantity,
     read_terms,
 )
 from gateway.fix.application.texts import Facts, reject_text
@@ -74,13 +71,20 @@ from oms.commands import (
 from oms.events import RejectReason
 from oms.price import HIGHEST_PRICE, format_price
 from oms.terms import Terms
-from protocols.fix import NS_PER_SECOND, FixMessage, encode_body, parse_utc_timestamp
+from protocols.fix import (
+    NS_PER_SECOND,
+    FixMessage,
+    encode_body,
+    parse_fix_price,
+    parse_quantity,
+    parse_utc_timestamp,
+)
 from protocols.fix_dictionary import FIX44, FIX50SP2, VERSIONS
 from protocols.fix_validation import printable
 
 BUSINESS_MESSAGE_REJECT: Final = "j"
 REJECTS: Final = frozenset(("3", BUSINESS_MESSAGE_REJECT))
-"""They are logged and not answered: two sides would go on rejecting each other's rejects."""
+"""Logged but not answered, or both sides would keep rejecting each other's rejects."""
 THIRD_PARTY: Final = frozenset((115, 128))
 """OnBehalfOfCompID and DeliverToCompID."""
 MAX_ID_LENGTH: Final = 64
@@ -108,10 +112,10 @@ _LENGTH_LIMITS: Final[dict[str, tuple[tuple[int, int], ...]]] = {
     "AN": ((710, _ID), (55, _NAME), (1, _NAME)),
     "BB": ((909, _ID), (1, _NAME)),
 }
-"""How long the texts may be that a command carries: MsgType -> (tag, characters)."""
+"""Length limits of the texts in a command: MsgType -> (tag, characters)."""
 _REQUEST_NAMES: Final = (66, 11, 584, 262, 320, 324, 335, 710, 909)
-"""The tags that name a request, that of a list of orders before those of its orders:
-BusinessRejectRefID(379) repeats it."""
+"""The tags that identify a request, for BusinessRejectRefID(379). A list's ID precedes the IDs of
+its orders."""
 
 
 class Answer(NamedTuple):
@@ -122,11 +126,13 @@ class Answer(NamedTuple):
 
 
 class Sender(NamedTuple):
-    """Whose message it is, and which version of FIX it speaks. `exec_id_prefix` and the number of
-    the message make the ExecID(17) of a report that comes from no event: unique, and the same when
-    it is made again. `zone` is where the days of the market begin and end. An order that is sent
-    again was first sent at most `max_resent_order_age_s` ago, and not before `day_began_ns`, the
-    beginning of the trading day (0: not known)."""
+    """The session that sent a message, and its FIX version.
+
+    `exec_id_prefix` and the MsgSeqNum form the ExecID(17) of a report that has no event; it is
+    unique and reproducible. `zone` is the market's time zone. A resent order must have been first
+    sent at most `max_resent_order_age_s` ago and not before `day_began_ns`, the start of the
+    trading day (0: unknown).
+    """
 
     session: str
     account: str
@@ -138,7 +144,7 @@ class Sender(NamedTuple):
 
 
 Outcome: TypeAlias = tuple[Command, ...] | Answer
-"""What becomes of a message: commands, or an answer of the gateway's own."""
+"""The result of a message: commands, or an answer from the gateway."""
 
 Handler: TypeAlias = Callable[[FixMessage, int, str, Sender, Notes], Outcome]
 """(message, its MsgSeqNum, TransactTime(60) of an answer, sender, notes) -> Outcome."""
@@ -148,32 +154,33 @@ def business_reject(message: FixMessage, seq: int, reason: int, text: str) -> An
     """BusinessMessageReject(j)."""
     fields: list[tuple[int, object]] = [(45, seq), (372, message.msg_type)]
     named = next((value for tag in _REQUEST_NAMES if (value := message.get(tag))), None)
-    # No dictionary has checked an unsupported message. A name that is cut may be another's.
+    # Unsupported messages are not validated. A truncated ID could match another request.
     if named and len(named) <= MAX_ID_LENGTH and named.isascii() and named.isprintable():
         fields.append((379, named))
     return Answer(BUSINESS_MESSAGE_REJECT, encode_body([*fields, (380, reason), (58, text)]))
 
 
-def nameless(message: FixMessage, seq: int, tag: int) -> Answer:
-    """The refusal of a request that says by OrderID(37) alone which order it is about, as versions
-    from 5.0 on allow. `tag` is the field that must name it."""
-    text = f"{FIX44.field_name(tag)} is missing; OrderID(37) alone does not find an order here"
+def missing_id_reject(message: FixMessage, seq: int, tag: int) -> Answer:
+    """Reject a request that identifies its order by OrderID(37) alone, as FIX 5.0 allows. `tag` is
+    the required field."""
+    text = f"{FIX44.field_name(tag)} is missing; OrderID(37) alone is not sufficient"
     return business_reject(message, seq, CONDITIONAL_FIELD_MISSING, text)
 
 
-def for_somebody_else(message: FixMessage, seq: int) -> Answer | None:
-    """The refusal of a message that is on behalf of, or for, a third party: what comes on a session
-    is the session's own."""
+def third_party_reject(message: FixMessage, seq: int) -> Answer | None:
+    """Reject a message that is sent on behalf of, or addressed to, a third party."""
     for tag in sorted(THIRD_PARTY):
         value = message.get(tag)
         if value is not None:
-            text = f"{FIX44.field_name(tag)} {printable(value)}: orders are the session's own here"
+            text = (
+                f"{FIX44.field_name(tag)} {printable(value)}: third-party routing is not supported"
+            )
             return business_reject(message, seq, OTHER, text)
     return None
 
 
 def too_long(message: FixMessage, seq: int) -> Answer | None:
-    """The refusal of a message with a name that no command carries."""
+    """Reject a message with an ID or name that is too long for a command."""
     get = message.get
     for tag, limit in _LENGTH_LIMITS[message.msg_type]:
         value = get(tag)
@@ -185,7 +192,7 @@ def too_long(message: FixMessage, seq: int) -> Answer | None:
 
 
 NOT_REPRESENTABLE: Final = -1
-"""Price or quantity of a command in the place of a value that no command can carry."""
+"""The price or quantity that replaces a value which no command can carry."""
 
 _ENTER: Final = int(CommandKind.ENTER_ORDER)
 _REPLACE: Final = int(CommandKind.REPLACE_ORDER)
@@ -200,26 +207,25 @@ _NOT_SUPPORTED: Final = frozenset((
     1090, 1092, 1096, 1097, 1098, 1099, 1103, 1104, 1105, 1106, 1108, 1109, 1110, 1111, 1112, 1113,
     1114, 1193, 1194, 1195, 1199, 1200,
 ))  # fmt: skip
-"""Instructions that would change what an order does, and what makes its instrument an option or a
-bond with the Symbol of the stock, or another stock: refused, never silently left out."""
+"""Instructions that would change an order's behaviour, and fields that would turn its instrument
+into an option, a bond or another stock. They are rejected, never ignored."""
 _POSS_DUP_FLAG: Final = 43
 _NOT_PLAIN: Final = _NOT_SUPPORTED | TERM_TAGS | {_POSS_DUP_FLAG}
 _AS_USUAL: Final = {
     15: "USD", 63: "0", 114: "N", 120: "USD", 121: "N", 167: "CS", 423: "2", 460: "5", 854: "0",
 }  # fmt: skip
-"""Values of them that say what holds anyway: dollars, regular settlement, a short sale whose shares
-the broker has located, common stock, a price per share, a quantity in shares."""
+"""Accepted values that restate the default: dollars, regular settlement, shares located by the
+broker, common stock, price per share, quantity in shares."""
 _CFI_CODE: Final = 461
 _COMMON_SHARES: Final = "ES"
-"""How a CFICode(461) of common shares begins (ISO 10962)."""
+"""The CFICode(461) prefix of common shares (ISO 10962)."""
 _MANUAL: Final = "3"
-"""HandlInst(21) of an order that a person shall work."""
+"""HandlInst(21) of a manual order."""
 _VENUE: Final = (100, 207)
 """ExDestination and SecurityExchange may name this exchange, by its CompID, and no other."""
 _SECURITY_ID: Final = 48
 _EXCHANGE_SYMBOL: Final = "8"
-"""The SecurityIDSource(22) of what Symbol(55) says. We know no ISINs that it could be held against.
-"""
+"""SecurityIDSource(22) for the exchange's symbol. The exchange has no ISINs to check other IDs."""
 _LIMITED: Final = (int(OrderType.LIMIT), int(OrderType.STOP_LIMIT))
 _AT_THE_CLOSE: Final = int(TimeInForce.AT_THE_CLOSE)
 
@@ -251,7 +257,7 @@ def enter(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes)
 
 
 def _asked(message: FixMessage, now: str, sender: Sender) -> Asked | Refusal:
-    """What a D or G asks for, or why it cannot be carried."""
+    """Parse the order in a D or G, or return why no command can carry it."""
     get = message.get
     dialect = sender.dialect
     side = _SIDES.get(get(54) or "")
@@ -293,14 +299,14 @@ def _asked(message: FixMessage, now: str, sender: Sender) -> Asked | Refusal:
 
 
 def _refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | None:
-    """Refuse what is sent again (we have asked for what was missing) when it was meant for a market
-    of long ago. On another trading day its ClOrdID would not even tell that it was executed."""
+    """Reject a resent order that is stale. On a later trading day, its ClOrdID would not even be
+    recognised as a duplicate."""
     if message.get(_POSS_DUP_FLAG) != "Y":
         return None
     original = message.get(122) or ""
     first_sent_ns = parse_utc_timestamp(original) or 0
     now_ns = parse_utc_timestamp(now)
-    assert now_ns is not None, f"{now} is no time"
+    assert now_ns is not None, f"{now} is not a timestamp"
     max_age_s = sender.max_resent_order_age_s
     if first_sent_ns < now_ns - max_age_s * NS_PER_SECOND:
         limit = f"more than {max_age_s} s ago"
@@ -308,12 +314,12 @@ def _refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | 
         limit = "before this trading day"
     else:
         return None
-    text = f"OrigSendingTime(122) {original} is {limit}; nothing was entered, send it anew"
+    text = f"OrigSendingTime(122) {original} is {limit}; the order was not entered. Send it again"
     return Refusal(TOO_LATE_TO_ENTER, text)
 
 
 def _refusal_of_fields(message: FixMessage) -> Refusal | None:
-    """The first field that asks for something that does not exist here."""
+    """Reject the first field that requests an unsupported feature."""
     for tag, found in message.fields:
         if tag in _NOT_SUPPORTED and found != _usual(tag, message):
             text = f"{FIX50SP2.field_name(tag)} {found} is not supported; leave it out"
@@ -322,7 +328,7 @@ def _refusal_of_fields(message: FixMessage) -> Refusal | None:
 
 
 def _usual(tag: int, message: FixMessage) -> str | None:
-    """What a field of _NOT_SUPPORTED may say, because it holds anyway."""
+    """The default value, and so the only accepted one, of a field in _NOT_SUPPORTED."""
     if tag in _VENUE:
         return message.get(56)
     if tag == _SECURITY_ID and message.get(22) == _EXCHANGE_SYMBOL:
@@ -386,7 +392,7 @@ def replace(message: FixMessage, seq: int, now: str, sender: Sender, notes: Note
     """OrderCancelReplaceRequest(G)."""
     get = message.get
     if get(41) is None:
-        return nameless(message, seq, 41)
+        return missing_id_reject(message, seq, 41)
     cl_ord_id = get(11) or ""
     asked = _asked(message, now, sender)
     if (get(1) or sender.account) != sender.account:
@@ -409,14 +415,14 @@ def replace(message: FixMessage, seq: int, now: str, sender: Sender, notes: Note
         quantity,
         price,
     )
-    order_id = _said_order_id(message)
+    order_id = _given_order_id(message)
     if order_id:
         return ((*command, None if terms is None else tuple(terms), order_id),)
     return (command,) if terms is None else ((*command, tuple(terms)),)
 
 
 def _not_representable(message: FixMessage, sender: Sender) -> Asked:
-    """A replace that must be refused, which says otherwise what the message says."""
+    """A replace that the state machine will reject; its other fields follow the message."""
     get, none = message.get, NOT_REPRESENTABLE
     types = {**sender.dialect.order_types, **sender.dialect.types_at_the_close}
     order_type = types.get(get(40) or "", 0)
@@ -428,19 +434,19 @@ def cancel(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes
     """OrderCancelRequest(F)."""
     get = message.get
     if get(41) is None:
-        return nameless(message, seq, 41)
+        return missing_id_reject(message, seq, 41)
     side = _SIDES.get(get(54) or "", 0)
     if side == 0:
         notes.add(f"9{get(11)}", f"Side(54) {get(54)} is not supported; use {_SIDES_SUPPORTED}")
     command = CancelOrder(
         _CANCEL, sender.session, seq, get(11) or "", get(41) or "", get(55) or "", side
     )
-    order_id = _said_order_id(message)
+    order_id = _given_order_id(message)
     return ((*command, order_id),) if order_id else (command,)
 
 
-def _said_order_id(message: FixMessage) -> str:
-    """OrderID(37) of a request that names its order by OrigClOrdID(41), too; "" for none."""
+def _given_order_id(message: FixMessage) -> str:
+    """The optional OrderID(37) beside OrigClOrdID(41); "" if absent."""
     said = message.get(37) or ""
     return "" if said == NO_ORDER_ID else said
 
@@ -449,7 +455,7 @@ def query(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes)
     """OrderStatusRequest(H)."""
     get = message.get
     if get(11) is None:
-        return nameless(message, seq, 11)
+        return missing_id_reject(message, seq, 11)
     side = _SIDES.get(get(54) or "", 0)
     if side == 0:
         text = f"Side(54) {get(54)} is not supported; use {_SIDES_SUPPORTED}"
@@ -462,7 +468,7 @@ MAX_SYMBOLS: Final = 50
 """Books in the answer to one MarketDataRequest(V)."""
 
 _SIDES_OF_MANY: Final = {"1": 1, "2": 2, "5": 2, "6": 2}
-"""Side(54) of a request about many orders: a sale is a sale."""
+"""Side(54) of a mass request: all kinds of sale count as one side."""
 _OF_SYMBOL: Final = "1"  # MassCancelRequestType(530), MassStatusReqType(585)
 _ALL: Final = "7"
 _TYPE_NOT_SUPPORTED, _OTHER_REASON = 0, 99  # MassCancelRejectReason(532)
@@ -517,7 +523,7 @@ def query_orders(message: FixMessage, seq: int, now: str, sender: Sender, notes:
 
 
 def _problem_of_choice(name: str, kind: str | None, symbol: str, side: str | None) -> str | None:
-    """Why a choice of orders cannot be carried. `name` is that of the field with `kind`."""
+    """Why a selection of orders is not supported. `name` is the field that holds `kind`."""
     if kind not in (_OF_SYMBOL, _ALL):
         return f"{name} {kind} is not supported; use 1 (orders of a symbol) or 7 (all orders)"
     if kind == _OF_SYMBOL and not symbol:
@@ -596,9 +602,12 @@ def query_books(message: FixMessage, seq: int, now: str, sender: Sender, notes: 
     if get(263) != _SNAPSHOT:
         reason, text = _NO_SUBSCRIPTION, _only_once(get(263))
     elif not depth.isdigit() or len(depth) > _MAX_DEPTH_DIGITS:
-        reason, text = _BAD_DEPTH, f"MarketDepth(264) {depth} is no number of levels (0: all)"
+        reason, text = _BAD_DEPTH, f"MarketDepth(264) {depth} is not a number of levels (0: all)"
     elif get(266) == "N":
-        reason, text = _NO_SINGLE_ORDERS, "AggregatedBook(266) N: single orders are in the feed"
+        reason, text = (
+            _NO_SINGLE_ORDERS,
+            ("AggregatedBook(266) N is not supported; the ITCH feed has individual orders"),
+        )
     elif not ENTRY_TYPES.keys() >= set(entry_types):
         reason = _BAD_ENTRY_TYPE
         known = ", ".join(f"{entry_type} ({what})" for entry_type, what in ENTRY_TYPES.items())
@@ -623,7 +632,10 @@ def query_positions(
     get = message.get
     reason, text = 0, ""
     if get(1) != sender.account:
-        reason, text = POSITIONS_NOT_AUTHORIZED, f"Account(1) {get(1)} is not that of this session"
+        reason, text = (
+            POSITIONS_NOT_AUTHORIZED,
+            (f"Account(1) {get(1)} does not belong to this session"),
+        )
     elif get(724) != _POSITIONS:
         reason, text = NOT_SUPPORTED, f"PosReqType(724) {get(724)} is not supported; use 0"
     elif get(263) not in (None, _SNAPSHOT):
@@ -642,7 +654,7 @@ def query_collateral(
     get = message.get
     inquiry_id, text = get(909) or "", ""
     if get(1) not in (None, sender.account):
-        text = f"Account(1) {get(1)} is not that of this session"
+        text = f"Account(1) {get(1)} does not belong to this session"
     elif get(263) not in (None, _SNAPSHOT):
         text = _only_once(get(263))
     if text:
@@ -671,15 +683,16 @@ _MARKS: Final = THIRD_PARTY | {_POSS_RESEND}
 
 
 def translate(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes) -> Outcome:
-    """A message that the dictionary has found valid -> what becomes of it. `seq` is its number and
-    `now` the TransactTime(60) of an answer.
+    """Translate a validated message. `seq` is its MsgSeqNum, `now` the TransactTime(60) of an
+    answer.
 
-    No command at all: one of REJECTS."""
+    Returns no command for a message in REJECTS.
+    """
     handler = _HANDLERS.get(message.msg_type)
     if handler is not None:
         refusal = too_long(message, seq)
         if refusal is None and message.has_any(_MARKS):
-            refusal = for_somebody_else(message, seq)
+            refusal = third_party_reject(message, seq)
             if message.msg_type == "D" and message.get(_POSS_RESEND) == "Y":
                 notes.copies[message.get(11) or ""] = seq
         return refusal or handler(message, seq, now, sender, notes)
@@ -687,5 +700,5 @@ def translate(message: FixMessage, seq: int, now: str, sender: Sender, notes: No
         return ()
     supports = VERSIONS[sender.dialect.name].supports
     taken = " ".join(filter(supports, _HANDLERS))
-    text = f"MsgType(35)={message.msg_type} is not supported; this session takes {taken}"
+    text = f"MsgType(35)={message.msg_type} is not supported; this session accepts {taken}"
     return business_reject(message, seq, UNSUPPORTED_MESSAGE, text)

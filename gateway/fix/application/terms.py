@@ -1,53 +1,31 @@
-"""The terms of an order, what it wants besides side, quantity and limit, from FIX fields and back.
+"""Order terms (everything besides side, quantity and limit) from FIX fields.
 
-Which of these fields a version has is the dictionary's to say; here is what they mean. A field that
-would change what the order does, and that this exchange does not know, is a Refusal, never left out
-silently. Sources: FIX 4.2, 4.4 and 5.0 SP2, NewOrderSingle and the components
-DisplayInstruction, PegInstructions and TriggeringInstruction.
-
-Reports say terms in one way, whichever of several the client has chosen, and no more of them than
-the stock dictionary of the version has. They are in reports that an order was accepted or replaced,
-and in those of its status; the others say what happened to it, and of the terms only StopPx(99) and
-ExpireTime(126), which FIX wants in each report of an order that has them.
+The dictionary defines which fields a version has; this module defines their meaning. An unsupported
+field that would change the order's behaviour is rejected, never ignored. Sources: FIX 4.2, 4.4 and
+5.0 SP2, NewOrderSingle and the components DisplayInstruction, PegInstructions and
+TriggeringInstruction.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from datetime import date, datetime, time, timedelta, tzinfo
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from gateway.fix.application.dialects import Dialect
 from matching.types import OrderType, PegType, SelfTradeAction
-from oms.events import BEFORE_TERMS, Event
-from oms.price import HIGHEST_PRICE, format_price, parse_price
+from oms.price import HIGHEST_PRICE, format_price
 from oms.terms import Instruction, Terms
 from oms.trading.terms_checks import HIGHEST_GROUP
-from protocols.fix import NS_PER_SECOND, FixMessage, format_utc_timestamp, parse_utc_timestamp
+from protocols.fix import (
+    NS_PER_SECOND,
+    FixMessage,
+    parse_fix_price,
+    parse_offset,
+    parse_quantity,
+    parse_utc_timestamp,
+)
 from protocols.fix_dictionary import FIX50SP2
 from protocols.fix_validation import printable
-
-_QUANTITY: Final = re.compile(r"-?[0-9]{1,12}(?:\.0*)?")
-
-
-def parse_quantity(text: str) -> int | None:
-    """OrderQty(38) as a whole number of shares, None when it is none (or has over 12 digits)."""
-    if len(text) <= 12 and text.isascii() and text.isdigit():
-        return int(text)
-    return int(text.partition(".")[0]) if _QUANTITY.fullmatch(text) else None
-
-
-def parse_fix_price(text: str) -> int | None:
-    """Price(44) in 1/10,000, None when it is none. FIX also writes 23 as `23.`."""
-    return parse_price(text.removesuffix("."))
-
-
-def parse_offset(text: str) -> int | None:
-    """PegOffsetValue(211) in 1/10,000: a price with a sign or without one; None when it is none."""
-    amount = parse_fix_price(text.removeprefix("-"))
-    return -amount if amount is not None and text.startswith("-") else amount
-
 
 TOO_LATE_TO_ENTER: Final = 4  # OrdRejReason(103)
 UNSUPPORTED_CHARACTERISTIC: Final = 11
@@ -57,18 +35,18 @@ OTHER_REASON: Final = 99
 _STOP: Final = int(OrderType.STOP)
 _PEGGED: Final = int(OrderType.PEGGED)
 _LAST_NS: Final = 2**63 - 1
-"""The latest moment that a command can carry."""
+"""The latest time that a command can carry."""
 
 
 class Refusal(NamedTuple):
-    """Why an order cannot become a command: OrdRejReason(103) and the sentence."""
+    """Why an order cannot become a command: OrdRejReason(103) and Text(58)."""
 
     ord_rej_reason: int
     text: str
 
 
 class Reading(NamedTuple):
-    """What the fields say of the type, and the terms, None when they say nothing of them."""
+    """The order type and the terms of a message; None if it has no terms."""
 
     order_type: int
     terms: Terms | None
@@ -86,19 +64,19 @@ def _moment(text: str) -> int | None:
 
 
 def _end_of_day(text: str, zone: tzinfo) -> int | None:
-    """The midnight that ends a date, in ns since the epoch. The dictionary has found it a date."""
+    """The midnight that ends a validated date, in ns since the epoch."""
     try:
         next_day = date(int(text[:4]), int(text[4:6]), int(text[6:])) + timedelta(days=1)
         end_ns = int(datetime.combine(next_day, time(0), zone).timestamp()) * NS_PER_SECOND
-    except (ValueError, OverflowError):  # the last day there is
+    except (ValueError, OverflowError):  # the last representable day
         return None
     return end_ns if 0 < end_ns <= _LAST_NS else None
 
 
 _A_PRICE: Final = f"a price: digits with at most 4 decimals, up to {format_price(HIGHEST_PRICE)}"
-_AN_OFFSET: Final = "an offset: a price with a sign or without one"
+_AN_OFFSET: Final = "an offset: a price with an optional sign"
 _SHARES: Final = "a whole number of shares below 10^12"
-_A_GROUP: Final = f"the number of a group, 1 to {HIGHEST_GROUP}"
+_A_GROUP: Final = f"a group number from 1 to {HIGHEST_GROUP}"
 
 _INSTRUCTIONS_OF_SELF_TRADES: Final = {
     "1": int(SelfTradeAction.CANCEL_NEWEST),
@@ -122,7 +100,7 @@ _AMOUNTS: Final[dict[int, tuple[Callable[[str], int | None], str]]] = {
     1086: (parse_quantity, _SHARES),
     1088: (parse_quantity, _SHARES),
     211: (parse_offset, _AN_OFFSET),
-    126: (_moment, "a moment before the year 2262"),
+    126: (_moment, "a time before the year 2262"),
     2362: (_group, _A_GROUP),
     7928: (_group, _A_GROUP),
     2964: (_INSTRUCTIONS_OF_SELF_TRADES.get, "1 (cancel the aggressor), 2 (the passive), 3 (both)"),
@@ -131,7 +109,7 @@ _AMOUNTS: Final[dict[int, tuple[Callable[[str], int | None], str]]] = {
         "N (cancel the newest), O (the oldest), B (both), D (decrement)",
     ),
 }
-"""Fields that say a number -> how it is read, and what it must be."""
+"""Numeric fields -> their parser and a description of valid values."""
 
 _PEG_TYPES: Final = {
     "R": int(PegType.PRIMARY),
@@ -152,24 +130,26 @@ _UNDISCLOSED: Final = "4"
 _FIXED: Final = {
     835: "0",  # PegMoveType: it floats
     836: "0",  # PegOffsetType: in money
-    838: "2",  # PegRoundDirection: away from the other side
+    838: "2",  # PegRoundDirection: passive
     840: "1",  # PegScope: this exchange
-    1083: "2",  # DisplayWhen: when what is displayed has traded
+    1083: "2",  # DisplayWhen: when the displayed quantity has traded
     1100: "4",  # TriggerType: by a price
-    1101: "1",  # TriggerAction: the order begins to trade
+    1101: "1",  # TriggerAction: activate the order
     1107: "2",  # TriggerPriceType: the last trade
 }
-"""What there is no choice of, and what may be said of it."""
+"""Fields with a single supported value."""
 _DISPLAY_METHODS: Final = ("1", _RANDOM, _UNDISCLOSED)
-_SAID_TWICE: Final = ((99, 1102), (111, 1138), (126, 432), (2362, 7928), (2964, 8000))
+_ALTERNATIVES: Final = ((99, 1102), (111, 1138), (126, 432), (2362, 7928), (2964, 8000))
 
 TERM_TAGS: Final = frozenset((*_AMOUNTS, *_FIXED, 18, 432, 1084, 1094))
-"""The fields that say what the terms of an order are."""
+"""The fields that hold order terms."""
 
 
 def read_terms(message: FixMessage, order_type: int, zone: tzinfo) -> Reading | Refusal:
-    """The terms that a NewOrderSingle(D) or OrderCancelReplaceRequest(G) says. `order_type` is
-    what its OrdType(40) says; a pegged order whose peg is that of a trailing stop is a stop order.
+    """Read the terms of a NewOrderSingle(D) or OrderCancelReplaceRequest(G).
+
+    `order_type` comes from OrdType(40). A pegged order with a trailing stop peg becomes a stop
+    order.
     """
     said = {tag: value for tag, value in message.fields if tag in TERM_TAGS}
     if not said:
@@ -179,15 +159,15 @@ def read_terms(message: FixMessage, order_type: int, zone: tzinfo) -> Reading | 
         refusal = _read_field(tag, text, amounts, zone)
         if refusal is not None:
             return refusal
-    for one, other in _SAID_TWICE:
+    for one, other in _ALTERNATIVES:
         if one in said and other in said:
-            text = f"{_name(one)} and {_name(other)} say the same; leave one of them out"
+            text = f"{_name(one)} and {_name(other)} are alternatives; send only one of them"
             return Refusal(OTHER_REASON, text)
     words = [*said.get(18, "").split(" "), _PEG_PRICE_TYPES.get(said.get(1094, ""), "")]
     pegs = {_PEG_TYPES[word] for word in words if word in _PEG_TYPES}
     is_trailing = _TRAILING in words
     if len(pegs) + is_trailing > 1:
-        text = f"{_name(18)} names more than one price to follow; use one of R, P, M, a"
+        text = f"{_name(18)} has more than one peg; use one of R, P, M, a"
         return Refusal(UNSUPPORTED_CHARACTERISTIC, text)
     if is_trailing and order_type == _PEGGED:
         order_type = _STOP
@@ -220,7 +200,7 @@ def read_terms(message: FixMessage, order_type: int, zone: tzinfo) -> Reading | 
 
 
 def _read_field(tag: int, text: str, amounts: dict[int, int], zone: tzinfo) -> Refusal | None:
-    """Read one field; a number that it says goes to `amounts`."""
+    """Read one field; a numeric value goes into `amounts`."""
     if tag in _AMOUNTS:
         parse, what = _AMOUNTS[tag]
         amount = parse(text)
@@ -251,17 +231,18 @@ def _display(said: dict[int, str], amounts: dict[int, int]) -> tuple[int, int, i
     display_qty = amounts.get(1138, amounts.get(111))
     method = said.get(1084)
     if amounts.get(1088, display_qty) != display_qty:
-        text = f"{_name(1088)} {said[1088]} must be {_name(1138)}, or be left out"
+        text = f"{_name(1088)} {said[1088]} must equal {_name(1138)} or be absent"
         return Refusal(OTHER_REASON, text)
     if method == _RANDOM:
         if 1085 not in amounts or 1086 not in amounts or amounts[1085] > amounts[1086]:
-            text = f"{_name(1084)} 3 needs {_name(1085)} and, not below it, {_name(1086)}"
+            text = f"{_name(1084)} 3 requires {_name(1085)} and an equal or higher {_name(1086)}"
             return Refusal(OTHER_REASON, text)
         lowest, highest = amounts[1085], amounts[1086]
         middle = (lowest + highest) // 2
         if (lowest + highest) % 2 or display_qty not in (None, middle):
             text = (
-                f"{_name(1138)} is the middle of {_name(1085)} and {_name(1086)}, in whole shares"
+                f"{_name(1138)} must be the mean of {_name(1085)} and {_name(1086)}, in whole "
+                "shares"
             )
             return Refusal(OTHER_REASON, text)
         return middle, highest - middle, 0
@@ -283,84 +264,3 @@ def _not_supported(tag: int, text: str, advice: str) -> Refusal:
 
 def _name(tag: int) -> str:
     return FIX50SP2.field_name(tag)
-
-
-_POST_ONLY: Final = "6"
-_ALL_OR_NONE: Final = "G"
-_TRAILING_STOP_PEG: Final = 8  # PegPriceType(1094)
-_PEGS: Final = {
-    int(PegType.PRIMARY): ("R", 5),
-    int(PegType.MARKET): ("P", 4),
-    int(PegType.MIDPOINT): ("M", 2),
-}
-"""PegType -> ExecInst(18) and PegPriceType(1094)."""
-_SELF_TRADE_INSTRUCTIONS: Final = {
-    int(SelfTradeAction.CANCEL_NEWEST): 1,
-    int(SelfTradeAction.CANCEL_OLDEST): 2,
-    int(SelfTradeAction.CANCEL_BOTH): 3,
-}
-"""SelfTradeAction -> SelfMatchPreventionInstruction(2964), which knows no decrement."""
-
-
-def terms_text(values: Sequence[Any], dialect: Dialect) -> str:
-    """The fields that tell terms, in the order in which they stand in oms.terms.Terms."""
-    terms = Terms(*values)
-    fields: list[tuple[int, object]] = []
-    words = []
-    if terms.instructions & Instruction.POST_ONLY:
-        words.append(_POST_ONLY)
-    if terms.instructions & Instruction.ALL_OR_NONE:
-        words.append(_ALL_OR_NONE)
-    if terms.stop_price:
-        fields.append((99, format_price(max(terms.stop_price, 0))))
-    if terms.trail_amount or terms.peg:
-        word, peg_price_type = _PEGS.get(terms.peg, (_TRAILING, _TRAILING_STOP_PEG))
-        if dialect.components:
-            fields.append((1094, peg_price_type))
-        elif terms.peg or dialect.working_indicator:
-            words.append(word)
-        offset = terms.trail_amount or terms.peg_offset
-        if offset:
-            fields.append((211, f"{'-' if offset < 0 else ''}{format_price(abs(offset))}"))
-    fields += _display_fields(terms, dialect)
-    if terms.min_qty:
-        fields.append((110, terms.min_qty))
-    if words:
-        fields.append((18, " ".join(words)))
-    if terms.self_trade_group and dialect.components:
-        fields.append((2362, terms.self_trade_group))
-        instruction = _SELF_TRADE_INSTRUCTIONS.get(terms.self_trade_action)
-        if instruction:
-            fields.append((2964, instruction))
-    if terms.expire_time_ns:
-        fields.append((126, format_utc_timestamp(terms.expire_time_ns)))
-    return "".join(f"{tag}={value}\x01" for tag, value in fields)
-
-
-def lasting_terms_text(event: Event) -> str:
-    """The fields of terms in a report that says nothing of the others."""
-    before = BEFORE_TERMS.get(event[0])
-    if before is None or len(event) <= len(before):
-        return ""
-    terms = Terms(*event[-1])
-    stop = f"99={format_price(max(terms.stop_price, 0))}\x01" if terms.stop_price else ""
-    end = format_utc_timestamp(terms.expire_time_ns) if terms.expire_time_ns else ""
-    return f"{stop}126={end}\x01" if end else stop
-
-
-def _display_fields(terms: Terms, dialect: Dialect) -> list[tuple[int, object]]:
-    """What of the order is displayed; nothing is said of one that is displayed whole."""
-    is_hidden = terms.instructions & Instruction.HIDDEN
-    if not (is_hidden or terms.display_qty):
-        return []
-    if not dialect.components:
-        return [(111, 0 if is_hidden else terms.display_qty)]
-    if is_hidden:
-        return [(1138, 0), (1084, 4)]
-    if not terms.display_range:
-        return [(1138, terms.display_qty), (1084, 1)]
-    lowest, highest = (
-        terms.display_qty - terms.display_range,
-        terms.display_qty + terms.display_range,
-    )
-    return [(1138, terms.display_qty), (1084, 3), (1085, lowest), (1086, highest)]

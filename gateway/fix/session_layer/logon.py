@@ -1,4 +1,4 @@
-"""What an acceptor has to say against a Logon. Source: FIX 4.4, volume 2."""
+"""The acceptor's checks of a Logon. Source: FIX 4.4, volume 2."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from protocols.fix_dictionary import FIX42, VERSIONS
 from protocols.fix_validation import FixDictionary, printable
 
 _BY_BEGIN_STRING = {dictionary.begin_string: dictionary for dictionary in VERSIONS.values()}
-_SPOKEN = "FIX.4.2, FIX.4.4, or FIXT.1.1 with DefaultApplVerID(1137) 9 (FIX 5.0 SP2)"
+_SUPPORTED = "FIX.4.2, FIX.4.4, or FIXT.1.1 with DefaultApplVerID(1137) 9 (FIX 5.0 SP2)"
 
 
 def version_of(logon: FixMessage) -> FixDictionary | None:
-    """The version of FIX that a Logon asks for, None when it is none of ours."""
+    """The FIX version of a Logon; None if it is not supported."""
     dictionary = _BY_BEGIN_STRING.get(logon.begin_string)
     if dictionary is None or not dictionary.appl_ver_id:
         return dictionary
@@ -23,12 +23,12 @@ def version_of(logon: FixMessage) -> FixDictionary | None:
 
 
 def unknown_version(logon: FixMessage) -> str:
-    """What a Logon is told in which version_of() finds none."""
+    """Text(58) for a Logon with an unsupported version."""
     found = f"BeginString(8) {printable(logon.begin_string)}"
     appl_ver_id = logon.get(1137)
     if appl_ver_id is not None:
         found += f" with DefaultApplVerID(1137) {printable(appl_ver_id)}"
-    return f"{found} is not spoken here; use {_SPOKEN}"
+    return f"{found} is not supported; use {_SUPPORTED}"
 
 
 def password_of(logon: FixMessage) -> str | None:

@@ -1,7 +1,7 @@
-"""When sessions are open, and when a trading period begins: times of day in a time zone.
+"""Session hours and trading periods, as times of day in a time zone.
 
-A time that a change of the clocks skips is the moment of the change, so later times never come
-earlier; one that comes twice counts when it comes first.
+A time that daylight saving skips maps to the moment of the change, which keeps times in order. A
+time that occurs twice maps to its first occurrence.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ _MIDNIGHT = time(0)
 
 
 def local_time_ns(day: date, moment: time, zone: tzinfo) -> int:
-    """When it is `moment` on `day` in `zone`, in ns since the epoch."""
+    """The time `moment` on `day` in `zone`, in ns since the epoch."""
 
     def clock(time_s: int) -> datetime:
         return datetime.fromtimestamp(time_s, zone)
 
     wanted = datetime.combine(day, moment, zone)
     found_s = int(wanted.timestamp())
-    if clock(found_s).time() != moment:  # skipped: with the offset of before it is too late
+    if clock(found_s).time() != moment:  # skipped: the earlier offset gives a later time
         before_s = int(wanted.replace(fold=1).timestamp())
         offset = clock(found_s).utcoffset()
         found_s = before_s + bisect_left(
@@ -40,7 +40,7 @@ def local_date(now_ns: int, zone: tzinfo) -> date:
 
 
 class Period(NamedTuple):
-    """A trading period and the closed time behind it; ns since the epoch, the ends exclusive."""
+    """A trading period and the closed time after it, in ns since the epoch; ends are exclusive."""
 
     start_ns: int
     end_ns: int
@@ -49,16 +49,16 @@ class Period(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SessionSchedule:
-    """The hours of all sessions, every day of the week. Start and end alike: around the clock."""
+    """The daily hours of all sessions. Equal start and end mean around the clock."""
 
     start: time = _MIDNIGHT
     end: time = _MIDNIGHT
     zone: tzinfo = UTC
     reset_daily: bool = False
-    """Whether the MsgSeqNums begin again at 1 with each period."""
+    """Whether MsgSeqNums restart at 1 with each period."""
 
     def period_at(self, now_ns: int) -> Period:
-        """The period that began last."""
+        """The most recently started period."""
         today = local_date(now_ns, self.zone)
         day = today if self._at(today, self.start) <= now_ns else today - _DAY
         start_ns = self._at(day, self.start)
@@ -82,9 +82,9 @@ class SessionSchedule:
 
 
 class Change(NamedTuple):
-    """What a moment of the schedule means for all sessions. `ending`: their connections end, with
-    this sentence; "": they go on. `period_s`: the start of the period that their numbers belong to,
-    0: numbers go on from period to period."""
+    """The effect of a schedule change on all sessions. `ending` is the text with which connections
+    end; "": they continue. `period_s` is the start of the period that their numbers belong to; 0:
+    numbers continue across periods."""
 
     ending: str
     period_s: int
@@ -99,7 +99,7 @@ class Periods:
         self._period: Period | None = None
 
     def follow(self, now_ns: int) -> Change:
-        """What holds from now on. Also the first call after a clock was set back says it."""
+        """The state from now on, also on the first call after the clock was set back."""
         schedule, before = self._schedule, self._period
         period = self._period = schedule.period_at(now_ns)
         is_closed = now_ns >= period.end_ns

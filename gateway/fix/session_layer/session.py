@@ -8,8 +8,8 @@
 
 The session lives as long as its owner; connections come and go. It owns the numbers of both
 directions, gaps, resends, heartbeats and the messages that wait for the socket. A message gets its
-number when it is sent, so the answer to one event stands before the answer to the next. Source:
-FIX 4.4, volume 2 (session protocol), and the FIX session test cases.
+number when it is sent, so the answer to one event precedes the answer to the next. Source: FIX 4.4,
+volume 2 (session protocol), and the FIX session test cases.
 
     DISCONNECTED --Logon--> OPENING --the acceptor answers it--> ACTIVE
          ^--------- Logout, connection lost, a broken rule ---------|
@@ -46,15 +46,16 @@ LOGON: Final = "A"
 _NEVER_RESENT: Final = frozenset(
     (HEARTBEAT, TEST_REQUEST, RESEND_REQUEST, SEQUENCE_RESET, LOGOUT, LOGON)
 )
-"""A gap fill stands for these when they are asked for."""
+"""A resend replaces these with a gap fill."""
 _ADMIN_MSG_TYPES: Final = _NEVER_RESENT | {REJECT}
 
 _COUNTED_APART: Final = (TEST_REQUEST, "F", "q")
-"""MsgTypes with a limit of their own. A TestRequest is answered, and the answer kept, as an order
-is: there may be as many. A client that has sent too many orders must be able to cancel them, one by
-one (OrderCancelRequest) or all at once (OrderMassCancelRequest)."""
+"""MsgTypes with a separate rate limit of the same size. A TestRequest costs a stored answer, like
+an order. A client that has sent too many orders must still be able to cancel them, singly
+(OrderCancelRequest) or all at once (OrderMassCancelRequest)."""
 _MESSAGES_PER_PIECE: Final = 500
-"""Handed out at once; the rest of a burst, a resend or a backlog follows as there is room."""
+"""Messages written in one turn; the rest of a burst, resend or backlog follows when there is
+room."""
 _MAX_RESEND_REQUESTS: Final = 16
 
 
@@ -66,16 +67,16 @@ class Role(Enum):
 
 
 class SessionState(StrEnum):
-    """Where a session stands."""
+    """The state of a session."""
 
     DISCONNECTED = "disconnected"
-    OPENING = "opening"  # the Logon is there, its answer is not
+    OPENING = "opening"  # the Logon is not answered yet
     ACTIVE = "active"
 
 
 class Received(NamedTuple):
-    """An application message, or a Reject(3), whose turn it is. Its number is used up.
-    `is_over_limit`: the peer sends too many messages, this one is to be refused."""
+    """The next application message or Reject(3) in sequence; its number is consumed.
+    `is_over_limit`: the message exceeds the rate limit and must be rejected."""
 
     message: FixMessage
     seq: int
@@ -83,27 +84,27 @@ class Received(NamedTuple):
 
 
 class LogonReceived(NamedTuple):
-    """To an acceptor: accept(), logout() or turn_away() must follow."""
+    """For an acceptor, which must then call accept(), logout() or turn_away()."""
 
     message: FixMessage
 
 
 class LoggedOn(NamedTuple):
-    """To an initiator: the acceptor has answered the Logon."""
+    """For an initiator: the acceptor has answered the Logon."""
 
 
 class LimitIgnored(NamedTuple):
-    """The peer goes on beyond a limit: end the session with this sentence. `is_over_resends`: it
-    asks for more than can be sent; no message that it has missed is sent any more."""
+    """The peer keeps exceeding a limit: end the session with this text. `is_over_resends`: it
+    requests resends faster than they can be sent, and no missed message is sent any more."""
 
     text: str
     is_over_resends: bool
 
 
 class Ended(NamedTuple):
-    """The session is DISCONNECTED: send what there is and close the connection.
-    `is_logged_out`: a Logout was sent, and the peer closes it. `is_by_peer`: the peer ends the
-    session, for this reason."""
+    """The session is DISCONNECTED: send the remaining data and close the connection.
+    `is_logged_out`: a Logout was sent, so the peer closes it. `is_by_peer`: the peer ended the
+    session and gave `reason`."""
 
     reason: str
     is_logged_out: bool = False
@@ -114,8 +115,8 @@ Event: TypeAlias = Received | LogonReceived | LoggedOn | LimitIgnored | Ended
 
 
 class MessageStore(Protocol):
-    """What a session needs of the place that keeps its messages: a file of the gateway (store.py),
-    the memory of a client. `next_out` is the MsgSeqNum that is due next."""
+    """Keeps a session's sent messages: a file in the gateway (store.py), memory in a client.
+    `next_out` is the next MsgSeqNum."""
 
     next_out: int
 
@@ -127,7 +128,7 @@ class MessageStore(Protocol):
 
 @dataclass(slots=True)
 class Traffic:
-    """How many messages came and went."""
+    """Message counters."""
 
     messages_in: int = 0
     messages_out: int = 0
@@ -136,24 +137,24 @@ class Traffic:
 
 
 class RateLimit:
-    """A token bucket: room for `per_s` messages, which fills up again within a second; 0: no limit.
+    """A token bucket that holds `per_s` messages and refills within a second; 0: no limit.
 
-    Integers throughout: a message takes NS_PER_SECOND out of the bucket, a nanosecond puts `per_s`
-    back, so what is taken depends on the times alone.
+    It uses only integers: a message takes NS_PER_SECOND from the bucket and each nanosecond adds
+    `per_s`, so the result depends only on the arrival times.
     """
 
     def __init__(self, per_s: int) -> None:
         self.per_s = per_s
         self._room = self._room_max = per_s * NS_PER_SECOND
         self._last_ns = 0
-        self._refused = 0  # in the second that starts with the first one of them
+        self._refused = 0  # within one second from the first refusal
         self._refused_since_ns = 0
 
     def take(self, now_ns: int) -> bool:
-        """Count a message that came at `now_ns`. False: it is one too many."""
+        """Count a message that arrived at `now_ns`. Returns False if it exceeds the limit."""
         if self.per_s == 0:
             return True
-        passed_ns = max(0, now_ns - self._last_ns)  # a clock that is set back gives nothing
+        passed_ns = max(0, now_ns - self._last_ns)  # a clock that is set back adds nothing
         self._last_ns = now_ns
         self._room = min(self._room_max, self._room + passed_ns * self.per_s)
         if self._room >= NS_PER_SECOND:
@@ -167,12 +168,13 @@ class RateLimit:
 
     @property
     def is_abused(self) -> bool:
-        """True when as many again were refused within one second: the client does not listen."""
+        """Whether more than `per_s` messages were refused within one second."""
         return self._refused > self.per_s
 
 
 class _Early(NamedTuple):
-    """A message before its turn. `is_answered`: it was dealt with, only its number is missing."""
+    """A message that arrived out of sequence. `is_answered`: only its number remains to be
+    counted."""
 
     message: FixMessage
     is_answered: bool
@@ -180,53 +182,53 @@ class _Early(NamedTuple):
 
 
 class _InboundGap:
-    """What is missing of the peer's messages, and those that came before their turn.
+    """A gap in the peer's numbers, and the messages that arrived after it.
 
-    Missing messages are asked for once, with one ResendRequest(2), and only they: a peer that is
-    asked for everything may answer with a gap fill over all that it has sent since. At most
-    `max_early` messages are kept; those beyond are asked for again. `highest` is the highest number
-    that came before its turn, `asked_through` the last one that was asked for.
+    One ResendRequest(2) asks for exactly the missing range: a peer that is asked for everything may
+    answer with a gap fill over all its later messages. At most `max_early` messages are kept;
+    others are requested again. `highest` is the highest number received early, `asked_through` the
+    last number requested.
     """
 
     def __init__(self, max_early: int) -> None:
         self.early: dict[int, _Early] = {}
         self.highest = self.asked_through = 0
         self._max_early = max_early
-        self._waits_for = 0  # the number that was expected when something last came of a request
+        self._waits_for = 0  # the expected number when the request last made progress
         self._since_ns = 0
 
     def forget(self) -> None:
-        """The connection has ended, or numbers begin again: nothing is missing any more."""
+        """Forget the gap after a disconnect or a reset."""
         self.early.clear()
         self.highest = self.asked_through = 0
 
     def keep(self, seq: int, early: _Early) -> None:
-        """Remember a message until its turn; the first one with a number counts."""
+        """Keep a message until its turn; the first one with each number counts."""
         self.highest = max(self.highest, seq)
         if len(self.early) < self._max_early:
             self.early.setdefault(seq, early)
 
     @property
     def last_missing(self) -> int:
-        """The end of what is missing before the first message that is kept."""
+        """The last missing number before the first message kept."""
         return min(self.early, default=self.highest + 1) - 1
 
     def is_new(self, next_in: int) -> bool:
-        """Whether the expected number is missing, and no request for it is out."""
+        """Whether the expected number is missing and not yet requested."""
         return self.asked_through < next_in <= self.last_missing
 
     def asked(self, next_in: int, now_ns: int) -> None:
-        """A request for next_in .. last_missing is out."""
+        """Record a request for next_in .. last_missing."""
         self.asked_through = self.last_missing
         self._waits_for = next_in
         self._since_ns = now_ns
 
-    def is_overdue(self, next_in: int, now_ns: int, patience_ns: int) -> bool:
-        """Whether nothing has come of a request for `patience_ns`; to be asked now and then."""
+    def is_overdue(self, next_in: int, now_ns: int, timeout_ns: int) -> bool:
+        """Whether a request has made no progress for `timeout_ns`. Call it periodically."""
         if next_in != self._waits_for:
             self._waits_for = next_in
             self._since_ns = now_ns
-        return next_in <= self.asked_through and now_ns - self._since_ns >= patience_ns
+        return next_in <= self.asked_through and now_ns - self._since_ns >= timeout_ns
 
 
 class FixSession:
@@ -251,13 +253,13 @@ class FixSession:
         max_early_messages: int = 1_000,
         max_message_bytes: int = 8_192,
     ) -> None:
-        """`comp_id` is our CompID and `peer` that of the other end; `began_ns` is when the trading
-        period of the numbers began, 0: they have none."""
+        """`comp_id` is the own CompID and `peer` that of the other end. `began_ns` is the start of
+        the trading period of the numbers; 0: they have none."""
         self.peer = peer
         self.state = SessionState.DISCONNECTED
         self.next_in = next_in
         self.dictionary = dictionary
-        self.logon: FixMessage | None = None  # that an acceptor has not answered yet
+        self.logon: FixMessage | None = None  # not yet answered by the acceptor
         self.is_behind = False
         """Whether messages that are in the store must go out before new ones."""
         self._store = store
@@ -281,13 +283,13 @@ class FixSession:
         self._last_received_ns = 0
         self._test_sent_ns = 0  # 0: no TestRequest of ours is open
         self._has_said_logout = False
-        # What goes out: new messages as they are made, others from the store.
+        # Output: new messages come from `_frames`, all others from the store.
         self._frames: list[bytes] = []
         self._is_logged_on = False  # new messages go to the peer
         self._sent_through = 0  # the highest number that went out for the first time
         self._last_seq = 0  # of the Logout that ended the session
         self._resends: deque[tuple[int, int]] = deque()
-        self._owed_from = 0  # first message that was asked for again when the session ended
+        self._cut_resend_from = 0  # first message of a resend that the end of the session cut off
 
     @property
     def next_out(self) -> int:
@@ -295,14 +297,14 @@ class FixSession:
         return self._store.next_out
 
     def speak(self, version: str) -> None:
-        """Go on in this version of FIX. It belongs to the numbers: a message that was sent can be
-        asked for again and comes as it was."""
+        """Continue in this FIX version. The version belongs to the numbers, because a resend
+        repeats a message unchanged."""
         self.dictionary = VERSIONS[version]
         self._encoder = self._encoders[self.dictionary.begin_string]
 
     def restart_numbers(self, began_ns: int | None = None) -> None:
-        """The numbers of the peer start at 1 again, as those in the store do. `began_ns`: with a
-        trading period that has started then."""
+        """Restart the peer's numbers at 1, like those in the store. `began_ns` is the start of a
+        new trading period."""
         self.next_in = 1
         self._sent_through = 0
         self._gap.forget()
@@ -320,8 +322,9 @@ class FixSession:
         event_seq: int = 0,
         answered_seq: int = 0,
     ) -> int:
-        """Number a message, store it and let it wait for data_to_send(); returns its MsgSeqNum.
-        While nobody is logged on it only goes to the store. The numbers are for the store."""
+        """Number and store a message and queue it for data_to_send(); returns its MsgSeqNum.
+        Without a logged-on peer it is only stored. `event_seq` and `answered_seq` go to the store.
+        """
         seq = self._store.next_out
         frame = self._encoder.encode(msg_type, body, seq, sending_time)
         self._store.append_sent(
@@ -332,8 +335,8 @@ class FixSession:
         return seq
 
     def _send(self, msg_type: str, fields: list[tuple[int, object]], now_ns: int) -> None:
-        """Send a message of the session's own. A peer that is logging on reads it in the version of
-        its Logon, whatever the session speaks."""
+        """Send a session-level message. A peer that is logging on gets it in the version of its
+        Logon."""
         logon, seq = self.logon, self._store.next_out
         encoder = self._encoder if logon is None else self._encoders[logon.begin_string]
         frame = encoder.encode(msg_type, encode_body(fields), seq, format_utc_timestamp(now_ns))
@@ -379,10 +382,10 @@ class FixSession:
         return data
 
     def _catch_up(self, now_ns: int) -> bytes:
-        """A piece of what must be resent, then of what has only gone to the store."""
+        """The next piece of a resend, or else of the backlog in the store."""
         resends, data = self._resends, b""
-        # A message that has not been on the socket is no possible duplicate, and would be one
-        # without saying so when its turn came.
+        # A message that was never on the socket is not resent: its regular transmission would
+        # follow as a duplicate without PossDupFlag.
         while resends and resends[0][0] > self._sent_through:
             resends.popleft()
         if resends:
@@ -403,7 +406,7 @@ class FixSession:
     def _sent_again(self, first_seq: int, last_seq: int, sending_time: str) -> bytes:
         """Messages as possible duplicates."""
         frames: list[bytes] = []
-        fill_from = 0  # first of the admin messages that a gap fill will stand for
+        fill_from = 0  # first admin message of the current gap fill
         for message in self._store.read_sent(first_seq, last_seq):
             if message.is_admin:
                 fill_from = fill_from or message.seq
@@ -418,7 +421,7 @@ class FixSession:
         return b"".join(frames)
 
     def _gap_fill(self, first_seq: int, new_seq: int, sending_time: str) -> bytes:
-        """A SequenceReset that stands for the messages first_seq .. new_seq - 1."""
+        """A SequenceReset that replaces the messages first_seq .. new_seq - 1."""
         body = f"43=Y\x01122={sending_time}\x01123=Y\x0136={new_seq}\x01"
         return self._encoder.encode(SEQUENCE_RESET, body, first_seq, sending_time)
 
@@ -432,13 +435,13 @@ class FixSession:
     def unsent_from(self) -> int:
         """The first message that the peer still has to get, for the first time or again."""
         unsent_from = self._sent_through + 1
-        return min([self._owed_from or unsent_from, unsent_from, *dict(self._resends)])
+        return min([self._cut_resend_from or unsent_from, unsent_from, *dict(self._resends)])
 
     # ---- logging on ----
 
     def log_on(self, fields: list[tuple[int, object]], heartbeat_s: int, now_ns: int) -> None:
-        """An initiator has connected: send a Logon. What it sends from now on waits for the answer.
-        What it has sent before is for the acceptor to ask for."""
+        """Send the Logon of an initiator that has connected. Later messages wait for the answer;
+        the acceptor requests earlier ones."""
         self.disconnected()
         self._has_said_logout = False
         self._heartbeat_ns = heartbeat_s * NS_PER_SECOND
@@ -447,14 +450,14 @@ class FixSession:
         self.state = SessionState.OPENING
 
     def _receive_logon(self, message: FixMessage, now_ns: int) -> Event | None:
-        """The first message of a connection: to an acceptor a Logon with our CompID and the peer's,
-        to an initiator the answer to its own."""
+        """Handle the first message of a connection: for an acceptor a Logon with the right CompIDs,
+        for an initiator the answer to its Logon."""
         if self._is_acceptor:
             assert self.state is SessionState.DISCONNECTED, f"{self.peer} is {self.state}"
             assert message.msg_type == LOGON, f"{self.peer} logs on with {message}"
             self._resends.clear()
             self.is_behind = False
-            self._last_seq = self._owed_from = 0
+            self._last_seq = self._cut_resend_from = 0
             return self._ask(message)
         if message.msg_type == LOGOUT:
             return self._logout_received(message, now_ns)
@@ -465,7 +468,7 @@ class FixSession:
         seq = int(message.get(34) or 0)
         if seq < self.next_in and message.get(43) != "Y":
             return self.logout(self._too_low(seq), now_ns)
-        self._is_logged_on = self.is_behind = True  # what was sent since the Logon is in the store
+        self._is_logged_on = self.is_behind = True  # messages since the Logon are in the store
         if self._become_active(message, seq, now_ns):
             self._ask_for_gap(now_ns)
         return LoggedOn()
@@ -476,8 +479,8 @@ class FixSession:
         return LogonReceived(logon)
 
     def accept(self, last_msg_seq_num: int, now_ns: int) -> Ended | None:
-        """Answer the Logon, and close gaps. `last_msg_seq_num` is the highest number of the peer
-        that was carried out, whatever this session knows."""
+        """Answer the Logon and close gaps. `last_msg_seq_num` is the peer's highest number that the
+        cluster has applied."""
         logon = self.logon
         assert self.state is SessionState.OPENING, f"{self.peer} is {self.state}"
         assert logon is not None, f"{self.peer} is opening without a Logon"
@@ -510,7 +513,7 @@ class FixSession:
         return None
 
     def _become_active(self, logon: FixMessage, seq: int, now_ns: int) -> bool:
-        """The Logon of the peer is fine; returns whether messages before it are missing."""
+        """Accept the peer's Logon; returns whether earlier messages are missing."""
         self.state = SessionState.ACTIVE
         self.logon = None
         self.heard(now_ns)
@@ -538,10 +541,10 @@ class FixSession:
     # ---- ending ----
 
     def logout(self, text: str, now_ns: int) -> Ended:
-        """End the session with a Logout and a sentence, if there is one; also the answer to a Logon
-        that is not accepted."""
+        """End the session, or reject a Logon, with a Logout that carries `text` if it is not
+        empty."""
         was_logged_on = self._is_logged_on
-        self._owed_from = min(dict(self._resends), default=0)
+        self._cut_resend_from = min(dict(self._resends), default=0)
         self._resends.clear()
         self._send(LOGOUT, [(58, text)] if text else [], now_ns)
         self._last_seq = self.next_out - 1 if was_logged_on else 0
@@ -549,16 +552,16 @@ class FixSession:
         return Ended(text, is_logged_out=True)
 
     def turn_away(self, reason: str) -> Ended:
-        """Disconnect a client that is logging on, for a reason that passes, without an answer.
+        """Disconnect a client that is logging on, for a temporary reason, without an answer.
 
-        Clients try again every few seconds, and QuickFIX takes a Logout for the message that it
-        expects next, whatever its number: each would cost it one of the reports that wait for it.
+        Clients retry every few seconds, and QuickFIX counts a Logout as the next expected message
+        whatever its number. Each attempt would make it skip one waiting report.
         """
         self._leave()
         return Ended(reason)
 
     def ask_for_logout(self, now_ns: int) -> None:
-        """An initiator wants to leave. It goes on until the acceptor has answered."""
+        """Send an initiator's Logout. The session continues until the acceptor answers."""
         self._has_said_logout = True
         self._send(LOGOUT, [], now_ns)
 
@@ -568,7 +571,7 @@ class FixSession:
         self._frames.clear()
         self._resends.clear()
         self.is_behind = False
-        self._last_seq = self._owed_from = 0
+        self._last_seq = self._cut_resend_from = 0
 
     def _leave(self) -> None:
         self.state = SessionState.DISCONNECTED
@@ -579,7 +582,7 @@ class FixSession:
         self._ignored = None
 
     def _logout_received(self, message: FixMessage, now_ns: int) -> Ended:
-        """The acceptor ends the session, whatever the number of its Logout is."""
+        """Handle the acceptor's Logout, whatever its number."""
         if message.get(34) == str(self.next_in):
             self.next_in += 1
         if self.state is SessionState.ACTIVE and not self._has_said_logout:
@@ -588,9 +591,9 @@ class FixSession:
         return Ended(message.get(58) or "", is_by_peer=True)
 
     def receive_late(self, message: FixMessage) -> None:
-        """A message behind the Logout that ended the session. The client may still ask for what it
-        has missed. Its administrative messages use up their numbers; it is asked for the others at
-        its next Logon."""
+        """Handle a message after the Logout. The client may still request missed messages.
+        Administrative messages consume their numbers; the others are requested at the next Logon.
+        """
         msg_type = message.msg_type
         if msg_type in _ADMIN_MSG_TYPES and message.get(34) == str(self.next_in):
             self.next_in += 1
@@ -602,8 +605,8 @@ class FixSession:
     # ---- receiving ----
 
     def receive(self, message: FixMessage, now_ns: int, received_ns: int) -> Event | None:
-        """Take the next message of the connection. `received_ns` is when it came: the owner may
-        have been too busy to look at it at once."""
+        """Process the next message of the connection. `received_ns` is its arrival time, which may
+        be earlier than `now_ns`."""
         if self.state is not SessionState.ACTIVE:
             return self._receive_logon(message, now_ns)
         self._last_received_ns = now_ns
@@ -643,13 +646,13 @@ class FixSession:
                 return event
         elif seq > self.next_in:
             self._too_high(message, seq, is_over_limit, now_ns)
-        elif get(43) != "Y":  # else it was dealt with when it came first
+        elif get(43) != "Y":  # a duplicate was processed when it first arrived
             return self.logout(self._too_low(seq), now_ns)
         return self.next_event(now_ns)
 
     def next_event(self, now_ns: int) -> Event | None:
-        """What else has become of the messages received: those that came early and whose turn it is
-        now, behind which may be another gap. None: receive() the next one."""
+        """Process early messages whose turn has come, and request any further gap. None: receive()
+        the next message."""
         while self.next_in <= self._gap.highest and self.state is SessionState.ACTIVE:
             early = self._gap.early.pop(self.next_in, None)
             if early is None:
@@ -668,7 +671,7 @@ class FixSession:
     def _process(
         self, message: FixMessage, seq: int, is_over_limit: bool, now_ns: int
     ) -> Event | None:
-        """Deal with a message whose turn it is. Uses up its number."""
+        """Process the next message in sequence and consume its number."""
         self.next_in = seq + 1
         is_again = message.get(43) == "Y"
         if self._is_acceptor:
@@ -683,13 +686,13 @@ class FixSession:
             return Received(message, seq, is_over_limit)
         if msg_type == SEQUENCE_RESET:
             new_seq = int(message.get(36) or 0)
-            if new_seq > seq:  # a gap fill stands for what is missing, not for what has come
+            if new_seq > seq:  # a gap fill skips only messages that are missing
                 self.next_in = min((new_seq, *self._gap.early))
             else:
                 text = f"NewSeqNo(36) {new_seq} is not above MsgSeqNum(34) {seq}"
                 self._out_of_range(message, 36, text, now_ns)
         elif is_again:
-            return None  # an administrative message that is sent again counts for its number only
+            return None  # a resent administrative message only consumes its number
         elif msg_type == TEST_REQUEST:
             self._send(HEARTBEAT, [(112, message.get(112))], now_ns)
         elif msg_type == RESEND_REQUEST:
@@ -697,12 +700,12 @@ class FixSession:
         elif msg_type == LOGOUT:
             return self.logout("", now_ns)._replace(reason="the client logged out", is_by_peer=True)
         elif msg_type == LOGON and self._is_acceptor:
-            text = "The session is logged on; a further Logon needs ResetSeqNumFlag(141)=Y"
+            text = "The session is already logged on; another Logon requires ResetSeqNumFlag(141)=Y"
             self._reject(message, SessionReject(None, SessionRejectReason.OTHER, text), now_ns)
         return None
 
     def _is_over_limit(self, message: FixMessage, seq: int, received_ns: int) -> bool:
-        """Count a message. Those that we have asked for again are free."""
+        """Count a message against its rate limit. Requested resends are exempt."""
         msg_type = message.msg_type
         limit = self._limits.get(msg_type, self._limit)
         is_admin = msg_type in _ADMIN_MSG_TYPES and msg_type != TEST_REQUEST
@@ -710,12 +713,12 @@ class FixSession:
         if is_admin or is_wanted or limit.take(received_ns):
             return False
         if limit.is_abused:
-            self._ignored = LimitIgnored(f"{self.limit_text}, and went on beyond that", False)
+            self._ignored = LimitIgnored(f"{self.limit_text} and kept exceeding that limit", False)
         return True
 
     @property
     def limit_text(self) -> str:
-        """What the client is told when it sends too many messages."""
+        """Text(58) for a client that exceeds the rate limit."""
         per_s = self._limit.per_s
         return f"This session may send at most {per_s} application messages per second"
 
@@ -723,8 +726,8 @@ class FixSession:
         return f"MsgSeqNum(34) too low, expecting {self.next_in} but received {seq}"
 
     def _header_problem(self, message: FixMessage, received_ns: int) -> SessionReject | None:
-        """What is so wrong with the header that the session must end. What is missing or malformed
-        is left to the dictionary."""
+        """A header error that ends the session. The dictionary checks for missing and malformed
+        fields."""
         get = message.get
         if get(49) != self.peer or get(56) != self._comp_id:
             for tag, expected in ((49, self.peer), (56, self._comp_id)):
@@ -739,10 +742,10 @@ class FixSession:
         return None
 
     def _possible_duplicate_problem(self, message: FixMessage) -> SessionReject | None:
-        """What is wrong with the OrigSendingTime(122) that goes with PossDupFlag(43)=Y.
+        """Check the OrigSendingTime(122) of a message with PossDupFlag(43)=Y.
 
-        Numbers that began with a trading period have no older messages: a client that did not begin
-        again at 1 would fill the gap with yesterday's orders.
+        No message may be older than the trading period of its numbers. Otherwise a client that did
+        not restart at 1 would fill the gap with yesterday's orders.
         """
         if message.msg_type == SEQUENCE_RESET:
             return None
@@ -751,14 +754,14 @@ class FixSession:
             text = "OrigSendingTime(122) is required with PossDupFlag(43)=Y"
             return SessionReject(122, SessionRejectReason.REQUIRED_TAG_MISSING, text)
         first_sent_ns = parse_utc_timestamp(original)
-        if first_sent_ns is None:  # in a message that no dictionary of ours describes
+        if first_sent_ns is None:  # in a message type without a dictionary entry
             text = f"OrigSendingTime(122) {printable(original)} is not YYYYMMDD-HH:MM:SS[.sss]"
             return SessionReject(122, SessionRejectReason.INCORRECT_DATA_FORMAT, text)
         sent_ns = parse_utc_timestamp(sent or "")
         if first_sent_ns < self._began_ns:
             text = (
-                f"OrigSendingTime(122) {original} is before the trading day of these numbers, which"
-                f" began at {format_utc_timestamp(self._began_ns)}"
+                f"OrigSendingTime(122) {original} is before the current trading day, which "
+                f"started at {format_utc_timestamp(self._began_ns)}"
             )
         elif sent_ns is not None and first_sent_ns > sent_ns:
             text = f"OrigSendingTime(122) {original} is later than SendingTime(52) {sent}"
@@ -773,10 +776,9 @@ class FixSession:
     # ---- gaps ----
 
     def _too_high(self, message: FixMessage, seq: int, is_over_limit: bool, now_ns: int) -> None:
-        """A message came before its turn: keep it, and ask for those that are missing.
+        """Keep a message that arrived early and request the missing ones.
 
-        A ResendRequest is answered at once: two sides that both miss something would wait for each
-        other.
+        A ResendRequest is answered at once, or two sides with gaps would wait for each other.
         """
         is_answered = (
             message.msg_type == RESEND_REQUEST
@@ -818,12 +820,12 @@ class FixSession:
         elif len(self._resends) < _MAX_RESEND_REQUESTS:
             self._resends.append(wanted)
         else:
-            # Not at once: orders that came early have used up their numbers and must not be lost.
-            text = "ResendRequests come faster than they can be answered"
+            # End the session later: early orders have consumed their numbers and must not be lost.
+            text = "ResendRequests arrive faster than they can be answered"
             self._ignored = LimitIgnored(text, is_over_resends=True)
 
     def _wanted(self, message: FixMessage) -> tuple[int, int] | None:
-        """The messages that a ResendRequest asks for, None when there are none like that."""
+        """The range of a ResendRequest; None if no such messages were sent."""
         first, last = int(message.get(7) or 0), int(message.get(16) or 0)
         sent = self.next_out - 1
         if not 1 <= first <= sent or (last != 0 and last < first):
@@ -833,7 +835,7 @@ class FixSession:
     # ---- time ----
 
     def heard(self, now_ns: int) -> None:
-        """Count the peer as alive, for we know why nothing is heard of it."""
+        """Treat the peer as alive, for example while its connection is not being read."""
         self._last_received_ns = now_ns
         self._test_sent_ns = 0
 
@@ -841,11 +843,11 @@ class FixSession:
         """Heartbeats, test requests, dead connections. To be called several times a second."""
         if self.state is not SessionState.ACTIVE:
             return None
-        patience_ns = self._heartbeat_ns * 6 // 5
+        timeout_ns = self._heartbeat_ns * 6 // 5
         if self._test_sent_ns:
-            if now_ns - self._test_sent_ns >= patience_ns:
+            if now_ns - self._test_sent_ns >= timeout_ns:
                 return self.turn_away("the client did not answer a TestRequest")
-        elif now_ns - self._last_received_ns >= patience_ns:
+        elif now_ns - self._last_received_ns >= timeout_ns:
             self._test_sent_ns = now_ns
             self._send(TEST_REQUEST, [(112, f"TEST-{format_utc_timestamp(now_ns)}")], now_ns)
         if self._gap.is_overdue(self.next_in, now_ns, self._heartbeat_ns):
@@ -856,7 +858,7 @@ class FixSession:
 
 
 def inaccurate(message: FixMessage, tolerance_ns: int, now_ns: int) -> str:
-    """What is wrong with a SendingTime(52) that is too far from our time."""
+    """Text(58) for a SendingTime(52) outside the tolerance."""
     return (
         f"SendingTime(52) {message.get(52)} is more than {tolerance_ns // NS_PER_SECOND} s away"
         f" from our time {format_utc_timestamp(now_ns)}"

@@ -1,4 +1,4 @@
-"""What the FIX gateway must be told. Made by exchange/config/settings.py."""
+"""Settings of the FIX gateway, built by exchange/config/settings.py."""
 
 from __future__ import annotations
 
@@ -26,23 +26,23 @@ class FixSessionSettings:
     comp_id: str
     account: str
     username: str | None = None
-    """Username(553) that the Logon must carry; None: it is not looked at."""
+    """Username(553) that the Logon must carry; None: not checked."""
     version: str = "FIX.4.4"
-    """Version of FIX of what is reported before the first Logon has chosen one."""
+    """FIX version of reports that precede the first Logon."""
     password: str | None = None
-    """Password(554) that the Logon must carry; None: it is not looked at."""
+    """Password(554) that the Logon must carry; None: not checked."""
     password_hash: PasswordHash | None = None
-    """The same as a hash: who does not know the password gets no answer."""
+    """The password as a hash. A Logon with a wrong password gets no answer."""
     allowed_addresses: tuple[Network, ...] = ()
-    """Where the client may connect from; none: from anywhere."""
+    """Networks from which the client may connect; empty: any."""
     certificate_name: str = ""
-    """DNS name in the certificate that the client must show; "": it may be any."""
+    """DNS name that the client's certificate must carry; "": any."""
     cancel_on_disconnect: bool = False
-    """Whether open orders are canceled when the connection ends, if the Logon does not say it."""
+    """Whether open orders are canceled on disconnect, unless the Logon specifies it."""
     max_messages_per_s: int = 0
-    """Application messages that the client may send in a second; 0: as many as it likes."""
+    """Application messages that the client may send per second; 0: no limit."""
     copies_of: tuple[str, ...] = ()
-    """Of a drop copy session: the trading sessions whose reports it reads."""
+    """For a drop copy session: the trading sessions whose reports it receives."""
 
 
 @dataclass(frozen=True)
@@ -99,15 +99,15 @@ class FixGatewaySettings(FixSettings):
     """DATA/gateway-fix, DATA/gateway-fix-2: one store per session and the progress file are made
     in it."""
     http_names: tuple[str, ...] = ()
-    """Host names under which HTTP is asked: see cluster/known_hosts.py."""
+    """Host names that the HTTP server accepts: see cluster/known_hosts.py."""
     sessions: dict[str, FixSessionSettings] = field(default_factory=dict)
     """By CompID of the client."""
     elsewhere: dict[str, str] = field(default_factory=dict)
-    """CompIDs of the other FIX gateways' clients, and where each belongs, in words."""
+    """CompID -> a description of its gateway, for the clients of other FIX gateways."""
     tls: ListenerTls | None = None
-    """None: clients speak plain TCP."""
+    """None: clients use plain TCP."""
     schedule: SessionSchedule = field(default_factory=SessionSchedule)
-    """When sessions are open, and whether their numbers begin again every day."""
+    """Session hours, and whether numbers restart every day."""
     market_zone: tzinfo | None = None
     """Time zone of ExpireDate(432), that of the trading day; None: that of `schedule`."""
     gateway_id: str = "fix-1"

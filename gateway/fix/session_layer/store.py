@@ -1,10 +1,9 @@
-"""What a FIX session must still know after its gateway was killed.
+"""The state of a FIX session that survives a killed gateway.
 
-`SessionStore` is one append-only file per session: every message that was sent, byte for byte, with
-its MsgSeqNum and the number of the event it came from, the number of the last message received
-that needs no repetition, and which messages were made while the client was away. `ProgressFile`
-says how far the gateway has read the events, so that idle sessions do not force it to read the
-whole day again.
+`SessionStore` is one append-only file per session. It holds every sent message with its MsgSeqNum
+and event number, the last received number that needs no resend, and which messages were made while
+the client was disconnected. `ProgressFile` records how far the gateway has read the events, so idle
+sessions do not force it to read the whole day again.
 
 Records are written with write(2) before their bytes go on a socket. That survives a killed process;
 with `sync` also a power failure. Format of a store file, integers little-endian:
@@ -15,19 +14,18 @@ with `sync` also a power failure. Format of a store file, integers little-endian
         1 message sent      u64 seq, u64 event_seq, u64 answered seq, u8 is_admin, message
         2 received through  u64 seq
         3 numbering         u64 start of the period (s), u8 flags, version of FIX; flag 1: a reset
-                            is owed, 2: the version may still be chosen
+                            is pending, 2: the version may still be chosen
         4 unsent            u64 seq: messages from this one on have not been on a socket; 0: the
                             client is logged on and gets them at once
 
 Version 2 of the format has no record of kind 4.
 
-The last record may have been in the middle of its write(2) when everything ended. Nothing it says
-has been sent, so it is cut off. What such a record looks like is known:
-* A killed process leaves a beginning of what it wrote: the record claims more bytes than there are.
-* A power failure may leave the whole length (the size of a file can reach the disk before its
-  bytes do), but then whole sectors are missing, which read as zeros.
-Whatever else is wrong is damage, in the last record as in the middle: it may have been sent, and
-its number must not be given to another message. The store refuses to open.
+A crash may interrupt the write(2) of the last record. That record was not sent, so it is cut off.
+It has one of two forms:
+* A killed process leaves a prefix: the record claims more bytes than exist.
+* A power failure may leave the full length, but with whole sectors that read as zeros.
+Any other defect is damage, also in the last record: the message may have been sent, and its number
+must not be reused. The store then refuses to open.
 """
 
 from __future__ import annotations
@@ -59,7 +57,7 @@ _KIND_RECEIVED = 2
 _KIND_NUMBERING = 3
 _KIND_UNSENT = 4
 _MAX_PAYLOAD = 1 << 21
-_FOR_ITS_OWNER = 0o600
+_OWNER_ONLY = 0o600
 _READ_CHUNK = 1 << 18
 _SECTOR = 512
 
@@ -73,9 +71,8 @@ class StoreError(OSError):
 
 
 class StoredMessage(NamedTuple):
-    """A message that was sent. Admin messages, all but Reject(3), are never sent again (a gap fill
-    stands for them).
-    `event_seq` is the number of the event that it reports, 0: of none."""
+    """A sent message. A resend replaces admin messages, except Reject(3), with a gap fill.
+    `event_seq` is the event that it reports; 0: none."""
 
     seq: int
     is_admin: bool
@@ -84,27 +81,27 @@ class StoredMessage(NamedTuple):
 
 
 class Numbering(NamedTuple):
-    """What belongs to the numbers of a session since they last began at 1.
+    """Properties of a session's numbers since they last restarted at 1.
 
-    `version` of FIX, "" until a Logon or a first report has decided it; `period_s`, the start of
-    the trading period they belong to in s since the epoch, 0: of none; `is_reset_owed`: the cluster
-    still has the MsgSeqNums of before (gateway/fix/client_session.py); `is_version_open`: the
-    version is that of the numbers of before, and a Logon may choose another one."""
+    `version` is the FIX version, "" until a Logon or a first report decides it. `period_s` is the
+    start of their trading period in s since the epoch; 0: none. `reset_pending`: the cluster still
+    has the earlier MsgSeqNums (gateway/fix/client_session.py). `is_version_open`: the version is
+    that of the earlier numbers, and a Logon may choose another.
+    """
 
     version: str = ""
     period_s: int = 0
-    is_reset_owed: bool = False
+    reset_pending: bool = False
     is_version_open: bool = False
 
 
 class SessionStore:
     """The durable state of one session. Appended records go to the file with flush().
 
-    After open: `next_out` is the next MsgSeqNum to send, `received_through` the last one received
-    that was dealt with (all before it, too), `last_event_seq` the newest event of which a message
-    was stored, `answered` the numbers above `received_through` that the gateway answered by itself,
-    `resets` how often the numbers began again at 1, `numbering` what holds since then,
-    `unsent_from` the first message that has not been on a socket, 0 while the client is logged on.
+    `next_out` is the next MsgSeqNum to send. All received messages up to `received_through` are
+    processed; `answered` holds higher numbers that the gateway answered itself. `last_event_seq` is
+    the newest event with a stored message. `resets` counts restarts of the numbers. `unsent_from`
+    is the first message that has not been on a socket, 0 while the client is logged on.
     """
 
     def __init__(self, path: Path, *, sync: bool = False) -> None:
@@ -113,7 +110,7 @@ class SessionStore:
         self._sync = sync
         self._offsets = array("Q")  # of the record of message 1, 2, ...
         self._pending: list[bytes] = []
-        self._size = 0  # of the file and of what waits for flush()
+        self._size = 0  # of the file plus unflushed records
         self.next_out = 1
         self.received_through = 0
         self.last_event_seq = 0
@@ -124,8 +121,8 @@ class SessionStore:
         if not path.exists():
             self._create(0, 0)
         self._file = os.open(path, os.O_RDWR | os.O_APPEND)
-        with suppress(PermissionError):  # it belongs to somebody else, who chose who reads it
-            os.fchmod(self._file, _FOR_ITS_OWNER)
+        with suppress(PermissionError):  # another user owns the file and has set its mode
+            os.fchmod(self._file, _OWNER_ONLY)
         try:
             self._load()
         except StoreError:
@@ -133,12 +130,12 @@ class SessionStore:
             raise
 
     def close(self) -> None:
-        """Write what waits and close the file."""
+        """Flush and close the file."""
         self.flush()
         os.close(self._file)
 
     def abandon(self) -> None:
-        """Close the file as it is: after a write that failed, nothing may follow."""
+        """Close the file without flushing: no write may follow a failed one."""
         os.close(self._file)
 
     def append_sent(
@@ -163,12 +160,13 @@ class SessionStore:
         self._append(_SEQ.pack(_KIND_RECEIVED, through_seq))
 
     def append_numbering(self, numbering: Numbering) -> None:
-        """Change what belongs to the numbers, which go on."""
+        """Change the properties of the current numbers."""
         self.numbering = numbering
         self._append(_numbering_payload(numbering))
 
     def append_unsent(self, from_seq: int) -> None:
-        """The client has logged on (0), or it is away and gets nothing from this message on."""
+        """Record that the client has logged on (0), or the first message that it has not
+        received."""
         self.unsent_from = from_seq
         self._append(_SEQ.pack(_KIND_UNSENT, from_seq))
 
@@ -185,7 +183,7 @@ class SessionStore:
         data = b"".join(self._pending)
         self._pending.clear()
         written = os.write(self._file, data)
-        while written < len(data):  # only when the disk is nearly full: the next write says so
+        while written < len(data):  # only on a nearly full disk; the next write raises
             written += os.write(self._file, data[written:])
         if self._sync:
             os.fdatasync(self._file)
@@ -222,11 +220,11 @@ class SessionStore:
     def reset(
         self, event_seq: int, numbering: Numbering, reports: Iterable[tuple[int, bytes]] = ()
     ) -> None:
-        """Numbers begin again at 1 in both directions; the messages of before are forgotten.
+        """Restart the numbers at 1 in both directions and discard the stored messages.
 
-        What happened up to event `event_seq` is not told again. `reports` (event, frame) are the
-        first messages of the new numbers; they may be made of what is read here. The new file, all
-        this in it, takes the place of the old one in one step.
+        Events up to `event_seq` are not reported again. `reports` (event, frame) become the first
+        messages of the new numbers and may be read from this store. The new file replaces the old
+        one atomically.
         """
         self.numbering = numbering
         self._create(self.resets + 1, max(event_seq, self.last_event_seq), reports)
@@ -245,7 +243,7 @@ class SessionStore:
     ) -> None:
         temporary = self._path.with_suffix(".new")
         with temporary.open("wb") as file:
-            os.fchmod(file.fileno(), _FOR_ITS_OWNER)
+            os.fchmod(file.fileno(), _OWNER_ONLY)
             file.write(_header(resets, last_event_seq) + _numbering_record(self.numbering))
             for seq, (event_seq, frame) in enumerate(reports, 1):
                 if seq == 1:
@@ -272,7 +270,7 @@ class SessionStore:
             self._upgrade()
 
     def _upgrade(self) -> None:
-        """From an older format version, which this one only adds to."""
+        """Raise the version in the header; the current format only adds record kinds."""
         with self._path.open("r+b") as file:  # self._file would append
             file.write(_header(self.resets, self._event_seq_at_reset))
             file.flush()
@@ -280,16 +278,16 @@ class SessionStore:
                 os.fdatasync(file.fileno())
 
     def _load_records(self, data: mmap.mmap) -> int:
-        """Position after the last sound record."""
+        """Returns the position after the last intact record."""
         position = _HEADER_SIZE
         while position < len(data):
             payload = _payload_at(data, position)
             if not payload:
                 if not _is_torn(data, position):
                     raise StoreError(
-                        f"{self._path}: the record at byte {position} is damaged; move the file"
-                        " away to start the session anew (the client must then log on with"
-                        " ResetSeqNumFlag(141)=Y)"
+                        f"{self._path}: the record at byte {position} is damaged; move the file "
+                        "away to reset the session (the client must then log on with "
+                        "ResetSeqNumFlag(141)=Y)"
                     )
                 break
             self._load_record(payload, position)
@@ -342,8 +340,8 @@ def _header(resets: int, last_event_seq: int) -> bytes:
 
 
 def _numbering_payload(numbering: Numbering) -> bytes:
-    version, period_s, is_reset_owed, is_version_open = numbering
-    flags = is_reset_owed | is_version_open << 1
+    version, period_s, reset_pending, is_version_open = numbering
+    flags = reset_pending | is_version_open << 1
     return _NUMBERING.pack(_KIND_NUMBERING, period_s, flags) + version.encode("ascii")
 
 
@@ -356,7 +354,7 @@ def _record(payload: bytes) -> bytes:
 
 
 def _payload_at(data: mmap.mmap, position: int) -> bytes:
-    """The payload of the record at `position`, nothing when no sound record stands there."""
+    """The payload of the record at `position`; empty if no intact record starts there."""
     start = position + _RECORD.size
     if start >= len(data):
         return b""
@@ -366,8 +364,8 @@ def _payload_at(data: mmap.mmap, position: int) -> bytes:
 
 
 def _is_torn(data: mmap.mmap, position: int) -> bool:
-    """Whether what stands from `position` on, no sound record, is a write that was not finished:
-    see the top of this file. False: it is damage."""
+    """Whether the data from `position` on is an interrupted write rather than damage: see the
+    module docstring."""
     start = position + _RECORD.size
     if start >= len(data):
         return True
@@ -375,19 +373,20 @@ def _is_torn(data: mmap.mmap, position: int) -> bool:
     if length > _MAX_PAYLOAD:
         return False
     if start + length > len(data):
-        # Cut short, if it is not the length that is wrong: of this record, all of which is here, or
-        # of one that others follow.
+        # The record is truncated, unless its length field is damaged: then its payload is complete,
+        # or other records follow it.
         return crc32c(data[start:]) != checksum and not _holds_a_record(data, start)
     return not _payload_at(data, start + length) and _misses_a_sector(data, position)
 
 
 def _holds_a_record(data: mmap.mmap, position: int) -> bool:
-    """Whether a sound record stands anywhere from `position` on, at most _MAX_PAYLOAD bytes."""
+    """Whether an intact record starts anywhere in the at most _MAX_PAYLOAD bytes from
+    `position`."""
     return any(_payload_at(data, at) for at in range(position, len(data)))
 
 
 def _misses_a_sector(data: mmap.mmap, position: int) -> bool:
-    """Whether the part of some sector that lies behind `position` reads as zeros."""
+    """Whether the part of some sector after `position` reads as zeros."""
     while position < len(data):
         end = min(position - position % _SECTOR + _SECTOR, len(data))
         if not any(data[position:end]):
@@ -429,7 +428,7 @@ class ProgressFile:
         self._file = os.open(path, os.O_RDWR)
 
     def write(self, event_seq: int) -> None:
-        """Remember that all events up to this one are in the stores."""
+        """Record that all events up to this one are in the stores."""
         self.event_seq = event_seq
         self._writes += 1
         slot = struct.pack("<QQ", self._writes, event_seq)

@@ -1,7 +1,7 @@
-"""Where connections are before they belong to a session: who is let in, and who is closed.
+"""Admits connections to sessions, and closes those that are refused.
 
-Whoever is refused here gets no answer: there is no session whose number it could bear, and nobody
-learns which CompIDs exist. What is wrong with the Logon of a known client is said by its session
+A refused connection gets no answer: it has no session to number one, and an answer would reveal
+which CompIDs exist. The session reports errors in the Logon of a known client
 (session_layer/logon.py).
 """
 
@@ -31,11 +31,11 @@ _of_strangers = LimitedLog(logging.getLogger(__name__))
 
 
 def _password_of(session: ClientSession) -> PasswordHash | str | None:
-    """What its Logon is held against; None: its password is not looked at."""
+    """The stored password or hash; None: the password is not checked."""
     return session.settings.password_hash or session.settings.password
 
 
-class Lobby:
+class ConnectionAdmission:
     """All connections of the gateway, with a session or without; at most `max_connections`."""
 
     def __init__(
@@ -53,26 +53,25 @@ class Lobby:
         self._clock_ns = clock_ns
         self._passwords = passwords
         self._hides_names = any(each.settings.password_hash for each in sessions.values())
-        """Without a hash any CompID can be tried out."""
+        """Without password hashes, CompIDs can be guessed anyway."""
 
     def enter(self, connection: Connection, now_ns: int) -> None:
-        """A new connection. When there are too many, one that has not logged on gives way, the
-        oldest of the address with most of them: silent connections keep nobody out."""
+        """Register a new connection. At the limit, close the oldest connection without a Logon from
+        the address that has most of them, so idle connections cannot exhaust the limit."""
         self._counters.connections += 1
         if len(self.connections) >= self._settings.max_connections:
-            waiting = filter(self._may_give_way, self.connections)
+            waiting = filter(self._is_evictable, self.connections)
             oldest = oldest_of_the_crowd(waiting, lambda each: each.peer.rpartition(":")[0])
             if oldest is None:
                 self.refuse(connection, "too many connections", now_ns)
                 return
-            self.refuse(oldest, "there are too many, and it has not logged on", now_ns)
+            self.refuse(oldest, "too many connections, and this one has not logged on", now_ns)
             oldest.abort()
             del self.connections[oldest]
         self.connections[connection] = None
 
-    def _may_give_way(self, connection: Connection) -> bool:
-        """Whether its client has not logged on. That its password waits to be checked is not its
-        fault."""
+    def _is_evictable(self, connection: Connection) -> bool:
+        """Whether the client has not logged on and is not waiting for its password check."""
         return connection.session is None and not self._passwords.is_under_way(connection)
 
     def leave(self, connection: Connection) -> None:
@@ -81,14 +80,14 @@ class Lobby:
         self._passwords.forget(connection)
 
     def is_checking(self, connection: Connection) -> bool:
-        """Whether the password in its Logon is being checked: admit() is to be asked again."""
+        """Whether the Logon's password is being checked; call admit() again later."""
         return self._passwords.is_under_way(connection)
 
     def admit(
         self, connection: Connection, message: FixMessage, now_ns: int
     ) -> ClientSession | None:
-        """The first message: it must be a Logon of a client that is not connected, for whom the
-        connection is bound to its session. None: refused, or its password is being checked."""
+        """Bind a connection to its session. The first message must be a Logon of a client that is
+        not connected. Returns None if it is refused or its password is being checked."""
         if message.msg_type != LOGON:
             self.refuse(connection, "the first message is not a Logon", now_ns)
             return None
@@ -103,9 +102,9 @@ class Lobby:
             self._check(connection, comp_id, stored, password_of(message) or "", problem)
             return None
         if session.connection is not None:
-            self.refuse(connection, f"{comp_id} is connected already", now_ns)
+            self.refuse(connection, f"{comp_id} is already connected", now_ns)
             return None
-        session.let_go()
+        session.detach_leaving()
         connection.session = session.fix
         session.connection = connection
         return session
@@ -113,7 +112,7 @@ class Lobby:
     def _why_not(
         self, connection: Connection, session: ClientSession | None, message: FixMessage
     ) -> str:
-        """What speaks against a Logon before its password does; "" for nothing."""
+        """The reason to refuse a Logon before its password is checked, or ""."""
         comp_id, target = message.get(49) or "", message.get(56) or ""
         if session is None or target != self._settings.sender_comp_id:
             return self._why_unknown(comp_id, target)
@@ -126,7 +125,7 @@ class Lobby:
     def _is_checked(
         self, connection: Connection, session: ClientSession, message: FixMessage
     ) -> bool:
-        """Whether nothing more has to be found out about the password."""
+        """Whether the password needs no further check."""
         stored, comp_id = _password_of(session), session.settings.comp_id
         return (
             stored is None
@@ -142,9 +141,9 @@ class Lobby:
         password: str,
         problem: str,
     ) -> None:
-        """Look into a password. Whoever does not know it is refused without an answer, which would
-        use up a number; that it is wrong is only said where it stands in clear. A `problem` is
-        refused as late as a wrong password: nobody learns that there is such a CompID."""
+        """Start a password check. A wrong password gets no answer, which would consume a number,
+        unless the password is configured in clear. A `problem` is refused as late as a wrong
+        password, so timing does not reveal whether the CompID exists."""
 
         def tell(verdict: str) -> None:
             if connection.closing_since_ns:
@@ -171,8 +170,7 @@ class Lobby:
         connection.finish(now_ns)
 
     def on_time(self, now_ns: int) -> None:
-        """Go on with passwords that had to wait. Close those that do not log on, and make sure that
-        those that were closed go."""
+        """Continue waiting password checks, and enforce the timeouts for logging on and closing."""
         self._passwords.on_time()
         logon_timeout_ns = self._settings.logon_timeout_s * NS_PER_SECOND
         for connection in list(self.connections):
@@ -180,12 +178,12 @@ class Lobby:
                 if now_ns - connection.closing_since_ns > CLOSE_TIMEOUT_S * NS_PER_SECOND:
                     connection.abort()
             elif (
-                self._may_give_way(connection) and now_ns - connection.opened_ns > logon_timeout_ns
+                self._is_evictable(connection) and now_ns - connection.opened_ns > logon_timeout_ns
             ):
-                self.refuse(connection, "no Logon came in time", now_ns)
+                self.refuse(connection, "no Logon within the time limit", now_ns)
 
     def finish(self, now_ns: int) -> None:
-        """The gateway stops: close every connection once what was written is out."""
+        """Close every connection after its written data is sent."""
         for connection in list(self.connections):
             if not connection.closing_since_ns:
                 connection.finish(now_ns)

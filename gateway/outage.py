@@ -1,0 +1,57 @@
+"""When gateways report an outage of the exchange to clients, and when waiting orders become
+stale."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster.client import ConnectionState
+from oms.commands import NO_DAY, Command, CommandKind
+
+TICKS_PER_S: Final = 10
+"""How often a gateway checks its timers."""
+_FAILOVER_TICKS: Final = TICKS_PER_S
+"""A failover takes less than this, and clients must not notice it."""
+_STALE_TICKS: Final = 5 * TICKS_PER_S
+"""An order that has waited this long has a stale price."""
+
+_LATE: Final = {
+    int(CommandKind.ENTER_ORDER): int(CommandKind.ENTER_LATE_ORDER),
+    int(CommandKind.REPLACE_ORDER): int(CommandKind.REPLACE_BY_LATE_ORDER),
+}
+_NUMBERED: Final = (
+    int(CommandKind.ENTER_NUMBERED_ORDER),
+    int(CommandKind.REPLACE_NUMBERED_ORDER),
+)
+
+
+def expire_stale(command: Command) -> Command:
+    """The substitute for a command that has waited too long. The state machine rejects such an
+    order or replace. It ignores a numbered one, because an OUCH client resends unanswered requests.
+    """
+    kind = command[0]
+    if kind in _NUMBERED:
+        _, session, channel, *others = command
+        return (kind, session, channel | NO_DAY, *others)
+    return (_LATE.get(kind, kind), *command[1:])
+
+
+class OutageMonitor:
+    """`is_long`: the cluster has had no leader for a second, so the gateway rejects requests.
+    `expires_orders`: waiting commands have just become stale and must pass through `expire_stale`.
+
+    The monitor counts ticks, not seconds: a paused gateway cannot know whether there was a leader.
+    """
+
+    def __init__(self) -> None:
+        self.is_long = False
+        self.expires_orders = False
+        self._ticks = 0
+
+    def tick(self, state: ConnectionState) -> bool:
+        """Call it TICKS_PER_S times a second; returns whether `is_long` changed."""
+        was_long = self.is_long
+        self._ticks = 0 if state is ConnectionState.READY else self._ticks + 1
+        self.is_long = self._ticks > _FAILOVER_TICKS
+        self.expires_orders = self._ticks == _STALE_TICKS
+        return self.is_long is not was_long
