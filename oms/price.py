@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from decimal import Decimal, InvalidOperation
+import re
+from decimal import Decimal
 from typing import Final
 
 HIGHEST_PRICE: Final = 199_999_9900
@@ -12,6 +13,7 @@ HIGHEST_AMOUNT: Final = 10**14
 
 _DECIMALS: Final = 4
 _LONGEST_TEXT: Final = 32
+_AMOUNT: Final = re.compile(r"([0-9]+|[1-9][0-9]{0,2}(,[0-9]{3})+)(\.[0-9]{1,2})?")
 
 
 def parse_price(text: str | bytes) -> int | None:
@@ -62,11 +64,11 @@ def format_amount(amount: int) -> str:
 
 def parse_amount(text: str) -> int | None:
     """Return an amount of money above 0 in 1/10,000, or None for what has more than two decimals,
-    is above HIGHEST_AMOUNT, or is no number. Commas are left out."""
-    try:
-        amount = Decimal(text.replace(",", "")) if len(text) <= _LONGEST_TEXT else Decimal("NaN")
-    except InvalidOperation:
+    is above HIGHEST_AMOUNT, or is no plain number. A comma may only separate thousands: "250,00" is
+    None, because its writer does not mean 25,000."""
+    if len(text) > _LONGEST_TEXT or not _AMOUNT.fullmatch(text.strip()):
         return None
-    if not amount.is_finite() or not 0 < amount <= HIGHEST_AMOUNT or amount * 100 % 1:
+    amount = Decimal(text.replace(",", ""))
+    if not 0 < amount <= HIGHEST_AMOUNT:
         return None
     return int(amount * 10**_DECIMALS)

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oms.price import HIGHEST_PRICE, format_price, parse_price
+from oms.price import HIGHEST_PRICE, format_price, parse_amount, parse_price
 
 
 @pytest.mark.parametrize(
@@ -109,3 +109,15 @@ def test_no_text_raises(text):
 def test_a_negative_price_cannot_be_written():
     with pytest.raises(AssertionError, match="-1 is negative"):
         format_price(-1)
+
+
+@pytest.mark.parametrize(
+    ("text", "amount"),
+    [
+        ("250000.50", 250_000_5000),
+        ("1,250,000", 1_250_000_0000),
+        *((text, None) for text in ("250000,00", "1,5", "0,500", "1.000,00", "1.000", "1e3", "0")),
+    ],
+)
+def test_an_amount_with_a_decimal_comma_is_not_read_as_a_larger_one(text, amount):
+    assert parse_amount(text) == amount
