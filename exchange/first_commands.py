@@ -8,6 +8,7 @@ from oms.commands import (
     Command,
     CommandKind,
     LoadReferenceData,
+    SetApprovals,
     SetProtection,
     SetTradingState,
     StartLedger,
@@ -20,13 +21,17 @@ def first_commands(
     protection: tuple[Any, ...] = (),
     opening_state: int | None = TradingState.TRADING,
     ledger: StartLedger | None = None,
+    approvals: int = 1,
 ) -> tuple[Command, ...]:
     """The first commands in the log. `reference_data`: (instruments, accounts, sessions).
     `protection`: (rules, instruments), () for none. `opening_state`: the TradingState of every
-    instrument; None: it stays CLOSED. `ledger`: None where nobody counts cash and positions."""
+    instrument; None: it stays CLOSED. `ledger`: None where nobody counts cash and positions.
+    `approvals`: how many operators a change takes that adds risk."""
     commands: list[Command] = [LoadReferenceData(CommandKind.LOAD_REFERENCE_DATA, *reference_data)]
     if ledger is not None:
         commands.append(ledger)
+    if approvals > 1:
+        commands.append(SetApprovals(CommandKind.SET_APPROVALS, approvals))
     if protection:
         commands.append(SetProtection(CommandKind.SET_PROTECTION, *protection))
     if opening_state is not None:

@@ -15,7 +15,9 @@ from oms.state.replicated_configuration import replicated_configuration
 from oms.state_machine import ExchangeStateMachine
 from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
 from oms.trading.account_facts import (
+    account_facts,
     accounts_page,
+    instruments_page,
     near_limits,
     positions_page,
     proposal_facts,
@@ -45,6 +47,8 @@ class ExchangeService(Service):
     }
     operator_queries = {
         "accounts": accounts_page,
+        "account": account_facts,
+        "instruments": instruments_page,
         "positions": positions_page,
         "limits": risk_facts,
         "statuses": status_rows,

@@ -77,6 +77,7 @@ class CommandKind(IntEnum):
     POSTPONE_PHASES = 35
     ADD_REFERENCE_DATA = 36
     SPLIT_SHARES = 37
+    CHANGE_ACCOUNTS = 38
     SET_PROTECTION = 40
     BUST_TRADE = 41
     BUST_TRADES = 42
@@ -434,6 +435,14 @@ class AddReferenceData(NamedTuple):
     sessions: tuple[tuple[str, str], ...]
 
 
+class ChangeAccounts(NamedTuple):
+    """Operator command: rows of (account, max_order_quantity, max_order_value), the limits of one
+    order. Open orders stay. Without events, or answered by CommandRefused."""
+
+    kind: int
+    accounts: tuple[tuple[str, int, int], ...]
+
+
 class SplitShares(NamedTuple):
     """Operator command: `new_shares` take the place of `old_shares` of a closed instrument. Its
     open orders are canceled, and what the next day is measured by follows. Answered by
@@ -673,9 +682,9 @@ class ConvertShares(NamedTuple):
     owes shares gives as much. Parts of a share are paid in cash. `keeps`: the old shares stay.
 
     A dividend is 0 new shares and cash; a merger does not keep the old shares, which nobody can
-    trade any more; a spin-off and rights keep them. Open orders of the instrument are canceled, and
-    its reference prices fall by what is paid out. Answered by SharesConverted, then OrdersCanceled;
-    or by CommandRefused."""
+    trade any more; a spin-off and rights keep them; an expiry neither keeps nor gives any. Open
+    orders of the instrument are canceled, and its reference prices fall by what is paid out.
+    Answered by SharesConverted, then OrdersCanceled; or by CommandRefused."""
 
     kind: int
     symbol: str

@@ -30,6 +30,8 @@ from oms.handlers import (
     user_commands,
 )
 from oms.handlers.approvals import (
+    adds_an_operator,
+    allows_larger_orders,
     always,
     approve_change,
     funds_accounts,
@@ -39,6 +41,7 @@ from oms.handlers.approvals import (
     raises_a_limit,
     reinstates,
     set_approvals,
+    weakens_protection,
     with_approval,
 )
 from oms.state.exchange_state import ExchangeState
@@ -87,7 +90,10 @@ HANDLERS: Final[dict[int, Callable[[ExchangeState, Command], list[Event]]]] = {
     CommandKind.ADD_REFERENCE_DATA: with_approval(
         reference_commands.add_reference_data, funds_accounts
     ),
-    CommandKind.SPLIT_SHARES: corporate_actions.split_shares,
+    CommandKind.CHANGE_ACCOUNTS: with_approval(
+        reference_commands.change_accounts, allows_larger_orders
+    ),
+    CommandKind.SPLIT_SHARES: with_approval(corporate_actions.split_shares, always),
     CommandKind.SET_PROTECTION: safeguards.set_protection,
     CommandKind.BUST_TRADE: bust_commands.bust_trade,
     CommandKind.BUST_TRADES: bust_commands.bust_trades,
@@ -101,12 +107,12 @@ HANDLERS: Final[dict[int, Callable[[ExchangeState, Command], list[Event]]]] = {
     CommandKind.LOCATE_SHARES: with_approval(account_commands.locate_shares, locates_more),
     CommandKind.QUERY_ACCOUNT: account_commands.query_account,
     CommandKind.QUERY_POSITIONS: account_commands.query_positions,
-    CommandKind.CONVERT_SHARES: corporate_actions.convert_shares,
-    CommandKind.PROTECT_QUOTES: account_commands.protect_quotes,
+    CommandKind.CONVERT_SHARES: with_approval(corporate_actions.convert_shares, always),
+    CommandKind.PROTECT_QUOTES: with_approval(account_commands.protect_quotes, weakens_protection),
     CommandKind.CHANGE_INSTRUMENTS: corporate_actions.change_instruments,
     CommandKind.APPROVE_CHANGE: _approve_change,
     CommandKind.SET_APPROVALS: with_approval(set_approvals, lowers_approvals),
-    CommandKind.ADD_USER: user_commands.add_user,
+    CommandKind.ADD_USER: with_approval(user_commands.add_user, adds_an_operator),
     CommandKind.ADD_USER_KEY: user_commands.add_user_key,
     CommandKind.REVOKE_USER: user_commands.revoke_user,
     CommandKind.REVOKE_USER_KEY: user_commands.revoke_user_key,

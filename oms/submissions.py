@@ -45,6 +45,7 @@ _COMMAND_CLASSES: Final[dict[int, Any]] = {
     CommandKind.POSTPONE_PHASES: oms_commands.PostponePhases,
     CommandKind.RESUME_TRADING: oms_commands.ResumeTrading,
     CommandKind.ADD_REFERENCE_DATA: oms_commands.AddReferenceData,
+    CommandKind.CHANGE_ACCOUNTS: oms_commands.ChangeAccounts,
     CommandKind.SPLIT_SHARES: oms_commands.SplitShares,
     CommandKind.SET_PROTECTION: oms_commands.SetProtection,
     CommandKind.BUST_TRADE: oms_commands.BustTrade,

@@ -2,22 +2,45 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import click
 
-from exchange.commands.acting import act_or_fail, acting_option, report
-from exchange.commands.options import EXIT_PROBLEM, ExitWith, config_option, json_option, verb
+from exchange.commands.acting import act_in_parts, act_or_fail, acting_option, proposed, report
+from exchange.commands.options import (
+    EXIT_PROBLEM,
+    EXIT_USAGE,
+    ExitWith,
+    Function,
+    config_option,
+    json_option,
+    verb,
+)
 from exchange.commands.reading import ask, pages
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
+from exchange.config.keys import ConfigError, keys_of
+from exchange.config.members import LARGEST_QUANTITY, AccountSection
 from exchange.config.risk import PositionRow
 from exchange.output import print_json, print_table
-from oms.accounts.limits import AccountType
-from oms.commands import AdjustCash, AdjustPositions, CommandKind, LocateShares, SetAccountTypes
+from oms.accounts.limits import AccountType, Scope
+from oms.commands import (
+    AddReferenceData,
+    AdjustCash,
+    AdjustPositions,
+    ChangeAccounts,
+    CommandKind,
+    LocateShares,
+    SetAccountTypes,
+)
 from oms.events import CashAdjusted, EventKind
-from oms.price import format_amount, parse_amount
+from oms.handlers.account_commands import HIGHEST_TRANSFER, NOT_COUNTED, no_such
+from oms.price import HIGHEST_AMOUNT, format_amount, parse_amount
+
+Position: TypeAlias = tuple[str, str, int, int]
+"""Account, symbol, quantity, cost."""
 
 _TOGETHER: Final = 500
 """Positions in one command: orders of others must not wait for 100,000."""
@@ -57,30 +80,104 @@ def register(cli: click.Group) -> None:
     @config_option
     @json_option
     def show(config: Config, as_json: bool, account: str) -> None:
-        """Show an account with its positions."""
-        facts = _all_accounts(config)
-        found = next((one for one in facts["accounts"] if one["account"] == account), None)
-        if found is None:
-            raise ExitWith(EXIT_PROBLEM, f"there is no account {account}: exchange accounts list")
+        """Show an account with its positions and results."""
+        found = _account(config, account)
         positions = pages(config, "positions", "positions", account)
         if as_json:
             print_json(found | {"positions": positions})
             return
         print_table(account, ["what", "value"], [[name, _shown(found, name)] for name in found])
-        columns = ["symbol", "shares", "cost", "value", "result", "open buys", "open sales"]
+        money = ("cost", "value", "realized", "unrealized")
+        columns = ["symbol", "shares", "average cost", *money, "open buys", "open sales", "located"]
         rows = [
             [
                 one["symbol"],
                 f"{one['quantity']:,}",
-                *(format_amount(one[name]) for name in ("cost", "value", "result")),
-                f"{one['open_buys']:,}",
-                f"{one['open_sales']:,}",
+                *(format_amount(one[name]) for name in ("average_cost", *money)),
+                *(f"{one[name]:,}" for name in ("open_buys", "open_sales", "located")),
             ]
             for one in positions
         ]
         print_table("positions", columns, rows)
 
+    _register_reference_data(accounts)
     _register_changes(accounts)
+
+
+def _order_limits(function: Function) -> Function:
+    """--max-order-quantity and --max-order-value."""
+    quantity = click.option(
+        "--max-order-quantity",
+        type=click.IntRange(1, LARGEST_QUANTITY),
+        help="Shares of one order.",
+    )
+    value = click.option("--max-order-value", help="Price times shares of one order.")
+    return quantity(value(function))
+
+
+def _register_reference_data(accounts: click.Group) -> None:
+    @verb(accounts, "add", "exchange accounts add ACC77 --firm FIRM7 --type cash --cash 50000")
+    @click.argument("account")
+    @click.option("--firm", required=True, help="A firm exists from its first account on.")
+    @click.option("--type", "kind", type=click.Choice(TYPES), default="cash", show_default=True)
+    @click.option("--cash", default="0", help="First deposit.")
+    @_order_limits
+    @acting_option
+    @json_option
+    def add(
+        config: Config,
+        as_json: bool,
+        account: str,
+        firm: str,
+        kind: str,
+        cash: str,
+        max_order_quantity: int | None,
+        max_order_value: str | None,
+    ) -> None:
+        """Open an account while the exchange trades.
+
+        `exchange users add` gives it a user of the web. FIX and OUCH sessions, and many accounts
+        at once, come from exchange.toml: `exchange apply`.
+        """
+        section = read_table("accounts add", AccountSection, {"account": account, "firm": firm})
+        units = amount_of(cash, may_be_zero=True)
+        value = amount_of(max_order_value) if max_order_value else section.max_order_value
+        if ask(config, "account", account) is not None:
+            problem = f"there is an account {account} already: exchange accounts show {account}"
+            raise ExitWith(EXIT_PROBLEM, problem)
+        if units:
+            check_counted(ask(config, "limits", int(Scope.ACCOUNT), account))
+        row = (account, firm, max_order_quantity or section.max_order_quantity, value)
+        funds = ((account, int(AccountType[kind.upper()]), units),)
+        command = AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), (row,), ())
+        act_or_fail(config, (*command, funds))
+        sentence = f"{account} is open; put it into exchange.toml, too"
+        report(as_json, _account(config, account), sentence)
+
+    @verb(accounts, "change", "exchange accounts change ACC1 --max-order-quantity 5000")
+    @click.argument("account")
+    @_order_limits
+    @acting_option
+    @json_option
+    def change(
+        config: Config,
+        as_json: bool,
+        account: str,
+        max_order_quantity: int | None,
+        max_order_value: str | None,
+    ) -> None:
+        """Change how large one order of an account may be.
+
+        Open orders stay. All other limits: `exchange risk set`.
+        """
+        if max_order_quantity is None and max_order_value is None:
+            raise click.UsageError("name --max-order-quantity, --max-order-value or both")
+        old = _account(config, account)
+        value = old["max_order_value"] if max_order_value is None else amount_of(max_order_value)
+        row = (account, max_order_quantity or old["max_order_quantity"], value)
+        act_or_fail(config, ChangeAccounts(CommandKind.CHANGE_ACCOUNTS, (row,)))
+        sentence = f"{account} has its new limits; put them into exchange.toml, too"
+        report(as_json, _account(config, account), sentence)
 
 
 def _register_changes(accounts: click.Group) -> None:
@@ -104,7 +201,7 @@ def _register_changes(accounts: click.Group) -> None:
     @verb(accounts, "locate", "exchange accounts locate ACC1 AAPL 500")
     @click.argument("account")
     @click.argument("symbol")
-    @click.argument("shares", type=click.IntRange(0))
+    @click.argument("shares", type=click.IntRange(0, 10**15))
     @acting_option
     @json_option
     def locate(config: Config, as_json: bool, account: str, symbol: str, shares: int) -> None:
@@ -124,11 +221,9 @@ def _register_changes(accounts: click.Group) -> None:
         (what a share has cost on average). Cash stays as it is. A second import books the shares a
         second time.
         """
-        rows = read_positions(file)
-        for first in range(0, len(rows), _TOGETHER):
-            part = tuple(rows[first : first + _TOGETHER])
-            done = f"the first {first:,} are booked" if first else ""
-            act_or_fail(config, AdjustPositions(CommandKind.ADJUST_POSITIONS, part), done)
+        check_counted(ask(config, "limits", int(Scope.ACCOUNT), ""))
+        rows = known_positions(config, file)
+        book_positions(config, rows)
         report(as_json, {"positions": len(rows)}, f"{len(rows):,} positions are booked")
 
 
@@ -147,22 +242,66 @@ def _add_payment(accounts: click.Group, name: str, sign: int, help_text: str) ->
     )
 
 
-def amount_of(said: str) -> int:
+def amount_of(said: str, *, may_be_zero: bool = False) -> int:
     """An amount of money in 1/10,000. Raises BadParameter."""
+    if may_be_zero and said in ("0", "0.0", "0.00"):
+        return 0
     amount = parse_amount(said)
     if amount is None:
-        problem = f"{said!r} is no amount above 0 with at most two decimals, such as 250000.00"
-        raise click.BadParameter(problem)
+        raise click.BadParameter(
+            f"{said!r} is not an amount above 0 and up to {HIGHEST_AMOUNT:,} with a point and at "
+            "most two decimals, such as 250000.00"
+        )
     return amount
 
 
-def read_positions(file: Path) -> list[tuple[str, str, int, int]]:
-    """(account, symbol, quantity, cost) of each line. Raises ConfigError."""
-    rows = []
+def check_counted(facts: dict[str, Any]) -> None:
+    """Raise ExitWith when an answer says that cash and positions are not counted."""
+    if not facts["is_counted"]:
+        raise ExitWith(EXIT_PROBLEM, NOT_COUNTED)
+
+
+def read_positions(file: Path) -> dict[str, Position]:
+    """The position of each line, by its place. Raises ConfigError."""
+    rows = {}
     for place, table in read_csv_members(file, PositionRow, "symbol"):
+        for column, key in keys_of(PositionRow).items():
+            if column not in table:
+                problem = "is missing: each line needs account, symbol, quantity and price"
+                raise ConfigError(f"{place}.{column}", problem, key.kind.example)
         row = read_table(place, PositionRow, table)
-        rows.append((row.account, row.symbol, row.quantity, row.quantity * row.price))
+        if abs(row.cost) > HIGHEST_TRANSFER:
+            problem = f"the shares cost more than {format_amount(HIGHEST_TRANSFER)}"
+            raise ConfigError(place, problem, "ACC1,AAPL,100,187.25")
+        rows[place] = (row.account, row.symbol, row.quantity, row.cost)
     return rows
+
+
+def known_positions(config: Config, file: Path) -> list[Position]:
+    """The positions of a file, all of which the exchange can book: a file that is booked in part
+    cannot be imported again. Raises ConfigError."""
+    rows = read_positions(file)
+    accounts = {one["account"] for one in pages(config, "accounts", "accounts")}
+    symbols = {one["symbol"] for one in pages(config, "instruments", "instruments")}
+    for place, (account, symbol, _, _) in rows.items():
+        for what, name, known in (("account", account, accounts), ("instrument", symbol, symbols)):
+            if name not in known:
+                raise ExitWith(EXIT_USAGE, f"{place}: {no_such(what, name)}. Nothing was changed")
+    return list(rows.values())
+
+
+def book_positions(config: Config, rows: list[Position]) -> None:
+    """Book positions. Raises ExitWith, also when they wait for a second operator."""
+    command = partial(AdjustPositions, CommandKind.ADJUST_POSITIONS)
+    if waiting := act_in_parts(config, rows, _TOGETHER, command):
+        raise proposed(waiting)
+
+
+def _account(config: Config, name: str) -> dict[str, Any]:
+    found: dict[str, Any] | None = ask(config, "account", name)
+    if found is None:
+        raise ExitWith(EXIT_PROBLEM, no_such("account", name))
+    return found
 
 
 def _all_accounts(config: Config) -> dict[str, Any]:
@@ -185,7 +324,9 @@ def _shown(one: dict[str, Any], name: str) -> str:
     value = one[name]
     if name == "available" and value < 0:
         return "unlimited"
-    return format_amount(value) if type(value) is int and name != "orders" else str(value)
+    if type(value) is not int:
+        return str(value)
+    return f"{value:,}" if name in ("orders", "max_order_quantity") else format_amount(value)
 
 
 def _status(one: dict[str, Any]) -> str:

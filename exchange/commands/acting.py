@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import getpass
 import os
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Sequence
+from typing import Any, Final, TypeVar
 
 import click
 
@@ -28,6 +28,8 @@ from oms.events import ChangeProposed, CommandRefused, Event, EventKind
 _REASON: Final = "exchange.reason"
 """Place of the reason in click's context."""
 TIMEOUT_S: Final = 5.0
+
+Row = TypeVar("Row")
 
 
 def acting_option(function: Function) -> Function:
@@ -75,22 +77,50 @@ def act(
     )
 
 
-def act_or_fail(config: Config, command: Command, done: str = "") -> list[Any]:
-    """The same for a command that the exchange may refuse: raises ExitWith with its sentence, and
+def proposed(numbers: Sequence[int], then: str = "", **facts: Any) -> ExitWith:
+    """The end of a verb whose changes wait for a second operator. `then` ends its sentence. With
+    --json the numbers and `facts` are printed."""
+    if click.get_current_context().params.get("as_json"):
+        print_json({"waits_for_approval": list(numbers), **facts})
+    waits = f"change {numbers[0]} adds risk, and waits"
+    if len(numbers) > 1:
+        waits = f"{len(numbers):,} changes add risk, and wait"
+    command = f"exchange approvals approve {' '.join(map(str, numbers))}"
+    return ExitWith(EXIT_OK, f"{waits} for a second operator, who types: {command}{then}")
+
+
+def proposals_in(events: Sequence[Event], done: str = "") -> list[int]:
+    """The numbers of the changes that wait. Raises ExitWith for a refusal, with its sentence and
     with what was `done` before."""
-    events = act(config, command)
     for event in events:
-        if event[0] == EventKind.CHANGE_PROPOSED:
-            number = ChangeProposed(*event).number
-            raise ExitWith(
-                EXIT_OK,
-                f"change {number} adds risk, and waits for a second operator, who types: exchange "
-                f"approvals approve {number}",
-            )
         if event[0] == EventKind.COMMAND_REFUSED:
             problem = CommandRefused(*event).problem
             raise ExitWith(EXIT_PROBLEM, f"{problem}; {done}" if done else problem)
+    return [ChangeProposed(*each).number for each in events if each[0] == EventKind.CHANGE_PROPOSED]
+
+
+def act_or_fail(config: Config, command: Command) -> list[Any]:
+    """`act` for a command that the exchange may refuse, or keep for a second operator: raises
+    ExitWith for both."""
+    events = act(config, command)
+    if numbers := proposals_in(events):
+        raise proposed(numbers)
     return events
+
+
+def act_in_parts(
+    config: Config,
+    rows: Sequence[Row],
+    together: int,
+    command_of: Callable[[tuple[Row, ...]], Command],
+) -> list[int]:
+    """Give one command for each `together` rows, so that no order waits for all of them. Return the
+    numbers of those that wait for a second operator. Raises ExitWith for a refusal."""
+    numbers: list[int] = []
+    for first in range(0, len(rows), together):
+        events = act(config, command_of(tuple(rows[first : first + together])))
+        numbers += proposals_in(events, f"the first {first:,} rows were taken" if first else "")
+    return numbers
 
 
 def report(as_json: bool, facts: dict[str, Any], sentence: str) -> None:

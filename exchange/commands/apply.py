@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Mapping, Sequence
+from functools import partial
+from operator import attrgetter
 from typing import Any, Final
 
 import click
@@ -11,86 +14,134 @@ import click
 from cluster import admin
 from cluster.access import EVERYBODY, Role
 from cluster.codec import GRANT
-from exchange.commands.acting import act, acting_option
-from exchange.commands.options import EXIT_OK, EXIT_PROBLEM, ExitWith, json_option, verb
+from exchange.commands.acting import (
+    TIMEOUT_S,
+    act,
+    act_in_parts,
+    act_or_fail,
+    acting_option,
+    proposed,
+)
+from exchange.commands.options import EXIT_PROBLEM, ExitWith, json_option, verb
+from exchange.commands.reading import ask
+from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS
 from exchange.config.file import Config
+from exchange.config.reference_data import ReferenceData
 from exchange.config.risk import ledger_command
 from exchange.config.settings import client_tls, first_grants, node_addresses, reference_data
 from exchange.node_queries import configuration
 from exchange.output import listed, print_json
-from oms.commands import AddReferenceData, CommandKind
-from oms.events import ChangeProposed, EventKind
+from oms.commands import AddReferenceData, Command, CommandKind, SetApprovals
 from oms.state.replicated_configuration import ReplicatedConfiguration
 
 _TOGETHER: Final = 20
 """Instruments in one command: orders of others must not wait for 8,000 of them."""
 _ACCOUNTS_TOGETHER: Final = 100
 _KINDS: Final = ("instruments", "accounts", "sessions")
+_CHANGES: Final = {
+    "accounts": (ORDER_LIMITS, CommandKind.CHANGE_ACCOUNTS),
+    "instruments": (INSTRUMENT_RULES, CommandKind.CHANGE_INSTRUMENTS),
+}
+_AGAIN_S: Final = 0.2
 
 
 def register(cli: click.Group) -> None:
     """Add the verb of this file."""
 
     @verb(cli, "apply", "exchange apply --reason 'NEWCO is listed'")
+    @click.option(
+        "--changes",
+        is_flag=True,
+        help="Also take over other limits of one order, and other rules of closed instruments.",
+    )
     @acting_option
     @json_option
-    def apply(config: Config, as_json: bool) -> None:
+    def apply(config: Config, as_json: bool, changes: bool) -> None:
         """Add what is new in exchange.toml, while others trade.
 
         Instruments, accounts and sessions take part at once; those that the exchange has keep
-        their values. A new instrument is closed until the schedule or `exchange market open SYMBOL`
-        opens it. Restart the gateways of new sessions, so that these can log on.
+        their values, unless --changes is given. A new instrument is closed until the schedule or
+        `exchange market open SYMBOL` opens it. Restart the gateways of new sessions, so that these
+        can log on.
         """
-        missing = _missing(config, _held(config))
-        instruments, accounts, sessions = missing
-        _add_accounts(config, accounts)  # first of all: a session needs its own
-        for first in range(0, max(len(instruments), len(sessions)), _TOGETHER):
-            part = slice(first, first + _TOGETHER)
-            act(config, _command(instruments[part], [], sessions[part]))
+        held, wanted = _held(config), reference_data(config)
+        instruments, accounts, sessions = missing = _missing(wanted, held)
+        waiting = _add_accounts(config, accounts)  # first of all: a session needs its own
+        act_in_parts(config, instruments, _TOGETHER, lambda part: _command(part, (), ()))
+        act_in_parts(config, sessions, _TOGETHER, lambda part: _command((), (), part))
         if sessions and config.tls.roles:
             _let_gateways_serve(config)
-        if left := [row[0] for rows in _missing(config, _held(config)) for row in rows]:
-            raise ExitWith(EXIT_PROBLEM, f"the exchange has not taken {listed(left)}")
-        added = {kind: [row[0] for row in rows] for kind, rows in zip(_KINDS, missing, strict=True)}
+        done = {f"new {kind}": rows for kind, rows in zip(_KINDS, missing, strict=True)}
+        if changes:
+            for kind, (fields, command_kind) in _CHANGES.items():
+                rows = _changed(wanted[_KINDS.index(kind)], getattr(held, kind), fields)
+                waiting += act_in_parts(config, rows, _TOGETHER, partial(_change, command_kind))
+                done[f"changed {kind}"] = rows
+        if waiting:
+            raise proposed(waiting, "; then type exchange apply again")
+        if any(missing):
+            _check_taken(config, wanted)
+        names = {what: [row[0] for row in rows] for what, rows in done.items()}
+        raises = config.operators.approvals > 1 and ask(config, "proposals")["approvals"] == 1
+        if raises:
+            act_or_fail(config, SetApprovals(CommandKind.SET_APPROVALS, config.operators.approvals))
         if as_json:
-            print_json(added)
+            print_json({key.removeprefix("new ").replace(" ", "_"): names[key] for key in names})
             return
-        for kind, names in added.items():
-            if names:
-                click.echo(f"new {kind}: {listed(names)}")
-        if not any(added.values()):
-            click.echo("the exchange has all that exchange.toml names")
+        lines = [f"{what}: {listed(some)}" for what, some in names.items() if some]
+        lines += ["a change that adds risk takes two operators"] if raises else []
+        if sessions:
+            lines.append("restart the gateways of the new sessions, so that these can log on")
+        click.echo("\n".join(lines) or "the exchange has all that exchange.toml names")
 
 
-def _add_accounts(config: Config, accounts: Sequence[Any]) -> None:
-    """Add accounts with their type and cash. Raises ExitWith when a second operator must agree."""
+def _add_accounts(config: Config, accounts: Sequence[Any]) -> list[int]:
+    """Add accounts with their type and cash. Return the numbers of the changes that wait."""
     funds = {row[0]: row for row in ledger_command(config.risk, config.accounts).accounts}
-    proposed = []
-    for first in range(0, len(accounts), _ACCOUNTS_TOGETHER):
-        part = accounts[first : first + _ACCOUNTS_TOGETHER]
-        funded = tuple(funds[row[0]] for row in part)
-        for event in act(config, (*_command([], part, []), funded)):
-            if event[0] == EventKind.CHANGE_PROPOSED:
-                proposed.append(str(ChangeProposed(*event).number))
-    if proposed:
-        raise ExitWith(
-            EXIT_OK,
-            f"cash of new accounts adds risk, and waits for a second operator, who types `exchange "
-            f"approvals approve NUMBER` for {listed(proposed)}; then type exchange apply again",
-        )
+    return act_in_parts(
+        config,
+        accounts,
+        _ACCOUNTS_TOGETHER,
+        lambda part: (*_command((), part, ()), tuple(funds[row[0]] for row in part)),
+    )
+
+
+def _changed(wanted: Sequence[Any], held: Sequence[Any], fields: Sequence[str]) -> list[Any]:
+    """(name, values of `fields`) of the file's rows that the exchange has with other values."""
+    values = attrgetter(*fields)
+    known = {row[0]: values(row) for row in held}
+    return [
+        (row[0], *values(row)) for row in wanted if known.get(row[0]) not in (None, values(row))
+    ]
+
+
+def _change(kind: CommandKind, rows: tuple[Any, ...]) -> Command:
+    return kind, rows
+
+
+def _check_taken(config: Config, wanted: ReferenceData) -> None:
+    """Raise ExitWith unless the exchange has all names. The node that is asked may be behind."""
+    deadline_s = time.monotonic() + TIMEOUT_S
+    while left := [row[0] for rows in _missing(wanted, _held(config)) for row in rows]:
+        if time.monotonic() > deadline_s:
+            problem = f"the exchange has not taken {listed(left)}: see `exchange check-config`"
+            raise ExitWith(EXIT_PROBLEM, problem)
+        time.sleep(_AGAIN_S)
 
 
 def _held(config: Config) -> ReplicatedConfiguration:
     held = asyncio.run(configuration(node_addresses(config), tls=client_tls(config)))
     if held is None:
-        raise ExitWith(EXIT_PROBLEM, "the exchange has not begun yet: it will take the whole file")
+        raise ExitWith(
+            EXIT_PROBLEM, "the exchange has not started yet: it will take the whole file"
+        )
     return held
 
 
-def _missing(config: Config, held: ReplicatedConfiguration) -> list[list[Any]]:
+def _missing(wanted: ReferenceData, held: ReplicatedConfiguration) -> list[list[Any]]:
     """Rows of the file by kind, in the order of _KINDS, whose names the exchange does not have."""
     found = []
-    for kind, rows in zip(_KINDS, reference_data(config), strict=True):
+    for kind, rows in zip(_KINDS, wanted, strict=True):
         known = {row[0] for row in getattr(held, kind)}
         found.append([row for row in rows if row[0] not in known])
     return found

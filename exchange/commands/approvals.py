@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import click
 
-from exchange.commands.acting import act_or_fail, acting_option, report
+from exchange.commands.acting import act, act_or_fail, acting_option, proposals_in, report
 from exchange.commands.options import config_option, json_option, verb
 from exchange.commands.reading import ask
 from exchange.config.file import Config
@@ -49,8 +49,8 @@ def register(cli: click.Group) -> None:
         print_table(title, ["number", "operator", "time", "change"], rows)
 
     for name, is_approved, help_text in (
-        ("approve", True, "Carry out a change that another operator has proposed."),
-        ("reject", False, "Drop a change that waits."),
+        ("approve", True, "Carry out changes that another operator has proposed."),
+        ("reject", False, "Drop changes that wait."),
     ):
         _add_answer(approvals, name, is_approved, help_text)
 
@@ -69,13 +69,15 @@ def _said(operators: int) -> str:
 
 
 def _add_answer(approvals: click.Group, name: str, is_approved: bool, help_text: str) -> None:
-    def answer(config: Config, as_json: bool, number: int) -> None:
-        act_or_fail(config, ApproveChange(CommandKind.APPROVE_CHANGE, number, is_approved))
+    def answer(config: Config, as_json: bool, numbers: tuple[int, ...]) -> None:
         done = "carried out" if is_approved else "dropped"
-        report(
-            as_json, {"number": number, "is_approved": is_approved}, f"change {number} is {done}"
-        )
+        for place, number in enumerate(numbers):
+            events = act(config, ApproveChange(CommandKind.APPROVE_CHANGE, number, is_approved))
+            proposals_in(events, f"the changes before {number} are {done}" if place else "")
+        said = f"change {numbers[0]} is" if len(numbers) == 1 else f"{len(numbers):,} changes are"
+        report(as_json, {"numbers": numbers, "is_approved": is_approved}, f"{said} {done}")
 
     answer.__doc__ = help_text
-    decorated = click.argument("number", type=click.IntRange(1))(acting_option(json_option(answer)))
+    numbers = click.argument("numbers", type=click.IntRange(1), nargs=-1, required=True)
+    decorated = numbers(acting_option(json_option(answer)))
     verb(approvals, name, f"exchange approvals {name} 7")(decorated)

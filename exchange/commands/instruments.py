@@ -2,35 +2,54 @@
 
 from __future__ import annotations
 
-import asyncio
-from decimal import Decimal
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import click
 
-from exchange.commands.acting import act_or_fail, acting_option, report
-from exchange.commands.options import EXIT_PROBLEM, ExitWith, config_option, json_option, verb
+from exchange.commands.accounts import check_counted
+from exchange.commands.acting import act_in_parts, act_or_fail, acting_option, proposed, report
+from exchange.commands.options import (
+    EXIT_PROBLEM,
+    EXIT_USAGE,
+    ExitWith,
+    Function,
+    check_symbol,
+    config_option,
+    json_option,
+    verb,
+)
+from exchange.commands.reading import ask, pages
+from exchange.commands.risk import set_restricted
 from exchange.config.csv_file import read_csv_members
+from exchange.config.differences import INSTRUMENT_RULES
 from exchange.config.file import Config, read_table
+from exchange.config.keys import ConfigError
+from exchange.config.members import LARGEST_QUANTITY, InstrumentSection
 from exchange.config.risk import SecurityRow
-from exchange.config.settings import client_tls, node_addresses
-from exchange.node_queries import configuration
-from exchange.output import listed, print_json, print_table
+from exchange.output import print_json, print_table
 from oms.accounts.limits import Scope, Status
 from oms.commands import (
+    AddReferenceData,
     ChangeInstruments,
     CommandKind,
     ConvertShares,
     SetSecurities,
     SetStatus,
+    SetTradingState,
 )
-from oms.events import EventKind, SharesConverted
+from oms.events import EventKind, SharesConverted, TradingState
+from oms.handlers.account_commands import no_such
 from oms.price import format_amount, format_price, parse_price
-from oms.state.reference_data import Instrument
+from oms.state.reference_data import HIGHEST_STOCK_LOCATE
 
 _TOGETHER: Final = 100
 """Rows in one command: orders of others must not wait for 8,000 instruments."""
+_TERMS: Final = ("sector", "margin_bps", "average_volume", "hard_to_borrow")
+"""The fields of SetSecurities, after the symbol."""
 
 
 def register(cli: click.Group) -> None:
@@ -40,8 +59,8 @@ def register(cli: click.Group) -> None:
     def instruments() -> None:
         """Show and change what is listed; corporate actions.
 
-        New ones come from exchange.toml: exchange apply. Changes and corporate actions are for
-        closed instruments, between two trading days.
+        Many new ones come from exchange.toml: exchange apply. Corporate actions are for closed
+        instruments, between two trading days.
         """
 
     @verb(instruments, "list", "exchange instruments list")
@@ -49,75 +68,176 @@ def register(cli: click.Group) -> None:
     @json_option
     def list_command(config: Config, as_json: bool) -> None:
         """Show the rules of each instrument."""
-        rows = [each._asdict() for each in _held(config)]
+        rows = _held(config)
         if as_json:
             print_json(rows)
             return
-        columns = ["symbol", "tick_size", "lot_size", "price_band_bps", "max_quantity"]
+        shown = (*INSTRUMENT_RULES[1:], *_TERMS, "status")
+        columns = [name for name in shown if rows and name in rows[0]]
         table = [
-            [row["symbol"], format_price(row["tick_size"]), *(row[name] for name in columns[2:])]
+            [row["symbol"], format_price(row["tick_size"]), *(row[name] for name in columns)]
             for row in rows
         ]
-        print_table("instruments", columns, table)
+        print_table("instruments", ["symbol", "tick_size", *columns], table)
 
-    _register_change(instruments)
+    _register_add_and_change(instruments)
     _register_securities(instruments)
     _register_actions(instruments)
 
 
-def _held(config: Config) -> list[Instrument]:
-    held = asyncio.run(configuration(node_addresses(config), tls=client_tls(config)))
-    return [] if held is None else list(held.instruments)
+def _held(config: Config) -> list[dict[str, Any]]:
+    return pages(config, "instruments", "instruments")
 
 
-def _register_change(instruments: click.Group) -> None:
-    @verb(instruments, "change", "exchange instruments change AAPL --tick-size 0.05")
-    @click.argument("symbol")
-    @click.option("--tick-size", help="Prices are multiples of it.")
-    @click.option("--lot-size", type=click.IntRange(1), help="Quantities are multiples of it.")
-    @click.option(
-        "--price-band-bps", type=click.IntRange(1, 1_000_000), help="See [[instruments]]."
+def _by_symbol(config: Config) -> dict[str, dict[str, Any]]:
+    return {row["symbol"]: row for row in _held(config)}
+
+
+def _with_values(function: Function) -> Function:
+    """The options that say rules and terms of an instrument; None for those that are not given."""
+    quantity = click.IntRange(1, LARGEST_QUANTITY)
+    options = (
+        click.option("--tick-size", help="Prices are multiples of it."),
+        click.option("--lot-size", type=quantity, help="Quantities are multiples of it."),
+        click.option(
+            "--price-band-bps", type=click.IntRange(1, 1_000_000), help="See [[instruments]]."
+        ),
+        click.option("--max-quantity", type=quantity, help="Largest quantity of one order."),
+        click.option("--sector", help="For limits on a sector."),
+        click.option(
+            "--margin-bps", type=click.IntRange(0, 1_000_000), help="Margin in 1/100 percent."
+        ),
+        click.option(
+            "--average-volume", type=click.IntRange(0, 10**15), help="Shares a day; 0: unknown."
+        ),
+        click.option(
+            "--hard-to-borrow/--easy-to-borrow",
+            default=None,
+            help="Whether short sales need a locate.",
+        ),
+        click.option(
+            "--restricted/--not-restricted",
+            default=None,
+            help="Whether everybody's new orders are rejected.",
+        ),
     )
-    @click.option("--max-quantity", type=click.IntRange(1), help="Largest quantity of one order.")
+    for option in reversed(options):
+        function = option(function)
+    return function
+
+
+def _given(said: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """(rules, terms) that the options name. Raises BadParameter, ConfigError."""
+    given = {name: value for name, value in said.items() if value is not None}
+    if "tick_size" in given:
+        given["tick_size"] = price_of(given["tick_size"])
+    rules: dict[str, Any] = {name: given.pop(name) for name in INSTRUMENT_RULES if name in given}
+    read_table("instruments", SecurityRow, given)
+    return rules, given
+
+
+def _register_add_and_change(instruments: click.Group) -> None:
+    @verb(instruments, "add", "exchange instruments add NEWCO --reference-price 25.00")
+    @click.argument("symbol")
+    @click.option("--reference-price", required=True, help="Middle of the first price band.")
+    @_with_values
     @acting_option
     @json_option
-    def change(
-        config: Config,
-        as_json: bool,
-        symbol: str,
-        tick_size: str | None,
-        lot_size: int | None,
-        price_band_bps: int | None,
-        max_quantity: int | None,
-    ) -> None:
-        """Change the rules of a closed instrument.
+    def add(config: Config, as_json: bool, symbol: str, reference_price: str, **said: Any) -> None:
+        """List an instrument while the exchange trades.
 
-        Those that are not named stay. With another tick size its open orders are canceled.
+        It is closed until the schedule or `exchange market open SYMBOL` opens it. Many at once come
+        from exchange.toml: `exchange apply`.
         """
-        known = {each.symbol: each for each in _held(config)}
-        if symbol not in known:
-            raise ExitWith(EXIT_PROBLEM, f"the exchange does not have {symbol}")
-        old = known[symbol]
-        row = (
-            symbol,
-            old.tick_size if tick_size is None else price_of(tick_size),
-            lot_size or old.lot_size,
-            price_band_bps or old.price_band_bps,
-            max_quantity or old.max_quantity,
+        rules, terms = _given(said)
+        named = read_table("instruments add", InstrumentSection, {"symbol": symbol})
+        new = replace(named, reference_price=price_of(reference_price), **rules)
+        known = _by_symbol(config)
+        if symbol in known:
+            problem = f"{symbol} is listed already: `exchange instruments change` changes it"
+            raise ExitWith(EXIT_PROBLEM, problem)
+        if len(known) >= HIGHEST_STOCK_LOCATE:
+            raise ExitWith(EXIT_PROBLEM, f"the feed cannot number more than {len(known):,} symbols")
+        _check_terms(config, [terms])
+        prices = (new.tick_size, new.lot_size, new.reference_price)
+        row = (symbol, *prices, new.price_band_bps, new.max_quantity)
+        act_or_fail(config, AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (row,), (), ()))
+        _set_terms(config, _by_symbol(config), {symbol: terms})
+        sentence = (
+            f"{symbol} is listed, and closed until the schedule or `exchange market open {symbol}` "
+            "opens it; put it into exchange.toml, too"
         )
-        act_or_fail(config, ChangeInstruments(CommandKind.CHANGE_INSTRUMENTS, (row,)))
-        facts = dict(zip(_RULES, row, strict=True))
-        report(as_json, facts, f"{symbol} has its new rules; put them into exchange.toml, too")
+        report(as_json, _by_symbol(config)[symbol], sentence)
+
+    @verb(instruments, "change", "exchange instruments change AAPL --margin-bps 5000")
+    @click.argument("symbol")
+    @_with_values
+    @acting_option
+    @json_option
+    def change(config: Config, as_json: bool, symbol: str, **said: Any) -> None:
+        """Change the values of an instrument; those that are not named stay.
+
+        Tick size, lot size, price band and largest quantity change only while it is closed, and
+        another tick size cancels its open orders. All other values change at any time.
+        """
+        rules, terms = _given(said)
+        if not rules and not terms:
+            raise click.UsageError("name a value, such as --tick-size 0.05 or --margin-bps 5000")
+        known = _by_symbol(config)
+        check_symbol(symbol, list(known))
+        _check_terms(config, [terms])
+        if rules:
+            row: Any = (symbol, *((known[symbol] | rules)[name] for name in INSTRUMENT_RULES))
+            act_or_fail(config, ChangeInstruments(CommandKind.CHANGE_INSTRUMENTS, (row,)))
+        _set_terms(config, known, {symbol: terms})
+        hint = "; put its new rules into exchange.toml, too" if rules else ""
+        report(as_json, _by_symbol(config)[symbol], f"{symbol} is changed{hint}")
 
 
-_RULES: Final = ("symbol", "tick_size", "lot_size", "price_band_bps", "max_quantity")
+def _check_terms(config: Config, all_terms: Iterable[dict[str, Any]]) -> None:
+    """Raise ExitWith for terms that mean nothing to an exchange that does not count."""
+    if any(name in terms for terms in all_terms for name in _TERMS):
+        check_counted(ask(config, "limits", int(Scope.ACCOUNT), ""))
 
 
-def price_of(said: str) -> int:
+def _set_terms(
+    config: Config, known: dict[str, dict[str, Any]], wanted: dict[str, dict[str, Any]]
+) -> None:
+    """Give instruments the terms that are named, by symbol; they keep all others. Raises ExitWith,
+    also when that waits for a second operator."""
+    rows = [
+        (symbol, *((known[symbol] | terms)[name] for name in _TERMS))
+        for symbol, terms in wanted.items()
+        if any(terms[name] != known[symbol][name] for name in _TERMS if name in terms)
+    ]
+    command = partial(SetSecurities, CommandKind.SET_SECURITIES)
+    waiting = act_in_parts(config, rows, _TOGETHER, command)
+    restricted = {name: each["restricted"] for name, each in wanted.items() if "restricted" in each}
+    if restricted:
+        waiting += set_restricted(config, Scope.EVERYBODY, "", restricted)
+    if waiting:
+        raise proposed(waiting)
+
+
+def read_securities(file: Path) -> dict[str, tuple[str, dict[str, Any]]]:
+    """(place, the terms that its line names) by symbol. Raises ConfigError."""
+    found: dict[str, tuple[str, dict[str, Any]]] = {}
+    for place, table in read_csv_members(file, SecurityRow, "symbol"):
+        row = read_table(place, SecurityRow, table)
+        if not row.symbol:
+            raise ConfigError(f"{place}.symbol", "is missing", "AAPL")
+        if row.symbol in found:
+            problem = f"{row.symbol!r} stands there twice, first in {found[row.symbol][0]}"
+            raise ConfigError(f"{place}.symbol", problem, "one line for each instrument")
+        found[row.symbol] = place, {name: getattr(row, name) for name in table if name != "symbol"}
+    return found
+
+
+def price_of(said: str, *, may_be_zero: bool = False) -> int:
     """A price in 1/10,000. Raises BadParameter."""
     price = parse_price(said)
-    if not price:
-        raise click.BadParameter(f"{said!r} is no price above 0, such as 0.05")
+    if price is None or not (price or may_be_zero):
+        raise click.BadParameter(f"{said!r} is not a price above 0 with a point, such as 0.05")
     return price
 
 
@@ -129,19 +249,19 @@ def _register_securities(instruments: click.Group) -> None:
     def import_risk(config: Config, as_json: bool, file: Path) -> None:
         """Set sector, margin and average volume of instruments.
 
-        FILE is CSV as spreadsheets save it, with the columns symbol, sector, margin_bps,
-        average_volume and hard_to_borrow.
+        FILE is CSV as spreadsheets save it, with the column symbol and any of sector, margin_bps,
+        average_volume, hard_to_borrow and restricted. A column that is missing and an empty cell
+        leave the value as it is.
         """
-        rows = []
-        for place, table in read_csv_members(file, SecurityRow, "symbol"):
-            row = read_table(place, SecurityRow, table)
-            is_hard = bool(row.hard_to_borrow)
-            rows.append((row.symbol, row.sector, row.margin_bps, row.average_volume, is_hard))
-        for first in range(0, len(rows), _TOGETHER):
-            part = tuple(rows[first : first + _TOGETHER])
-            done = f"the first {first:,} are set" if first else ""
-            act_or_fail(config, SetSecurities(CommandKind.SET_SECURITIES, part), done)
-        report(as_json, {"instruments": len(rows)}, f"{len(rows):,} instruments are set")
+        lines, known = read_securities(file), _by_symbol(config)
+        for symbol, (place, _) in lines.items():
+            if symbol not in known:
+                problem = f"{place}: {no_such('instrument', symbol)}. Nothing was changed"
+                raise ExitWith(EXIT_USAGE, problem)
+        wanted = {symbol: terms for symbol, (_, terms) in lines.items()}
+        _check_terms(config, wanted.values())
+        _set_terms(config, known, wanted)
+        report(as_json, {"instruments": len(lines)}, f"{len(lines):,} instruments are set")
 
 
 def _register_actions(instruments: click.Group) -> None:
@@ -179,10 +299,22 @@ def _register_actions(instruments: click.Group) -> None:
         """Give holders of OLD_SHARES of SYMBOL so many NEW_SHARES of INTO.
 
         In a merger SYMBOL is not traded any more. For shares of the same instrument there is
-        `exchange market split`. INTO must be listed already: exchange apply.
+        `exchange market split`. INTO must be listed already: exchange instruments add.
         """
-        per_share = 0 if Decimal(0) == _decimal(cash) else price_of(cash)
+        per_share = price_of(cash, may_be_zero=True)
         _convert(config, as_json, symbol, into, new_shares, old_shares, per_share, keeps=keep)
+
+    @verb(instruments, "expire", "exchange instruments expire OLDCO --cash 54.20")
+    @click.argument("symbol")
+    @click.option("--cash", default="0", help="Paid per share; who owes shares pays it.")
+    @acting_option
+    @json_option
+    def expire(config: Config, as_json: bool, symbol: str, cash: str) -> None:
+        """End an instrument and all positions in it.
+
+        For rights that have expired, worthless shares, and with --cash a takeover for cash.
+        """
+        _convert(config, as_json, symbol, "", 0, 1, price_of(cash, may_be_zero=True), keeps=False)
 
     @verb(instruments, "delist", "exchange instruments delist OLDCO --reason 'bankruptcy'")
     @click.argument("symbol")
@@ -191,16 +323,15 @@ def _register_actions(instruments: click.Group) -> None:
     def delist(config: Config, as_json: bool, symbol: str) -> None:
         """Let nobody trade an instrument any more, and cancel its open orders.
 
-        Positions stay. `exchange kill-switch --everybody --symbol SYMBOL --status active` lists it
-        again.
+        Positions stay, and the feed shows a halt. To list it again, type `exchange kill-switch
+        --everybody --symbol SYMBOL --status active`, then `exchange market resume SYMBOL`.
         """
+        check_symbol(symbol, list(_by_symbol(config)))
         everybody, halted = int(Scope.EVERYBODY), int(Status.HALTED)
         act_or_fail(config, SetStatus(CommandKind.SET_STATUS, everybody, "", symbol, halted))
-        report(as_json, {"symbol": symbol}, f"nobody trades {listed([symbol])} any more")
-
-
-def _decimal(said: str) -> Decimal | None:
-    return Decimal(said) if said.replace(".", "", 1).isdecimal() and len(said) <= 32 else None
+        state = int(TradingState.HALTED)
+        act_or_fail(config, SetTradingState(CommandKind.SET_TRADING_STATE, symbol, state, ""))
+        report(as_json, {"symbol": symbol}, f"nobody trades {symbol} any more")
 
 
 def _convert(
@@ -219,5 +350,5 @@ def _convert(
     events = act_or_fail(config, command)
     done = next(SharesConverted(*e) for e in events if e[0] == EventKind.SHARES_CONVERTED)
     facts: dict[str, Any] = {"positions": done.positions, "paid": done.paid}
-    sentence = f"{done.positions:,} positions; {format_amount(done.paid)} paid in all"
+    sentence = f"{done.positions:,} positions; {format_amount(done.paid)} paid, net of short ones"
     report(as_json, {"symbol": symbol, **facts}, sentence)

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from exchange.commands.acting import act, acting_option, reason
+from exchange.commands.acting import act, acting_option, proposals_in, proposed, reason
 from exchange.commands.completion import Completion
 from exchange.commands.market import CANCEL_TIMEOUT_S
 from exchange.commands.options import (
@@ -182,6 +182,8 @@ def _add_split(market: click.Group) -> None:
             # The answer stands in front of the last orders that are canceled.
             is_done=lambda events: canceling.is_done(sorted(events, key=_is_answer_for_all)),
         )
+        if numbers := proposals_in(events):
+            raise proposed(numbers)
         answers = [OrdersCanceled(*event) for event in events if _is_answer_for_all(event)]
         if not answers:
             problem = f"{symbol} is not closed, or unknown: exchange market status {symbol}"

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any, Final
 
 import click
 
-from exchange.commands.accounts import amount_of, read_positions
-from exchange.commands.acting import act_or_fail, acting_option, report
+from exchange.commands.accounts import amount_of, book_positions, check_counted, known_positions
+from exchange.commands.acting import act, act_or_fail, acting_option, proposals_in, proposed, report
 from exchange.commands.options import (
     EXIT_PROBLEM,
     EXIT_USAGE,
@@ -20,11 +21,12 @@ from exchange.commands.options import (
 from exchange.commands.reading import ask
 from exchange.config.file import Config
 from exchange.config.risk import ledger_command
-from exchange.output import print_json, print_table
+from exchange.output import listed, print_json, print_table, tell
 from oms.accounts.limits import BreachAction, Limits, Scope, Setter, Status
 from oms.accounts.quote_guard import QuoteRules
-from oms.commands import AdjustPositions, CommandKind, ProtectQuotes, SetLimits, SetStatus
+from oms.commands import CommandKind, ProtectQuotes, SetLimits, SetStatus
 from oms.events import EventKind, LimitsSet, StatusSet
+from oms.handlers.account_commands import no_such
 from oms.price import format_amount
 
 _MILLISECOND_NS: Final = 1_000_000
@@ -58,6 +60,7 @@ def register(cli: click.Group) -> None:
     _register_show(risk)
     _register_set(risk)
     _register_start(risk)
+    _register_restrict(risk)
     _register_protect_quotes(risk)
     _register_kill_switch(cli)
 
@@ -77,10 +80,10 @@ def _register_show(risk: click.Group) -> None:
         """Show the limits of an account, who has set them, and what is used."""
         scope = Scope.FIRM if is_firm else Scope.ACCOUNT
         facts = ask(config, "limits", int(scope), name)
-        if not facts["is_counted"]:
-            raise ExitWith(EXIT_PROBLEM, "this exchange counts no positions: exchange risk start")
+        check_counted(facts)
         if not facts["is_known"]:
-            raise ExitWith(EXIT_PROBLEM, f"there is no {scope.name.lower()} {name}")
+            raise ExitWith(EXIT_PROBLEM, no_such(scope.name.lower(), name))
+        facts["restricted"] = _restricted(config, scope, name)
         if as_json:
             print_json(facts)
             return
@@ -91,6 +94,17 @@ def _register_show(risk: click.Group) -> None:
         print_table(f"limits of {name}", ["limit", "value", "set by"], rows)
         used = [[what, _text(what, value)] for what, value in facts["used"].items()]
         print_table("used today", ["what", "value"], used)
+        if facts["restricted"]:
+            tell(f"restricted: {listed(facts['restricted'])}")
+        if facts["quote_protection"]:
+            columns = ["symbol", "window ms", "shares", "value", "pause ms"]
+            print_table("protection of quotes", columns, [*map(_quotes, facts["quote_protection"])])
+
+
+def _quotes(rules: dict[str, Any]) -> list[Any]:
+    window_ms, pause_ms = (rules[each] // _MILLISECOND_NS for each in ("window_ns", "frozen_ns"))
+    most = [f"{rules['max_quantity']:,}", format_amount(rules["max_value"])]
+    return [rules["symbol"] or "all", window_ms, *most, pause_ms]
 
 
 def _setters(facts: dict[str, Any], limit: str) -> list[str]:
@@ -129,7 +143,7 @@ def _register_set(risk: click.Group) -> None:
 
     decorated = json_option(acting_option(set_limits))
     for limit, text in reversed(_HELP.items()):
-        kind = str if limit in _MONEY else click.IntRange(0)
+        kind = str if limit in _MONEY else click.IntRange(0, 10**15)
         decorated = click.option(f"--{limit.replace('_', '-')}", limit, type=kind, help=text)(
             decorated
         )
@@ -151,7 +165,7 @@ def _units(limit: str, value: Any) -> int:
     if limit == "breach_action":
         return int(BreachAction[value.upper()])
     if limit in _MONEY:
-        return 0 if value == "0" else amount_of(value)
+        return amount_of(value, may_be_zero=True)
     return int(value)
 
 
@@ -159,35 +173,91 @@ def _register_start(risk: click.Group) -> None:
     @verb(risk, "start", "exchange risk start --positions positions.csv")
     @click.option(
         "--positions",
-        type=click.Path(exists=True, dir_okay=False),
+        type=click.Path(path_type=Path, exists=True, dir_okay=False),
         help="CSV of the positions that accounts have: account, symbol, quantity, price.",
     )
     @acting_option
     @json_option
-    def start(config: Config, as_json: bool, positions: str | None) -> None:
+    def start(config: Config, as_json: bool, positions: Path | None) -> None:
         """Count cash and positions from now on, on an exchange that did not.
 
         Between two trading days, while all instruments are closed. Types and cash of the accounts
         are those in exchange.toml, which should have risk.enabled = true from then on.
         """
-        from pathlib import Path
-
-        rows = read_positions(Path(positions)) if positions else []
-        if ask(config, "accounts", 0)["is_counted"]:
-            raise ExitWith(EXIT_PROBLEM, "this exchange counts positions already")
+        if ask(config, "limits", int(Scope.ACCOUNT), "")["is_counted"]:
+            problem = (
+                "this exchange counts already; `exchange accounts import-positions` adds shares"
+            )
+            raise ExitWith(EXIT_PROBLEM, problem)
+        rows = known_positions(config, positions) if positions else []
         act_or_fail(config, ledger_command(config.risk, config.accounts))
-        for first in range(0, len(rows), 500):
-            part = tuple(rows[first : first + 500])
-            act_or_fail(config, AdjustPositions(CommandKind.ADJUST_POSITIONS, part))
+        book_positions(config, rows)
         report(as_json, {"positions": len(rows)}, f"counted from now on; {len(rows):,} positions")
+
+
+def _register_restrict(risk: click.Group) -> None:
+    @verb(risk, "restrict", "exchange risk restrict FIRM1 --firm AAPL MSFT")
+    @_whose
+    @click.argument("symbols", nargs=-1, required=True)
+    @click.option("--lift", is_flag=True, help="Take them off the list.")
+    @acting_option
+    @json_option
+    def restrict(
+        config: Config,
+        as_json: bool,
+        name: str,
+        is_firm: bool,
+        symbols: tuple[str, ...],
+        lift: bool,
+    ) -> None:
+        """Put instruments on the restricted list of an account or a firm.
+
+        New orders in them are rejected; open orders stay. `exchange risk show` has the list.
+        """
+        scope = Scope.FIRM if is_firm else Scope.ACCOUNT
+        if waiting := set_restricted(config, scope, name, dict.fromkeys(symbols, not lift)):
+            raise proposed(waiting)
+        now = _restricted(config, scope, name)
+        sentence = f"restricted for {name}: {listed(now) if now else 'nothing'}"
+        report(as_json, {"name": name, "restricted": now}, sentence)
+
+
+def _statuses_of(config: Config, scope: Scope, name: str) -> dict[str, Status]:
+    """The statuses of exactly this party, by symbol."""
+    return {
+        row["symbol"]: Status[row["status"]]
+        for row in ask(config, "statuses")
+        if (row["scope"], row["name"]) == (scope.name.lower(), name)
+    }
+
+
+def _restricted(config: Config, scope: Scope, name: str) -> list[str]:
+    statuses = _statuses_of(config, scope, name)
+    return sorted(each for each in statuses if each and statuses[each] == Status.SUSPENDED)
+
+
+def set_restricted(config: Config, scope: Scope, name: str, wanted: dict[str, bool]) -> list[int]:
+    """Put symbols on a restricted list, or take them off. A kill switch in one of them stays.
+    Return the numbers of the changes that wait for a second operator. Raises ExitWith."""
+    statuses = _statuses_of(config, scope, name)
+    waiting = []
+    for symbol, is_restricted in wanted.items():
+        now = statuses.get(symbol, Status.ACTIVE)
+        if now != Status.HALTED and is_restricted != (now == Status.SUSPENDED):
+            status = int(Status.SUSPENDED if is_restricted else Status.ACTIVE)
+            command = SetStatus(CommandKind.SET_STATUS, int(scope), name, symbol, status)
+            waiting += proposals_in(act(config, command))
+    return waiting
 
 
 def _register_protect_quotes(risk: click.Group) -> None:
     @verb(risk, "protect-quotes", "exchange risk protect-quotes MM1 --window-ms 500 --shares 5000")
     @click.argument("account")
     @click.option("--symbol", default="", help="One instrument.  [default: all]")
-    @click.option("--window-ms", type=click.IntRange(0, 3_600_000), default=1_000, help="Period.")
-    @click.option("--shares", type=click.IntRange(0), default=0, help="Traded in it at most.")
+    @click.option("--window-ms", type=click.IntRange(1, 3_600_000), default=1_000, help="Period.")
+    @click.option(
+        "--shares", type=click.IntRange(0, 10**15), default=0, help="Traded in it at most."
+    )
     @click.option("--value", default="0", help="Traded in it at most.")
     @click.option(
         "--pause-ms",
@@ -211,7 +281,7 @@ def _register_protect_quotes(risk: click.Group) -> None:
 
         Without --shares and --value the protection ends.
         """
-        most = 0 if value == "0" else amount_of(value)
+        most = amount_of(value, may_be_zero=True)
         rules: tuple[int, ...] = ()
         if shares or most:
             window_ns, pause_ns = window_ms * _MILLISECOND_NS, pause_ms * _MILLISECOND_NS

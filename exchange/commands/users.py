@@ -11,7 +11,7 @@ import click
 
 from cluster import admin
 from cluster.admission.passwords import hash_password
-from exchange.commands.acting import act_or_fail, acting_option
+from exchange.commands.acting import act, act_or_fail, acting_option, proposals_in, proposed
 from exchange.commands.options import config_option, json_option, verb
 from exchange.config.file import Config
 from exchange.config.settings import client_tls, node_addresses
@@ -89,10 +89,14 @@ def _register_add(users: click.Group) -> None:
             raise click.UsageError("a trader needs an account: --account ACC1")
         key = new_key() if account else None
         credentials = (hashed, key.key_id, key.digest) if key is not None else (hashed, "", b"")
-        act_or_fail(config, AddUser(CommandKind.ADD_USER, name, account, ROLES[role], credentials))
+        events = act(config, AddUser(CommandKind.ADD_USER, name, account, ROLES[role], credentials))
         shown = {} if ask_password else {"password": password}
         if key is not None:
             shown |= _facts(key)
+        if numbers := proposals_in(events):
+            if not as_json and not ask_password:
+                click.echo(f"the password of {name}, shown once: {password}")
+            raise proposed(numbers, name=name, **shown)
         if as_json:
             print_json({"name": name, "account": account, "role": role, **shown})
             return

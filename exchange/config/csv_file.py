@@ -14,10 +14,11 @@ import io
 import re
 from collections.abc import Iterator
 from decimal import Decimal
+from enum import Enum
 from pathlib import Path
 from typing import Any, Final
 
-from exchange.config.keys import PRICE, ConfigError, Key, keys_of
+from exchange.config.keys import FLAG, PRICE, ConfigError, Key, Kind, keys_of
 from exchange.config.text_file import read_text_file
 
 _DELIMITERS: Final = (",", ";", "\t", "|")
@@ -28,6 +29,21 @@ _MINUS: Final = "-\u2212"
 _GROUP_BLANKS: Final = re.compile("(?<=[0-9])[ \u00a0\u2009\u202f'\u2019](?=[0-9]{3}(?![0-9]))")
 _EXPONENT: Final = re.compile("[0-9]([.,][0-9]{1,15})?E[+-]?[0-9]{1,2}", re.IGNORECASE)
 _GROUPED: Final = re.compile("[0-9]{1,3}([.,][0-9]{3})+")
+_PLAIN_DECIMAL: Final = re.compile(r"[0-9]{1,9}(\.[0-9]{1,20})?")
+_FLAGS: Final = {
+    **dict.fromkeys(("1", "true", "yes", "y", "x"), True),
+    **dict.fromkeys(("0", "false", "no", "n"), False),
+}
+
+
+def _read_decimal(value: Any) -> Decimal:
+    if not isinstance(value, str) or not _PLAIN_DECIMAL.fullmatch(value):
+        raise ValueError
+    return Decimal(value)
+
+
+AVERAGE_PRICE: Final = Kind(_read_decimal, "a price of 0 or more", "187.253125", str)
+"""A price that no order has, so that it may be 0 and have any decimals."""
 
 
 def read_csv_members(path: Path, section: type[Any], identity: str) -> list[tuple[str, Any]]:
@@ -55,7 +71,10 @@ def read_csv_members(path: Path, section: type[Any], identity: str) -> list[tupl
                 if any(cells[len(header) :]):
                     problem = f"has {len(cells)} values, and the header {len(header)} columns"
                     raise ConfigError(place, problem, example)
-                pairs = zip(header, cells, strict=False)
+                pairs = list(zip(header, cells, strict=False))
+                if unnamed := [cell for name, cell in pairs if cell and not name]:
+                    problem = f"{unnamed[0]!r} is in a column without a name: name it, or remove it"
+                    raise ConfigError(place, problem, example)
                 table = {
                     name: _value(f"{place}.{name}", known[name], cell, delimiter)
                     for name, cell in pairs
@@ -111,11 +130,19 @@ def _check_header(
 def _value(place: str, key: Key, cell: str, delimiter: str) -> Any:
     """A cell as the value that exchange.toml would have; what is wrong with it is for the key's
     kind to say."""
-    is_price = key.kind is PRICE
+    if key.kind is FLAG:
+        return _FLAGS.get(cell.casefold(), cell)
+    if isinstance(key.default, Enum):
+        return cell.casefold()
+    is_price = key.kind is PRICE or key.kind is AVERAGE_PRICE
     if not is_price and type(key.default) is not int:
         return cell
     if len(cell) > _LONGEST_NUMBER:
         return cell
+    if not is_price and cell[0] + cell[-1] == "()":  # below zero, as accountants write it
+        cell = f"-{cell[1:-1]}"
+    elif not is_price and cell[-1] in _MINUS:
+        cell = f"-{cell[:-1]}"
     if cell[0] in _MINUS and not is_price:
         positive = _value(place, key, cell[1:].lstrip(), delimiter) if cell[1:].strip() else cell
         return -positive if type(positive) is int and positive > 0 else cell

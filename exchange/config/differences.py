@@ -21,8 +21,12 @@ from oms.state.users import web_session
 
 _NEW_CLUSTER: Final = "the file counts only for a new cluster, with empty data folders"
 _APPLY: Final = "`exchange apply` adds what is new in the file"
+_CHANGE: Final = "`exchange apply --changes` makes the exchange use the file"
 _PROTECT: Final = "`exchange market protect` makes the exchange use the file"
 _PRICES: Final = ("tick_size", "reference_price")
+INSTRUMENT_RULES: Final = ("tick_size", "lot_size", "price_band_bps", "max_quantity")
+ORDER_LIMITS: Final = ("max_order_quantity", "max_order_value")
+"""The fields of ChangeInstruments and of ChangeAccounts, after the name."""
 
 
 def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
@@ -92,7 +96,8 @@ def _compare(
             if row[place] != held[place]
         ]
         if differ:
-            found.append(f"{section}.{field}: {several(differ)}; {_NEW_CLUSTER}")
+            remedy = _CHANGE if field in (*INSTRUMENT_RULES, *ORDER_LIMITS) else _NEW_CLUSTER
+            found.append(f"{section}.{field}: {several(differ)}; {remedy}")
     return found
 
 

@@ -55,7 +55,7 @@ from exchange.config.process_table import (
 )
 from exchange.config.protection import Protection, check_protection
 from exchange.config.reference_data import check_reference_data
-from exchange.config.risk import Risk
+from exchange.config.risk import Operators, Risk
 from exchange.config.sections import (
     Addresses,
     Cluster,
@@ -100,6 +100,7 @@ class Config:
     trading_day: TradingDaySection = field(default_factory=TradingDaySection)
     protection: Protection = field(default_factory=Protection)
     risk: Risk = field(default_factory=Risk)
+    operators: Operators = field(default_factory=Operators)
     instruments: tuple[InstrumentSection, ...] = DEFAULT_INSTRUMENTS
     accounts: tuple[AccountSection, ...] = DEFAULT_ACCOUNTS
     fix_sessions: tuple[FixSessionSection, ...] = DEFAULT_FIX_SESSIONS

@@ -40,8 +40,9 @@ class FixVersion(StrEnum):
 @dataclass(frozen=True, slots=True)
 class InstrumentSection:
     """Instruments that can be traded. A new exchange takes its instruments, its accounts, and the
-    names and accounts of its sessions from the file. `exchange apply` adds what is new in it later;
-    other changes have no effect, and `exchange check-config` lists them."""
+    names and accounts of its sessions from the file. `exchange apply` adds what is new in it later,
+    and with `--changes` takes over other rules and limits. `exchange check-config` lists all
+    differences."""
 
     symbol: Annotated[str, SYMBOL] = ""
     """Name of the instrument, at most 8 characters."""

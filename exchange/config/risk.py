@@ -1,15 +1,17 @@
-"""The declarations of [risk] in exchange.toml and of the CSV files of positions and securities, and
-the command that begins to count."""
+"""The declarations of [risk] and [operators] in exchange.toml and of the CSV files of positions and
+securities, and the command that starts to count."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from decimal import Decimal
 from typing import Annotated
 
 from msgspec import Meta
 
-from exchange.config.keys import PRICE, SYMBOL, text
+from exchange.config.csv_file import AVERAGE_PRICE
+from exchange.config.keys import SYMBOL, text
 from exchange.config.members import AccountSection
 from oms.commands import CommandKind, StartLedger
 
@@ -29,6 +31,15 @@ class Risk:
 
 
 @dataclass(frozen=True, slots=True)
+class Operators:
+    """Operators of the exchange."""
+
+    approvals: Annotated[int, Meta(ge=1, le=2, examples=[2])] = 1
+    """How many operators a change takes that adds risk. A new exchange starts with it, and
+    `exchange apply` raises it. Only `exchange approvals require 1` lowers it."""
+
+
+@dataclass(frozen=True, slots=True)
 class PositionRow:
     """A line of a file of positions."""
 
@@ -38,8 +49,13 @@ class PositionRow:
     """Instrument."""
     quantity: Annotated[int, Meta(ge=-(10**12), le=10**12, examples=[100])] = 0
     """Shares; below 0 for shares that are owed."""
-    price: Annotated[int, PRICE] = 0
+    price: Annotated[Decimal, AVERAGE_PRICE] = Decimal(0)
     """What a share has cost on average."""
+
+    @property
+    def cost(self) -> int:
+        """What all shares have cost, in 1/10,000."""
+        return round(self.quantity * self.price * _UNIT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,8 +70,10 @@ class SecurityRow:
     """Margin in 1/100 percent of the value."""
     average_volume: Annotated[int, Meta(ge=0, le=10**15, examples=[1_000_000])] = 0
     """Average daily volume; 0: unknown."""
-    hard_to_borrow: Annotated[int, Meta(ge=0, le=1, examples=[1])] = 0
-    """1: short sales need a locate."""
+    hard_to_borrow: bool = False
+    """Whether short sales need a locate."""
+    restricted: bool = False
+    """Whether it is on everybody's restricted list."""
 
 
 def ledger_command(section: Risk, accounts: Sequence[AccountSection]) -> StartLedger:

@@ -145,6 +145,7 @@ def node_settings(config: Config, node_id: int) -> NodeSettings:
             protection_values(config.protection, config.instruments),
             _opening_state(config),
             ledger_command(config.risk, config.accounts) if config.risk.enabled else None,
+            config.operators.approvals,
         ),
         tls=tls_settings(config, process.name),
     )

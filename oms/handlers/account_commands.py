@@ -43,12 +43,18 @@ _COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)
 _CLOSED: Final = (int(TradingState.CLOSED), int(TradingState.EMERGENCY_CLOSED))
 _HIGHEST_RATE_BPS: Final = 1_000_000
 _LONGEST_SECTOR: Final = 32
-_HIGHEST_TRANSFER: Final = 10**16
+HIGHEST_TRANSFER: Final = 10**16
 """Far below HIGHEST_VALUE, since prices rise and an account has many positions."""
-_NOT_COUNTED: Final = (
-    "this exchange does not count cash and positions: risk.enabled = true in exchange.toml, then "
-    "`exchange risk start` between two trading days, begins it"
+NOT_COUNTED: Final = (
+    "this exchange does not count cash and positions: set risk.enabled = true in exchange.toml, "
+    "then type `exchange risk start` between two trading days"
 )
+
+
+def no_such(what: str, name: str) -> str:
+    """The sentence for a name that is not known, with the verb that lists those that are."""
+    verb = {"instrument": "instruments list", "session": "sessions"}.get(what, "accounts list")
+    return f"there is no {what} {name}: `exchange {verb}` shows those there are"
 
 
 def _refused(problem: str) -> list[Event]:
@@ -61,7 +67,10 @@ def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
     if state.ledger is not None or not state.is_loaded:
         return []
     if any(listing.trading_state not in _CLOSED for listing in state.listings.values()):
-        return _refused("positions can be counted once all instruments are closed")
+        return _refused(
+            "counting starts only while all instruments are closed: wait for the end of the day, "
+            "or type `exchange market end-day` first"
+        )
     state.ledger = ledger = Ledger(max(revalue_ns, 0))
     known = {name: (account_type, cash) for name, account_type, cash in rows}
     for account in state.accounts.values():
@@ -89,10 +98,10 @@ def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
     _, rows = command
     ledger = state.ledger
     if ledger is None:
-        return _refused(_NOT_COUNTED)
+        return _refused(NOT_COUNTED)
     for name, account_type in rows:
         if name not in ledger.accounts:
-            return _refused(f"there is no account {name}")
+            return _refused(no_such("account", name))
         if account_type not in tuple(AccountType):
             return _refused(f"{account_type} is no type of account")
     for name, account_type in rows:
@@ -131,9 +140,9 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
         assert state.ledger is not None, "the account has a ledger"
         security = state.ledger.securities.get(symbol)
         if security is None:
-            return _refused(f"{symbol} is not listed here")
-        if max(abs(quantity) * security.mark, abs(cost)) > _HIGHEST_TRANSFER:
-            most = format_amount(_HIGHEST_TRANSFER)
+            return _refused(no_such("instrument", symbol))
+        if max(abs(quantity) * security.mark, abs(cost)) > HIGHEST_TRANSFER:
+            most = format_amount(HIGHEST_TRANSFER)
             return _refused(f"{name} in {symbol}: {quantity:,} shares are worth more than {most}")
         changes.append((account.position_in(security), quantity, cost))
     for position, quantity, cost in changes:
@@ -146,7 +155,7 @@ def set_limits(state: ExchangeState, command: Command) -> list[Event]:
     _, setter, scope, name, values = command
     ledger = state.ledger
     if ledger is None:
-        return _refused(_NOT_COUNTED)
+        return _refused(NOT_COUNTED)
     if setter not in tuple(Setter) or len(values) != len(Limits._fields):
         return _refused("the limits come from a program of another release")
     problems = limit_problems(scope, values)
@@ -154,7 +163,7 @@ def set_limits(state: ExchangeState, command: Command) -> list[Event]:
         return _refused("; ".join(problems))
     sums = (ledger.firms if scope == Scope.FIRM else ledger.accounts).get(name)
     if sums is None:
-        return _refused(f"there is no {Scope(scope).name.lower()} {name}")
+        return _refused(no_such(Scope(scope).name.lower(), name))
     ledger.set_limits(int(scope), name, int(setter), Limits(*values))
     concerned = (each for each in ledger.accounts.values() if sums in (each, each.firm))
     ledger.touched += islice(concerned, 1)  # more may be in use already than is allowed now
@@ -167,7 +176,7 @@ def set_status(state: ExchangeState, command: Command) -> list[Event]:
     if status not in tuple(Status) or scope not in tuple(Scope):
         return _refused(f"scope {scope} and status {status} do not exist")
     if symbol and symbol not in state.listings:
-        return _refused(f"{symbol} is not listed here")
+        return _refused(no_such("instrument", symbol))
     known = {
         int(Scope.EVERYBODY): name == "",
         int(Scope.FIRM): any(account.firm == name for account in state.accounts.values()),
@@ -175,9 +184,9 @@ def set_status(state: ExchangeState, command: Command) -> list[Event]:
         int(Scope.SESSION): name in state.sessions,
     }
     if not known[scope]:
-        return _refused(f"there is no {Scope(scope).name.lower()} {name}")
+        return _refused(no_such(Scope(scope).name.lower(), name))
     if status == Status.REDUCING and state.ledger is None:
-        return _refused(f"nobody knows which orders reduce a position: {_NOT_COUNTED}")
+        return _refused(f"nobody knows which orders reduce a position: {NOT_COUNTED}")
     return put_status(state, Party(int(scope), name, symbol), int(status))
 
 
@@ -186,12 +195,12 @@ def set_securities(state: ExchangeState, command: Command) -> list[Event]:
     _, rows = command
     ledger = state.ledger
     if ledger is None:
-        return _refused(_NOT_COUNTED)
+        return _refused(NOT_COUNTED)
     chosen: list[tuple[Security, str, int, int, bool]] = []
     for symbol, sector, rate_bps, volume, is_hard_to_borrow in rows:
         security = ledger.securities.get(symbol)
         if security is None:
-            return _refused(f"{symbol} is not listed here")
+            return _refused(no_such("instrument", symbol))
         if not 0 <= rate_bps <= _HIGHEST_RATE_BPS or not 0 <= volume <= HIGHEST_VALUE:
             return _refused(f"{symbol}: margin {rate_bps} or volume {volume} is out of range")
         if len(sector) > _LONGEST_SECTOR:
@@ -210,8 +219,10 @@ def locate_shares(state: ExchangeState, command: Command) -> list[Event]:
         return account
     assert state.ledger is not None, "the account has a ledger"
     security = state.ledger.securities.get(symbol)
-    if security is None or not 0 <= quantity <= HIGHEST_VALUE:
-        return _refused(f"{symbol} is not listed here, or {quantity} is no number of shares")
+    if security is None:
+        return _refused(no_such("instrument", symbol))
+    if not 0 <= quantity <= HIGHEST_VALUE:
+        return _refused(f"{quantity} shares are not in 0..{HIGHEST_VALUE}")
     account.position_in(security).located = quantity
     return []
 
@@ -223,7 +234,7 @@ def protect_quotes(state: ExchangeState, command: Command) -> list[Event]:
     if not isinstance(account, AccountState):
         return account
     if symbol and symbol not in state.listings:
-        return _refused(f"{symbol} is not listed here")
+        return _refused(no_such("instrument", symbol))
     if not rules:
         account.quotes.pop(symbol, None)
         return []
@@ -239,8 +250,8 @@ def protect_quotes(state: ExchangeState, command: Command) -> list[Event]:
 def _account(state: ExchangeState, name: str) -> AccountState | list[Event]:
     """The account of this name, or why there is none."""
     if state.ledger is None:
-        return _refused(_NOT_COUNTED)
-    return state.ledger.accounts.get(name) or _refused(f"there is no account {name}")
+        return _refused(NOT_COUNTED)
+    return state.ledger.accounts.get(name) or _refused(no_such("account", name))
 
 
 def query_account(state: ExchangeState, command: Command) -> list[Event]:

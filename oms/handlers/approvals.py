@@ -10,9 +10,21 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
+from oms.accounts.limits import AccountType
+from oms.accounts.quote_guard import QuoteRules
 from oms.accounts.statuses import Party
-from oms.commands import AdjustCash, Command, LocateShares, SetLimits, SetStatus
+from oms.commands import (
+    AddUser,
+    AdjustCash,
+    Command,
+    CommandKind,
+    LocateShares,
+    ProtectQuotes,
+    SetLimits,
+    SetStatus,
+)
 from oms.events import Event, EventKind
+from oms.events.users import UserRole
 from oms.state.exchange_state import ExchangeState
 from oms.state.proposals import Proposal
 
@@ -20,9 +32,17 @@ Handler: TypeAlias = Callable[[ExchangeState, Command], list[Event]]
 AddsRisk: TypeAlias = Callable[[ExchangeState, Command], bool]
 
 MOST_APPROVALS: Final = 2
+_CHECKED_TYPES: Final = (int(AccountType.CASH), int(AccountType.MARGIN))
 _CHANGE_PROPOSED: Final = int(EventKind.CHANGE_PROPOSED)
 _COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)
 _APPROVALS_SET: Final = int(EventKind.APPROVALS_SET)
+_SUBJECT_LENGTHS: Final = {
+    int(CommandKind.SET_LIMITS): 4,
+    int(CommandKind.SET_STATUS): 4,
+    int(CommandKind.LOCATE_SHARES): 3,
+    int(CommandKind.PROTECT_QUOTES): 3,
+}
+"""Commands that replace an earlier value, and how many of their fields say which value."""
 
 
 def with_approval(handler: Handler, adds_risk: AddsRisk) -> Handler:
@@ -31,7 +51,10 @@ def with_approval(handler: Handler, adds_risk: AddsRisk) -> Handler:
     def carry_out(state: ExchangeState, command: Command) -> list[Event]:
         proposals = state.proposals
         if proposals.approvals < 2 or proposals.is_approved or not adds_risk(state, command):
-            return handler(state, command)
+            events = handler(state, command)
+            if proposals.waiting and not (events and events[0][0] == _COMMAND_REFUSED):
+                _drop_outdated(state, command)
+            return events
         number = proposals.add(state.operator, state.last_time_ns, command)
         if not number:
             problem = "too many changes wait for a second operator: exchange approvals list"
@@ -39,6 +62,16 @@ def with_approval(handler: Handler, adds_risk: AddsRisk) -> Handler:
         return [(_CHANGE_PROPOSED, "", number, state.operator)]
 
     return carry_out
+
+
+def _drop_outdated(state: ExchangeState, command: Command) -> None:
+    """Drop the proposals that would undo a command which came after them."""
+    length = _SUBJECT_LENGTHS.get(command[0])
+    if length is not None:
+        subject = tuple(command[:length])
+        for number, proposal in list(state.proposals.waiting.items()):
+            if proposal.command[:length] == subject:
+                state.proposals.drop(number)
 
 
 def always(state: ExchangeState, command: Command) -> bool:
@@ -52,8 +85,48 @@ def pays_in(state: ExchangeState, command: Command) -> bool:
 
 
 def funds_accounts(state: ExchangeState, command: Command) -> bool:
-    """Whether new accounts come with cash."""
-    return len(command) > 4 and any(cash > 0 for _, _, cash in command[4])
+    """Whether a new account can buy: it has cash, or is a house account, which needs none."""
+    if state.ledger is None:
+        return False
+    funds = command[4] if len(command) > 4 else ()
+    can_buy = {name: kind not in _CHECKED_TYPES or cash > 0 for name, kind, cash in funds}
+    return any(can_buy.get(row[0], True) for row in command[2] if row[0] not in state.accounts)
+
+
+def allows_larger_orders(state: ExchangeState, command: Command) -> bool:
+    """Whether one order of an account may be larger than before."""
+    return any(
+        quantity > known.max_order_quantity or value > known.max_order_value
+        for name, quantity, value in command[1]
+        if (known := state.accounts.get(name)) is not None
+    )
+
+
+def adds_an_operator(state: ExchangeState, command: Command) -> bool:
+    """Whether the new user could approve changes, those of the user's author included."""
+    return AddUser(*command).role == UserRole.OPERATOR
+
+
+def weakens_protection(state: ExchangeState, command: Command) -> bool:
+    """Whether a market maker may trade more in a window than before, or quote again sooner."""
+    _, name, symbol, values = ProtectQuotes(*command)
+    account = None if state.ledger is None else state.ledger.accounts.get(name)
+    if account is None or symbol not in account.quotes:
+        return False
+    if len(values) != len(QuoteRules._fields):
+        return True
+    old, new = account.quotes[symbol].rules, QuoteRules(*values)
+    return (
+        _is_higher(old.max_quantity, new.max_quantity)
+        or _is_higher(old.max_value, new.max_value)
+        or new.window_ns < old.window_ns
+        or _is_higher(new.frozen_ns, old.frozen_ns)
+    )
+
+
+def _is_higher(old: int, new: int) -> bool:
+    """Compare two limits, of which 0 is none."""
+    return old > 0 and (new == 0 or new > old)
 
 
 def locates_more(state: ExchangeState, command: Command) -> bool:
@@ -73,7 +146,7 @@ def raises_a_limit(state: ExchangeState, command: Command) -> bool:
     if before is None or len(values) != len(before):
         return False
     *limits, action = zip(before, values, strict=True)
-    return any(old and (new == 0 or new > old) for old, new in limits) or action[1] < action[0]
+    return any(_is_higher(old, new) for old, new in limits) or action[1] < action[0]
 
 
 def reinstates(state: ExchangeState, command: Command) -> bool:

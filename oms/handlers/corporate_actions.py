@@ -16,6 +16,7 @@ from oms.accounts.limits import HIGHEST_VALUE, Scope, Status
 from oms.accounts.statuses import Party
 from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind, TradingState
+from oms.handlers.account_commands import no_such
 from oms.handlers.reference_commands import instrument_added
 from oms.price import HIGHEST_PRICE
 from oms.state.cancels import Cancel
@@ -71,7 +72,7 @@ def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
     if listing is None or (other is None and (into or new_shares)) or listing is other:
         problem = f"{symbol} and {into} must be two instruments that are listed here"
         if not into and not new_shares:
-            problem = f"{symbol} is not listed here: `exchange instruments list` shows what is"
+            problem = no_such("instrument", symbol)
     elif listing.trading_state not in _CLOSED:
         problem = _not_closed(symbol)
     elif not (0 <= new_shares <= MOST_SHARES and 1 <= old_shares <= MOST_SHARES):
@@ -105,6 +106,8 @@ def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
         _keep_results(results)
         return events + _cancel_all(state, symbol)
     _keep_results(results)
+    listing.held = (int(TradingState.HALTED), "")  # the next day shows it halted, and not open
+    listing.phase_ends_ns = 0
     return events + put_status(state, Party(_EVERYBODY, "", symbol), _HALTED)
 
 
@@ -170,7 +173,7 @@ def change_instruments(state: ExchangeState, command: Command) -> list[Event]:
     for symbol, tick_size, lot_size, price_band_bps, max_quantity in rows:
         listing = state.listings.get(symbol)
         if listing is None:
-            return [(_COMMAND_REFUSED, "", f"{symbol} is not listed here")]
+            return [(_COMMAND_REFUSED, "", no_such("instrument", symbol))]
         if listing.trading_state not in _CLOSED:
             return [(_COMMAND_REFUSED, "", _not_closed(symbol))]
         instrument = listing.instrument._replace(

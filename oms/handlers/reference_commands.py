@@ -7,7 +7,7 @@ from typing import Final
 from oms.accounts.limits import AccountType
 from oms.commands import Command
 from oms.events import Event, EventKind
-from oms.handlers.account_commands import add_to_ledger
+from oms.handlers.account_commands import add_to_ledger, no_such
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import (
     Account,
@@ -20,6 +20,7 @@ from oms.state.sessions import Session
 from oms.state.trading_state import Listing
 
 _INSTRUMENT_ADDED: Final = int(EventKind.INSTRUMENT_ADDED)
+_COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)
 
 
 def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:
@@ -51,6 +52,23 @@ def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:
             state.watch_listing(listing)
             events.append(instrument_added(instrument))
     return [] if state.system_hours_ended else events
+
+
+def change_accounts(state: ExchangeState, command: Command) -> list[Event]:
+    """Carry out ChangeAccounts: no events, or CommandRefused. O(sessions)."""
+    _, rows = command
+    changed: dict[str, Account] = {}
+    for name, max_order_quantity, max_order_value in rows:
+        if name not in state.accounts:
+            return [(_COMMAND_REFUSED, "", no_such("account", name))]
+        account = Account(name, state.accounts[name].firm, max_order_quantity, max_order_value)
+        if problems := account_problems(account):
+            return [(_COMMAND_REFUSED, "", "; ".join(problems))]
+        changed[name] = account
+    state.accounts.update(changed)
+    for session in state.sessions.values():
+        session.account = changed.get(session.account.account, session.account)
+    return []
 
 
 def instrument_added(instrument: Instrument) -> Event:

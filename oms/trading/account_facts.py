@@ -6,14 +6,17 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any, Final
 
-from oms.accounts.ledger import AccountState, DaySums
+from oms.accounts.ledger import AccountState, DaySums, Position
 from oms.accounts.limits import NO_LIMITS, AccountType, Limits, Scope, Setter, Status
+from oms.accounts.statuses import Party
 from oms.state.exchange_state import ExchangeState
+from oms.state.reference_data import Account, Instrument
 from oms.trading.account_checks import available_cash
 from oms.trading.command_texts import command_text
 
 ACCOUNTS_PER_PAGE: Final = 500
-POSITIONS_PER_PAGE: Final = 2_000
+INSTRUMENTS_PER_PAGE: Final = 500
+POSITIONS_PER_PAGE: Final = 1_000
 ACCOUNTS_LOOKED_AT: Final = 2_000
 NEAR_BPS: Final = 8_000
 """Who has used so much of a limit is near it, in 1/100 percent."""
@@ -22,20 +25,52 @@ NEAR_BPS: Final = 8_000
 def accounts_page(state: ExchangeState, first: int) -> dict[str, Any]:
     """Accounts from this place on, counted from 0 in the order of definition, and how many there
     are. Without risk control only names, firms and statuses."""
-    accounts = list(state.accounts.values())
-    ledger = state.ledger
-    rows = []
-    for account in accounts[first : first + ACCOUNTS_PER_PAGE]:
-        status, _ = state.statuses.strictest(account.firm, account.account, "", "")
-        row: dict[str, Any] = {
-            "account": account.account,
-            "firm": account.firm,
-            "status": Status(status).name,
-        }
-        if ledger is not None:
-            row |= _sums(ledger.accounts[account.account])
-        rows.append(row)
-    return {"is_counted": ledger is not None, "total": len(accounts), "accounts": rows}
+    accounts = islice(state.accounts.values(), first, first + ACCOUNTS_PER_PAGE)
+    rows = [_account_row(state, account) for account in accounts]
+    return {"is_counted": state.ledger is not None, "total": len(state.accounts), "accounts": rows}
+
+
+def account_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
+    """One account, with the results of all its positions; None for a name that is not known."""
+    if name not in state.accounts:
+        return None
+    facts = _account_row(state, state.accounts[name])
+    if state.ledger is not None:
+        results = [_results(each) for each in state.ledger.accounts[name].positions.values()]
+        facts["realized"] = sum(realized for realized, _ in results)
+        facts["unrealized"] = sum(unrealized for _, unrealized in results)
+    return facts
+
+
+def _account_row(state: ExchangeState, account: Account) -> dict[str, Any]:
+    status, _ = state.statuses.strictest(account.firm, account.account, "", "")
+    row = {**account._asdict(), "status": Status(status).name}
+    return row if state.ledger is None else row | _sums(state.ledger.accounts[account.account])
+
+
+def _results(position: Position) -> tuple[int, int]:
+    """(realized, unrealized), since the position was first opened."""
+    return position.cost - position.paid, position.quantity * position.security.mark - position.cost
+
+
+def instruments_page(state: ExchangeState, first: int) -> dict[str, Any]:
+    """Instruments from this place on, in the order of listing, and how many there are."""
+    listings = islice(state.listings.values(), first, first + INSTRUMENTS_PER_PAGE)
+    rows = [_instrument_row(state, listing.instrument) for listing in listings]
+    total = len(state.listings)
+    return {"is_counted": state.ledger is not None, "total": total, "instruments": rows}
+
+
+def _instrument_row(state: ExchangeState, instrument: Instrument) -> dict[str, Any]:
+    status = state.statuses.of(Party(int(Scope.EVERYBODY), "", instrument.symbol))
+    row = {**instrument._asdict(), "status": Status(status).name}
+    if state.ledger is not None:
+        security = state.ledger.securities[instrument.symbol]
+        row["sector"] = security.sector
+        row["margin_bps"] = security.rate_bps
+        row["average_volume"] = security.volume
+        row["hard_to_borrow"] = security.is_hard_to_borrow
+    return row
 
 
 def _sums(account: AccountState) -> dict[str, Any]:
@@ -73,9 +108,12 @@ def positions_page(state: ExchangeState, name: str, first: int) -> dict[str, Any
             "symbol": position.security.symbol,
             "quantity": position.quantity,
             "cost": position.cost,
+            "average_cost": position.cost // position.quantity if position.quantity else 0,
             "value": position.quantity * position.security.mark,
             "mark": position.security.mark,
             "result": position.quantity * position.security.mark - position.paid,
+            "realized": _results(position)[0],
+            "unrealized": _results(position)[1],
             "open_buys": position.open_buy,
             "open_sales": position.open_sell,
             "traded_today": position.traded_qty,
@@ -104,6 +142,10 @@ def risk_facts(state: ExchangeState, scope: int, name: str) -> dict[str, Any]:
             if limits != NO_LIMITS
         },
         "used": _of_day(known),
+        "quote_protection": [
+            {"symbol": symbol, **guard.rules._asdict()}
+            for symbol, guard in (known.quotes if isinstance(known, AccountState) else {}).items()
+        ],
     }
 
 
@@ -172,5 +214,6 @@ def proposal_facts(state: ExchangeState) -> dict[str, Any]:
             "command": command_text(proposal.command),
         }
         for number, proposal in state.proposals.waiting.items()
+        if state.proposals.find(number, state.last_time_ns) is not None
     ]
     return {"approvals": state.proposals.approvals, "waiting": waiting}

@@ -3,12 +3,14 @@ of what waits for a second operator."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import Any, Final
 
-from oms.accounts.limits import BreachAction, Limits, Scope, Status
+from oms.accounts.limits import AccountType, BreachAction, Limits, Scope, Setter, Status
+from oms.accounts.quote_guard import QuoteRules
 from oms.commands import Command, CommandKind
 from oms.events import TradingState
+from oms.events.users import UserRole
 from oms.price import format_amount, format_price
 
 STATE_VERBS: Final = {
@@ -27,13 +29,14 @@ _VERBS: Final = {
     CommandKind.POSTPONE_PHASES: "market postpone-close",
     CommandKind.ADD_REFERENCE_DATA: "apply",
     CommandKind.SET_PROTECTION: "market protect",
+    CommandKind.CHANGE_ACCOUNTS: "accounts change",
     CommandKind.CHANGE_INSTRUMENTS: "instruments change",
     CommandKind.SET_SECURITIES: "instruments import-risk",
     CommandKind.START_LEDGER: "risk start",
     CommandKind.ADJUST_POSITIONS: "accounts import-positions",
     CommandKind.SET_ACCOUNT_TYPES: "accounts type",
 }
-"""Commands that say no more than their kind here: the rest of them are tables."""
+"""Commands that are known by their kind, followed by their rows where these are at hand."""
 _VERBS_WITH_NAMES: Final = {
     CommandKind.RESUME_TRADING: "market resume",
     CommandKind.BUST_TRADE: "bust",
@@ -41,10 +44,74 @@ _VERBS_WITH_NAMES: Final = {
     CommandKind.ADD_USER_KEY: "users key",
     CommandKind.REVOKE_USER: "users revoke",
     CommandKind.REVOKE_USER_KEY: "users revoke --key",
-    CommandKind.PROTECT_QUOTES: "risk protect-quotes",
     CommandKind.SET_APPROVALS: "approvals require",
 }
 """Those whose first field says enough."""
+_SETTERS: Final = {int(Setter.CLEARING_FIRM): " --as clearing-firm", int(Setter.FIRM): " --as firm"}
+_TYPES: Final = {int(each): each.name.lower() for each in AccountType}
+_ROWS_SHOWN: Final = 5
+_MILLISECOND_NS: Final = 1_000_000
+_ROW_TEXTS: Final[dict[int, tuple[int, Callable[..., str]]]] = {
+    CommandKind.ADD_REFERENCE_DATA: (
+        4,
+        lambda name, kind, cash: f"{name} {_TYPES.get(kind, kind)} with {format_amount(cash)}",
+    ),
+    CommandKind.SET_ACCOUNT_TYPES: (1, lambda name, kind: f"{name} {_TYPES.get(kind, kind)}"),
+    CommandKind.ADJUST_POSITIONS: (
+        1,
+        lambda name, symbol, quantity, _: f"{name} {quantity:,} {symbol}",
+    ),
+    CommandKind.CHANGE_ACCOUNTS: (
+        1,
+        lambda name, quantity, value: (
+            f"{name} --max-order-quantity {quantity} --max-order-value {format_amount(value)}"
+        ),
+    ),
+    CommandKind.CHANGE_INSTRUMENTS: (
+        1,
+        lambda symbol, tick_size, lot_size, band_bps, most: (
+            f"{symbol} --tick-size {format_price(abs(tick_size))} --lot-size {lot_size} "
+            f"--price-band-bps {band_bps} --max-quantity {most}"
+        ),
+    ),
+    CommandKind.SET_SECURITIES: (
+        1,
+        lambda symbol, sector, margin_bps, volume, is_hard: (
+            f"{symbol} --sector {sector!r} --margin-bps {margin_bps} --average-volume {volume} "
+            f"--{'hard' if is_hard else 'easy'}-to-borrow"
+        ),
+    ),
+}
+"""Where a command has the rows that a second operator must see, and how one of them reads."""
+
+
+def _rows_text(kind: int, command: Command) -> str:
+    place, text = _ROW_TEXTS.get(kind, (len(command), str))
+    rows: Any = command[place] if place < len(command) else ()
+    if isinstance(rows, int) or not rows:
+        return ""
+    more = f"; and {len(rows) - _ROWS_SHOWN:,} more" if len(rows) > _ROWS_SHOWN else ""
+    return " " + "; ".join(text(*row) for row in rows[:_ROWS_SHOWN]) + more
+
+
+def _quotes_text(account: str, symbol: str, rules: Sequence[int] | int) -> str:
+    text = f"risk protect-quotes {account}" + (f" --symbol {symbol}" if symbol else "")
+    if isinstance(rules, int) or len(rules) != len(QuoteRules._fields):
+        return text
+    window_ns, shares, value, pause_ns = rules
+    return (
+        f"{text} --window-ms {window_ns // _MILLISECOND_NS} --shares {shares} "
+        f"--value {format_amount(value)} --pause-ms {pause_ns // _MILLISECOND_NS}"
+    )
+
+
+def _conversion_text(symbol: str, into: str, new: int, old: int, cash: int, keeps: bool) -> str:
+    if not new and keeps:
+        return f"instruments dividend {symbol} {format_price(abs(cash))}"
+    paid = f" --cash {format_price(abs(cash))}" if cash else ""
+    if not new:
+        return f"instruments expire {symbol}{paid}"
+    return f"instruments convert {symbol} {into} {new} {old}{paid}{' --keep' if keeps else ''}"
 
 
 def _limits_text(values: Sequence[int]) -> str:
@@ -62,6 +129,8 @@ def command_text(command: Command) -> str:
     """A command of an operator, as somebody would type it. In place of its tables it may have their
     lengths."""
     kind = CommandKind(command[0])
+    if kind == CommandKind.ADD_USER and command[3] == UserRole.OPERATOR:
+        return f"users add {command[1]} --role operator"
     if kind in _VERBS_WITH_NAMES:
         return f"{_VERBS_WITH_NAMES[kind]} {command[1]}".strip()
     if kind == CommandKind.SET_TRADING_STATE:
@@ -79,18 +148,17 @@ def command_text(command: Command) -> str:
         verb = "deposit" if amount > 0 else "withdraw"
         return f"accounts {verb} {account} {format_price(abs(amount))}"
     if kind == CommandKind.SET_LIMITS:
-        _, _, scope, name, limits = command
+        _, setter, scope, name, limits = command
         firm = " --firm" if scope == Scope.FIRM else ""
-        return f"risk set {name}{firm}{_limits_text(limits)}"
+        return f"risk set {name}{firm}{_SETTERS.get(setter, '')}{_limits_text(limits)}"
+    if kind == CommandKind.PROTECT_QUOTES:
+        return _quotes_text(*command[1:])
     if kind == CommandKind.LOCATE_SHARES:
         return f"accounts locate {command[1]} {command[2]} {command[3]}"
     if kind == CommandKind.SPLIT_SHARES:
         return f"market split {command[1]} {command[2]} {command[3]}"
-    if kind == CommandKind.CONVERT_SHARES and not command[3]:
-        return f"instruments dividend {command[1]} {format_price(command[5])}"
     if kind == CommandKind.CONVERT_SHARES:
-        into = f" {command[2]}" if command[2] else ""
-        return f"instruments convert {command[1]}{into} {command[3]} {command[4]}"
+        return _conversion_text(*command[1:])
     if kind == CommandKind.APPROVE_CHANGE:
         return f"approvals {'approve' if command[2] else 'reject'} {command[1]}"
-    return _VERBS[kind]
+    return _VERBS[kind] + _rows_text(kind, command)

@@ -195,9 +195,9 @@ class NaiveAccounts:
     def limit(self, scope, name, what):
         """The lowest that anybody has set; 0: none. The strictest action."""
         values = [
-            dict(zip(LIMITS, limits, strict=True))[what]
-            for (_, *whose), limits in self.set_limits.items()
-            if whose == [scope, name]
+            self.set_limits[setter, scope, name][LIMITS.index(what)]
+            for setter in (1, 2, 3)
+            if (setter, scope, name) in self.set_limits
         ]
         if what == "action":
             return max(values, default=0)
@@ -387,7 +387,7 @@ class NaiveAccounts:
     def watch_quotes(self, account, symbol, guard):
         """Too much in this tenth of the window and the nine before it halts a market maker."""
         window, most_shares, most_value, pause = guard["rules"]
-        tenth = window // 10
+        tenth = window // 10 or 1
         recent = [each for each in guard["trades"] if self.now // tenth - each[0] // tenth < 10]
         shares, value = (sum(each[place] for each in recent) for place in (1, 2))
         if shares <= (most_shares or MOST) and value <= (most_value or MOST):
@@ -452,7 +452,8 @@ class NaiveAccounts:
                 self.accounts[account]["type"] = kind
                 self.cash_moves.append((account, cash))
         for order in self.live:
-            order["held"] = order["limit"] or max(self.price_to_hold(order), order["stop"])
+            found = order["price"] if order["kind"] == 75 else order["limit"]  # market-to-limit
+            order["held"] = found or max(self.price_to_hold(order), order["stop"])
         for instrument in self.instruments.values():
             instrument.update(mark=instrument["last"] or instrument["reference"], marked_at=0)
         self.note_equities()
@@ -508,6 +509,9 @@ class NaiveAccounts:
         known = all(row[0] in self.accounts and row[1] in self.instruments for row in rows)
         if self.revalue is None or not known:
             return [(86, "", "?")]
+        for _, symbol, quantity, cost in rows:
+            if max(abs(quantity * self.instruments[symbol]["mark"]), abs(cost)) > 10**16:
+                return [(86, "", "?")]
         for account, symbol, quantity, cost in rows:
             whose = {"account": account, "symbol": symbol, "day": self.days}
             size = {"buys": True, "quantity": quantity, "value": cost}
@@ -594,9 +598,13 @@ class NaiveAccounts:
 
     def protect_quotes(self, account, symbol, rules):
         known = account in self.accounts and symbol in ("", *self.instruments)
-        if self.revalue is None or not known or (rules and not any(rules[1:3])):
+        if self.revalue is None or not known or len(rules) not in (0, 4):
             return [(86, "", "?")]
         if rules:
+            window, *most, pause = rules
+            is_in_time = 0 < window <= 3_600 * SECOND and 0 <= pause <= 86_400 * SECOND
+            if not is_in_time or min(most) < 0 or not any(most):
+                return [(86, "", "?")]
             self.guards[account, symbol] = {"rules": rules, "trades": []}
         else:
             self.guards.pop((account, symbol), None)
@@ -606,6 +614,8 @@ class NaiveAccounts:
         """A dividend, a merger, a spin-off or an expiry. Nobody wins or loses by it today."""
         instrument, other = self.instruments.get(symbol), self.instruments.get(into)
         if instrument is None or other is instrument or (other is None and (into or new)):
+            return [(86, "", "?")]
+        if not (0 <= new <= 10_000 and 1 <= old <= 10_000 and 0 <= cash <= 1_999_999_900):
             return [(86, "", "?")]
         price = instrument["last"] or instrument["reference"]
         if instrument["state"] not in (0, 7) or (keeps and (cash >= price or not (cash or new))):
@@ -627,6 +637,7 @@ class NaiveAccounts:
             self.equities[account] += self.equity(account) - equity
         events = [(87, "", symbol, into, new, old, cash, keeps, len(holders), paid)]
         if not keeps:
+            instrument.update(held=(1, ""), until=None)
             return events + self.put_status(0, "", symbol, HALTED)
         return events + self.begin_cancel(
             29,

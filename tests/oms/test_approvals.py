@@ -7,7 +7,8 @@ from test_corporate_actions import Exchange
 
 from oms.accounts.limits import Limits, Scope, Setter, Status
 from oms.commands import AdjustCash, ApproveChange, CommandKind, SetApprovals, SetLimits, SetStatus
-from oms.events import EventKind
+from oms.events import EventKind, RejectReason
+from oms.events.users import UserRole
 
 
 class Operators(Exchange):
@@ -100,3 +101,54 @@ def test_cash_of_new_accounts_waits_and_accounts_without_it_do_not(exchange):
     assert set(exchange.machine.state.ledger.accounts) & {"P", "R"} == {"P"}
     exchange.act("bob", approve(1))
     assert exchange.machine.state.ledger.accounts["R"].cash == 7_0000
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        (CommandKind.ADD_REFERENCE_DATA, (), (("H", "FIRM1", 1_000, 10**12),), ()),
+        (CommandKind.ADD_REFERENCE_DATA, (), (("H", "FIRM1", 1_000, 10**12),), (), (("H", 3, 0),)),
+        (CommandKind.SPLIT_SHARES, "AAPL", 2, 1),
+        (CommandKind.CONVERT_SHARES, "AAPL", "", 0, 1, 1_0000, True),
+        (CommandKind.CHANGE_ACCOUNTS, (("LONG", 10_001, 10**12),)),
+        (CommandKind.ADD_USER, "anns-twin", "", int(UserRole.OPERATOR), ("hash", "", b"")),
+    ],
+    ids=["house by default", "house", "split", "dividend", "larger orders", "operator"],
+)
+def test_other_ways_to_cash_shares_and_approvals_wait_too(exchange, command):
+    assert kinds(exchange.act("ann", command)) == [EventKind.CHANGE_PROPOSED]
+
+
+def test_smaller_orders_hold_at_once_for_the_sessions_of_the_account(exchange):
+    assert exchange.act("ann", (CommandKind.CHANGE_ACCOUNTS, (("LONG", 10, 10**12),))) == []
+    exchange.do(31, "", 2, "")
+    (refused,) = exchange.do(1, "L", 1, "", "A", "AAPL", 1, 2, 0, 11, 100_0000)
+    assert refused[16:19] == (RejectReason.QUANTITY_TOO_LARGE, 11, 10)
+
+
+@pytest.mark.parametrize(
+    ("rules", "waits"),
+    [
+        ((), True),
+        ((1_000, 101, 0, 50), True),
+        ((1_000, 0, 7, 50), True),
+        ((999, 100, 0, 50), True),
+        ((1_000, 100, 0, 49), True),
+        ((2_000, 99, 7, 0), False),
+    ],
+)
+def test_only_a_weaker_protection_of_quotes_waits(exchange, rules, waits):
+    head = (CommandKind.PROTECT_QUOTES, "LONG", "")
+    assert exchange.act("ann", (*head, (1_000, 100, 0, 50))) == []
+    assert kinds(exchange.act("ann", (*head, rules))) == [EventKind.CHANGE_PROPOSED] * waits
+
+
+def test_an_approval_cannot_undo_a_later_stop_or_a_lower_limit(exchange):
+    exchange.act("ann", status(Status.SUSPENDED))
+    exchange.act("ann", limits(max_long=100, max_orders=50))
+    exchange.act("ann", status(Status.ACTIVE))
+    exchange.act("ann", limits(max_long=200, max_orders=50))
+    exchange.act("ann", deposit(1_0000))
+    exchange.act("bob", status(Status.HALTED))
+    exchange.act("bob", limits(max_long=100, max_orders=5))
+    assert list(exchange.machine.state.proposals.waiting) == [3]

@@ -38,10 +38,11 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.LOCATE_SHARES: (("ACC1", "AAPL", 500), "accounts locate ACC1 AAPL 500"),
     CommandKind.CONVERT_SHARES: (
         ("OLDCO", "NEWCO", 1, 2, 35_000, False),
-        "instruments convert OLDCO NEWCO 1 2",
+        "instruments convert OLDCO NEWCO 1 2 --cash 3.50",
     ),
     CommandKind.PROTECT_QUOTES: (("MM1", "", 4), "risk protect-quotes MM1"),
     CommandKind.CHANGE_INSTRUMENTS: ((1,), "instruments change"),
+    CommandKind.CHANGE_ACCOUNTS: ((2,), "accounts change"),
     CommandKind.SET_APPROVALS: ((2,), "approvals require 2"),
     CommandKind.APPROVE_CHANGE: ((7, False), "approvals reject 7"),
     CommandKind.ADD_USER: (("ann", "ACC1", 2, 3), "users add ann"),
@@ -63,3 +64,32 @@ def test_limits_without_an_action_have_a_text_too() -> None:
     limits = tuple(Limits(max_orders=7))
     command = (CommandKind.SET_LIMITS, 1, int(Scope.ACCOUNT), "ACC1", limits)
     assert command_text(command) == "risk set ACC1 --max-orders 7"
+
+
+@pytest.mark.parametrize(
+    ("command", "text"),
+    [
+        ((CommandKind.SET_ACCOUNT_TYPES, (("ACC1", 3),)), "accounts type ACC1 house"),
+        (
+            (CommandKind.ADD_REFERENCE_DATA, (), (("N", "F", 1, 1),), (), (("N", 1, 5_0000),)),
+            "apply N cash with 5.00",
+        ),
+        (
+            (CommandKind.ADJUST_POSITIONS, (("A", "X", -1_000, 0),) * 7),
+            "accounts import-positions " + "A -1,000 X; " * 5 + "and 2 more",
+        ),
+        (
+            (CommandKind.SET_LIMITS, 2, 2, "ACC1", tuple(Limits(max_long=7))),
+            "risk set ACC1 --as clearing-firm --max-long 7",
+        ),
+        (
+            (CommandKind.PROTECT_QUOTES, "MM1", "AAPL", (5 * 10**8, 100, 0, 10**9)),
+            "risk protect-quotes MM1 --symbol AAPL --window-ms 500 --shares 100 --value 0.00 "
+            "--pause-ms 1000",
+        ),
+        ((CommandKind.CONVERT_SHARES, "R", "", 0, 1, 0, False), "instruments expire R"),
+        ((CommandKind.ADD_USER, "olga", "", 3, 3), "users add olga --role operator"),
+    ],
+)
+def test_a_second_operator_reads_what_is_to_be_approved(command: Any, text: str) -> None:
+    assert command_text(command) == text

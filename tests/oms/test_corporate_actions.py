@@ -5,7 +5,14 @@ from __future__ import annotations
 import pytest
 
 from oms.commands import AdjustPositions, ChangeInstruments, CommandKind, ConvertShares, SplitShares
-from oms.events import AccountReported, CancelReason, EventKind, OrderCanceled, SharesConverted
+from oms.events import (
+    AccountReported,
+    CancelReason,
+    EventKind,
+    OrderCanceled,
+    SharesConverted,
+    TradingState,
+)
 from oms.state_machine import ExchangeStateMachine
 
 INSTRUMENTS = (
@@ -74,6 +81,7 @@ def test_a_merger_gives_other_shares_and_pays_parts_of_them(exchange):
     assert exchange.account("L").cash == MILLION + 101 * 5_0000 + 30_0000 // 2
     assert exchange.account("S").cash == MILLION - 101 * 5_0000 - 30_0000 // 2
     exchange.do(31, "", 2, "")
+    assert exchange.machine.state.listings["AAPL"].trading_state == TradingState.HALTED
     refused = exchange.do(1, "L", 1, "", "A", "AAPL", 1, 2, 0, 1, 100_0000)[0]
     assert refused[0] == EventKind.ORDER_REJECTED, "nobody can buy what there is no more"
 
