@@ -26,6 +26,7 @@ from cluster.failures import handle_failures, report_failure
 from cluster.http_library import web
 from cluster.http_server import HttpServer
 from gateway.operations.actions import Actions
+from gateway.operations.facts import Facts
 from gateway.operations.login import COOKIE, LoginHandlers
 from gateway.operations.overview import Overview
 from gateway.operations.settings import OperationsSettings
@@ -205,6 +206,7 @@ class OperationsSite:
                 query=OverviewQuery,
             ),
             Route("GET", "/v1/names", self._show_names, "List whom an action can be for"),
+            *Facts(self._cluster).routes(),
             *Actions(self._settings.nodes, self._tls, self._overview).routes(),
         ]
 

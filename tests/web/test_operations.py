@@ -237,3 +237,25 @@ def test_a_deposit_waits_for_another_operator_where_it_takes_two(lab: Operations
         assert (await lab.overview())["changes"]["waiting"] == []
 
     lab.run(run())
+
+
+def test_a_viewer_reads_what_the_verbs_show(lab: OperationsLab) -> None:
+    async def run() -> None:
+        async def read(path: str) -> Any:
+            assert (await lab.ask("", "GET", path)).status == 401
+            return (await lab.ask("vera", "GET", path)).body
+
+        shown = await lab.web.verb("accounts", "show", "ACC9")
+        assert (await read("/v1/accounts/ACC9/positions"))["positions"] == shown.pop("positions")
+        assert await read("/v1/accounts/ACC9") == shown
+        page = await read("/v1/accounts?first=8")
+        assert (page["total"], page["accounts"][0]["account"]) == (9, "ACC9")
+        assert (await read("/v1/instruments"))["instruments"][0]["margin_bps"] == 2_500
+        assert (await read("/v1/accounts/ACC9/limits"))["used"]["orders"] == 0
+        assert "used" in await read("/v1/firms/FIRM1/limits")
+        assert isinstance(await read("/v1/statuses"), list)
+        assert "waiting" in await read("/v1/changes")
+        for path in ("/v1/accounts/NONE/positions", "/v1/firms/NONE/limits"):
+            assert (await read(path))["code"] == Code.NOT_FOUND
+
+    lab.run(run())

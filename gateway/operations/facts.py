@@ -1,0 +1,96 @@
+"""Accounts, positions, limits, statuses and instruments over HTTP, to be read only.
+
+The answers have the keys and units of `--json` of the verbs. Long lists come in pages: `first` is
+the number of rows to skip, and `total` in the answer says how many there are.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final
+
+from msgspec import Meta, Struct
+
+from gateway.web.endpoint import Call, Route
+from gateway.web.errors import ApiError, Code
+from gateway.web.page.status import Questions
+from oms.accounts.limits import Scope
+
+_TIMEOUT_S: Final = 2.0
+
+
+class PageQuery(Struct, forbid_unknown_fields=True):
+    """How many rows are skipped."""
+
+    first: Annotated[int, Meta(ge=0, le=1_000_000_000)] = 0
+
+
+class Facts:
+    """The routes that read what the leader has."""
+
+    def __init__(self, cluster: Questions) -> None:
+        self._cluster = cluster
+
+    def routes(self) -> list[Route]:
+        """The routes of this file."""
+        account = "/v1/accounts/{name}"
+        return [
+            Route("GET", "/v1/accounts", self._accounts, "List accounts", query=PageQuery),
+            Route("GET", account, self._account, "Show an account"),
+            Route(
+                "GET", f"{account}/positions", self._positions, "List positions", query=PageQuery
+            ),
+            Route("GET", f"{account}/limits", self._account_limits, "Show an account's limits"),
+            Route("GET", "/v1/firms/{name}/limits", self._firm_limits, "Show a firm's limits"),
+            Route("GET", "/v1/statuses", self._statuses, "List who is stopped"),
+            Route("GET", "/v1/changes", self._changes, "List the changes that wait"),
+            Route("GET", "/v1/instruments", self._instruments, "List instruments", query=PageQuery),
+        ]
+
+    async def _accounts(self, call: Call) -> Any:
+        return await self._ask("accounts", call.query.first)
+
+    async def _account(self, call: Call) -> Any:
+        found = await self._ask("account", _name(call))
+        if found is None:
+            raise _unknown(Scope.ACCOUNT, call)
+        return found
+
+    async def _positions(self, call: Call) -> Any:
+        await self._account(call)
+        return await self._ask("positions", _name(call), call.query.first)
+
+    async def _account_limits(self, call: Call) -> Any:
+        return await self._limits(Scope.ACCOUNT, call)
+
+    async def _firm_limits(self, call: Call) -> Any:
+        return await self._limits(Scope.FIRM, call)
+
+    async def _limits(self, scope: Scope, call: Call) -> Any:
+        found = await self._ask("limits", int(scope), _name(call))
+        if found["is_counted"] and not found["is_known"]:
+            raise _unknown(scope, call)
+        return found
+
+    async def _statuses(self, _: Call) -> Any:
+        return await self._ask("statuses")
+
+    async def _changes(self, _: Call) -> Any:
+        return await self._ask("proposals")
+
+    async def _instruments(self, call: Call) -> Any:
+        return await self._ask("instruments", call.query.first)
+
+    async def _ask(self, *request: int | str) -> Any:
+        try:
+            return await self._cluster.query("node", request, timeout_s=_TIMEOUT_S)
+        except (OSError, ValueError) as error:
+            raise ApiError(Code.EXCHANGE_AWAY, "no leader has answered: ask again") from error
+
+
+def _name(call: Call) -> str:
+    return call.request.match_info["name"]
+
+
+def _unknown(scope: Scope, call: Call) -> ApiError:
+    what = f"{scope.name.lower()} {_name(call)}"
+    return ApiError(Code.NOT_FOUND, f"there is no {what}: GET /v1/accounts lists all")
