@@ -33,6 +33,8 @@ ORDERS_WANTED = 2_400
 BEFORE_FAULT = 1_000
 LONGEST_TRADING_S = 40.0
 GAP_TIMEOUT_S = 10.0
+_PAGES = WITH_WEB | {"addresses.operations": '["127.0.0.1:8090"]'}
+OPERATOR = "operator"
 GUEST = "guest"
 """The user of the page that `keep` leaves."""
 
@@ -43,7 +45,7 @@ class Demo:
     """One run. `facts` is what `--json` prints."""
 
     def __init__(self, folder: Path, seed: int, say: Say, *, has_page: bool = False) -> None:
-        self.exchange: LocalExchange = new_local_exchange(folder, WITH_WEB if has_page else None)
+        self.exchange: LocalExchange = new_local_exchange(folder, _PAGES if has_page else None)
         self.facts: dict[str, Any] = {"seed": seed, "folder": str(folder)}
         self.problems: dict[str, list[str]] = {}
         self.traders = [
@@ -134,17 +136,21 @@ class Demo:
         config = self.exchange.config
         maker, taker, free = (f"CLIENT{SESSIONS + number}" for number in (1, 2, 3))
         address = config.fix_address(maker)
-        market = LiveMarket(address, (maker, taker), SYMBOLS, self.facts["seed"])
+        symbols = [instrument.symbol for instrument in config.instruments]
+        market = LiveMarket(address, (maker, taker), symbols, self.facts["seed"])
         stack.push_async_callback(market.stop)
         await market.start()
         accounts = {session.comp_id: session.account for session in config.fix_sessions}
         guest = await add_user(self.exchange, GUEST, accounts[free])
+        operator = await add_user(self.exchange, OPERATOR, "")
         kill = f"{program()} kill leader --config {config.source}"
         for line in (
             "",
             "The market goes on until Ctrl-C. Trade in it:",
             f"  page             http://{config.addresses.web[0]}, user {GUEST}, "
             f"password {guest.password}",
+            f"  operations       http://{config.addresses.operations[0]}, user {OPERATOR}, "
+            f"password {operator.password}",
             f"  FIX 4.4          {config.addresses.fix[0]}, TargetCompID {config.fix.comp_id}, "
             f"SenderCompID {free}",
             f"  OUCH 5.0         {config.addresses.ouch[0]}, user OUCH{OUCH_USERS + 1}, "

@@ -23,10 +23,12 @@ class WebUser(NamedTuple):
 
 
 async def add_user(exchange: LocalExchange, name: str, account: str) -> WebUser:
-    """Make a trader with a password and a key."""
+    """Make a trader with a password and a key; without an account, an operator with a password."""
     user = WebUser(name, secrets.token_urlsafe(9), new_key())
-    credentials = (str(hash_password(user.password)), user.key.key_id, user.key.digest)
-    command = AddUser(CommandKind.ADD_USER, name, account, int(UserRole.TRADER), credentials)
+    hashed = str(hash_password(user.password))
+    credentials = (hashed, user.key.key_id, user.key.digest) if account else (hashed, "", b"")
+    role = UserRole.TRADER if account else UserRole.OPERATOR
+    command = AddUser(CommandKind.ADD_USER, name, account, int(role), credentials)
     addresses = node_addresses(exchange.config)
     await admin.submit_operator_command(addresses, command, operator="harness")
     return user

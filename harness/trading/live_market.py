@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections import deque
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from cluster.settings import Address
 from harness.trading.fix_client import FixClient, new_order_single, order_cancel_request
@@ -18,18 +17,9 @@ TICK: Final = 100
 START_PRICE: Final = 1_000_000
 FARTHEST: Final = 70_000
 """The price stays this close to its start, which is inside of the price band."""
-QUOTES: Final = 10
-"""Orders on each side of an instrument."""
-WIDEST: Final = 14
-"""Ticks between the price and its farthest quote."""
+LEVELS: Final = 16
+"""The quoting session has one order at each of this many prices on each side."""
 TRADES_PER_TURN: Final = 0.4
-
-
-class Quote(NamedTuple):
-    """An order of the quoting session."""
-
-    name: str
-    price: int
 
 
 class LiveMarket:
@@ -41,20 +31,21 @@ class LiveMarket:
         self._maker, self._taker = (FixClient(address, name, _ignore) for name in sessions)
         self._random = random.Random(seed)
         self._prices = dict.fromkeys(symbols, START_PRICE)
-        self._quotes: dict[tuple[str, str], deque[Quote]] = {
-            (symbol, side): deque() for symbol in symbols for side in "12"
+        self._quotes: dict[tuple[str, str], dict[int, str]] = {
+            (symbol, side): {} for symbol in symbols for side in "12"
         }
+        """ClOrdID of each quote, by symbol and side, then by price."""
         self._prefix = f"live-{seed}-"
         self._count = 0
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Log on and begin."""
+        """Log on and start."""
         await asyncio.gather(self._maker.start(), self._taker.start())
         self._task = asyncio.create_task(self._run(), name="live-market")
 
     async def stop(self) -> None:
-        """Log out; the quotes stay. Raises what went wrong before."""
+        """Log out; the quotes stay. Raises the error that ended the trading, if any."""
         if self._task is not None:
             self._task.cancel()
             (result,) = await asyncio.gather(self._task, return_exceptions=True)
@@ -66,8 +57,10 @@ class LiveMarket:
         while True:
             for symbol in self._prices:
                 self._move(symbol)
+                for side in "12":  # both sides first, or a new quote could trade with an old one
+                    self._cancel_quotes(symbol, side)
                 for side in "12":
-                    self._quote(symbol, side)
+                    self._enter_quotes(symbol, side)
                 if self._random.random() < TRADES_PER_TURN:
                     self._trade(symbol)
                 await asyncio.sleep(TURN_S / len(self._prices))
@@ -75,30 +68,36 @@ class LiveMarket:
     def _move(self, symbol: str) -> None:
         """One step of a random walk that is drawn back to its start."""
         away = self._prices[symbol] - START_PRICE
-        step = round(self._random.gauss(-away / FARTHEST, 2.5)) * TICK
+        step = round(self._random.gauss(-away / FARTHEST, 0.8)) * TICK
         self._prices[symbol] = START_PRICE + max(-FARTHEST, min(FARTHEST, away + step))
 
-    def _quote(self, symbol: str, side: str) -> None:
-        """Take out what the price has reached and the oldest quote, and enter another one."""
-        price, sign = self._prices[symbol], 1 if side == "1" else -1
+    def _levels(self, symbol: str, side: str) -> list[int]:
+        """The prices to quote, the best first."""
+        step = -TICK if side == "1" else TICK
+        return [self._prices[symbol] + step * distance for distance in range(1, LEVELS + 1)]
+
+    def _cancel_quotes(self, symbol: str, side: str) -> None:
+        """Cancel the quotes outside of the levels, and one more, mostly near the best price."""
+        levels, quotes = self._levels(symbol, side), self._quotes[symbol, side]
+        renewed = levels[int(LEVELS * self._random.random() ** 3)]
+        for price in [each for each in quotes if each == renewed or each not in levels]:
+            request = order_cancel_request(self._name(), quotes.pop(price), symbol, side)
+            self._maker.send("F", request)
+
+    def _enter_quotes(self, symbol: str, side: str) -> None:
+        """Quote each level that has no quote."""
         quotes = self._quotes[symbol, side]
-        late = [quote for quote in quotes if sign * (price - quote.price) <= 0]
-        if len(quotes) - len(late) >= QUOTES:
-            late.append(next(quote for quote in quotes if quote not in late))
-        for quote in late:
-            quotes.remove(quote)
-            self._maker.send("F", order_cancel_request(self._name(), quote.name, symbol, side))
-        distance = self._random.randint(1, WIDEST) * TICK
-        quote = Quote(self._name(), price - sign * distance)
-        quotes.append(quote)
-        quantity = 100 * self._random.randint(1, 9)
-        order = new_order_single(quote.name, symbol, side, quantity, format_price(quote.price))
-        self._maker.send("D", order)
+        for price in self._levels(symbol, side):
+            if price not in quotes:
+                quotes[price] = name = self._name()
+                quantity = 100 * self._random.randint(2, 12)
+                order = new_order_single(name, symbol, side, quantity, format_price(price))
+                self._maker.send("D", order)
 
     def _trade(self, symbol: str) -> None:
         side = self._random.choice("12")
         sign = 1 if side == "1" else -1
-        price = format_price(self._prices[symbol] + sign * WIDEST * TICK)
+        price = format_price(self._prices[symbol] + sign * LEVELS * TICK)
         quantity = 50 * self._random.randint(1, 8)
         order = new_order_single(self._name(), symbol, side, quantity, price, time_in_force="3")
         self._taker.send("D", order)
@@ -109,4 +108,4 @@ class LiveMarket:
 
 
 def _ignore(message: FixMessage, received_ns: int) -> None:
-    """Reports change nothing: a quote that has traded cannot be canceled, and that is all."""
+    """Reports are not needed: a filled quote is replaced when its turn comes."""
