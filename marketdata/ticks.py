@@ -31,14 +31,14 @@ EXAMPLE: Final = '{"action": "subscribe", "symbols": ["AAPL"]}'
 
 
 class Topic(NamedTuple):
-    """What can be subscribed to. `kind` is TICK or BOOK."""
+    """A subscription. `kind` is TICK or BOOK."""
 
     kind: str
     symbol: str
 
 
 class Reader:
-    """One WebSocket: what it wants, and what waits for it."""
+    """One WebSocket with its subscriptions and its unsent messages."""
 
     def __init__(self, socket: web.WebSocketResponse) -> None:
         self.socket = socket
@@ -54,7 +54,7 @@ class Reader:
         self._wake.set()
 
     async def send(self) -> None:
-        """Send what is put, until the reader is too slow (TimeoutError) or gone (OSError)."""
+        """Send waiting messages until the reader is too slow (TimeoutError) or gone (OSError)."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -66,7 +66,7 @@ class Reader:
 
 
 class TickStream:
-    """The handler of /v1/ticks, and the task that tells readers what has changed."""
+    """The handler of /v1/ticks, and the task that sends changes to readers."""
 
     def __init__(self, view: DatedBooks) -> None:
         self.dropped = 0
@@ -75,12 +75,12 @@ class TickStream:
         self._readers: set[Reader] = set()
         self._topics: dict[Topic, set[Reader]] = {}
         self._newest: dict[Topic, tuple[Any, bytes, int]] = {}
-        """What a topic's message was made of, the message, and the number it was sent with."""
+        """State, encoded message and feed number of each topic."""
         self._task: asyncio.Task[None] | None = None
 
     @property
     def readers(self) -> int:
-        """How many there are."""
+        """Number of open WebSockets."""
         return len(self._readers)
 
     async def close(self) -> None:
@@ -142,18 +142,21 @@ class TickStream:
             self._refuse(reader, "action must be subscribe or unsubscribe")
             return
         topics: list[Topic] = []
+        unknown: list[str] = []
+        depth = self._view.depth
         for field, kind in (("symbols", "TICK"), ("books", "BOOK")):
             symbols = request.get(field, [])
             if not isinstance(symbols, list) or not all(isinstance(each, str) for each in symbols):
                 self._refuse(reader, f"{field} must be a list of symbols")
                 return
-            known = self._view.depth.symbols
-            unknown = [each for each in symbols if each != ALL and each not in known]
-            if unknown:
-                examples = ", ".join(known[:20]) or "none yet"
-                self._refuse(reader, f"unknown symbol {unknown[0][:40]!r}; known: {examples}")
-                return
-            topics += (Topic(kind, each) for each in (known if ALL in symbols else symbols))
+            for symbol in depth.symbols if ALL in symbols else symbols:
+                if depth.book(symbol) is None:
+                    unknown.append(symbol)
+                else:
+                    topics.append(Topic(kind, symbol))
+        if unknown:  # the rest of the request is carried out
+            examples = ", ".join(depth.symbols[:20]) or "none yet"
+            self._refuse(reader, f"unknown symbol {unknown[0][:40]!r}; known: {examples}")
         if request["action"] == "subscribe":
             self._subscribe(reader, topics)
         else:
@@ -185,7 +188,7 @@ class TickStream:
                 self._topics.pop(topic, None)
                 self._newest.pop(topic, None)
 
-    # --- what they are told -----------------------------------------------------------------------
+    # --- messages to readers ----------------------------------------------------------------------
 
     async def _publish(self) -> None:
         loop = asyncio.get_running_loop()
