@@ -4,15 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import json
+import secrets
 import subprocess
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Coroutine
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from cluster import admin
+from cluster.admission.passwords import hash_password
 from cluster.http_library import aiohttp
-from harness.local import WITH_WEB, LocalExchange, local_exchange
+from exchange.commands.users import ROLES
+from exchange.config.settings import client_tls, node_addresses
+from gateway.web.api_keys import new_key
+from harness.local import WITH_WEB, LocalExchange, local_exchange, wait_for
+from oms.commands import AddUser, CommandKind
 
 TWO_GATEWAYS = {
     "addresses.web": '["127.0.0.1:8080", "127.0.0.1:8082"]',
@@ -51,7 +58,9 @@ class WebLab:
 
     def url(self, path: str, gateway: int = 1) -> str:
         """Where a gateway has a path."""
-        return f"http://{self.exchange.config.addresses.web[gateway - 1]}{path}"
+        config = self.exchange.config
+        scheme = "http" if config.web.tls_certificate is None else "https"
+        return f"{scheme}://{config.addresses.web[gateway - 1]}{path}"
 
     async def verb(self, *arguments: str) -> Any:
         """What a verb of `exchange` prints."""
@@ -64,9 +73,23 @@ class WebLab:
         return json.loads(done.stdout)
 
     async def add_user(self, name: str, account: str = "ACC1", role: str = "trader") -> Key:
-        """Make a user with a key."""
-        made = await self.verb("users", "add", name, "--account", account, "--role", role)
-        return Key(name, made["key_id"], made["secret"], made["password"])
+        """Make a user with a key, as `exchange users add` does, without starting a process."""
+        key, password = new_key(), secrets.token_urlsafe(9)
+        credentials = (str(hash_password(password)), key.key_id, key.digest)
+        command = AddUser(CommandKind.ADD_USER, name, account, ROLES[role], credentials)
+        config = self.exchange.config
+        await admin.submit_operator_command(
+            node_addresses(config), command, operator="operator", tls=client_tls(config)
+        )
+        user = Key(name, key.key_id, key.secret, password)
+
+        async def is_known() -> bool:
+            gateways = range(1, len(config.addresses.web) + 1)
+            answers = [await self.ask(user, "GET", "/v1/me", gateway=each) for each in gateways]
+            return all(answer.status == 200 for answer in answers)
+
+        await wait_for(is_known, f"all gateways know {name}", 30)
+        return user
 
     async def ask(
         self,
@@ -89,6 +112,19 @@ class WebLab:
             return Reply(response.status, json.loads(data) if data else None, response.headers)
 
 
+class Site:
+    """An exchange with two web gateways, two traders and a viewer, driven from plain functions."""
+
+    def __init__(self, runner: asyncio.Runner, lab: WebLab, keys: list[Key]) -> None:
+        self._runner = runner
+        self.lab = lab
+        self.ann, self.bob, self.eve = keys
+
+    def run(self, work: Coroutine[Any, Any, Any]) -> Any:
+        """Run a coroutine on the loop of the exchange."""
+        return self._runner.run(work)
+
+
 @asynccontextmanager
 async def web_lab(
     folder: Path, changes: dict[str, str] | None = None, *, tls: bool = False
@@ -96,6 +132,6 @@ async def web_lab(
     """Start an exchange with a web gateway, unless `changes` say otherwise."""
     async with (
         local_exchange(folder / "x", WITH_WEB | (changes or {}), tls=tls) as exchange,
-        aiohttp.ClientSession() as http,
+        aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False)) as http,
     ):
         yield WebLab(exchange, http)

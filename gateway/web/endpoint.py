@@ -1,4 +1,4 @@
-"""One table of routes: it registers handlers, checks who asks, decodes, and encodes the answer.
+"""One table of routes: it registers handlers, authenticates, decodes requests, encodes answers.
 
 A handler takes a Call and returns a value that msgspec encodes, or raises ApiError. Bodies and
 parameters are msgspec types, from which gateway/web/openapi.py makes the definition for clients.
@@ -11,7 +11,9 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from enum import StrEnum
+from functools import partial
 from typing import Any, Final, NamedTuple
+from urllib.parse import parse_qsl
 
 import msgspec
 
@@ -26,6 +28,7 @@ from oms.events.users import UserRole
 BODY_BYTES_MAX: Final = 64 << 10
 BODY_S_MAX: Final = 5.0
 JSON: Final = "application/json"
+FORM: Final = "application/x-www-form-urlencoded"
 PROBLEM_JSON: Final = "application/problem+json"
 
 _encode: Final = msgspec.json.Encoder(decimal_format="string").encode
@@ -33,7 +36,7 @@ _of_bugs = LimitedLog(logging.getLogger(__name__))
 
 
 class Access(StrEnum):
-    """Who may call a route."""
+    """The users that may call a route."""
 
     PUBLIC = "public"
     VIEWER = "viewer"
@@ -42,7 +45,7 @@ class Access(StrEnum):
 
 
 _ROLES: Final = {Access.TRADER: UserRole.TRADER, Access.OPERATOR: UserRole.OPERATOR}
-"""The one role that has an access. A viewer's is open to everybody who is known."""
+"""The one role that has an access. VIEWER is open to every user."""
 
 
 class Call(NamedTuple):
@@ -74,6 +77,10 @@ class Route(NamedTuple):
     query: Any = None
     answer: Any = None
     status: int = 200
+    other_statuses: dict[int, str] = {}
+    """Further statuses of success, with their meaning."""
+    is_form: bool = False
+    """The body is an HTML form instead of JSON."""
 
     def is_of(self, version: str) -> bool:
         """Whether it belongs to `v1`, or to `v2`, the interface in the shape of Alpaca's."""
@@ -90,7 +97,7 @@ class Answer(NamedTuple):
 
 
 def invalid(error: Exception) -> ApiError:
-    """What msgspec says of a body or of parameters, as an error of ours."""
+    """An error of msgspec about a body or parameters, as an ApiError."""
     text = str(error)
     return ApiError(Code.INVALID_FIELD, text[:1].lower() + text[1:])
 
@@ -122,7 +129,11 @@ class Endpoints:
             application.router.add_route(route.method, route.path, self._serving(route))
 
     def _serving(self, route: Route) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
-        decode = None if route.body is None else msgspec.json.Decoder(route.body).decode
+        decode: Callable[[bytes], Any] | None = None
+        if route.is_form:
+            decode = partial(_form, route.body)
+        elif route.body is not None:
+            decode = msgspec.json.Decoder(route.body).decode
         counters = self._counters
 
         async def serve(request: web.Request) -> web.StreamResponse:
@@ -155,14 +166,14 @@ class Endpoints:
             except (web.HTTPException, asyncio.CancelledError, ConnectionError):
                 raise
             except Exception as error:
-                # A bug in a read costs one answer; one in what changes orders shows in the events.
+                # The gateway continues: its state comes from events, not from handlers.
                 _of_bugs.warning("%s %s failed", route.method, route.path, exc_info=error)
                 raise
 
         return serve
 
     def _admit(self, request: web.Request, access: Access, headers: dict[str, str]) -> Identity:
-        """Who asks, if that is permitted and within the rate limit."""
+        """The sender of a request. Raises ApiError without permission or above the rate limit."""
         identity = self._authentication.identify(request)
         if identity is None:
             if access is not Access.PUBLIC:
@@ -194,7 +205,7 @@ class Endpoints:
         }
 
     async def _wait_for_event(self, text: str) -> None:
-        """Return when the gateway has seen the event that a client has heard of elsewhere."""
+        """Return when the gateway has seen the event that a client knows from another gateway."""
         if not (text.isascii() and text.isdigit() and len(text) < 20):
             raise ApiError(Code.INVALID_FIELD, "Exchange-Sequence must be the number of an event")
         for _ in range(100):
@@ -228,11 +239,23 @@ def _decoded(decode: Callable[[bytes], Any], body: bytes) -> Any:
         raise ApiError(Code.NOT_JSON, f"the body is not valid JSON: {error}") from None
 
 
+def _form(kind: Any, body: bytes) -> Any:
+    return msgspec.convert(dict(parse_qsl(body.decode("utf-8", "replace"))), kind)
+
+
 def _parameters(request: web.Request, kind: Any) -> Any:
+    query = request.query
     try:
-        return msgspec.convert(dict(request.query), kind, strict=False)
+        found = msgspec.convert(dict(query), kind, strict=False)
     except (msgspec.ValidationError, ValueError) as error:
         raise invalid(error) from None
+    for field, name in zip(kind.__struct_fields__, kind.__struct_encode_fields__, strict=True):
+        values = query.getall(name, ())
+        if len(values) > 1:
+            raise ApiError(Code.INVALID_FIELD, f"{name} is given {len(values)} times: give it once")
+        if values and getattr(found, field) is None:  # msgspec reads the text "null" as None
+            raise ApiError(Code.INVALID_FIELD, f"{name} cannot be null: leave it out instead")
+    return found
 
 
 def problem_response(error: ApiError, headers: dict[str, str] | None = None) -> web.Response:

@@ -1,46 +1,49 @@
-"""Amounts in requests: JSON numbers or texts, read exactly as they are written."""
+"""Amounts and times in requests. Amounts are JSON numbers or texts, and are never rounded."""
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from typing import Annotated, Final, cast
 
-from msgspec import Meta, Raw, field
+from msgspec import Meta, Raw
 
+from gateway.web.amounts import parse_time
 from gateway.web.errors import ApiError, Code
 from oms.price import parse_price
 
 HIGHEST_QUANTITY: Final = 2**32 - 1
 _LONGEST: Final = 32
-_NOTHING: Final = Raw(b"null")
 
-Amount = Annotated[
-    Raw, Meta(extra_json_schema={"type": ["number", "string"]}, description="A number, or its text")
-]
+_NUMBER: Final = {
+    "minimum": 0,
+    "pattern": r"^[0-9]+(\.[0-9]*)?$",
+    "description": "A decimal number without an exponent, as a JSON number or as text.",
+}
+_SIGNED_NUMBER: Final = {
+    "pattern": r"^-?[0-9]+(\.[0-9]*)?$",
+    "description": _NUMBER["description"],
+}
+
+Amount = Annotated[Raw, Meta(extra_json_schema={"type": ["number", "string"], **_NUMBER})]
 """The JSON of a value. A float would round it, and a Decimal takes digits of any alphabet."""
 AmountOrNull = Annotated[
-    Raw,
-    Meta(
-        extra_json_schema={"type": ["number", "string", "null"]},
-        description="A number, or its text",
-    ),
+    Raw, Meta(extra_json_schema={"type": ["number", "string", "null"], **_NUMBER})
+]
+OffsetOrNull = Annotated[
+    Raw, Meta(extra_json_schema={"type": ["number", "string", "null"], **_SIGNED_NUMBER})
 ]
 
-
-def optional() -> Raw:
-    """The default of an amount that may be missing."""
-    found: Raw = field(default_factory=lambda: _NOTHING)
-    return found
+MISSING: Final = cast(Raw, None)
+"""The default of an optional amount. msgspec allows no union of Raw and None."""
 
 
 def is_given(value: Raw) -> bool:
     """Whether a request has this amount."""
-    return bytes(value) != b"null"
+    return value is not MISSING and bytes(value) != b"null"
 
 
 def price(name: str, value: Raw) -> int | None:
     """A price in 1/10,000, None if it is missing. Raises ApiError."""
-    text = bytes(value)
-    if text == b"null":
+    if value is MISSING or (text := bytes(value)) == b"null":
         return None
     found = parse_price(_unquoted(text))
     if found is None:
@@ -53,6 +56,8 @@ def price(name: str, value: Raw) -> int | None:
 
 def offset(name: str, value: Raw) -> int | None:
     """The same for a price that may have a minus sign."""
+    if value is MISSING:
+        return None
     text = _unquoted(bytes(value))
     if text.startswith(b"-"):
         found = price(name, Raw(text[1:]))
@@ -62,8 +67,7 @@ def offset(name: str, value: Raw) -> int | None:
 
 def quantity(name: str, value: Raw) -> int | None:
     """A number of shares, None if it is missing; 5.0 is 5. Raises ApiError."""
-    text = bytes(value)
-    if text == b"null":
+    if value is MISSING or (text := bytes(value)) == b"null":
         return None
     whole, _, decimals = _unquoted(text).partition(b".")
     if not whole.isdigit() or len(whole) > _LONGEST or decimals.strip(b"0"):
@@ -80,3 +84,15 @@ def _no_quantity(name: str) -> ApiError:
 
 def _unquoted(text: bytes) -> bytes:
     return text[1:-1] if text.startswith(b'"') else text
+
+
+def time_parameter(name: str, text: str | None, default: int) -> int:
+    """A time of a request in ns since 1970. Raises ApiError."""
+    if text is None:
+        return default
+    found = parse_time(text)
+    if found is None:
+        raise ApiError(
+            Code.INVALID_FIELD, f"{name} must be a date or an RFC 3339 time: 2030-01-31T16:00:00Z"
+        )
+    return found

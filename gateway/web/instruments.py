@@ -1,9 +1,9 @@
-"""The instruments of the exchange, asked of a node now and then: some may be added at any time."""
+"""The instruments of the exchange, cached for a few seconds: operators may add some at any time."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
 from gateway.web.errors import ApiError, Code
@@ -11,6 +11,7 @@ from oms.state.reference_data import Account, Instrument
 from oms.state.replicated_configuration import ReplicatedConfiguration
 
 _FRESH_S: Final = 5.0
+_FRESH_FOR_UNKNOWN_S: Final = 0.5
 
 
 class Instruments:
@@ -22,11 +23,11 @@ class Instruments:
         self._accounts: dict[str, Account] = {}
         self._asked_s = float("-inf")
 
-    async def all(self) -> list[Instrument]:
-        """In the order of loading, at most five seconds old. Raises ApiError when no node answers
-        and none has before."""
+    async def all(self, fresh_s: float = _FRESH_S) -> list[Instrument]:
+        """In the order of loading, at most `fresh_s` old if a node answers. Raises ApiError when
+        no node has ever answered."""
         now_s = time.monotonic()
-        if now_s - self._asked_s > _FRESH_S:
+        if now_s - self._asked_s > fresh_s:
             try:
                 values = await self._ask()
             except (TimeoutError, ValueError) as error:
@@ -40,7 +41,15 @@ class Instruments:
             self._asked_s = now_s
         return list(self._known.values())
 
+    async def resolve(self, symbols: Collection[str]) -> tuple[set[str], list[str]]:
+        """The listed ones of these symbols, and the unknown ones; "*" stands for all instruments.
+        Raises ApiError as `all` does."""
+        if not all(symbol in self._known for symbol in symbols):
+            await self.all(_FRESH_FOR_UNKNOWN_S)
+        unknown = [each for each in symbols if each != "*" and each not in self._known]
+        return set(self._known) if "*" in symbols else self._known.keys() & symbols, unknown
+
     async def max_order_value(self, account: str) -> int:
         """The most that one order of an account may be worth, in 1/10,000."""
-        await self.all()
+        await self.all(_FRESH_S if account in self._accounts else 0.0)
         return self._accounts[account].max_order_value

@@ -1,7 +1,7 @@
-"""Events of the accounts, on disk: for streams that go on from a number, and for old orders.
+"""Events of the accounts, on disk: for streams that resume at a number, and for old orders.
 
-It is a cache. What is missing or damaged is read from the nodes again, as far back as they keep
-events. One thread writes and another one reads, so the event loop never waits for the disk, but for
+It is a cache. The gateway reads missing events from the nodes again, as far back as they keep
+them. One thread writes and another one reads, so the event loop never waits for the disk, but for
 a disk that cannot keep up.
 """
 
@@ -26,6 +26,7 @@ _UNWRITTEN_MAX: Final = 200_000
 """Rows that wait for the disk; beyond them the gateway waits, too."""
 _BUSY_S: Final = 10.0
 _DROPPED_TOGETHER: Final = 10_000
+_ROWS_PER_STATEMENT: Final = (128, 32, 8, 2, 1)
 _DAY_NS: Final = 86_400 * 1_000_000_000
 
 _SCHEMA: Final = """
@@ -66,7 +67,7 @@ class Journal:
     """The file of one gateway. Everything but the reads runs on the event loop."""
 
     def __init__(self, path: Path, kept_days: int) -> None:
-        """Open the file, or begin a new one; older events are removed. Raises OSError when it
+        """Open the file, or create it; older events are removed. Raises OSError when it
         cannot be used."""
         self.path = path
         self._kept_ns = kept_days * _DAY_NS
@@ -85,10 +86,14 @@ class Journal:
         """The last event that was passed, whether it is in here or not; 0 before the first."""
         self.first_seq: int = facts.get("first_seq", 0)
         """Events from this one on are all here; 0 before the first one is known."""
+        self.day_seq: int = facts.get("day_seq", 0)
+        """The event that started the present trading day; 0 for the first day."""
         self.committed_seq = self.last_seq
         self._rows: list[Row] = []
-        """That are not on disk yet; the first ones may be on their way there."""
+        """Rows that are not committed yet; the thread may be writing the first ones."""
         self._changed: dict[int, Order] = {}
+        self._stored = {key for (key,) in self._writer.execute("SELECT key FROM open_orders")}
+        """Keys of the orders in the table open_orders."""
         self._writing: asyncio.Future[None] | None = None
         self.busted: set[int] = {
             _unpack(event)[19]
@@ -113,11 +118,11 @@ class Journal:
     def passed(self, last_seq: int) -> None:
         """All events up to this one were seen."""
         if not self.first_seq:
-            self.first_seq = last_seq + 1  # the node says first from where on it has them
+            self.first_seq = last_seq + 1  # the first batch names the oldest event of the node
         self.last_seq = max(self.last_seq, last_seq)
 
     def flush(self) -> None:
-        """Write what there is, if nothing is being written. To be called some times a second."""
+        """Start to write the new rows, unless a write is running. Call it ten times a second."""
         if self._writing is not None and not self._writing.done():
             if len(self._rows) > _UNWRITTEN_MAX:
                 logger.warning("%s: the disk does not keep up; the gateway waits", self.path)
@@ -140,34 +145,29 @@ class Journal:
         self._writing.add_done_callback(done)
 
     def _prepared(self, last_seq: int) -> Callable[[], None]:
-        """Writes what there is now, in a thread."""
-        rows = [
-            (
-                *(seq, time_ns, account, event[0], event[3]),
-                event[2] if event[0] == REJECTED else None,
-                event,
-            )
-            for seq, time_ns, account, event in self._rows
-        ]
-        closed = [(key,) for key, order in self._changed.items() if not order.is_open]
-        opened = [(key, order.values()) for key, order in self._changed.items() if order.is_open]
+        """A function for the thread that writes the present rows."""
+        rows = self._rows.copy()
+        opened = {key: order.values() for key, order in self._changed.items() if order.is_open}
+        closed = [(key,) for key in self._changed if key in self._stored and key not in opened]
+        self._stored.difference_update(self._changed)
+        self._stored.update(opened)
         self._changed = {}
+        day_seq = self.day_seq
         before_ns = time.time_ns() - self._kept_ns
 
         def write() -> None:
+            events = [
+                (seq, at, of, e[0], e[3], e[2] if e[0] == REJECTED else None, _pack(e))
+                for seq, at, of, e in rows
+            ]
+            states = [(key, _pack(values)) for key, values in opened.items()]
             with self._writer as connection:
-                connection.executemany(
-                    "INSERT OR REPLACE INTO events VALUES (?, ?, ?, ?, ?, ?, ?)",
-                    ((*row, _pack(event)) for *row, event in rows),
-                )
-                connection.executemany("DELETE FROM open_orders WHERE key = ?", closed)
-                connection.executemany(
-                    "INSERT OR REPLACE INTO open_orders VALUES (?, ?)",
-                    ((key, _pack(values)) for key, values in opened),
-                )
+                _execute(connection, "INSERT OR REPLACE INTO events VALUES {}", events)
+                _execute(connection, "DELETE FROM open_orders WHERE key IN (VALUES {})", closed)
+                _execute(connection, "INSERT OR REPLACE INTO open_orders VALUES {}", states)
                 first_seq = _drop_before(connection, before_ns, self.first_seq)
-                facts = [("last_seq", last_seq), ("first_seq", first_seq)]
-                connection.executemany("INSERT OR REPLACE INTO facts VALUES (?, ?)", facts)
+                facts = [("last_seq", last_seq), ("first_seq", first_seq), ("day_seq", day_seq)]
+                _execute(connection, "INSERT OR REPLACE INTO facts VALUES {}", facts)
             self.first_seq = first_seq
 
         return write
@@ -234,16 +234,30 @@ class Journal:
         )
         return await self._select(text, (name, account))
 
+    async def named(self, account: str, session: str, name: str, last_seq: int) -> list[Row]:
+        """The last event of this trading day, up to `last_seq`, of an order with this name.
+
+        The search scans: an index of names would slow down the entry of every order."""
+        await self._written()
+        text = (
+            "SELECT sequence, time_ns, account, event FROM events WHERE account = ? AND "
+            "sequence > ? AND sequence <= ? AND instr(event, ?) ORDER BY sequence DESC LIMIT 1"
+        )
+        fields = _pack(session) + _pack(name)  # they are adjacent in each event of an order
+        return await self._select(text, (account, self.day_seq, last_seq, fields))
+
     async def events_of_order(self, order_id: int) -> list[Row]:
         """All events of an order."""
+        newest = {row.seq: row for row in self._rows if row.event[3] == order_id}
         text = (
             "SELECT sequence, time_ns, account, event FROM events WHERE order_id = ? AND "
             "order_id > 0 ORDER BY sequence"
         )
-        return await self._select(text, (order_id,))
+        stored = {row.seq: row for row in await self._select(text, (order_id,))}
+        return [*(stored | newest).values()]
 
     async def _written(self) -> None:
-        """Return when what there is now is on disk."""
+        """Return when all present rows are on disk."""
         wanted = self.last_seq
         while self.committed_seq < wanted:
             self.flush()
@@ -251,12 +265,26 @@ class Journal:
                 await asyncio.wait({self._writing}, timeout=_BUSY_S)
                 await asyncio.sleep(0)  # until its callback has run
 
-    async def _select(self, text: str, values: Sequence[int | str]) -> list[Row]:
+    async def _select(self, text: str, values: Sequence[int | str | bytes]) -> list[Row]:
         def select() -> list[Row]:
             found: Iterable[Any] = self._reader.execute(text, values)
             return [Row(seq, at, of, _plain(_unpack(event))) for seq, at, of, event in found]
 
         return await asyncio.get_running_loop().run_in_executor(self._read_thread, select)
+
+
+def _execute(connection: sqlite3.Connection, text: str, rows: Sequence[Sequence[Any]]) -> None:
+    """Run a statement with `{}` in place of its VALUES for all rows.
+
+    executemany releases the GIL for each row, and each release is a thread switch with the event
+    loop. Statements of a few fixed sizes release it rarely, and are compiled once."""
+    start = 0
+    for size in _ROWS_PER_STATEMENT:
+        while len(rows) - start >= size:
+            one = f"({','.join('?' * len(rows[0]))})"
+            values = [value for row in rows[start : start + size] for value in row]
+            connection.execute(text.format(",".join([one] * size)), values)
+            start += size
 
 
 def _drop_before(connection: sqlite3.Connection, before_ns: int, first_seq: int) -> int:

@@ -1,6 +1,6 @@
-"""What comes from the market-data process: answers over HTTP, ticks over one WebSocket.
+"""The client of the market-data process: requests over HTTP, ticks over one WebSocket.
 
-Quotes, candles and books are made there (docs/market-data.md); the gateway passes them on.
+That process makes quotes, candles and books (docs/market-data.md); the gateway passes them on.
 """
 
 from __future__ import annotations
@@ -11,11 +11,12 @@ import logging
 import secrets
 from collections.abc import Callable, Mapping
 from typing import Any, Final
+from urllib.parse import quote
 
 import msgspec
 
 from cluster.failures import report_failure
-from cluster.http_library import aiohttp, web
+from cluster.http_library import aiohttp
 from cluster.limited_log import LimitedLog
 from cluster.settings import Address
 from gateway.web.errors import ApiError, Code
@@ -25,6 +26,9 @@ _FIRST_PAUSE_S: Final = 0.1
 _LONGEST_PAUSE_S: Final = 5.0
 _MESSAGE_BYTES_MAX: Final = 1 << 20
 _CONNECTIONS: Final = 50
+_TOPICS_PER_REQUEST: Final = 2_000
+"""The market-data process accepts requests of 64 KiB."""
+_SUBSCRIBE_AGAIN_S: Final = 1.0
 
 _encode: Final = msgspec.json.encode
 _decode: Final = msgspec.json.decode
@@ -33,14 +37,24 @@ _of_ticks = LimitedLog(logger)
 
 
 class Tick(msgspec.Struct):
-    """What the gateway reads of a message about an instrument."""
+    """The fields that the gateway reads of a message of the market-data process."""
 
     type: str
     symbol: str = ""
 
 
+_read_tick: Final = msgspec.json.Decoder(Tick).decode
+
+
 Topic = tuple[str, str]
-"""("TICK" or "BOOK", symbol); "*" stands for all instruments."""
+"""("TICK" or "BOOK", symbol)."""
+
+
+def path_of(folder: str, symbol: str) -> str:
+    """The path for an instrument. Raises ApiError for a symbol that would name another path."""
+    if not symbol.strip("."):
+        raise ApiError(Code.NOT_FOUND, f"unknown symbol {symbol[:40]!r}")
+    return f"{folder}/{quote(symbol, safe='')}"
 
 
 class MarketData:
@@ -51,17 +65,18 @@ class MarketData:
         host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
         self._base = f"http://{host}:{address.port}"
         self.listeners: list[Callable[[Topic, bytes], None]] = []
-        """Told of each tick and book."""
+        """Called with each tick and book."""
         self._session: aiohttp.ClientSession | None = None
-        self._socket: aiohttp.ClientWebSocketResponse | None = None
         self._wanted: dict[Topic, int] = {}
-        """How many readers want it."""
+        """Number of readers of each topic."""
+        self._confirmed: set[Topic] = set()
+        """Wanted topics for which a message has arrived over the present connection."""
         self.newest: dict[Topic, bytes] = {}
         self._task: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
 
     async def start(self) -> None:
-        """Be ready to ask. The process itself may come later."""
+        """Prepare for requests. The market-data process may start later."""
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=_CONNECTIONS),
             timeout=aiohttp.ClientTimeout(total=_ANSWER_S),
@@ -77,50 +92,29 @@ class MarketData:
 
     # --- requests ---
 
-    async def get(self, path: str, query: Mapping[str, str]) -> tuple[int, bytes]:
-        """Status and body of an answer. Raises ApiError when there is none."""
+    async def get(self, path: str, query: Mapping[str, str]) -> bytes:
+        """The JSON of an answer. Raises ApiError without one, and for a refused request."""
         assert self._session is not None, "start() comes first"
         try:
             async with self._session.get(
                 f"{self._base}{path}", params=query, allow_redirects=False
             ) as response:
-                return response.status, await response.read()
+                status, body = response.status, await response.read()
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise ApiError(Code.NO_MARKET_DATA, headers={"Retry-After": "1"}) from error
+        if status == 200:
+            return body
+        if status not in (400, 404):
+            raise ApiError(Code.NO_MARKET_DATA, headers={"Retry-After": "1"})
+        try:
+            detail = str(_decode(body)["error"])
+        except msgspec.DecodeError:  # aiohttp itself refuses a request line that is too long
+            detail = "the request is too long: name fewer symbols"
+        raise ApiError(Code.NOT_FOUND if status == 404 else Code.INVALID_FIELD, detail)
 
     async def read(self, path: str, query: Mapping[str, str]) -> Any:
-        """An answer as plain values. Raises ApiError, also for what the process refuses."""
-        status, body = await self.get(path, query)
-        try:
-            found = _decode(body)
-        except msgspec.DecodeError:
-            found = None
-        if status == 200 and found is not None:
-            return found
-        detail = found.get("error") or found.get("detail") if isinstance(found, dict) else None
-        if status in (400, 404, 422):
-            code = Code.NOT_FOUND if status == 404 else Code.INVALID_FIELD
-            raise ApiError(code, str(detail or ""))
-        raise ApiError(Code.NO_MARKET_DATA, headers={"Retry-After": "1"})
-
-    async def forward(self, path: str, query: Mapping[str, str]) -> web.Response:
-        """The same as the answer to a client."""
-        status, body = await self.get(path, query)
-        if status != 200:
-            await self._refuse(status, body)
-        return web.Response(body=body, content_type="application/json")
-
-    async def _refuse(self, status: int, body: bytes) -> None:
-        try:
-            found = _decode(body)
-        except msgspec.DecodeError:
-            found = {}
-        detail = found.get("error") or found.get("detail") if isinstance(found, dict) else None
-        if status == 404:
-            raise ApiError(Code.NOT_FOUND, str(detail or ""))
-        if status in (400, 422):
-            raise ApiError(Code.INVALID_FIELD, str(detail or ""))
-        raise ApiError(Code.NO_MARKET_DATA, headers={"Retry-After": "1"})
+        """An answer as plain values. Raises ApiError."""
+        return _decode(await self.get(path, query))
 
     # --- ticks ---
 
@@ -141,6 +135,7 @@ class MarketData:
             self._wanted[topic] = count
         else:
             self.newest.pop(topic, None)
+            self._confirmed.discard(topic)
             self._changed.set()
 
     async def _follow(self) -> None:
@@ -163,41 +158,50 @@ class MarketData:
             max_msg_size=_MESSAGE_BYTES_MAX,
             timeout=aiohttp.ClientWSTimeout(ws_close=1.0),
         ) as socket:
-            telling = asyncio.create_task(self._tell(socket))
+            self._confirmed = set()
+            subscribing = asyncio.create_task(self._subscribe(socket))
             try:
                 async for message in socket:
                     if message.type == aiohttp.WSMsgType.TEXT:
                         self._take(message.data.encode())
             finally:
-                telling.cancel()
+                subscribing.cancel()
                 with contextlib.suppress(asyncio.CancelledError, ConnectionError):
-                    await telling
+                    await subscribing
 
-    async def _tell(self, socket: aiohttp.ClientWebSocketResponse) -> None:
-        """Say what is wanted, now and after each change."""
-        said: set[Topic] = set()
+    async def _subscribe(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+        """Keep the subscriptions equal to the wanted topics. The market-data process refuses an
+        instrument until the feed has named it, so refused topics are requested again."""
+        sent: set[Topic] = set()
         while True:
             self._changed.clear()
             wanted = set(self._wanted)
-            for action, topics in (("unsubscribe", said - wanted), ("subscribe", wanted - said)):
-                if topics:
-                    symbols = sorted(symbol for kind, symbol in topics if kind == "TICK")
-                    books = sorted(symbol for kind, symbol in topics if kind == "BOOK")
-                    request = {"action": action, "symbols": symbols, "books": books}
-                    await socket.send_str(_encode(request).decode())
-            said = wanted
-            await self._changed.wait()
+            await _send(socket, "unsubscribe", sent - wanted)
+            await _send(socket, "subscribe", wanted - self._confirmed)
+            sent = wanted
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_SUBSCRIBE_AGAIN_S):
+                    await self._changed.wait()
 
     def _take(self, data: bytes) -> None:
-        try:
-            tick = msgspec.json.decode(data, type=Tick)
-        except msgspec.DecodeError:
-            return
+        tick = _read_tick(data)
         if tick.type in ("TICK", "BOOK"):
             topic = (tick.type, tick.symbol)
             if topic in self._wanted:
+                self._confirmed.add(topic)
                 self.newest[topic] = data
-            for tell in self.listeners:
-                tell(topic, data)
+                for listener in self.listeners:
+                    listener(topic, data)
         elif tick.type == "ERROR":
             _of_ticks.warning("ticks of %s: %s", self._base, data[:200])
+
+
+async def _send(socket: aiohttp.ClientWebSocketResponse, action: str, topics: set[Topic]) -> None:
+    ordered = sorted(topics)
+    for start in range(0, len(ordered), _TOPICS_PER_REQUEST):
+        part = ordered[start : start + _TOPICS_PER_REQUEST]
+        symbols = [symbol for kind, symbol in part if kind == "TICK"]
+        books = [symbol for kind, symbol in part if kind == "BOOK"]
+        await socket.send_str(
+            _encode({"action": action, "symbols": symbols, "books": books}).decode()
+        )

@@ -9,11 +9,17 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.web.endpoint import JSON, PROBLEM_JSON, Access, Call, Route
-from gateway.web.errors import TITLES, Problem, status_of
+from gateway.web.endpoint import FORM, JSON, PROBLEM_JSON, Access, Call, Route
+from gateway.web.errors import Problem
 
 _REFERENCE: Final = "#/components/schemas/{name}"
 _PATH_PARAMETER: Final = re.compile(r"{(\w+)}")
+_TAGS: Final = {
+    **dict.fromkeys(("orders", "stream"), "Orders"),
+    **dict.fromkeys(("portfolio", "account", "positions"), "Account"),
+    **dict.fromkeys(("login", "logout", "me", "oauth2"), "Authentication"),
+}
+"""The section of the reference, by the first part of a path after its version."""
 _SECURITY: Final[list[dict[str, list[str]]]] = [
     {"keyId": [], "keySecret": []},
     {"token": []},
@@ -35,7 +41,9 @@ def openapi(title: str, routes: Sequence[Route]) -> dict[str, Any]:
     paths: dict[str, Any] = {}
     for route in routes:
         operations = paths.setdefault(route.path, {})
-        operations[route.method.lower()] = _operation(route, by_kind, components)
+        operations[route.method.lower()] = operation = _operation(route, by_kind, components)
+        if route.method == "POST" and (links := _links(route, routes)):
+            operation["responses"][str(route.status)]["links"] = links
     for route in routes:  # parameters are listed one by one
         if route.query is not None:
             components.pop(route.query.__name__, None)
@@ -52,20 +60,19 @@ def openapi(title: str, routes: Sequence[Route]) -> dict[str, Any]:
 
 
 def _operation(route: Route, schemas: dict[str, Any], components: dict[str, Any]) -> dict[str, Any]:
-    problem = {PROBLEM_JSON: {"schema": schemas[repr(Problem)]}}
-    answer: dict[str, Any] = {"description": HTTPStatus(route.status).phrase}
-    if route.answer is not None:
-        answer["content"] = {JSON: {"schema": schemas[repr(route.answer)]}}
-    name = f"{route.method}{route.path}"
+    problem = {PROBLEM_JSON: _schema(Problem, schemas)}
+    content = {} if route.answer is None else {"content": {JSON: _schema(route.answer, schemas)}}
+    successes = {route.status: HTTPStatus(route.status).phrase} | route.other_statuses
+    subject = re.split("[/:]", re.sub("^/v[12]", "", route.path))[1]
     found: dict[str, Any] = {
         "summary": route.summary,
-        "operationId": re.sub(r"\W+", "_", name).strip("_"),
+        "tags": [_TAGS.get(subject, "Market")],
+        "operationId": _operation_id(route),
         "responses": {
-            str(route.status): answer,
+            **{str(status): {"description": text} | content for status, text in successes.items()},
             **{
                 str(status): {"description": HTTPStatus(status).phrase, "content": problem}
-                for status in sorted({status_of(code) for code in TITLES})
-                if status != route.status
+                for status in _errors_of(route)
             },
         },
     }
@@ -76,17 +83,60 @@ def _operation(route: Route, schemas: dict[str, Any], components: dict[str, Any]
     if route.query is not None:
         schema = components[route.query.__name__]
         parameters += [
-            {"name": each, "in": "query", "schema": kind, "required": each in schema["required"]}
+            {
+                "name": each,
+                "in": "query",
+                "schema": _without_null(kind),
+                "required": each in schema["required"],
+            }
             for each, kind in schema["properties"].items()
         ]
+    # aiohttp refuses invalid HTTP, such as a request line above 8,190 bytes, before any route.
+    found["responses"]["400"] = {
+        "description": "Bad Request",
+        "content": problem | {"text/plain": {"schema": {"type": "string"}}},
+    }
     if parameters:
         found["parameters"] = parameters
     if route.body is not None:
-        content = {JSON: {"schema": schemas[repr(route.body)]}}
-        found["requestBody"] = {"required": True, "content": content}
+        body = {FORM if route.is_form else JSON: _schema(route.body, schemas)}
+        found["requestBody"] = {"required": True, "content": body}
     if route.access is not Access.PUBLIC:
         found["security"] = _SECURITY
     return found
+
+
+def _operation_id(route: Route) -> str:
+    return re.sub(r"\W+", "_", f"{route.method}{route.path}").strip("_")
+
+
+def _links(creating: Route, routes: Sequence[Route]) -> dict[str, Any]:
+    """Links from the answer of POST /orders to the routes that take the id of an order."""
+    field = "orderId" if creating.is_of("v1") else "id"
+    return {
+        _operation_id(route): {
+            "operationId": _operation_id(route),
+            "parameters": {_PATH_PARAMETER.findall(route.path)[0]: f"$response.body#/{field}"},
+        }
+        for route in routes
+        if route.path.startswith(f"{creating.path}/{{")
+    }
+
+
+def _schema(kind: Any, schemas: dict[str, Any]) -> dict[str, Any]:
+    return {"schema": schemas[repr(kind)]}
+
+
+def _errors_of(route: Route) -> list[int]:
+    """The statuses with which a route can refuse a request."""
+    of_body = () if route.body is None else (408, 413)
+    return sorted((401, 403, 404, 422, 429, 503, *of_body))
+
+
+def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
+    """A query has no null: an optional parameter is left out."""
+    kinds = [each for each in schema.get("anyOf", ()) if each != {"type": "null"}]
+    return kinds[0] if kinds else schema
 
 
 def definition(version: str, document: dict[str, Any]) -> Route:

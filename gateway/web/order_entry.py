@@ -1,4 +1,4 @@
-"""The web gateway towards the cluster: commands out, events in, and who waits for what.
+"""The web gateway towards the cluster: it sends commands and matches events to requests.
 
 A request is answered when all events of its command have arrived, so an answer has the fills, and
 no order is ever in doubt: the command waits through a failover, and is sent again under its number.
@@ -21,7 +21,7 @@ from gateway.process import CommandQueue
 from gateway.web.counters import Counters
 from gateway.web.errors import ApiError, Code
 from gateway.web.journal import Journal, Row
-from gateway.web.orders import Order, Orders
+from gateway.web.orders import DAY_STARTED, Order, Orders
 from gateway.web.settings import WebGatewaySettings
 from oms.commands import Command, CommandKind, QueryUsers
 from oms.events import Event, EventKind
@@ -29,11 +29,11 @@ from oms.events.users import TO_WEB_GATEWAYS, UserRole
 from oms.state.users import User, Users, web_session
 
 PATIENCE_S: Final = 10.0
-"""A client that has not heard of its order by then is told so: nobody leads the exchange."""
+"""After this time without an answer, which means without a leader, `/v1` answers PENDING."""
 _USERS_REPORTED: Final = int(EventKind.USERS_REPORTED)
 _QUERY_USERS: Final = int(CommandKind.QUERY_USERS)
 _NAME: Final = 2
-"""Place of what names the request in each event that answers one."""
+"""Index of the request's name in each event that answers one."""
 
 logger = logging.getLogger(__name__)
 
@@ -46,12 +46,24 @@ class Change(NamedTuple):
 
 
 class Request:
-    """A command on its way. `events` are those that bear its name. It has an answer some day,
-    whoever waits for it."""
+    """A command that waits for its answer. `events` are the events with its name."""
 
-    __slots__ = ("done_seq", "events", "future", "is_patient", "last_kind", "number", "sent_s")
+    __slots__ = (
+        "done_seq",
+        "events",
+        "future",
+        "is_patient",
+        "key",
+        "last_kind",
+        "number",
+        "sent_s",
+    )
 
-    def __init__(self, future: asyncio.Future[bool], last_kind: int, *, is_patient: bool) -> None:
+    def __init__(
+        self, key: tuple[str, str], future: asyncio.Future[bool], last_kind: int, is_patient: bool
+    ) -> None:
+        self.key = key
+        """Session and name."""
         self.future = future
         self.events: list[tuple[int, Event]] = []
         self.last_kind = last_kind
@@ -65,7 +77,7 @@ class Request:
     async def answered(self) -> bool:
         """Return True when all events of the command are here; False after PATIENCE_S, unless the
         request is patient."""
-        return await asyncio.shield(self.future)
+        return await self.future
 
 
 class WebOrderEntry:
@@ -81,16 +93,17 @@ class WebOrderEntry:
         """`follow` takes the sessions whose events are wanted from now on, when they change."""
         self.settings = settings
         self.users = users
-        self.orders = Orders()
+        self.orders = Orders(journal.last_seq)
         self.journal = journal
         self.counters = Counters()
         self.last_seq = journal.last_seq
         self.on_changes: list[Callable[[list[Change]], None]] = []
-        """Told of the changes of each batch."""
+        """Called with the changes of each batch."""
         self.on_users: list[Callable[[User], None]] = []
-        """Told of a user who has changed."""
+        """Called with a user who has changed."""
         self.on_tick: list[Callable[[], None]] = []
         """Called about ten times a second."""
+        self._loop = asyncio.get_running_loop()
         self._follow = follow
         self._requests: dict[tuple[str, str], Request] = {}
         self._unanswered: deque[Request] = deque()
@@ -118,7 +131,7 @@ class WebOrderEntry:
             self.owners.append(name)
         return True
 
-    # --- what every gateway process asks of its order entry (gateway/process.py) ---
+    # --- the OrderEntry protocol of gateway/process.py ---
 
     @property
     def from_event_seq(self) -> int:
@@ -127,7 +140,7 @@ class WebOrderEntry:
 
     @property
     def queue_capacity(self) -> int:
-        """What the command queue must hold."""
+        """The capacity that the command queue needs."""
         return self.settings.max_pending
 
     def attach(self, queue: CommandQueue) -> None:
@@ -135,7 +148,7 @@ class WebOrderEntry:
         self._queue = queue
 
     def close_left_open(self) -> None:
-        """Ask for the users; who starts waits for the answer, and so has seen all before it."""
+        """Query the users. The start waits for the answer, which follows all earlier events."""
         assert self._queue is not None, "attach() comes first"
         self._queue.submit(QueryUsers(_QUERY_USERS, TO_WEB_GATEWAYS, secrets.token_hex(8)))
 
@@ -152,12 +165,14 @@ class WebOrderEntry:
             if event[0] == _USERS_REPORTED:
                 self._users_reported(event)
                 continue
+            if event[0] == DAY_STARTED:
+                journal.day_seq = seq
             request = requests.get((event[1], event[_NAME])) if len(event) > _NAME else None
             if request is not None:
                 request.events.append((seq, event))
                 if event[0] == request.last_kind and request in self._later:
                     self._later.discard(request)
-                    _resolve(request)
+                    self._resolve(request)
             order = apply(seq, batch.time_ns, event)
             if order is not None:
                 account = self.orders.account_of[event[1]]
@@ -167,8 +182,8 @@ class WebOrderEntry:
         self.last_seq = max(self.last_seq, batch.last_event_seq)
         journal.passed(batch.last_event_seq)
         if changes:
-            for tell in self.on_changes:
-                tell(changes)
+            for listener in self.on_changes:
+                listener(changes)
         unanswered = self._unanswered
         while unanswered and unanswered[0].number <= batch.answered:
             request = unanswered.popleft()
@@ -176,7 +191,7 @@ class WebOrderEntry:
             if request.last_kind and all(e[0] != request.last_kind for _, e in request.events):
                 self._later.add(request)
             else:
-                _resolve(request)
+                self._resolve(request)
 
     def on_time(self) -> None:
         """Write to the journal, and give up orders that have waited for too long."""
@@ -192,19 +207,25 @@ class WebOrderEntry:
             tick()
 
     def _give_up(self) -> None:
-        """Let nobody wait for too long who does not want to. The commands stay on their way."""
+        """End the wait of impatient requests after PATIENCE_S. Their commands stay queued."""
         since_s = time.monotonic() - PATIENCE_S
         for request in self._unanswered:
             if request.sent_s > since_s:
                 return
-            if not request.is_patient and not request.future.done():
-                request.future.set_result(False)
+            if not request.is_patient:
+                self._resolve(request, is_answered=False)
+
+    def _resolve(self, request: Request, *, is_answered: bool = True) -> None:
+        if self._requests.get(request.key) is request:
+            del self._requests[request.key]
+        if not request.future.done():
+            request.future.set_result(is_answered)
 
     def log_out_all(self, text: str) -> None:
         """Connections end with the HTTP server."""
 
     def abandon(self) -> None:
-        """Something went wrong: be like a killed process from now on."""
+        """After a failure: write and answer nothing more."""
         self._is_abandoned = True
         self.journal.abandon()
 
@@ -221,7 +242,7 @@ class WebOrderEntry:
         raise Refused(f"{name} has no message numbers: events are numbered by the exchange")
 
     def session_facts(self) -> list[dict[str, Any]]:
-        """What /sessions shows: the web session of each account."""
+        """The rows of /sessions: the web session of each account."""
         return [
             {"session": web_session(name), "account": name, "orders": len(account.orders)}
             for name, account in self.orders.accounts.items()
@@ -247,9 +268,7 @@ class WebOrderEntry:
         assert self._queue is not None, "attach() comes first"
         key = (command[1], name)
         assert key not in self._requests, f"{name} is under way already"
-        request = Request(
-            asyncio.get_running_loop().create_future(), last_kind, is_patient=is_patient
-        )
+        request = Request(key, self._loop.create_future(), last_kind, is_patient)
         try:
             if self._outage.is_long:
                 raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"})
@@ -258,7 +277,6 @@ class WebOrderEntry:
             raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"}) from error
         self._requests[key] = request
         self._unanswered.append(request)
-        request.future.add_done_callback(lambda _: self._requests.pop(key, None))
         return request
 
     # --- users ---
@@ -271,12 +289,7 @@ class WebOrderEntry:
             self.users.put(user)
             is_new |= bool(account) and role != UserRole.NOBODY and self._know_account(account)
             if before != user:
-                for tell in self.on_users:
-                    tell(user)
+                for listener in self.on_users:
+                    listener(user)
         if is_new:
             self._follow(self.owners)
-
-
-def _resolve(request: Request) -> None:
-    if not request.future.done():
-        request.future.set_result(True)

@@ -97,7 +97,7 @@ class Order:
 
     @property
     def order_id(self) -> str:
-        """What clients call it."""
+        """The `orderId` of the API."""
         key = self.key
         return str(key) if key > 0 else f"R{-key}"
 
@@ -187,14 +187,16 @@ class Account:
 class Orders:
     """Orders of all accounts that have users."""
 
-    def __init__(self, closed_max: int = CLOSED_ORDERS_MAX) -> None:
+    def __init__(self, forgotten_seq: int = 0, closed_max: int = CLOSED_ORDERS_MAX) -> None:
         self.accounts: dict[str, Account] = {}
         self.account_of: dict[str, str] = {}
-        """By session; events of other sessions are nobody's here."""
+        """By session; events of other sessions are ignored."""
         self._closed_max = closed_max
         self._names: dict[str, dict[str, Order]] = {}
         """By session and name: a name is used once in a trading day."""
         self._closed: deque[tuple[Account, Order]] = deque()
+        self.forgotten_seq = forgotten_seq
+        """Orders that were closed by an event up to this one may be missing from memory."""
 
     def account(self, name: str) -> Account:
         """The orders of an account."""
@@ -224,6 +226,8 @@ class Orders:
         if order is None:
             order = Order(seq, time_ns, event)
             order.apply(seq, time_ns, event)
+            if kind == BUSTED and not order.is_open:
+                return order  # only the journal has the earlier events of this order
             self.add(order)
         else:
             order.apply(seq, time_ns, event)
@@ -252,7 +256,8 @@ class Orders:
         self._closed.append((account, order))
         if len(self._closed) > self._closed_max:
             account, order = self._closed.popleft()
-            # Busts tell of an order again after its end, and so it is in the queue twice.
+            self.forgotten_seq = max(self.forgotten_seq, order.seq)
+            # A bust reports a closed order again, which puts it into the queue twice.
             if account.orders.pop(order.key, None) is None:
                 return
             for seq in (order.version_seq, *(version.seq for version in order.earlier)):

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Hashable
+from collections import Counter, deque
+from collections.abc import Hashable, Iterator
+from contextlib import contextmanager
+from functools import lru_cache
 from typing import Final
 
 from cluster.http_library import aiohttp, web
@@ -17,38 +19,75 @@ TOO_SLOW: Final = 4408
 LOGIN_ENDED: Final = 4401
 _CLOSE_S: Final = 1.0
 _REASON_BYTES_MAX: Final = 120
+_READERS_PER_TURN: Final = 20
+_TURN_S: Final = 0.001
 
 
-class _Frames:
-    """Frames of a server (RFC 6455, 5.2). They have no mask, so all readers get the same bytes."""
-
-    def __init__(self) -> None:
-        self._message = b""
-        self._frame = b""
-        self._opcode = 0
-
-    def frame(self, message: bytes, opcode: int) -> bytes:
-        """A message as one frame. That of the last one is remembered: it may be for many."""
-        if message is not self._message or opcode != self._opcode:
-            length = len(message)
-            if length < 126:
-                head = bytes((0x80 | opcode, length))
-            elif length < 1 << 16:
-                head = bytes((0x80 | opcode, 126)) + length.to_bytes(2, "big")
-            else:
-                head = bytes((0x80 | opcode, 127)) + length.to_bytes(8, "big")
-            self._message, self._opcode, self._frame = message, opcode, head + message
-        return self._frame
-
-
-_frame: Final = _Frames().frame
+@lru_cache(maxsize=256)
+def _frame(message: bytes, opcode: int) -> bytes:
+    """A message as a server's frame (RFC 6455, 5.2). It has no mask, so all readers share it."""
+    length = len(message)
+    if length < 126:
+        head = bytes((0x80 | opcode, length))
+    elif length < 1 << 16:
+        head = bytes((0x80 | opcode, 126)) + length.to_bytes(2, "big")
+    else:
+        head = bytes((0x80 | opcode, 127)) + length.to_bytes(8, "big")
+    return head + message
 
 
 def new_socket() -> web.WebSocketResponse:
-    """A WebSocket whose other end is asked now and then whether it is there."""
+    """A WebSocket that pings its peer every 30 s."""
     return web.WebSocketResponse(
         compress=False, max_msg_size=REQUEST_BYTES_MAX, heartbeat=30, timeout=_CLOSE_S
     )
+
+
+class Pacer:
+    """Writes the states of readers in short turns, with pauses in which the gateway serves orders.
+
+    One write takes about 10 us, so a tick for 1,000 readers at once would delay orders by 10 ms."""
+
+    def __init__(self) -> None:
+        self._waiting: deque[Reader] = deque()
+
+    def add(self, reader: Reader) -> None:
+        """Call `write_states` of a reader soon."""
+        if not self._waiting:
+            asyncio.get_running_loop().call_soon(self._turn)
+        self._waiting.append(reader)
+
+    def _turn(self) -> None:
+        waiting = self._waiting
+        for _ in range(min(_READERS_PER_TURN, len(waiting))):
+            waiting.popleft().write_states()
+        if waiting:
+            asyncio.get_running_loop().call_later(_TURN_S, self._turn)
+
+
+class StreamLimit:
+    """Counts the open WebSockets of each key or login, over all interfaces."""
+
+    def __init__(self, per_key: int) -> None:
+        self.refusal = f"{per_key} streams are open with this key: close one of them first"
+        self._per_key = per_key
+        self._open: Counter[str] = Counter()
+
+    def is_reached(self, identity: Identity) -> bool:
+        """Whether another stream must be refused."""
+        return self._open[identity.rate_key] >= self._per_key
+
+    @contextmanager
+    def counting(self, identity: Identity) -> Iterator[None]:
+        """Count a stream while it is open."""
+        key = identity.rate_key
+        self._open[key] += 1
+        try:
+            yield
+        finally:
+            self._open[key] -= 1
+            if not self._open[key]:
+                del self._open[key]
 
 
 class Reader:
@@ -60,11 +99,13 @@ class Reader:
         socket: web.WebSocketResponse,
         transport: asyncio.Transport | None,
         identity: Identity,
+        pacer: Pacer,
         *,
         is_binary: bool = False,
     ) -> None:
         """`transport` is that of the socket; None: it is gone already."""
         self._transport = transport
+        self._pacer = pacer
         self.socket = socket
         self.identity = identity
         self.last_sequence = 0
@@ -85,7 +126,8 @@ class Reader:
         """Send a message; `sequence` is the number of its event, if it has one."""
         if self._closing is not None:
             return
-        if self._write_now(message):
+        if self._transport is not None and self._keeps_up(self._transport):
+            self._transport.write(_frame(message, self._opcode))
             self.last_sequence = sequence or self.last_sequence
             return
         self._events.append((sequence, message))
@@ -98,25 +140,31 @@ class Reader:
 
     def put_state(self, key: Hashable, message: bytes) -> None:
         """Send a message soon, instead of an older one with the same key."""
-        if self._closing is None and not self._write_now(message):
+        if self._closing is None:
+            if not self._states:
+                self._pacer.add(self)
             self._states[key] = message
-            self._wake.set()
 
-    def _write_now(self, message: bytes) -> bool:
-        """Write a message at once if nothing waits before it and the reader keeps up. It takes a
-        tenth of the time of the task, and there may be thousands of readers."""
-        transport = self._transport
-        if self._is_sending or self._events or self._states:
-            return False
-        if transport is None or transport.is_closing():
-            return False
-        if transport.get_write_buffer_size() > _WRITTEN_AHEAD_BYTES:
-            return False
-        transport.write(_frame(message, self._opcode))
-        return True
+    def write_states(self) -> None:
+        """Write all waiting states with one system call, or leave them to the task."""
+        transport, opcode = self._transport, self._opcode
+        if transport is None or not self._keeps_up(transport):
+            self._wake.set()
+        elif self._states:
+            transport.write(b"".join([_frame(each, opcode) for each in self._states.values()]))
+            self._states.clear()
+
+    def _keeps_up(self, transport: asyncio.Transport) -> bool:
+        """Whether a message may be written at once, which costs a tenth of a turn of the task."""
+        return not (
+            self._is_sending
+            or self._events
+            or transport.is_closing()
+            or transport.get_write_buffer_size() > _WRITTEN_AHEAD_BYTES
+        )
 
     def forget_state(self, key: Hashable) -> None:
-        """Do not send what waits under a key."""
+        """Drop the unsent state with this key."""
         self._states.pop(key, None)
 
     async def level(self) -> None:
@@ -133,7 +181,7 @@ class Reader:
             self._task.cancel()  # it may wait for the socket
 
     async def end(self) -> None:
-        """The connection has ended, or is to end as close() said."""
+        """Stop the task, after the connection has ended or close() was called."""
         self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)
 
@@ -148,15 +196,15 @@ class Reader:
                 while events:
                     sequence, message = events.popleft()
                     self._bytes -= len(message)
-                    await send(message, self._opcode)
                     self.last_sequence = sequence or self.last_sequence
+                    await send(message, self._opcode)  # writes first, then waits for room
                 self._level.set()
                 if self._states:
                     states, self._states = self._states, {}
                     for message in states.values():
                         await send(message, self._opcode)
         except (OSError, aiohttp.ClientError):
-            return  # it has left: whoever reads from the socket notices
+            return  # the peer has left, which ends the handler that reads the socket
         except asyncio.CancelledError:
             if self._closing is None:
                 raise

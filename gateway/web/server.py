@@ -1,8 +1,9 @@
-"""The web gateway process: REST and WebSocket on one port, in what every gateway process is."""
+"""The web gateway process: REST and WebSocket on one port."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import secrets
 import time
 from typing import Any, Final, Protocol, cast
@@ -21,6 +22,7 @@ from gateway.web.alpaca import orders as alpaca_orders
 from gateway.web.alpaca.streams import DataStream, TradeUpdates
 from gateway.web.authentication import Authentication
 from gateway.web.endpoint import BODY_BYTES_MAX, Call, Endpoints, Route, errors_as_problems
+from gateway.web.errors import ApiError
 from gateway.web.instruments import Instruments
 from gateway.web.journal import Journal
 from gateway.web.market_data import MarketData
@@ -28,6 +30,7 @@ from gateway.web.openapi import definition, openapi
 from gateway.web.order_entry import WebOrderEntry
 from gateway.web.page.status import ExchangeStatus
 from gateway.web.rate_limit import RateLimit
+from gateway.web.readers import Pacer, StreamLimit
 from gateway.web.settings import WebGatewaySettings
 from gateway.web.site import Site
 from gateway.web.tokens import Tokens, read_or_make_key
@@ -60,7 +63,7 @@ class WebCluster(Cluster, Protocol):
     """The part of ClusterClient that only a web gateway needs."""
 
     def follow(self, owners: list[str]) -> None:
-        """Hear of these sessions from the next event on."""
+        """Receive the events of these sessions from the next event on."""
 
     @property
     def leader_id(self) -> int | None:
@@ -87,6 +90,7 @@ class WebGateway(GatewayProcess):
         self.settings = settings
         self._users = Users()
         self._metrics = GatewayMetrics("exchange_web")
+        self._instruments = Instruments(self._configuration)
         self._entry: WebOrderEntry
         self._site: HttpServer
         self._market_data: MarketData
@@ -113,12 +117,14 @@ class WebGateway(GatewayProcess):
         return self._site.connection()
 
     async def start(self) -> None:
-        """Ask who the users are, which says whose events are wanted, and start."""
+        """Read the users, whose accounts determine the sessions to follow, and start."""
         await self._read_users()
         await super().start()
         self._status = ExchangeStatus(self._web_cluster, [*self.settings.nodes], self._feed)
         self._watching = asyncio.create_task(self._status.watch())
         self._watching.add_done_callback(report_failure)
+        with contextlib.suppress(ApiError):  # subscriptions then work while no node leads
+            await self._instruments.all()
 
     async def _read_users(self) -> None:
         answered = asyncio.get_running_loop().create_future()
@@ -156,16 +162,13 @@ class WebGateway(GatewayProcess):
         tokens = Tokens(read_or_make_key(settings.token_key))
         self._authentication = Authentication(self._users, tokens, passwords)
         self._market_data = MarketData(settings.marketdata)
+        limit, pacer = StreamLimit(settings.max_streams_per_key), Pacer()
         self._stream = Stream(
-            entry,
-            self._authentication,
-            self._market_data,
-            entry.counters,
-            settings.max_streams_per_key,
+            entry, self._authentication, self._market_data, self._instruments, limit, pacer
         )
-        self._trade_updates = TradeUpdates(entry, self._authentication, entry.counters)
+        self._trade_updates = TradeUpdates(entry, self._authentication, limit, pacer)
         self._data_stream = DataStream(
-            self._market_data, self._authentication, entry, entry.counters
+            self._market_data, self._authentication, entry, self._instruments, limit, pacer
         )
         entry.on_tick += [self._authentication.on_time, self._stream.on_time]
         gauges = {"event_seq": Gauge("Number of the last event", lambda: entry.last_seq)}
@@ -197,14 +200,20 @@ class WebGateway(GatewayProcess):
 
     def _routes(self) -> list[Route]:
         trading = Trading(self._entry)
-        instruments = Instruments(self._configuration)
+        instruments = self._instruments
         is_secure = self.settings.tls is not None
         return [
             *OrderHandlers(trading).routes(),
             *AccountHandlers(self._entry, self._authentication, is_secure=is_secure).routes(),
             *MarketHandlers(self._market_data, instruments).routes(),
             *self._stream.routes(),
-            Route("GET", "/v1/status", self._show_status, "Show the state of the exchange"),
+            Route(
+                "GET",
+                "/v1/status",
+                self._show_status,
+                "Show the state of the exchange",
+                answer=dict[str, Any],
+            ),
             *alpaca_orders.OrderHandlers(trading).routes(),
             *alpaca_account.AccountHandlers(trading, instruments).routes(),
             *alpaca_market.MarketHandlers(

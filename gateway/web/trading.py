@@ -1,4 +1,4 @@
-"""What both interfaces do with orders: enter, cancel and replace them, and answer copies."""
+"""Order handling that both interfaces share: enter, cancel, replace, and answer retries."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from gateway.web.order_entry import Request, WebOrderEntry
 from gateway.web.orders import (
     ACCEPTED,
     CL_ORD_ID,
+    ORDER_ID,
     ORDER_TYPE,
     PRICE,
     QUANTITY,
@@ -22,6 +23,7 @@ from gateway.web.orders import (
     Order,
     order_of,
 )
+from matching.types import Side
 from oms.commands import CommandKind
 from oms.events import Event, EventKind, RejectReason
 from oms.state.users import web_session
@@ -36,7 +38,7 @@ _ORDERS_CANCELED: Final = int(EventKind.ORDERS_CANCELED)
 _DUPLICATE: Final = int(RejectReason.DUPLICATE_CL_ORD_ID)
 
 
-class Wish(NamedTuple):
+class OrderRequest(NamedTuple):
     """An order as a client wants it, in the integers of the exchange."""
 
     symbol: str
@@ -46,10 +48,12 @@ class Wish(NamedTuple):
     quantity: int
     price: int
     terms: Terms = NO_TERMS
+    is_any_sale: bool = False
+    """The gateway has chosen between SELL and SELL_SHORT, and may choose otherwise for a retry."""
 
 
 class Entered(NamedTuple):
-    """What became of a Wish. `order` is None while the exchange has not answered."""
+    """The result of entering an order. `order` is None while the exchange has not answered."""
 
     order: Order | None
     name: str
@@ -63,7 +67,7 @@ class Trading:
         self.entry = entry
 
     async def enter(
-        self, account: str, wish: Wish, name: str | None, *, is_patient: bool = True
+        self, account: str, wanted: OrderRequest, name: str | None, *, is_patient: bool = True
     ) -> Entered:
         """Enter an order, or find the one that a copy of this request has entered. Without patience
         it may return before the exchange has answered. Raises ApiError when the exchange refuses
@@ -74,7 +78,7 @@ class Trading:
         known = self.entry.orders.named(session, name)
         under_way = self.entry.under_way(session, name)
         if known is None and under_way is None:
-            command = _enter_command(session, name, wish)
+            command = _enter_command(session, name, wanted)
             request = self.entry.send(command, name, is_patient=is_patient)
             if not await request.answered():
                 return Entered(None, name, is_new=True)
@@ -91,9 +95,11 @@ class Trading:
                 known = await self._older_order(account, refusal)
         elif known is None and under_way is not None:
             if not await under_way.answered():
+                if is_patient:  # the first request has given up, and this one must not
+                    return await self.enter(account, wanted, name)
                 return Entered(None, name, is_new=False)
-            known = self.entry.orders.named(session, name)
-        if known is None or not _is_same(wish, known.first):
+            known = await self.named(account, name)
+        if known is None or not _is_same(wanted, known.first):
             raise ApiError(
                 Code.NAME_USED,
                 f"clientOrderId {name} was used today for another request: choose another one",
@@ -182,6 +188,16 @@ class Trading:
         rows = await self.entry.journal.rejection(account, refusal[CL_ORD_ID])
         return order_of([(row.seq, row.time_ns, row.event) for row in rows]) if rows else None
 
+    async def named(self, account: str, name: str) -> Order | None:
+        """The order that has this clientOrderId today, from memory or from the journal."""
+        session, orders = web_session(account), self.entry.orders
+        known = orders.named(session, name)
+        if known is not None or orders.forgotten_seq <= self.entry.journal.day_seq:
+            return known
+        rows = await self.entry.journal.named(account, session, name, orders.forgotten_seq)
+        found = await self.find(account, rows[0].event[ORDER_ID] or -rows[0].seq) if rows else None
+        return found if found is not None and found.client_id == name else None
+
     async def find(self, account: str, key: int) -> Order | None:
         """An order of an account by its order_id, or by the event of its rejection, below 0."""
         known = self.entry.orders.account(account).orders.get(key)
@@ -199,21 +215,21 @@ def new_name() -> str:
     return secrets.token_hex(12)
 
 
-def _enter_command(session: str, name: str, wish: Wish) -> tuple[Any, ...]:
+def _enter_command(session: str, name: str, wanted: OrderRequest) -> tuple[Any, ...]:
     command = (
         _ENTER_ORDER,
         session,
         0,
         "",
         name,
-        wish.symbol,
-        wish.side,
-        wish.order_type,
-        wish.time_in_force,
-        wish.quantity,
-        wish.price,
+        wanted.symbol,
+        wanted.side,
+        wanted.order_type,
+        wanted.time_in_force,
+        wanted.quantity,
+        wanted.price,
     )
-    return command if wish.terms == NO_TERMS else (*command, tuple(wish.terms))
+    return command if wanted.terms == NO_TERMS else (*command, tuple(wanted.terms))
 
 
 def _duplicate(request: Request) -> Event | None:
@@ -224,9 +240,17 @@ def _duplicate(request: Request) -> Event | None:
     return None
 
 
-def _is_same(wish: Wish, first: Event) -> bool:
-    """Whether a request is a copy of the one that an order began with."""
-    asked = (wish.symbol, wish.side, wish.order_type, wish.time_in_force, wish.quantity, wish.price)
+def _is_same(wanted: OrderRequest, first: Event) -> bool:
+    """Whether a request is a copy of the one that entered the order."""
+    side = first[SIDE] if wanted.is_any_sale and first[SIDE] != Side.BUY else wanted.side
+    asked = (
+        wanted.symbol,
+        side,
+        wanted.order_type,
+        wanted.time_in_force,
+        wanted.quantity,
+        wanted.price,
+    )
     places = (SYMBOL, SIDE, ORDER_TYPE, TIME_IN_FORCE, QUANTITY, PRICE)
     if asked != tuple(first[place] for place in places):
         return False
@@ -235,9 +259,9 @@ def _is_same(wish: Wish, first: Event) -> bool:
     terms = (
         as_terms(tuple(first[TERMS_OF_ACCEPTED])) if len(first) > TERMS_OF_ACCEPTED else NO_TERMS
     )
-    if wish.terms.trail_amount and not wish.terms.stop_price:
-        terms = terms._replace(stop_price=0)  # the exchange has found the first one
-    return terms == wish.terms
+    if wanted.terms.trail_amount and not wanted.terms.stop_price:
+        terms = terms._replace(stop_price=0)  # the exchange has set the first stop price
+    return terms == wanted.terms
 
 
 def _living(order: Order) -> Order:

@@ -3,25 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterator
-from typing import Any
+from collections.abc import Iterator
 
 import pytest
 from operations_lab import OperationsLab, operations_lab
-from web_lab import TWO_GATEWAYS, Key, WebLab, web_lab
-
-
-class Site:
-    """An exchange with two web gateways, two traders and a viewer, driven from plain functions."""
-
-    def __init__(self, runner: asyncio.Runner, lab: WebLab, keys: list[Key]) -> None:
-        self._runner = runner
-        self.lab = lab
-        self.ann, self.bob, self.eve = keys
-
-    def run(self, work: Coroutine[Any, Any, Any]) -> Any:
-        """Run a coroutine on the loop of the exchange."""
-        return self._runner.run(work)
+from web_lab import TWO_GATEWAYS, Site, web_lab
 
 
 @pytest.fixture(scope="module")

@@ -8,8 +8,7 @@ import time
 from typing import Any
 
 import pytest
-from conftest import Site
-from web_lab import Reply
+from web_lab import Reply, Site
 
 from cluster.http_library import aiohttp
 
@@ -60,6 +59,7 @@ def text_of(**changes: str) -> bytes:
         {"symbol": '""'},
         {"symbol": '"TOOLONGASYMBOL"'},
         {"clientOrderId": '""'},
+        {"clientOrderId": '"a\\n"'},
         {"clientOrderId": '"a\\u0001b"'},
         {"clientOrderId": f'"{"x" * 65}"'},
         {"expireTime": '"tomorrow"', "timeInForce": '"GTD"'},
@@ -110,6 +110,8 @@ def test_what_is_no_order_is_refused(site: Site, body: bytes, status: int) -> No
         ("/v1/orders?limit=1e99", 422),
         ("/v1/orders?status=open", 422),
         ("/v1/orders?cursor=-1", 422),
+        ("/v1/orders?cursor=null", 422),
+        ("/v1/orders?symbol=AAPL&symbol=MSFT", 422),
         ("/v1/orders?cursor=" + "9" * 5_000, 422),
         ("/v1/orders?nonsense=1", 422),
         ("/v1/orders/0", 404),
@@ -125,6 +127,12 @@ def test_what_is_no_order_is_refused(site: Site, body: bytes, status: int) -> No
         ("/v2/account/activities?page_token=x", 422),
         ("/v2/stocks/bars?symbols=AAPL&timeframe=3Min", 422),
         ("/v2/calendar?start=soon", 422),
+        ("/v2/stocks/bars?symbols=../../status", 404),
+        ("/v2/stocks/bars?symbols=..", 404),
+        ("/v2/stocks/bars?symbols=AAPL&page_token=AAPL@x", 422),
+        ("/v1/quotes/NOPE", 404),
+        ("/v1/book/AAPL?depth=0", 422),
+        ("/v1/history/AAPL?intervall=1d", 422),
     ],
     ids=lambda value: str(value)[:40],
 )
@@ -162,8 +170,9 @@ def test_slow_clients_are_given_up_and_delay_nobody(site: Site) -> None:
         head = "".join(f"{name}: {value}\r\n" for name, value in site.ann.headers.items())
         request = f"POST /v1/orders HTTP/1.1\r\nHost: x\r\n{head}Content-Length: 900\r\n\r\n{{"
         slow = [await asyncio.open_connection(*address) for _ in range(50)]
-        for _, writer in slow:
-            writer.write(request.encode())
+        for number, (_, writer) in enumerate(slow):
+            path = ("/v1/orders", "/v2/orders", "/v1/login", "/oauth2/token")[number % 4]
+            writer.write(request.replace("/v1/orders", path).encode())
         begun_s = time.monotonic()
         answer = await site.lab.ask(site.ann, "POST", "/v1/orders", GOOD)
         assert (answer.status, time.monotonic() - begun_s < QUICK_S) == (201, True)
@@ -187,6 +196,7 @@ def test_the_rate_limit_says_when_to_come_back(site: Site) -> None:
         assert int(first.headers["X-RateLimit-Remaining"]) == 9_999
         assert int(first.headers["X-RateLimit-Limit"]) == 60_000
         assert abs(int(first.headers["X-RateLimit-Reset"]) - time.time()) < 10
+        assert "X-RateLimit-Remaining" in (await lab.ask(key, "GET", "/v1/quotes/AAPL")).headers
 
     site.run(run())
 
@@ -199,6 +209,10 @@ def test_too_many_streams_are_refused_and_end_none(site: Site) -> None:
         with pytest.raises(aiohttp.WSServerHandshakeError) as refusal:
             await lab.http.ws_connect(url, headers=headers)
         assert refusal.value.status == 429
+        async with lab.http.ws_connect(lab.url("/stream", 2)) as socket:
+            key = {"key": site.bob.key_id, "secret": site.bob.secret}
+            await socket.send_json({"action": "auth"} | key)
+            assert "10 streams are open" in (await socket.receive_json())["data"]["message"]
         for socket in open_ones:
             await socket.send_json({"action": "subscribe"})
             assert "SUBSCRIBED" in await socket.receive_str()

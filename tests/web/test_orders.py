@@ -7,7 +7,10 @@ import itertools
 from typing import Any
 
 import pytest
-from conftest import Site
+from web_lab import Site
+
+from harness.local import wait_for
+from harness.trading.fix_client import FixClient, new_order_single
 
 _names = itertools.count(1)
 
@@ -164,5 +167,26 @@ def test_lists_have_pages(site: Site) -> None:
             assert found == wanted
         assert (await lab.ask(bob, "DELETE", "/v1/orders?symbol=MSFT")).body == {"canceled": 6}
         assert (await lab.ask(bob, "DELETE", "/v1/orders?symbol=MSFT")).body == {"canceled": 0}
+
+    site.run(run())
+
+
+def test_an_order_over_fix_is_shown_and_cannot_be_canceled_here(site: Site) -> None:
+    async def run() -> None:
+        lab, ann = site.lab, site.ann
+        client = FixClient(lab.exchange.config.fix_address("CLIENT1"), "CLIENT1", lambda *_: None)
+        await client.start()
+        client.send("D", new_order_single("over-fix", "TSLA", "1", 30, "95.50"))
+
+        async def listed() -> Any:
+            return (await lab.ask(ann, "GET", "/v1/orders?status=OPEN&symbol=TSLA")).body["orders"]
+
+        (found,) = await wait_for(listed, "the order is listed", 30)
+        assert (found["session"], found["clientOrderId"]) == ("CLIENT1", "over-fix")
+        assert (found["quantity"], found["price"]) == (30, "95.50")
+        refused = await lab.ask(ann, "DELETE", f"/v1/orders/{found['orderId']}")
+        assert (refused.status, "CLIENT1" in refused.body["detail"]) == (403, True)
+        assert (await lab.ask(site.bob, "GET", f"/v1/orders/{found['orderId']}")).status == 404
+        await client.stop()
 
     site.run(run())

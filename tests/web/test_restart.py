@@ -1,4 +1,4 @@
-"""A gateway that was killed goes on as if nothing had been, and reads only what it has missed."""
+"""A killed gateway keeps its orders, names and streams. Its clients speak TLS."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any
 
 from web_lab import Key, WebLab, web_lab
 
+from exchange.certificates import make_certificates
 from exchange.http_client import is_ready
 from harness.local import wait_for
 
@@ -29,9 +30,20 @@ async def enter(lab: WebLab, key: Key, name: str, **fields: Any) -> Any:
 
 
 def test_orders_names_and_streams_survive_a_kill(tmp_path: Path) -> None:
+    make_certificates(tmp_path / "tls", ["localhost"])
+    certificate = {
+        "web.tls_certificate": f'"{tmp_path}/tls/localhost.pem"',
+        "web.tls_key": f'"{tmp_path}/tls/localhost.key"',
+    }
+
     async def run() -> None:
-        async with web_lab(tmp_path, tls=True) as lab:
+        async with web_lab(tmp_path, certificate, tls=True) as lab:
             ann = await lab.add_user("ann")
+            assert lab.url("").startswith("https://")
+            login = await lab.ask(
+                None, "POST", "/v1/login", {"user": "ann", "password": ann.password}
+            )
+            assert "; Secure" in login.headers["Set-Cookie"]
             path = "/v1/orders?limit=500"
             _, opened = await enter(lab, ann, "open")
             _, gone = await enter(lab, ann, "gone")
@@ -44,6 +56,12 @@ def test_orders_names_and_streams_survive_a_kill(tmp_path: Path) -> None:
             for _ in range(2):
                 await restart(lab)
                 assert (await lab.ask(ann, "GET", path)).body == before.body
+                for name, status in (("open", "OPEN"), ("gone", "CANCELLED"), ("bad", "REJECTED")):
+                    named = await lab.ask(ann, "GET", f"/v1/orders?clientOrderId={name}")
+                    assert [each["status"] for each in named.body["orders"]] == [status]
+                by_name = "/v2/orders:by_client_order_id?client_order_id="
+                assert (await lab.ask(ann, "GET", f"{by_name}gone")).body["status"] == "canceled"
+                assert (await lab.ask(ann, "GET", f"{by_name}gon")).status == 404
                 assert await enter(lab, ann, "open") == (200, opened)
                 status, again = await enter(lab, ann, "gone")
                 assert (status, again["status"]) == (200, "CANCELLED")

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
+from base64 import b64encode
 from pathlib import Path
 from typing import Any
 
-from conftest import Site
+from web_lab import Site
 
 from gateway.web.api_keys import digest_of
 from gateway.web.errors import TITLES, Code, status_of
@@ -45,6 +46,9 @@ def test_the_definitions_name_each_route_once(site: Site) -> None:
             operations = [each for path in document["paths"].values() for each in path.values()]
             ids = [each["operationId"] for each in operations]
             assert len(ids) == len(set(ids)) > 10
+            for each in operations:
+                status, answer = next(iter(each["responses"].items()))
+                assert "content" in answer or status in ("101", "204"), each["operationId"]
             assert all("/" + version in path or path[1] in "os" for path in document["paths"])
 
     site.run(run())
@@ -94,6 +98,12 @@ def test_a_token_stands_for_a_key_until_that_is_revoked(site: Site) -> None:
         token = (await lab.ask(None, "POST", "/oauth2/token", data=form)).body
         assert (token["token_type"], token["expires_in"]) == ("Bearer", 900)
         bearer = {"Authorization": f"Bearer {token['access_token']}"}
+        basic = b64encode(f"{made['key_id']}:{made['secret']}".encode()).decode()
+        grant, headers = {"grant_type": "client_credentials"}, {"Authorization": f"Basic {basic}"}
+        other = await lab.ask(None, "POST", "/oauth2/token", data=grant, headers=headers)
+        assert (other.status, other.headers["Cache-Control"]) == (200, "no-store")
+        large = await lab.ask(None, "POST", "/oauth2/token", data=form | {"x": "x" * 70_000})
+        assert (large.status, large.body["code"]) == (413, Code.TOO_LARGE)
         me = await lab.ask(None, "GET", "/v1/me", headers=bearer, gateway=2)
         assert (me.body["user"], me.status) == ("bob", 200)
         for changed in (bearer["Authorization"][:-2] + "xx", "Bearer ", "Bearer a.b.c"):

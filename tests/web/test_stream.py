@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from conftest import Site
-from web_lab import Key, WebLab
+from web_lab import Key, Site, WebLab
 
 from cluster.http_library import aiohttp
 
@@ -34,6 +34,20 @@ async def updates(socket: aiohttp.ClientWebSocketResponse, count: int) -> list[s
             if '"type":"ORDER_UPDATE"' in text:
                 found.append(text)
     return found
+
+
+async def next_of(socket: aiohttp.ClientWebSocketResponse, kind: str, **fields: Any) -> Any:
+    """The next message of a type that has these values."""
+    async with asyncio.timeout(20):
+        while True:
+            message = await socket.receive_json()
+            if message["type"] == kind and fields.items() <= message.items():
+                return message
+
+
+def digest(messages: list[str]) -> str:
+    """A hash over the bytes of a stream."""
+    return hashlib.sha256("\n".join(messages).encode()).hexdigest()
 
 
 async def trade(lab: WebLab, seller: Key, buyer: Key, price: str) -> None:
@@ -72,7 +86,7 @@ def test_a_reader_hears_nothing_twice_from_a_gateway_that_is_behind(site: Site) 
         lab, ann = site.lab, site.ann
         now = int((await lab.ask(ann, "GET", "/v1/me")).headers["Exchange-Sequence"])
         async with stream(lab, ann, {"orders": {}}) as steady:
-            await steady.receive_str()
+            await next_of(steady, "SUBSCRIBED")
             await trade(lab, site.bob, ann, "100.04")
             first = json.loads((await updates(steady, 2))[-1])["sequence"]
             ahead = {"orders": {"after": first + first - now}}  # where the next trade will end
@@ -103,7 +117,7 @@ def test_a_reader_misses_nothing_while_a_leader_is_killed(site: Site) -> None:
             return found
 
         async with stream(lab, ann, {"orders": {}}) as live:
-            await live.receive_str()
+            await next_of(live, "SUBSCRIBED")
             first = int((await lab.ask(ann, "GET", "/v1/me")).headers["Exchange-Sequence"])
             other = asyncio.create_task(restless(first))
             steady = asyncio.create_task(updates(live, 2 * rounds))
@@ -112,7 +126,11 @@ def test_a_reader_misses_nothing_while_a_leader_is_killed(site: Site) -> None:
                     leader = await lab.exchange.leader()
                     await lab.exchange.kill(f"node-{leader}")
                 await trade(lab, bob, ann, "100.05")
-            assert await steady == await other
+            undisturbed, moved = await steady, await other
+            assert moved == undisturbed
+            assert digest(moved) == digest(undisturbed)
+            events = [json.loads(text)["event"] for text in moved]
+            assert events == ["ACCEPTED", "EXECUTED"] * rounds
             await lab.exchange.restart(f"node-{leader}")
             await lab.exchange.wait_until_whole()
 
@@ -162,5 +180,37 @@ def test_a_plain_request_for_the_stream_is_told_what_it_is(site: Site) -> None:
         plain = await lab.ask(site.eve, "GET", "/v1/stream")
         assert (plain.status, plain.body["code"]) == (422, 40010001)
         assert (await lab.ask(None, "GET", "/v1/stream")).status == 401
+
+    site.run(run())
+
+
+def test_one_reader_cannot_stop_the_ticks_of_another(site: Site) -> None:
+    """The gateway has one subscription at the market-data process for all of its readers."""
+
+    async def run() -> None:
+        lab, ann, bob = site.lab, site.ann, site.bob
+        async with (
+            stream(lab, bob, {"symbols": ["NOPE", "MSFT"]}) as careless,
+            stream(lab, ann, {"symbols": ["AAPL"]}) as careful,
+        ):
+            assert "'NOPE' is not listed" in (await next_of(careless, "ERROR"))["message"]
+            assert (await next_of(careless, "SUBSCRIBED"))["symbols"] == ["MSFT"]
+            await next_of(careless, "TICK", symbol="MSFT")
+            await next_of(careful, "TICK", symbol="AAPL")
+
+            await careless.send_json({"action": "subscribe", "symbols": ["*"]})
+            await next_of(careless, "TICK", symbol="AAPL")
+            await careless.send_json({"action": "unsubscribe", "symbols": ["*"]})
+            await next_of(careless, "SUBSCRIBED", symbols=[])
+            await trade(lab, bob, ann, "100.11")
+            await next_of(careful, "TICK", price="100.11")
+
+            await careless.send_json({"action": "subscribe", "symbols": ["NOPE"]})
+            await lab.exchange.kill("marketdata")
+            await lab.exchange.restart("marketdata")
+            bid = {"symbol": "AAPL", "side": "BUY", "quantity": 7, "price": "99.12"}
+            await lab.ask(ann, "POST", "/v1/orders", bid)
+            await next_of(careful, "TICK", bid="99.12", bidSize=7)
+            await lab.ask(ann, "DELETE", "/v1/orders")
 
     site.run(run())

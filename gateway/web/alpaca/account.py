@@ -10,12 +10,12 @@ from gateway.web.alpaca.ids import named_uuid, order_uuid, version_of
 from gateway.web.alpaca.models import Json, order_answer
 from gateway.web.alpaca.orders import time_of
 from gateway.web.amounts import average_text, money_text, price_text, time_text
-from gateway.web.endpoint import Access, Answer, Call, Route
+from gateway.web.endpoint import Access, Call, Route
 from gateway.web.errors import ApiError, Code
 from gateway.web.instruments import Instruments
 from gateway.web.orders import CUM_QTY, LEAVES_QTY, SIDE, SYMBOL
 from gateway.web.portfolio import report_account
-from gateway.web.trading import Trading, Wish
+from gateway.web.trading import OrderRequest, Trading
 from matching.types import OrderType, Side, TimeInForce
 from oms.events import AccountReported
 
@@ -37,7 +37,7 @@ class ActivityQuery(Struct, kw_only=True):
 
 
 class AccountHandlers:
-    """What the account has, and what it has traded."""
+    """Cash, positions and trades of the account."""
 
     def __init__(self, trading: Trading, instruments: Instruments) -> None:
         self._trading = trading
@@ -51,7 +51,15 @@ class AccountHandlers:
         return [
             Route("GET", "/v2/account", self.account, "Show the account", answer=Json),
             Route("GET", positions, self.positions, "List positions", answer=list[Json]),
-            Route("DELETE", positions, self.close_all, "Close all positions", trader),
+            Route(
+                "DELETE",
+                positions,
+                self.close_all,
+                "Close all positions",
+                trader,
+                answer=list[Json],
+                status=207,
+            ),
             Route("GET", f"{positions}/{{symbol}}", self.position, "Show a position", answer=Json),
             Route(
                 *("DELETE", f"{positions}/{{symbol}}", self.close, "Close a position", trader),
@@ -122,7 +130,7 @@ class AccountHandlers:
             raise ApiError(Code.INVALID_FIELD, f"qty must be 1 to {abs(held)}")
         return await self._close(call, symbol, held, int(text))
 
-    async def close_all(self, call: Call) -> Answer:
+    async def close_all(self, call: Call) -> list[Json]:
         """DELETE /v2/positions."""
         if call.request.query.get("cancel_orders", "").lower() == "true":
             await self._trading.cancel_all(call.identity.user.account)
@@ -135,7 +143,7 @@ class AccountHandlers:
                     status = error.status
                     body = {"code": int(error.code), "message": error.detail, "symbol": symbol}
                 found.append({"symbol": symbol, "status": status, "body": body})
-        return Answer(found, 207)
+        return found
 
     async def history(self, call: Call) -> dict[str, Any]:
         """GET /v2/account/portfolio/history: the end of the day before, and now."""
@@ -203,7 +211,9 @@ class AccountHandlers:
 
     async def _close(self, call: Call, symbol: str, held: int, quantity: int) -> dict[str, Any]:
         side = Side.SELL if held > 0 else Side.BUY
-        wish = Wish(symbol, int(side), int(OrderType.MARKET), int(TimeInForce.DAY), quantity, 0)
+        wish = OrderRequest(
+            symbol, int(side), int(OrderType.MARKET), int(TimeInForce.DAY), quantity, 0
+        )
         entered = await self._trading.enter(call.identity.user.account, wish, None)
         assert entered.order is not None, "it was waited for"
         return order_answer(entered.order)

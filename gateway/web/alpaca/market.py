@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from datetime import UTC, date, datetime, timedelta
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
@@ -17,10 +17,12 @@ from gateway.web.amounts import price_text, time_text
 from gateway.web.endpoint import Call, Route
 from gateway.web.errors import ApiError, Code
 from gateway.web.instruments import Instruments
-from gateway.web.market_data import MarketData
+from gateway.web.market_data import MarketData, path_of
 from oms.state.reference_data import Instrument
 
-_DAY_NS: Final = 86_400 * 1_000_000_000
+_NS: Final = 1_000_000_000
+_DAY_NS: Final = 86_400 * _NS
+_LATEST_NS: Final = 2**63 - 1
 _INTERVALS: Final = {
     **dict.fromkeys(("1Min", "1T"), "1m"),
     **dict.fromkeys(("5Min", "5T"), "5m"),
@@ -33,23 +35,25 @@ _BARS_MAX: Final = 10_000
 _SYMBOLS_MAX: Final = 500
 _CALENDAR_DAYS_MAX: Final = 3_660
 
+Symbols = Annotated[str, Meta(min_length=1, max_length=9 * _SYMBOLS_MAX, examples=["AAPL,MSFT"])]
+
 
 class SymbolsQuery(Struct):
     """Which instruments are meant, with commas between them."""
 
-    symbols: Annotated[str, Meta(min_length=1, max_length=10_000)]
+    symbols: Symbols
 
 
 class BarsQuery(Struct, kw_only=True):
     """Which bars are listed. `start` is included, and so is `end`."""
 
-    symbols: Annotated[str, Meta(min_length=1, max_length=10_000)]
+    symbols: Symbols
     timeframe: str = "1Min"
     start: str | None = None
     end: str | None = None
     limit: Annotated[int, Meta(ge=1, le=_BARS_MAX)] = 1_000
     page_token: str | None = None
-    sort: str | None = None
+    sort: Literal["asc", "desc"] = "asc"
 
 
 class CalendarQuery(Struct):
@@ -60,7 +64,7 @@ class CalendarQuery(Struct):
 
 
 class MarketHandlers:
-    """What everybody may know of the market. `ask_market` returns the market status of a node."""
+    """Public market data. `ask_market` returns the market status of a node."""
 
     def __init__(
         self,
@@ -127,10 +131,10 @@ class MarketHandlers:
         }
 
     async def calendar(self, call: Call) -> list[dict[str, Any]]:
-        """GET /v2/calendar. The exchange says its hours day by day, so each day is a whole one."""
+        """GET /v2/calendar. The exchange publishes its hours daily, so each day is listed whole."""
         today = datetime.now(UTC).date()
         first = _date("start", call.query.start, today)
-        last = _date("end", call.query.end, first + timedelta(days=30))
+        last = _date("end", call.query.end, first + min(timedelta(days=30), date.max - first))
         count = min((last - first).days + 1, _CALENDAR_DAYS_MAX)
         days = (first + timedelta(days=number) for number in range(count))
         return [{"date": str(day), "open": "00:00", "close": "23:59"} for day in days]
@@ -143,29 +147,49 @@ class MarketHandlers:
             known = "1Min, 5Min, 15Min, 1Hour, 1Day"
             raise ApiError(Code.INVALID_FIELD, f"timeframe must be one of {known}")
         today_ns = time.time_ns() // _DAY_NS * _DAY_NS
-        start = time_text(time_of("start", query.start, today_ns))
-        end_ns = time_of("end", query.end, 0)
-        until = {"to": time_text(end_ns + 1)} if end_ns else {}
-        symbols = sorted(set(_symbols(query.symbols)))
-        token_symbol, _, token_start = (query.page_token or "").partition("@")
+        start_ns = time_of("start", query.start, today_ns)
+        end_ns = time_of("end", query.end, _LATEST_NS - _NS) // _NS * _NS + _NS
+        token_symbol, _, token_time = (query.page_token or "").partition("@")
+        is_descending = query.sort == "desc"
         found: dict[str, list[dict[str, Any]]] = {}
         left = query.limit
-        for symbol in symbols:
+        for symbol in sorted(set(_symbols(query.symbols))):
             if symbol < token_symbol:
                 continue
-            since: str | None = token_start if symbol == token_symbol else start
-            while since is not None:
+            at_ns: int | None = end_ns if is_descending else start_ns
+            if symbol == token_symbol:
+                at_ns = time_of("page_token", token_time, 0)
+            while at_ns is not None:
                 if not left:
-                    return {"bars": found, "next_page_token": f"{symbol}@{since}"}
-                limit = str(min(left, _CANDLES_MAX))
-                asked = {"interval": interval, "from": since, "limit": limit, **until}
-                page = await self._market_data.read(f"/v1/history/{symbol}", asked)
-                found.setdefault(symbol, []).extend(map(bar_of, page["candles"]))
-                left -= len(page["candles"])
-                since = page["next"]
-        if query.sort == "desc":
-            found = {symbol: bars[::-1] for symbol, bars in found.items()}
+                    return {"bars": found, "next_page_token": f"{symbol}@{time_text(at_ns)}"}
+                limit = min(left, _CANDLES_MAX)
+                if is_descending:
+                    bars, at_ns = await self._older_bars(symbol, interval, start_ns, at_ns, limit)
+                else:
+                    bars, at_ns = await self._newer_bars(symbol, interval, at_ns, end_ns, limit)
+                if bars:
+                    found.setdefault(symbol, []).extend(bars)
+                left -= len(bars)
         return {"bars": found, "next_page_token": None}
+
+    async def _newer_bars(
+        self, symbol: str, interval: str, from_ns: int, to_ns: int, limit: int
+    ) -> tuple[list[Json], int | None]:
+        """The first bars of a period, and the start of the rest if there is one."""
+        period = {"from": time_text(from_ns), "to": time_text(to_ns)}
+        asked = {"interval": interval, "limit": str(limit)} | period
+        page = await self._market_data.read(path_of("/v1/history", symbol), asked)
+        return [*map(bar_of, page["candles"])], time_of("next", page["next"], 0) or None
+
+    async def _older_bars(
+        self, symbol: str, interval: str, from_ns: int, to_ns: int, limit: int
+    ) -> tuple[list[Json], int | None]:
+        """The last bars of a period, the newest first, and the end of the rest if one may exist."""
+        asked = {"interval": interval, "limit": str(limit), "to": time_text(to_ns)}
+        page = await self._market_data.read(path_of("/v1/history", symbol), asked)
+        bars = [bar_of(each) for each in reversed(page["candles"])]
+        bars = [bar for bar in bars if time_of("t", bar["t"], 0) >= from_ns]
+        return bars, time_of("t", bars[-1]["t"], 0) if len(bars) == limit else None
 
     async def quotes(self, call: Call) -> dict[str, Any]:
         """GET /v2/stocks/quotes/latest."""
@@ -190,7 +214,7 @@ class MarketHandlers:
                 "latestQuote": quotes.get(symbol),
                 "minuteBar": (minutes.get(symbol) or [None])[-1],
                 "dailyBar": (days.get(symbol) or [None])[-1],
-                "prevDailyBar": (days.get(symbol) or [None])[-2:-1] or None,
+                "prevDailyBar": [None, None, *days.get(symbol, ())][-2],
             }
             for symbol in symbols
         }
@@ -200,17 +224,17 @@ class MarketHandlers:
         return {each["symbol"]: quote_of(each, each["timestamp"]) for each in answer["quotes"]}
 
     async def _trades(self, symbols: list[str]) -> dict[str, Any]:
-        """Those that have traded."""
+        """The last trade of each instrument that has one."""
         answer = await self._market_data.read("/v1/quotes", {"symbols": ",".join(symbols)})
         last = {each["symbol"]: each for each in answer["quotes"] if each["last"] is not None}
         pages = await asyncio.gather(
-            *(self._market_data.read(f"/trades/{symbol}", {"limit": "1"}) for symbol in last)
+            *(self._market_data.read(path_of("/trades", symbol), {"limit": "1"}) for symbol in last)
         )
-        found = {}
+        found: dict[str, Any] = {}
         for (symbol, quote), page in zip(last.items(), pages, strict=True):
             trade = page["trades"][0] if page["trades"] else {"quantity": 0, "match_number": 0}
             found[symbol] = {
-                "t": quote["timestamp"],
+                "t": _trade_time(trade.get("time_ns"), quote["timestamp"]),
                 "p": float(quote["last"]),
                 "s": trade["quantity"],
                 "i": trade["match_number"],
@@ -224,6 +248,15 @@ class MarketHandlers:
         asked = {"symbols": ",".join(symbols), "interval": interval, "limit": str(count)}
         answer = await self._market_data.read("/v1/history", asked)
         return {each["symbol"]: [*map(bar_of, each["candles"])] for each in answer["history"]}
+
+
+def _trade_time(time_of_day_ns: int | None, feed_time: str) -> str:
+    """The time of a trade, of which the feed has only the time of day: it is before `feed_time`."""
+    if time_of_day_ns is None:
+        return feed_time
+    # parse_time cuts nanoseconds off
+    latest_ns = time_of("timestamp", feed_time, 0) + 999
+    return time_text(latest_ns - (latest_ns - time_of_day_ns) % _DAY_NS)
 
 
 def bar_of(candle: dict[str, Any]) -> dict[str, Any]:

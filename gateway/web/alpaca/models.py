@@ -9,7 +9,7 @@ from msgspec import Meta, Struct
 from gateway.web.alpaca.ids import named_uuid, order_uuid
 from gateway.web.amounts import average_text, price_text, time_text
 from gateway.web.errors import ApiError, Code
-from gateway.web.fields import AmountOrNull, is_given, optional, price, quantity
+from gateway.web.fields import MISSING, AmountOrNull, is_given, price, quantity
 from gateway.web.orders import (
     CUM_QTY,
     CUM_VALUE,
@@ -23,7 +23,7 @@ from gateway.web.orders import (
     Order,
     Version,
 )
-from gateway.web.trading import Wish
+from gateway.web.trading import OrderRequest
 from matching.types import OrderType, Side, TimeInForce
 from oms.events import Event, OrdStatus
 from oms.terms import NO_TERMS, as_terms
@@ -71,22 +71,22 @@ _INSTEAD: Final = {"notional": "qty", "trail_percent": "trail_price"}
 
 Json = dict[str, Any]
 TimeName = Literal["day", "gtc", "opg", "cls", "ioc", "fok"]
-Name = Annotated[str, Meta(max_length=128, pattern="^[ -~]*$")]
+Name = Annotated[str, Meta(max_length=128, pattern="^[ -~]*$(?!\\n)")]
 
 
 class NewOrder(Struct, kw_only=True):
     """An order as Alpaca's clients send it. Other fields are ignored."""
 
-    symbol: Annotated[str, Meta(max_length=32)]
+    symbol: Annotated[str, Meta(max_length=32, examples=["AAPL"])]
     side: Literal["buy", "sell"]
     type: Literal["market", "limit", "stop", "stop_limit", "trailing_stop"] = "market"
     time_in_force: TimeName = "day"
-    qty: AmountOrNull = optional()
-    notional: AmountOrNull = optional()
-    limit_price: AmountOrNull = optional()
-    stop_price: AmountOrNull = optional()
-    trail_price: AmountOrNull = optional()
-    trail_percent: AmountOrNull = optional()
+    qty: Annotated[AmountOrNull, Meta(examples=[100])] = MISSING
+    notional: AmountOrNull = MISSING
+    limit_price: AmountOrNull = MISSING
+    stop_price: AmountOrNull = MISSING
+    trail_price: AmountOrNull = MISSING
+    trail_percent: AmountOrNull = MISSING
     client_order_id: Name | None = None
     order_class: str | None = None
 
@@ -94,10 +94,10 @@ class NewOrder(Struct, kw_only=True):
 class OrderChange(Struct, kw_only=True):
     """New values of an order."""
 
-    qty: AmountOrNull = optional()
-    limit_price: AmountOrNull = optional()
-    stop_price: AmountOrNull = optional()
-    trail: AmountOrNull = optional()
+    qty: AmountOrNull = MISSING
+    limit_price: AmountOrNull = MISSING
+    stop_price: AmountOrNull = MISSING
+    trail: AmountOrNull = MISSING
     time_in_force: TimeName | None = None
     client_order_id: Name | None = None
 
@@ -156,7 +156,7 @@ def order_answer(
     return found
 
 
-def wish_of(asked: NewOrder) -> Wish:
+def request_of(asked: NewOrder) -> OrderRequest:
     """A request in the integers of the exchange. Raises ApiError."""
     for name, instead in _INSTEAD.items():
         if is_given(getattr(asked, name)):
@@ -175,7 +175,7 @@ def wish_of(asked: NewOrder) -> Wish:
         stop_price=price("stop_price", asked.stop_price) or 0,
         trail_amount=price("trail_price", asked.trail_price) or 0,
     )
-    return Wish(
+    return OrderRequest(
         asked.symbol,
         SIDES[asked.side],
         TYPES[asked.type],

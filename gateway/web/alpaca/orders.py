@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
@@ -14,15 +15,17 @@ from gateway.web.alpaca.models import (
     NewOrder,
     OrderChange,
     order_answer,
-    wish_of,
+    request_of,
 )
 from gateway.web.amounts import parse_time
 from gateway.web.endpoint import Access, Answer, Call, Route
 from gateway.web.errors import ApiError, Code
 from gateway.web.fields import is_given, price, quantity
 from gateway.web.orders import SIDE, SYMBOL, Order, Version
-from gateway.web.trading import Trading
+from gateway.web.portfolio import report_account
+from gateway.web.trading import OrderRequest, Trading
 from matching.types import Side
+from oms.accounts.limits import AccountType
 from oms.state.users import web_session
 
 _LAST: Final = 2**63 - 1
@@ -61,7 +64,15 @@ class OrderHandlers:
         return [
             Route("POST", path, self.enter, "Enter an order", trader, NewOrder, None, Json),
             Route("GET", path, self.list, "List orders", query=OrderQuery, answer=list[Json]),
-            Route("DELETE", path, self.cancel_all, "Cancel all orders", trader, answer=list[Json]),
+            Route(
+                "DELETE",
+                path,
+                self.cancel_all,
+                "Cancel all orders",
+                trader,
+                answer=list[Json],
+                status=207,
+            ),
             Route(
                 *("GET", f"{path}:by_client_order_id", self.named, "Show an order by its name"),
                 query=NameQuery,
@@ -76,9 +87,22 @@ class OrderHandlers:
         """POST /v2/orders. Waits for the answer of the exchange, however long that takes."""
         asked: NewOrder = call.body
         account = call.identity.user.account
-        entered = await self._trading.enter(account, wish_of(asked), asked.client_order_id)
+        wanted = request_of(asked)
+        if wanted.side == Side.SELL:
+            wanted = await self._marked(account, wanted)
+        entered = await self._trading.enter(account, wanted, asked.client_order_id)
         assert entered.order is not None, "it was waited for"
-        return order_answer(entered.order)
+        # Alpaca answers with the order before its fills. lumibot depends on that: it reports a fill
+        # only when the status differs from that of this answer.
+        return order_answer(entered.order, event=entered.order.first if entered.is_new else None)
+
+    async def _marked(self, account: str, sale: OrderRequest) -> OrderRequest:
+        """Alpaca has no side for short sales: a sale without a long position is one. Only margin
+        accounts need the mark."""
+        report = await report_account(self._trading.entry, account)
+        is_long = any(row[0] == sale.symbol and row[1] > 0 for row in report.positions)
+        is_short = report.account_type == AccountType.MARGIN and not is_long
+        return sale._replace(side=int(Side.SELL_SHORT if is_short else Side.SELL), is_any_sale=True)
 
     async def list(self, call: Call) -> list[dict[str, Any]]:
         """GET /v2/orders."""
@@ -95,11 +119,20 @@ class OrderHandlers:
                 and (query.side is None or (event[SIDE] == Side.BUY) is (query.side == "buy"))
             )
 
-        found = [order async for order in self._newest(call, query, after) if fits(order)]
+        found = []
+        async with aclosing(self._newest(call, query, after)) as orders:
+            async for order in orders:
+                if fits(order):
+                    found.append(order)
+                is_full = len(found) == query.limit and query.direction == "desc"
+                if is_full and query.status != "open":  # the journal is in the order of entry
+                    break
         found.sort(key=lambda order: order.accepted_seq, reverse=query.direction == "desc")
         return [order_answer(order) for order in found[: query.limit]]
 
-    async def _newest(self, call: Call, query: OrderQuery, after_ns: int) -> AsyncIterator[Order]:
+    async def _newest(
+        self, call: Call, query: OrderQuery, after_ns: int
+    ) -> AsyncGenerator[Order, None]:
         """Orders that may fit, the newest first: open ones from memory, others from the journal."""
         account = call.identity.user.account
         if query.status == "open":
@@ -121,7 +154,7 @@ class OrderHandlers:
         """GET /v2/orders:by_client_order_id."""
         name: str = call.query.client_order_id
         account = call.identity.user.account
-        order = self._trading.entry.orders.named(web_session(account), name)
+        order = await self._trading.named(account, name)
         if order is None:
             raise ApiError(Code.NOT_FOUND, f"no order of today is called {name[:128]}")
         return order_answer(order)

@@ -1,15 +1,16 @@
 """The WebSockets of Alpaca's interface: `/stream` has order events, `/v2/iex` market data.
 
-A client says its key in the first message, not in a header. Market data is conflated as in
+A client sends its key in the first message, not in a header. Market data is conflated as in
 `/v1/stream`, so a trade message stands for all trades since the one before it.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
-from collections import defaultdict
-from collections.abc import Callable
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -22,9 +23,9 @@ from gateway.web.alpaca.market import bar_of, quote_of
 from gateway.web.alpaca.models import order_answer
 from gateway.web.amounts import NS_PER_S, price_text, time_text
 from gateway.web.authentication import Authentication, Identity
-from gateway.web.counters import Counters
 from gateway.web.endpoint import Access, Call, Route
 from gateway.web.errors import ApiError, Code
+from gateway.web.instruments import Instruments
 from gateway.web.market_data import MarketData, Topic
 from gateway.web.order_entry import Change, WebOrderEntry
 from gateway.web.orders import (
@@ -36,13 +37,13 @@ from gateway.web.orders import (
     REJECTED,
     REPLACED,
 )
-from gateway.web.readers import LOGIN_ENDED, Reader, new_socket
+from gateway.web.readers import LOGIN_ENDED, Pacer, Reader, StreamLimit, new_socket
 from oms.events import Event, OrdStatus
 from oms.state.users import User
 
 _LOGIN_S: Final = 10.0
-_READERS_PER_KEY: Final = 10
 _SYMBOLS_MAX: Final = 1_000
+_BARS_PER_REQUEST: Final = 500
 _BARS_LATE_S: Final = 1.5
 """A minute is complete so long after its end: its last trades are on their way until then."""
 _MSGPACK: Final = "application/msgpack"
@@ -54,6 +55,7 @@ _EVENT_NAMES: Final = {
     REPLACED: "replaced",
     REJECTED: "rejected",
 }
+_UNAUTHORIZED: Final = {"status": "unauthorized", "action": "authenticate"}
 _STATUS_CODES: Final = {"TRADING": "T", "HALTED": "H", "AUCTION": "Q"}
 
 _to_json: Final = msgspec.json.Encoder().encode
@@ -61,17 +63,19 @@ _to_msgpack: Final = msgspec.msgpack.Encoder().encode
 
 
 class _Request(Struct):
-    """What a client of `/stream` sends."""
+    """A request on `/stream`."""
 
     action: str
     data: dict[str, Any] = {}
+    key: str = ""
+    secret: str = ""
 
 
 Symbols = Annotated[list[str], Meta(max_length=_SYMBOLS_MAX)]
 
 
 class _DataRequest(Struct):
-    """What a client of `/v2/iex` sends."""
+    """A request on `/v2/iex`."""
 
     action: str
     key: str = ""
@@ -89,17 +93,25 @@ class TradeUpdates:
     """`/stream`: events of the account's orders from the login on."""
 
     def __init__(
-        self, entry: WebOrderEntry, authentication: Authentication, counters: Counters
+        self, entry: WebOrderEntry, authentication: Authentication, limit: StreamLimit, pacer: Pacer
     ) -> None:
         self._authentication = authentication
-        self._counters = counters
-        self._readers: defaultdict[str, set[Reader]] = defaultdict(set)
+        self._counters = entry.counters
+        self._limit = limit
+        self._pacer = pacer
+        self._readers: set[Reader] = set()
+        self._listeners: defaultdict[str, set[Reader]] = defaultdict(set)
+        """The readers that listen to trade updates, by account."""
         entry.on_changes.append(self._on_changes)
         entry.on_users.append(self._on_user)
 
     def routes(self) -> list[Route]:
         """The routes of this class."""
-        return [Route("GET", "/stream", self.serve, "WebSocket: order events", Access.PUBLIC)]
+        return [
+            Route(
+                "GET", "/stream", self.serve, "WebSocket: order events", Access.PUBLIC, status=101
+            )
+        ]
 
     async def serve(self, call: Call) -> web.StreamResponse:
         """Serve one reader until it leaves."""
@@ -108,37 +120,48 @@ class TradeUpdates:
         identity = await _log_in(socket, self._identify)
         if identity is None:
             return socket
+        if self._limit.is_reached(identity):
+            refusal = _message("authorization", _UNAUTHORIZED | {"message": self._limit.refusal})
+            await socket.send_frame(refusal, aiohttp.WSMsgType.TEXT)
+            await socket.close()
+            return socket
+        with self._limit.counting(identity):
+            await self._serve(Reader(socket, call.request.transport, identity, self._pacer))
+        return socket
+
+    async def _serve(self, reader: Reader) -> None:
         self._counters.streams += 1
-        reader = Reader(socket, call.request.transport, identity)
-        readers = self._readers[identity.user.account]
+        self._readers.add(reader)
+        listeners = self._listeners[reader.identity.user.account]
         try:
-            reader.put(_told("authorization", {"status": "authorized", "action": "authenticate"}))
-            async for message in socket:
+            reader.put(
+                _message("authorization", {"status": "authorized", "action": "authenticate"})
+            )
+            async for message in reader.socket:
                 request = _decoded(message, _Request)
                 streams = request.data.get("streams") if request is not None else None
                 if request is None or request.action != "listen" or not isinstance(streams, list):
-                    reader.put(_told("listening", {"error": 'send {"action": "listen", ...}'}))
+                    reader.put(_message("listening", {"error": 'send {"action": "listen", ...}'}))
                     continue
                 listens = "trade_updates" in streams
-                (readers.add if listens else readers.discard)(reader)
-                reader.put(_told("listening", {"streams": ["trade_updates"] if listens else []}))
+                (listeners.add if listens else listeners.discard)(reader)
+                reader.put(_message("listening", {"streams": ["trade_updates"] if listens else []}))
         finally:
-            readers.discard(reader)
+            listeners.discard(reader)
+            self._readers.discard(reader)
             self._counters.slow_readers += reader.is_dropped
             await reader.end()
-        return socket
 
     def _identify(self, message: aiohttp.WSMessage) -> tuple[Identity | None, bytes]:
-        request = _decoded(message, _Request)
-        data = {} if request is None else request.data
-        # Older clients put the names of a key at the top.
-        key_id, secret = str(data.get("key_id", "")), str(data.get("secret_key", ""))
-        refusal = _told("authorization", {"status": "unauthorized", "action": "authenticate"})
-        return self._authentication.by_key(key_id, secret), refusal
+        request = _decoded(message, _Request) or _Request("")
+        # Action "authenticate" has the key in `data`, action "auth" at the top.
+        key_id = str(request.data.get("key_id", request.key))
+        secret = str(request.data.get("secret_key", request.secret))
+        return self._authentication.by_key(key_id, secret), _message("authorization", _UNAUTHORIZED)
 
     def _on_changes(self, changes: list[Change]) -> None:
         for row, order in changes:
-            readers = self._readers.get(row.account)
+            readers = self._listeners.get(row.account)
             if readers:
                 event = row.event
                 found: dict[str, Any] = {
@@ -152,13 +175,12 @@ class TradeUpdates:
                         "price": price_text(event[17]),
                         "qty": str(event[16]),
                     }
-                message = _told("trade_updates", found)
+                message = _message("trade_updates", found)
                 for reader in readers:
                     reader.put(message, row.seq)
 
     def _on_user(self, user: User) -> None:
-        for readers in self._readers.values():
-            _close_revoked(readers, user, self._authentication)
+        _close_revoked(self._readers, user, self._authentication)
 
 
 class DataStream:
@@ -169,17 +191,23 @@ class DataStream:
         market_data: MarketData,
         authentication: Authentication,
         entry: WebOrderEntry,
-        counters: Counters,
+        instruments: Instruments,
+        limit: StreamLimit,
+        pacer: Pacer,
     ) -> None:
         self._market_data = market_data
         self._authentication = authentication
-        self._counters = counters
+        self._counters = entry.counters
+        self._instruments = instruments
+        self._limit = limit
+        self._pacer = pacer
         self._readers: dict[Reader, dict[str, set[str]]] = {}
-        """What each reader has subscribed to: symbols by channel."""
+        """The subscriptions of each reader: symbols by channel."""
         self._packed: set[Reader] = set()
-        """Those that read msgpack."""
+        """The readers of msgpack."""
         self._last: dict[str, dict[str, Any]] = {}
-        """The tick before, by symbol."""
+        """The last tick of each symbol that has a reader."""
+        self._reader_counts: Counter[str] = Counter()
         self._bars: asyncio.Task[None] | None = None
         market_data.listeners.append(self._on_market_data)
         entry.on_users.append(self._on_user)
@@ -187,7 +215,7 @@ class DataStream:
     def routes(self) -> list[Route]:
         """The routes of this class."""
         return [
-            Route("GET", path, self.serve, "WebSocket: market data", Access.PUBLIC)
+            Route("GET", path, self.serve, "WebSocket: market data", Access.PUBLIC, status=101)
             for path in ("/v2/iex", "/v2/sip")
         ]
 
@@ -215,66 +243,77 @@ class DataStream:
         identity = await _log_in(socket, identify, opcode)
         if identity is None:
             return socket
-        if sum(each.identity.rate_key == identity.rate_key for each in self._readers) >= (
-            _READERS_PER_KEY
-        ):
-            text = f"{_READERS_PER_KEY} connections are open with this key: close one first"
-            await socket.send_frame(encode([{"T": "error", "code": 406, "msg": text}]), opcode)
+        if self._limit.is_reached(identity):
+            refusal = {"T": "error", "code": 406, "msg": self._limit.refusal}
+            await socket.send_frame(encode([refusal]), opcode)
             await socket.close()
             return socket
+        transport = call.request.transport
+        with self._limit.counting(identity):
+            reader = Reader(socket, transport, identity, self._pacer, is_binary=is_packed)
+            await self._serve(reader, is_packed=is_packed)
+        return socket
+
+    async def _serve(self, reader: Reader, *, is_packed: bool) -> None:
+        encode = _to_msgpack if is_packed else _to_json
         self._counters.streams += 1
-        reader = Reader(socket, call.request.transport, identity, is_binary=is_packed)
-        wanted: dict[str, set[str]] = {channel: set() for channel in _CHANNELS}
-        self._readers[reader] = wanted
+        self._readers[reader] = {channel: set() for channel in _CHANNELS}
         if is_packed:
             self._packed.add(reader)
         try:
             reader.put(encode([{"T": "success", "msg": "authenticated"}]))
-            async for message in socket:
-                request = _decoded(message, _DataRequest)
-                if request is None or request.action not in ("subscribe", "unsubscribe"):
-                    reader.put(encode([{"T": "error", "code": 400, "msg": "invalid syntax"}]))
-                    continue
-                self._change(wanted, request)
-                told = {channel: sorted(symbols) for channel, symbols in wanted.items()}
-                reader.put(encode([{"T": "subscription"} | told]))
+            async for message in reader.socket:
+                reader.put(encode([await self._answer(reader, _decoded(message, _DataRequest))]))
         finally:
-            self._change(wanted, None)
+            self._set_channels(reader, {channel: set() for channel in _CHANNELS})
             del self._readers[reader]
             self._packed.discard(reader)
             self._counters.slow_readers += reader.is_dropped
             await reader.end()
-        return socket
 
-    def _change(self, wanted: dict[str, set[str]], request: _DataRequest | None) -> None:
-        """Subscribe or unsubscribe; None: everything ends."""
-        before = _ticks_for(wanted)
-        for channel in _CHANNELS:
-            if request is None:
-                wanted[channel].clear()
-            elif request.action == "subscribe":
-                wanted[channel] |= set(getattr(request, channel)[:_SYMBOLS_MAX])
-            else:
-                wanted[channel] -= set(getattr(request, channel))
-        after = _ticks_for(wanted)
+    async def _answer(self, reader: Reader, request: _DataRequest | None) -> dict[str, Any]:
+        """Subscribe or unsubscribe. The answer lists no unknown symbols."""
+        if request is None or request.action not in ("subscribe", "unsubscribe"):
+            return {"T": "error", "code": 400, "msg": "invalid syntax"}
+        channels = {}
+        for channel, before in self._readers[reader].items():
+            try:
+                symbols, _ = await self._instruments.resolve(getattr(request, channel))
+            except ApiError as error:
+                return {"T": "error", "code": 500, "msg": error.detail}
+            is_added = request.action == "subscribe"
+            channels[channel] = before | symbols if is_added else before - symbols
+        self._set_channels(reader, channels)
+        return {"T": "subscription"} | {name: sorted(each) for name, each in channels.items()}
+
+    def _set_channels(self, reader: Reader, channels: dict[str, set[str]]) -> None:
+        before, after = _ticks_for(self._readers[reader]), _ticks_for(channels)
+        self._readers[reader] = channels
         for symbol in after - before:
             self._market_data.want(("TICK", symbol))
+            self._reader_counts[symbol] += 1
+            newest = self._market_data.newest.get(("TICK", symbol))
+            if newest is not None:
+                self._last.setdefault(symbol, msgspec.json.decode(newest))
         for symbol in before - after:
             self._market_data.unwant(("TICK", symbol))
-        if wanted["bars"] and self._bars is None:
+            self._reader_counts[symbol] -= 1
+            if not self._reader_counts[symbol]:  # or the next reader gets old volume as a trade
+                self._last.pop(symbol, None)
+        if channels["bars"] and self._bars is None:
             self._bars = asyncio.create_task(self._send_bars())
             self._bars.add_done_callback(report_failure)
 
     def _on_market_data(self, topic: Topic, data: bytes) -> None:
         kind, symbol = topic
-        if kind != "TICK" or not self._readers:
+        if kind != "TICK" or not self._reader_counts[symbol]:
             return
         tick = msgspec.json.decode(data)
         before = self._last.get(symbol)
         self._last[symbol] = tick
         time_ns = tick["ts"] * 1_000_000
         if before is None or any(tick[name] != before[name] for name in _OF_QUOTES):
-            self._tell("quotes", "q", symbol, quote_of(tick, None), time_ns)
+            self._publish("quotes", "q", symbol, quote_of(tick, None), time_ns)
         if before is not None and tick["volume"] > before["volume"] and tick["price"] is not None:
             trade = {
                 "i": tick["sequence"],
@@ -284,51 +323,52 @@ class DataStream:
                 "c": [],
                 "z": "",
             }
-            self._tell("trades", "t", symbol, trade, time_ns)
+            self._publish("trades", "t", symbol, trade, time_ns)
         if before is None or tick["tradingState"] != before["tradingState"]:
             state = tick["tradingState"]
             code = _STATUS_CODES.get(state, "H")
             status = {"sc": code, "sm": state.capitalize(), "rc": "", "rm": "", "z": ""}
-            self._tell("statuses", "s", symbol, status, time_ns)
+            self._publish("statuses", "s", symbol, status, time_ns)
 
-    def _tell(
+    def _publish(
         self, channel: str, kind: str, symbol: str, fields: dict[str, Any], time_ns: int
     ) -> None:
-        """Send a message to those who want it, encoded once for each format."""
+        """Send a message to its subscribers, encoded once for each format."""
         encoded: dict[bool, bytes] = {}
         for reader, wanted in self._readers.items():
-            symbols = wanted[channel]
-            if symbol in symbols or "*" in symbols:
+            if symbol in wanted[channel]:
                 is_packed = reader in self._packed
                 if is_packed not in encoded:
                     at = _packed_time(time_ns) if is_packed else time_text(time_ns)
                     message = [{"T": kind, "S": symbol} | fields | {"t": at}]
                     encoded[is_packed] = (_to_msgpack if is_packed else _to_json)(message)
-                reader.put_state((channel, symbol), encoded[is_packed])
+                if channel == "quotes":
+                    reader.put_state(symbol, encoded[is_packed])
+                else:
+                    reader.put(encoded[is_packed])
 
     async def _send_bars(self) -> None:
-        """After each minute, its bar of each symbol that somebody wants."""
+        """After each minute, its bar of each symbol that has a subscriber."""
         while True:
             now_s = time.time()
             await asyncio.sleep(60 - now_s % 60 + _BARS_LATE_S)
             minute_s = int(time.time()) // 60 * 60 - 60
             symbols = set().union(*(wanted["bars"] for wanted in self._readers.values()))
-            if not symbols:
-                continue
-            asked = {
-                "interval": "1m",
-                "from": time_text(minute_s * NS_PER_S),
-                "to": time_text((minute_s + 60) * NS_PER_S),
-            }
-            if "*" not in symbols:
-                asked["symbols"] = ",".join(sorted(symbols))
-            try:
-                answer = await self._market_data.read("/v1/history", asked)
-            except ApiError:
-                continue  # whoever misses a bar can ask for it
-            for each in answer["history"]:
-                for candle in each["candles"]:
-                    self._tell("bars", "b", each["symbol"], bar_of(candle), minute_s * NS_PER_S)
+            ordered = sorted(symbols)
+            for start in range(0, len(ordered), _BARS_PER_REQUEST):
+                with contextlib.suppress(ApiError):  # a client can request a missed bar over HTTP
+                    await self._send_minute(ordered[start : start + _BARS_PER_REQUEST], minute_s)
+
+    async def _send_minute(self, symbols: list[str], minute_s: int) -> None:
+        asked = {
+            "symbols": ",".join(symbols),
+            "interval": "1m",
+            "from": time_text(minute_s * NS_PER_S),
+            "to": time_text((minute_s + 60) * NS_PER_S),
+        }
+        for each in (await self._market_data.read("/v1/history", asked))["history"]:
+            for candle in each["candles"]:
+                self._publish("bars", "b", each["symbol"], bar_of(candle), minute_s * NS_PER_S)
 
     def _on_user(self, user: User) -> None:
         _close_revoked(self._readers, user, self._authentication)
@@ -357,12 +397,12 @@ def _event_name(event: Event) -> str:
     return _EVENT_NAMES.get(kind, "restated")
 
 
-def _told(stream: str, data: dict[str, Any]) -> bytes:
+def _message(stream: str, data: dict[str, Any]) -> bytes:
     return _to_json({"stream": stream, "data": data})
 
 
 def _decoded(message: aiohttp.WSMessage, kind: Any) -> Any:
-    """A request in either format; None for one that makes no sense."""
+    """A request in either format; None for an invalid one."""
     data = message.data
     try:
         if isinstance(data, str):
@@ -387,7 +427,7 @@ async def _log_in(
     identify: Callable[[aiohttp.WSMessage], tuple[Identity | None, bytes]],
     opcode: aiohttp.WSMsgType = aiohttp.WSMsgType.TEXT,
 ) -> Identity | None:
-    """Who sends the first message; None, and the end of the connection, when nobody does."""
+    """The sender of the first message. Without a valid key: None, and the connection is closed."""
     try:
         async with asyncio.timeout(_LOGIN_S):
             message = await socket.receive()
@@ -401,7 +441,7 @@ async def _log_in(
     return identity
 
 
-def _close_revoked(readers: Any, user: User, authentication: Authentication) -> None:
+def _close_revoked(readers: Iterable[Reader], user: User, authentication: Authentication) -> None:
     for reader in list(readers):
         is_theirs = reader.identity.user.name == user.name
         if is_theirs and not authentication.is_valid(reader.identity):

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import base64
 import time
 from collections.abc import Sequence
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
-from gateway.web.amounts import average_text, money_text, parse_time, price_text, time_text
+from gateway.web.amounts import average_text, money_text, price_text, time_text
 from gateway.web.authentication import (
     COOKIE,
     LOGIN_S,
@@ -19,12 +20,14 @@ from gateway.web.authentication import (
 )
 from gateway.web.endpoint import Access, Answer, Call, Route
 from gateway.web.errors import ApiError, Code
+from gateway.web.fields import time_parameter
 from gateway.web.order_entry import WebOrderEntry
 from gateway.web.portfolio import report_account
 from gateway.web.v1.models import (
     Holding,
     Login,
     Portfolio,
+    TimeText,
     TradeList,
     User,
     trade_of,
@@ -38,8 +41,8 @@ _LAST: Final = 2**63 - 1
 class HistoryQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"}, kw_only=True):
     """Which trades are listed: `from` included, `to` excluded; RFC 3339 times or dates."""
 
-    from_: str | None = None
-    to: str | None = None
+    from_: TimeText | None = None
+    to: TimeText | None = None
     limit: Annotated[int, Meta(ge=1, le=500)] = 100
     cursor: Annotated[int, Meta(ge=1, le=_LAST)] | None = None
 
@@ -52,20 +55,16 @@ class Token(Struct):
     expires_in: int
 
 
-def time_parameter(name: str, text: str | None, default: int) -> int:
-    """A moment in a query. Raises ApiError."""
-    if text is None:
-        return default
-    found = parse_time(text)
-    if found is None:
-        raise ApiError(
-            Code.INVALID_FIELD, f"{name} must be a date or an RFC 3339 time: 2030-01-31T16:00:00Z"
-        )
-    return found
+class TokenRequest(Struct):
+    """The key id and its secret, here or as user and password of Basic authentication."""
+
+    grant_type: Literal["client_credentials"]
+    client_id: str = ""
+    client_secret: str = ""
 
 
 class AccountHandlers:
-    """Who is logged in, and what the account has."""
+    """Logins, tokens, holdings and trades."""
 
     def __init__(
         self, entry: WebOrderEntry, authentication: Authentication, *, is_secure: bool
@@ -91,7 +90,12 @@ class AccountHandlers:
             ),
             Route("POST", "/v1/logout", self.log_out, "End a login", public, status=204),
             Route("GET", "/v1/me", self.me, "Show who is logged in", answer=User),
-            Route("POST", "/oauth2/token", self.token, "Get a token for an API key", public),
+            Route(
+                *("POST", "/oauth2/token", self.token, "Get a token for an API key", public),
+                body=TokenRequest,
+                is_form=True,
+                answer=Token,
+            ),
             Route(
                 "GET", "/v1/portfolio", self.portfolio, "Show cash and positions", answer=Portfolio
             ),
@@ -128,17 +132,17 @@ class AccountHandlers:
             expires = time_text(claims.exp * NS)
         return _user(call.identity, expires)
 
-    async def token(self, call: Call) -> Token:
+    async def token(self, call: Call) -> Answer:
         """POST /oauth2/token, grant client_credentials (RFC 6749, 4.4)."""
-        form = await call.request.post()
-        key_id, secret = str(form.get("client_id", "")), str(form.get("client_secret", ""))
-        if form.get("grant_type") != "client_credentials":
-            raise ApiError(Code.INVALID_FIELD, "grant_type must be client_credentials")
+        asked: TokenRequest = call.body
+        key_id, secret = asked.client_id, asked.client_secret
+        if not key_id:
+            key_id, secret = _basic_credentials(call.request.headers.get("Authorization", ""))
         identity = self._authentication.by_key(key_id, secret)
         if identity is None:
-            raise ApiError(Code.NOT_AUTHENTICATED)
+            raise ApiError(Code.NOT_AUTHENTICATED, headers={"WWW-Authenticate": "Basic"})
         token, _ = self._authentication.token(identity, TOKEN_S)
-        return Token(token, "Bearer", TOKEN_S)
+        return Answer(Token(token, "Bearer", TOKEN_S), headers={"Cache-Control": "no-store"})
 
     async def portfolio(self, call: Call) -> Portfolio:
         """GET /v1/portfolio."""
@@ -171,6 +175,16 @@ class AccountHandlers:
             if row.seq not in journal.busted
         ]
         return TradeList(trades, cursor)
+
+
+def _basic_credentials(header: str) -> tuple[str, str]:
+    """User and password of an Authorization header (RFC 7617); empty for an invalid one."""
+    try:
+        text = base64.b64decode(header.removeprefix("Basic "), validate=True).decode()
+    except ValueError:
+        return "", ""
+    user, _, password = text.partition(":")
+    return user, password
 
 
 def _user(identity: Identity, expires: str | None) -> User:

@@ -3,18 +3,155 @@
 from __future__ import annotations
 
 import time
-from urllib.parse import quote
+from typing import Annotated, Final, Literal
 
-from cluster.http_library import web
+from msgspec import Meta, Raw, Struct
+
 from gateway.web.amounts import price_text, time_text
 from gateway.web.endpoint import Access, Call, Handler, Route
 from gateway.web.instruments import Instruments
-from gateway.web.market_data import MarketData
-from gateway.web.v1.models import InstrumentAnswer, InstrumentList, Time
+from gateway.web.market_data import MarketData, path_of
+from gateway.web.v1.models import InstrumentAnswer, InstrumentList, Time, TimeText
+
+Symbols = Annotated[
+    str,
+    Meta(
+        min_length=1,
+        description="Up to 500 symbols with commas between them; all instruments if left out.",
+        examples=["AAPL,MSFT"],
+    ),
+]
+StateName = Literal["TRADING", "AUCTION", "HALTED"]
+Interval = Literal["1m", "5m", "15m", "1h", "1d"]
+
+
+class QuotesQuery(Struct, forbid_unknown_fields=True):
+    """The instruments to quote."""
+
+    symbols: Symbols | None = None
+
+
+class BookQuery(Struct, forbid_unknown_fields=True):
+    """The number of prices on each side."""
+
+    depth: Annotated[int, Meta(ge=1, le=1_000)] = 10
+
+
+class BooksQuery(BookQuery):
+    """The same for several instruments."""
+
+    symbols: Symbols | None = None
+
+
+class CandlesQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"}):
+    """The first `limit` candles from `from` on, or without it the last ones before `to`."""
+
+    interval: Interval = "1m"
+    from_: TimeText | None = None
+    to: TimeText | None = None
+    limit: Annotated[int, Meta(ge=1, le=1_000)] = 500
+
+
+class HistoriesQuery(CandlesQuery):
+    """The same for several instruments."""
+
+    symbols: Symbols | None = None
+
+
+# The market-data process encodes the answers; the following types define them for OpenAPI.
+
+
+class _Market(Struct):
+    symbol: str
+    last: str | None
+    volume: int
+    tradingState: StateName
+    timestamp: str
+    sequence: int
+
+
+class Quote(_Market):
+    """Best prices, last trade and volume of the day, as of feed message `sequence`."""
+
+    bid: str | None
+    bidSize: int
+    ask: str | None
+    askSize: int
+
+
+class QuoteList(Struct):
+    """Quotes of several instruments."""
+
+    quotes: list[Quote]
+
+
+class Level(Struct):
+    """The displayed shares and orders at one price."""
+
+    price: str
+    quantity: int
+    orders: int
+
+
+class Book(_Market):
+    """The prices of each side, the best first, as of feed message `sequence`."""
+
+    bids: list[Level]
+    asks: list[Level]
+
+
+class BookList(Struct):
+    """Books of several instruments."""
+
+    books: list[Book]
+
+
+class Candle(Struct):
+    """The trades of an interval that starts at `timestamp`."""
+
+    timestamp: str
+    open: str
+    high: str
+    low: str
+    close: str
+    volume: int
+    trades: int
+    vwap: str
+
+
+class Candles(Struct):
+    """Candles, the oldest first. `next` is the `from` of the next page; null: there is none."""
+
+    symbol: str
+    candles: list[Candle]
+    next: str | None
+
+
+class History(Candles):
+    """Candles of one instrument, the oldest first. `next` is the `from` of the next page."""
+
+    interval: Interval
+
+
+class HistoryList(Struct):
+    """Candles of several instruments."""
+
+    interval: Interval
+    history: list[Candles]
+
+
+_FORWARDED: Final = (
+    ("/v1/quotes/{symbol}", "Show the best prices", None, Quote),
+    ("/v1/quotes", "Show the best prices of several instruments", QuotesQuery, QuoteList),
+    ("/v1/book/{symbol}", "Show the order book", BookQuery, Book),
+    ("/v1/book", "Show the order books of several instruments", BooksQuery, BookList),
+    ("/v1/history/{symbol}", "List candles", CandlesQuery, History),
+    ("/v1/history", "List candles of several instruments", HistoriesQuery, HistoryList),
+)
 
 
 class MarketHandlers:
-    """What everybody may know of the market."""
+    """Public market data."""
 
     def __init__(self, market_data: MarketData, instruments: Instruments) -> None:
         self._market_data = market_data
@@ -24,16 +161,8 @@ class MarketHandlers:
         """The routes of this file."""
         return [
             *(
-                route
-                for name, summary in (
-                    ("quotes", "Show the best prices"),
-                    ("book", "Show the order book"),
-                    ("history", "List candles"),
-                )
-                for route in (
-                    Route("GET", f"/v1/{name}/{{symbol}}", self._forwarding(name), summary),
-                    Route("GET", f"/v1/{name}", self._forwarding(name), f"{summary} of several"),
-                )
+                Route("GET", path, self._forwarding(path), summary, query=query, answer=answer)
+                for path, summary, query, answer in _FORWARDED
             ),
             Route(
                 *("GET", "/v1/instruments", self.instruments, "List instruments"),
@@ -42,11 +171,13 @@ class MarketHandlers:
             Route("GET", "/v1/time", self.time, "Show the time", Access.PUBLIC, answer=Time),
         ]
 
-    def _forwarding(self, name: str) -> Handler:
-        async def forward(call: Call) -> web.Response:
+    def _forwarding(self, pattern: str) -> Handler:
+        folder = pattern.removesuffix("/{symbol}")
+
+        async def forward(call: Call) -> Raw:
             symbol = call.request.match_info.get("symbol")
-            path = f"/v1/{name}" + (f"/{quote(symbol, safe='')}" if symbol else "")
-            return await self._market_data.forward(path, call.request.query)
+            path = path_of(folder, symbol) if symbol else folder
+            return Raw(await self._market_data.get(path, call.request.query))
 
         return forward
 

@@ -1,13 +1,13 @@
-"""What `/v1` takes and answers. The names of the fields are those of the JSON."""
+"""Requests and answers of `/v1`. The names of the fields are those of the JSON."""
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, get_args
 
 from msgspec import Meta, Struct
 
 from gateway.web.amounts import average_text, price_text, time_text
-from gateway.web.fields import Amount, AmountOrNull, optional
+from gateway.web.fields import MISSING, Amount, AmountOrNull, OffsetOrNull
 from gateway.web.orders import (
     CUM_QTY,
     CUM_VALUE,
@@ -36,8 +36,11 @@ StatusName = Literal[
 PegName = Literal["PRIMARY", "MARKET", "MIDPOINT"]
 SelfTradeName = Literal["CANCEL_NEWEST", "CANCEL_OLDEST", "CANCEL_BOTH", "DECREMENT"]
 
-Symbol = Annotated[str, Meta(min_length=1, max_length=8)]
-ClientOrderId = Annotated[str, Meta(min_length=1, max_length=64, pattern="^[ -~]+$")]
+Symbol = Annotated[str, Meta(min_length=1, max_length=8, examples=["AAPL"])]
+TimeText = Annotated[
+    str, Meta(description="An RFC 3339 time, or a date.", examples=["2030-01-31T16:00:00Z"])
+]
+ClientOrderId = Annotated[str, Meta(min_length=1, max_length=64, pattern="^[ -~]+$(?!\\n)")]
 
 SIDES: Final[dict[str, int]] = {side.name: int(side) for side in Side}
 SIDE_NAMES: Final = {value: name for name, value in SIDES.items()}
@@ -60,38 +63,42 @@ _REJECT_REASONS: Final[dict[int, str]] = {int(each): each.name for each in Rejec
 _REJECTED: Final = int(OrdStatus.REJECTED)
 
 
+def _one_of(names: Any) -> Meta:
+    return Meta(extra_json_schema={"enum": [*get_args(names)]})
+
+
 class NewOrder(Struct, forbid_unknown_fields=True, kw_only=True):
-    """An order. Fields that its type does not have must be left out."""
+    """A new order. Fields that its type does not have must be left out."""
 
     symbol: Symbol
     side: SideName
-    quantity: Amount
+    quantity: Annotated[Amount, Meta(examples=[100])]
     type: TypeName = "LIMIT"
-    price: AmountOrNull = optional()
+    price: Annotated[AmountOrNull, Meta(examples=["100.05"])] = MISSING
     timeInForce: TimeName = "DAY"
     clientOrderId: ClientOrderId | None = None
-    stopPrice: AmountOrNull = optional()
-    trailAmount: AmountOrNull = optional()
-    displayQuantity: AmountOrNull = optional()
-    displayRange: AmountOrNull = optional()
-    minQuantity: AmountOrNull = optional()
+    stopPrice: AmountOrNull = MISSING
+    trailAmount: AmountOrNull = MISSING
+    displayQuantity: AmountOrNull = MISSING
+    displayRange: AmountOrNull = MISSING
+    minQuantity: AmountOrNull = MISSING
     hidden: bool = False
     postOnly: bool = False
     allOrNone: bool = False
     peg: PegName | None = None
-    pegOffset: AmountOrNull = optional()
+    pegOffset: OffsetOrNull = MISSING
     selfTradeGroup: Annotated[int, Meta(ge=1, le=65_535)] | None = None
     selfTradeAction: SelfTradeName | None = None
-    expireTime: str | None = None
+    expireTime: TimeText | None = None
 
 
 class OrderChange(Struct, forbid_unknown_fields=True, kw_only=True):
     """New values of an open order; what is left out stays. `quantity` is the new total, executed
     shares included. A lower quantity alone keeps the order's place."""
 
-    quantity: AmountOrNull = optional()
-    price: AmountOrNull = optional()
-    stopPrice: AmountOrNull = optional()
+    quantity: AmountOrNull = MISSING
+    price: AmountOrNull = MISSING
+    stopPrice: AmountOrNull = MISSING
     clientOrderId: ClientOrderId | None = None
 
 
@@ -102,12 +109,12 @@ class OrderAnswer(Struct, omit_defaults=True, kw_only=True):
     orderId: str
     clientOrderId: str
     symbol: str
-    side: str
-    type: str
-    timeInForce: str
+    side: Annotated[str, _one_of(SideName)]
+    type: Annotated[str, _one_of(TypeName)]
+    timeInForce: Annotated[str, _one_of(TimeName)]
     quantity: int
     price: str | None
-    status: str
+    status: Annotated[str, _one_of(StatusName)]
     filledQty: int
     avgPrice: str
     timestamp: str
@@ -174,7 +181,7 @@ class Holding(Struct):
 
 
 class Portfolio(Struct):
-    """What the account has. `totalValue` is cash and holdings, `dayPnL` its change since the end of
+    """Cash and holdings. `totalValue` is cash and holdings, `dayPnL` its change since the end of
     the day before, without deposits. `buyingPower` null: without a limit."""
 
     account: str
@@ -216,7 +223,7 @@ class Login(Struct, forbid_unknown_fields=True):
 
 
 class User(Struct):
-    """Who is logged in. `expires` is null for an API key."""
+    """The user of a request. `expires` is null for an API key."""
 
     user: str
     account: str
@@ -235,7 +242,7 @@ def terms_of(order: Order) -> Terms:
 
 
 def answer_of(order: Order, home_session: str = "") -> OrderAnswer:
-    """An order as JSON. `session` is said of orders that were entered elsewhere than here."""
+    """An order as JSON. Only orders from other sessions than the web have `session`."""
     event = order.event
     price = event[PRICE]
     status = event[ORD_STATUS]

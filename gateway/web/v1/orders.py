@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import time
+from operator import attrgetter
 from typing import Annotated, Final
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
-from gateway.web.amounts import parse_time, price_text, time_text
+from gateway.web.amounts import price_text, time_text
 from gateway.web.endpoint import Access, Answer, Call, Route
 from gateway.web.errors import ApiError, Code
-from gateway.web.fields import offset, price, quantity
+from gateway.web.fields import offset, price, quantity, time_parameter
 from gateway.web.orders import SYMBOL, Order
-from gateway.web.trading import Trading, Wish
+from gateway.web.trading import OrderRequest, Trading
 from gateway.web.v1.models import (
     PEGS,
     SELF_TRADES,
@@ -29,12 +30,16 @@ from gateway.web.v1.models import (
     Symbol,
     answer_of,
 )
-from matching.types import OrderType
 from oms.state.users import web_session
-from oms.terms import Instruction, Terms
+from oms.terms import NO_TERMS, Instruction, Terms
 
 _PAGES_MAX: Final = 20
 _LAST: Final = 2**63 - 1
+_PLAIN: Final = ("symbol", "side", "quantity", "type", "price", "timeInForce", "clientOrderId")
+_TERMS: Final = [each for each in structs.fields(NewOrder) if each.name not in _PLAIN]
+_given_terms: Final = attrgetter(*(each.name for each in _TERMS))
+_NONE_GIVEN: Final = tuple(each.default for each in _TERMS)
+"""Most orders have no further terms, and one comparison finds that out."""
 
 
 class OrderQuery(Struct, forbid_unknown_fields=True, kw_only=True):
@@ -64,7 +69,15 @@ class OrderHandlers:
         trader, path = Access.TRADER, "/v1/orders"
         return [
             Route(
-                "POST", path, self.enter, "Enter an order", trader, NewOrder, None, OrderAnswer, 201
+                *("POST", path, self.enter, "Enter an order", trader),
+                body=NewOrder,
+                answer=OrderAnswer,
+                status=201,
+                other_statuses={
+                    200: "A retry: the order that was entered under this clientOrderId",
+                    202: "PENDING: no leader has answered within 10 s. Retry with this "
+                    "clientOrderId",
+                },
             ),
             Route("GET", path, self.list, "List orders", query=OrderQuery, answer=OrderList),
             Route(
@@ -89,7 +102,7 @@ class OrderHandlers:
         asked: NewOrder = call.body
         account = call.identity.user.account
         entered = await self._trading.enter(
-            account, wish_of(asked), asked.clientOrderId, is_patient=False
+            account, request_of(asked), asked.clientOrderId, is_patient=False
         )
         if entered.order is None:
             return Answer(_pending(asked, entered.name), 202)
@@ -101,7 +114,7 @@ class OrderHandlers:
         query: OrderQuery = call.query
         account = call.identity.user.account
         if query.clientOrderId is not None:
-            named = self._trading.entry.orders.named(web_session(account), query.clientOrderId)
+            named = await self._trading.named(account, query.clientOrderId)
             found = [] if named is None or not _fits(named, query) else [named]
             return _listed(account, found, None)
         before = query.cursor or _LAST
@@ -174,24 +187,33 @@ class OrderHandlers:
         return order
 
 
-def wish_of(asked: NewOrder) -> Wish:
+def request_of(asked: NewOrder) -> OrderRequest:
     """A request in the integers of the exchange. Raises ApiError."""
     is_trailing = asked.type == "TRAILING_STOP"
+    terms = NO_TERMS if _given_terms(asked) == _NONE_GIVEN else _terms_of(asked)
+    if is_trailing and not terms.trail_amount:
+        raise ApiError(Code.INVALID_FIELD, "a TRAILING_STOP needs a trailAmount above 0")
+    shares = quantity("quantity", asked.quantity)
+    if shares is None:
+        raise ApiError(Code.INVALID_FIELD, "quantity is required")
+    return OrderRequest(
+        asked.symbol,
+        SIDES[asked.side],
+        TYPES["STOP" if is_trailing else asked.type],
+        TIMES[asked.timeInForce],
+        shares,
+        price("price", asked.price) or 0,
+        terms,
+    )
+
+
+def _terms_of(asked: NewOrder) -> Terms:
     instructions = (
         (Instruction.HIDDEN if asked.hidden else 0)
         | (Instruction.POST_ONLY if asked.postOnly else 0)
         | (Instruction.ALL_OR_NONE if asked.allOrNone else 0)
     )
-    expire_time_ns = 0
-    if asked.expireTime is not None:
-        found = parse_time(asked.expireTime)
-        if found is None:
-            raise ApiError(
-                Code.INVALID_FIELD,
-                "expireTime must be an RFC 3339 time, such as 2030-01-31T16:00:00Z",
-            )
-        expire_time_ns = found
-    terms = Terms(
+    return Terms(
         stop_price=price("stopPrice", asked.stopPrice) or 0,
         trail_amount=price("trailAmount", asked.trailAmount) or 0,
         display_qty=quantity("displayQuantity", asked.displayQuantity) or 0,
@@ -202,21 +224,7 @@ def wish_of(asked: NewOrder) -> Wish:
         peg_offset=offset("pegOffset", asked.pegOffset) or 0,
         self_trade_group=asked.selfTradeGroup or 0,
         self_trade_action=SELF_TRADES[asked.selfTradeAction] if asked.selfTradeAction else 0,
-        expire_time_ns=expire_time_ns,
-    )
-    if is_trailing and not terms.trail_amount:
-        raise ApiError(Code.INVALID_FIELD, "a TRAILING_STOP needs a trailAmount above 0")
-    shares = quantity("quantity", asked.quantity)
-    if shares is None:
-        raise ApiError(Code.INVALID_FIELD, "quantity is required")
-    return Wish(
-        asked.symbol,
-        SIDES[asked.side],
-        int(OrderType.STOP) if is_trailing else TYPES[asked.type],
-        TIMES[asked.timeInForce],
-        shares,
-        price("price", asked.price) or 0,
-        terms,
+        expire_time_ns=time_parameter("expireTime", asked.expireTime, 0),
     )
 
 

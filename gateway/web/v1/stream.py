@@ -1,14 +1,14 @@
 """`/v1/stream`: events of the account's orders from any number on, ticks and books.
 
 An ORDER_UPDATE is a pure function of an event, its number and its time, so every gateway sends the
-same bytes, and a reader goes on at any of them behind the last number that it has seen.
+same bytes, and a reader continues at any of them after the last number that it has seen.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections import Counter, defaultdict
+from collections import defaultdict
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -18,9 +18,9 @@ from cluster.failures import report_failure
 from cluster.http_library import aiohttp, web
 from gateway.web.amounts import average_text, price_text
 from gateway.web.authentication import Authentication
-from gateway.web.counters import Counters
 from gateway.web.endpoint import Call, Route
 from gateway.web.errors import ApiError, Code
+from gateway.web.instruments import Instruments
 from gateway.web.journal import Journal
 from gateway.web.market_data import MarketData, Topic
 from gateway.web.order_entry import Change, WebOrderEntry
@@ -45,7 +45,7 @@ from gateway.web.orders import (
     TRIGGERED,
     client_id_of,
 )
-from gateway.web.readers import LOGIN_ENDED, Reader, new_socket
+from gateway.web.readers import LOGIN_ENDED, Pacer, Reader, StreamLimit, new_socket
 from gateway.web.v1.models import SIDE_NAMES, STATUS_NAMES, reason_name
 from oms.events import Event
 from oms.state.users import User
@@ -98,7 +98,7 @@ class Heartbeat(Struct, tag_field="type", tag="HEARTBEAT"):
 
 
 class Subscribed(Struct, tag_field="type", tag="SUBSCRIBED"):
-    """What a reader is subscribed to now."""
+    """The present subscriptions of a reader."""
 
     symbols: list[str]
     books: list[str]
@@ -106,7 +106,7 @@ class Subscribed(Struct, tag_field="type", tag="SUBSCRIBED"):
 
 
 class Complaint(Struct, tag_field="type", tag="ERROR"):
-    """What was wrong with a request."""
+    """The fault of a request."""
 
     code: int
     message: str
@@ -116,13 +116,13 @@ Symbols = Annotated[list[Annotated[str, Meta(max_length=8)]], Meta(max_length=_S
 
 
 class From(Struct, forbid_unknown_fields=True):
-    """Events behind number `after`; without it those from now on."""
+    """Events after number `after`; without it those from now on."""
 
     after: Annotated[int, Meta(ge=0, le=2**63 - 1)] | None = None
 
 
 class Subscription(Struct, forbid_unknown_fields=True):
-    """What a reader sends."""
+    """A request of a reader."""
 
     action: Literal["subscribe", "unsubscribe"]
     symbols: Symbols = []
@@ -170,7 +170,7 @@ class _Subscriber(Reader):
         super().__init__(*arguments)
         self.topics: set[Topic] = set()
         self.is_live = False
-        """Whether new events are for it."""
+        """Whether it has caught up and gets new events as they arrive."""
         self.after = 0
         """It has all events up to this one, maybe from a gateway that had seen more than this."""
         self.resuming: asyncio.Task[None] | None = None
@@ -184,19 +184,21 @@ class Stream:
         entry: WebOrderEntry,
         authentication: Authentication,
         market_data: MarketData,
-        counters: Counters,
-        readers_per_key: int,
+        instruments: Instruments,
+        limit: StreamLimit,
+        pacer: Pacer,
     ) -> None:
         self._entry = entry
         self._journal: Journal = entry.journal
         self._authentication = authentication
         self._market_data = market_data
-        self._counters = counters
-        self._readers_per_key = readers_per_key
+        self._instruments = instruments
+        self._counters = entry.counters
+        self._limit = limit
+        self._pacer = pacer
         self._readers: set[_Subscriber] = set()
         self._of_account: defaultdict[str, set[_Subscriber]] = defaultdict(set)
         self._of_topic: defaultdict[Topic, set[_Subscriber]] = defaultdict(set)
-        self._of_key: Counter[str] = Counter()
         self._beat_s = 0.0
         entry.on_changes.append(self._on_changes)
         entry.on_users.append(self._on_user)
@@ -204,37 +206,30 @@ class Stream:
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
-        return [Route("GET", "/v1/stream", self.serve, "WebSocket: orders, ticks, books")]
+        return [
+            Route("GET", "/v1/stream", self.serve, "WebSocket: orders, ticks, books", status=101)
+        ]
 
     async def serve(self, call: Call) -> web.StreamResponse:
         """Serve one reader until it leaves."""
-        key = call.identity.rate_key
-        if self._of_key[key] >= self._readers_per_key:
-            raise ApiError(
-                Code.TOO_MANY_REQUESTS,
-                f"{self._readers_per_key} streams are open with this key: close one of them first",
-            )
+        if self._limit.is_reached(call.identity):
+            raise ApiError(Code.TOO_MANY_REQUESTS, self._limit.refusal)
         socket = new_socket()
         if not socket.can_prepare(call.request).ok:
             raise ApiError(Code.INVALID_FIELD, "this path is for WebSockets: ws://HOST/v1/stream")
-        self._of_key[key] += 1
         self._counters.streams += 1
-        try:
+        with self._limit.counting(call.identity):
             await socket.prepare(call.request)
-            reader = _Subscriber(socket, call.request.transport, call.identity)
+            reader = _Subscriber(socket, call.request.transport, call.identity, self._pacer)
             self._readers.add(reader)
             try:
                 async for message in socket:
                     if message.type == aiohttp.WSMsgType.TEXT:
-                        self._on_request(reader, message.data)
+                        await self._on_request(reader, message.data)
                     else:
                         self._complain(reader, "requests are JSON texts, not binary messages")
             finally:
                 await self._leave(reader)
-        finally:
-            self._of_key[key] -= 1
-            if not self._of_key[key]:
-                del self._of_key[key]
         return socket
 
     async def close(self) -> None:
@@ -255,25 +250,30 @@ class Stream:
                 if reader.resuming is None or reader.is_live:
                     reader.put(beat)
 
-    # --- what readers ask for ---
+    # --- requests of readers ---
 
-    def _on_request(self, reader: _Subscriber, text: str) -> None:
+    async def _on_request(self, reader: _Subscriber, text: str) -> None:
         try:
             request = _decode(text)
         except (msgspec.DecodeError, ValueError, RecursionError) as error:
             self._complain(reader, str(error))
             return
-        topics = {("TICK", symbol) for symbol in request.symbols}
-        topics |= {("BOOK", symbol) for symbol in request.books}
-        if request.action == "unsubscribe":
-            self._unsubscribe(reader, topics & reader.topics)
-        elif len(topics | reader.topics) > _SYMBOLS_MAX:
-            self._complain(reader, f"at most {_SYMBOLS_MAX} symbols and books; * stands for all")
-            return
-        else:
-            self._subscribe(reader, topics - reader.topics)
         if request.orders is not None:
             self._follow_orders(reader, request)
+        try:
+            ticks, unknown_ticks = await self._instruments.resolve(request.symbols)
+            levels, unknown_books = await self._instruments.resolve(request.books)
+        except ApiError as error:
+            reader.put(_encode(Complaint(int(error.code), error.detail)))
+            return
+        if unknown := unknown_ticks + unknown_books:  # the rest of the request is carried out
+            text = f"symbol {unknown[0]!r} is not listed: GET /v1/instruments lists all"
+            reader.put(_encode(Complaint(int(Code.NOT_FOUND), text)))
+        topics = {("TICK", symbol) for symbol in ticks} | {("BOOK", symbol) for symbol in levels}
+        if request.action == "unsubscribe":
+            self._unsubscribe(reader, topics & reader.topics)
+        else:
+            self._subscribe(reader, topics - reader.topics)
         symbols = sorted(symbol for kind, symbol in reader.topics if kind == "TICK")
         books = sorted(symbol for kind, symbol in reader.topics if kind == "BOOK")
         reader.put(_encode(Subscribed(symbols, books, reader.resuming is not None)))
@@ -323,10 +323,10 @@ class Stream:
         self._counters.slow_readers += reader.is_dropped
         await reader.end()
 
-    # --- what readers are sent ---
+    # --- messages to readers ---
 
     async def _resume(self, reader: _Subscriber, after: int) -> None:
-        """Send what has happened behind an event, then let the reader take part in what happens."""
+        """Send the stored events after number `after`, then switch the reader to live events."""
         journal, account = self._journal, reader.identity.user.account
         if after + 1 < journal.first_seq:
             reader.close(NOT_KEPT, f"events are kept from {journal.first_seq} on")
@@ -362,13 +362,11 @@ class Stream:
 
     def _on_market_data(self, topic: Topic, message: bytes) -> None:
         """Pass a tick or a book on."""
-        kind, _ = topic
-        for key in (topic, (kind, "*")):
-            for reader in self._of_topic.get(key, ()):
-                reader.put_state(topic, message)
+        for reader in self._of_topic.get(topic, ()):
+            reader.put_state(topic, message)
 
     def _on_user(self, user: User) -> None:
-        """Somebody has changed, and may have been revoked."""
+        """Close the streams of a user whose login or key was revoked."""
         for reader in self._readers:
             is_theirs = reader.identity.user.name == user.name
             if is_theirs and not self._authentication.is_valid(reader.identity):
