@@ -2,41 +2,14 @@
 
 from __future__ import annotations
 
-import os
-import shutil
-from typing import Any
-
-import pytest
+from browser_lab import expect, log_in, opened, overflowing
 from operations_lab import OperationsLab
-
-playwright = pytest.importorskip("playwright.async_api", reason="needs the package playwright")
-
-BROWSER = os.environ.get("BROWSER_FOR_TESTS") or shutil.which("chromium") or shutil.which("chrome")
-QUIET = ["--disable-background-networking", "--disable-component-update", "--disable-sync"]
-"""A browser that is just started calls its makers."""
-
-pytestmark = pytest.mark.skipif(
-    BROWSER is None, reason="needs Chromium on the PATH or in BROWSER_FOR_TESTS"
-)
-expect = playwright.expect
-expect.set_options(timeout=30_000)  # browser and exchange share the machine with other tests
-
-
-async def log_in(page: Any, name: str, password: str) -> None:
-    await page.get_by_label("User").fill(name)
-    await page.get_by_label("Password").fill(password)
-    await page.keyboard.press("Enter")
 
 
 def test_an_operator_halts_an_instrument_and_stops_a_firm(lab: OperationsLab) -> None:
     async def run() -> None:
         firm = (await lab.ask("olga", "GET", "/v1/names")).body["firm"][0]
-        async with playwright.async_playwright() as started:
-            browser = await started.chromium.launch(executable_path=BROWSER, args=QUIET)
-            page = await browser.new_page(viewport={"width": 1440, "height": 900})
-            errors: list[str] = []
-            page.on("pageerror", lambda error: errors.append(str(error)))
-            await page.goto(lab.url)
+        async with opened(lab.url) as page:
             await log_in(page, "olga", "wrong")
             await expect(page.get_by_role("alert")).to_contain_text("password")
             await log_in(page, "olga", lab.passwords["olga"])
@@ -72,9 +45,11 @@ def test_an_operator_halts_an_instrument_and_stops_a_firm(lab: OperationsLab) ->
             await expect(reinstate).to_have_count(0)
             await expect(newest).to_contain_text(f"kill-switch --firm {firm} --status active")
 
+            assert await overflowing(page) == []
+            await page.set_viewport_size({"width": 390, "height": 844})
+            assert await overflowing(page) == []
+
             await page.get_by_role("button", name="log out").click()
             await expect(page.get_by_label("Password")).to_be_visible()
-            assert errors == []
-            await browser.close()
 
     lab.run(run())

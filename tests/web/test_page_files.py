@@ -17,6 +17,25 @@ OPERATIONS = FOLDER.parents[1] / "operations" / "page"
 IMPORTED = re.compile(r"""(?:from|import)\s+"([^"]+)"|(?:href|src)="([^"#]+)\"""")
 NOTICE = "https://www.tradingview.com/"
 """A link in the footer, which the licence of the charts asks for."""
+SERVE = """
+import asyncio, sys
+from aiohttp import web
+from aiohttp.test_utils import TestClient, TestServer
+from gateway.operations.server import _PAGES
+from gateway.web import site
+
+async def main():
+    assert site.__file__.startswith(sys.argv[1]), site.__file__
+    for served, paths in ((site.Site(), sys.argv[2]), (site.Site(_PAGES), sys.argv[3])):
+        application = web.Application()
+        served.register(application)
+        async with TestClient(TestServer(application)) as client:
+            for path in paths.split():
+                answer = await client.get(path, allow_redirects=False)
+                assert answer.status == 200 and await answer.read(), path
+
+asyncio.run(main())
+"""
 
 
 def test_all_that_the_page_loads_is_in_its_folder() -> None:
@@ -54,8 +73,8 @@ def test_nothing_on_the_page_needs_an_exception_from_its_policy() -> None:
         assert "innerHTML" not in script.read_text(), f"{script.name}: values are text nodes"
 
 
-def test_an_installed_package_has_every_file(tmp_path: Path) -> None:
-    """setuptools copies what a wheel would have."""
+def test_an_installed_package_serves_every_file(tmp_path: Path) -> None:
+    """setuptools copies the files of a wheel, and a process that imports the copy serves them."""
     pytest.importorskip("setuptools")
     command = [sys.executable, "-c", "from setuptools import setup; setup()", "-q", "build_py"]
     done = subprocess.run(
@@ -71,3 +90,11 @@ def test_an_installed_package_has_every_file(tmp_path: Path) -> None:
         if path.is_file() and path.suffix in {".html", ".js", ".css", ".svg", ".txt"}:
             copied = tmp_path / path.relative_to(FOLDER.parents[2])
             assert copied.read_bytes() == path.read_bytes()
+    members = ["/", "/reference/", "/reference/swagger-ui-bundle.js", "/reference/swagger-ui.css"]
+    members += [f"/{path.relative_to(FOLDER)}" for path in FOLDER.rglob("*.js")]
+    operators = ["/", *(f"/{path.name}" for path in OPERATIONS.glob("*.js"))]
+    command = [sys.executable, "-c", SERVE, str(tmp_path), " ".join(members), " ".join(operators)]
+    done = subprocess.run(
+        command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False
+    )
+    assert done.returncode == 0, done.stderr

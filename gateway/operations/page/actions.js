@@ -33,7 +33,7 @@ export function changeInstrument(verb, symbol) {
   const what = `${verb[0].toUpperCase()}${verb.slice(1)}`.replace("-", " ");
   return {
     title: `${what} ${symbol || "all instruments"}`,
-    text: MARKET_TEXTS[/** @type {keyof MARKET_TEXTS} */ (verb)],
+    text: MARKET_TEXTS[/** @type {keyof typeof MARKET_TEXTS} */ (verb)],
     button: what,
     path: "/v1/market",
     word: symbol ? undefined : verb.replace("emergency-", "").toUpperCase(),

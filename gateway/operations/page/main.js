@@ -27,7 +27,7 @@ function Header() {
   const name = theme === "dark" ? "Light colours" : "Dark colours";
   return html`
     <header class="top">
-      <h1 class="brand"><img src="../../web/page/icon.svg" alt="" width="18" height="18" /> Operations</h1>
+      <h1 class="brand named"><img src="../../web/page/icon.svg" alt="" width="18" height="18" /> Operations</h1>
       <span class=${`connection ${problem ? "lost" : "live"}`}>
         <span class="dot" aria-hidden="true"></span><span role="status">${problem ? "Old values" : "Live"}</span>
         <time class="wide">${overview && `${timeText(overview.timestamp)} UTC`}</time>

@@ -98,12 +98,12 @@ function OrderRow({ order }) {
       <td class="minor">${timeText(order.timestamp)}</td>
       <td><button type="button" class="link" onClick=${() => select(order.symbol)}>${order.symbol}</button></td>
       <td><${Side} side=${order.side} /></td>
-      <td class="minor">${TYPES[/** @type {keyof TYPES} */ (order.type)] ?? order.type} <small>${order.timeInForce}</small></td>
+      <td class="minor">${TYPES[/** @type {keyof typeof TYPES} */ (order.type)] ?? order.type} <small>${order.timeInForce}</small></td>
       <td class="number">${countText(order.quantity)}</td>
       <td class="number filled"><i style=${{ width: `${(order.filledQty / order.quantity) * 100}%` }}></i><span>${countText(order.filledQty)}</span></td>
       <td class="number">${price}</td>
       <td class="number minor">${priceText(order.avgPrice)}</td>
-      <td class="minor">${STATUSES[/** @type {keyof STATUSES} */ (order.status)] ?? order.status}${order.status === "REJECTED" && html`<small>${reasonText(order.reason)}</small>`}</td>
+      <td class="minor">${STATUSES[/** @type {keyof typeof STATUSES} */ (order.status)] ?? order.status}${order.status === "REJECTED" && html`<small>${reasonText(order.reason)}</small>`}</td>
       <td class="actions">
         ${isOurs && html`
           <button type="button" aria-label=${`Change ${name}`} onClick=${() => changeOrder(order)}>Change</button>

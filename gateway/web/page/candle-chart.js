@@ -12,6 +12,10 @@ import { isOpen, sideText, store } from "./trading.js";
 const INTERVALS = { "1m": 60, "5m": 300, "15m": 900, "1h": 3600, "1d": 86_400 };
 const REFRESH_MS = 3_000;
 const ROWS = 60;
+const CANDLES = 500;
+const LABELS_PX = 84; // labels of the user's orders stand left of the price scale
+const CANDLE_PX_MIN = 7;
+const CANDLE_PX_MAX = 22;
 
 /**
  * @typedef {{time: number, open: number, high: number, low: number, close: number, volume: number}} Candle
@@ -27,7 +31,7 @@ function candleOf(found) {
 
 export function CandleChart() {
   const symbol = useStore(store, (state) => state.symbol);
-  const [interval, setIntervalName] = useState(/** @type {keyof INTERVALS} */ ("1m"));
+  const [interval, setIntervalName] = useState(/** @type {keyof typeof INTERVALS} */ ("1m"));
   const [showsTable, setShowsTable] = useState(false);
   const [candles, setCandles] = useState(/** @type {Candle[]} */ ([]));
   const [pointed, setPointed] = useState(/** @type {Candle | null} */ (null));
@@ -55,11 +59,15 @@ export function CandleChart() {
         if (!stopped) setProblem(error instanceof Error ? error.message : String(error));
       }
     };
-    void load(500);
+    void load(CANDLES);
     let volume = store.state.quotes[symbol]?.volume;
+    let loads = 0;
     const timer = setInterval(() => {
       const now = store.state.quotes[symbol]?.volume;
-      if (now !== volume) void load(newest.current.length ? 3 : 500);
+      if (now !== volume) loads = 2; // a trade reaches the candles up to a second after its tick
+      // After a lost connection or a sleeping computer, more than the last candles are missing.
+      const missing = (Date.now() / 1000 - (newest.current.at(-1)?.time ?? 0)) / INTERVALS[interval];
+      if (loads-- > 0) void load(Math.min(CANDLES, 3 + Math.max(0, Math.floor(missing))));
       volume = now;
     }, REFRESH_MS);
     return () => {
@@ -76,7 +84,7 @@ export function CandleChart() {
         <div class="choices" role="group" aria-label="Length of a candle">
           ${Object.keys(INTERVALS).map((name) => html`
             <button type="button" aria-pressed=${name === interval}
-              onClick=${() => setIntervalName(/** @type {keyof INTERVALS} */ (name))}>${name}</button>
+              onClick=${() => setIntervalName(/** @type {keyof typeof INTERVALS} */ (name))}>${name}</button>
           `)}
         </div>
         ${shown && html`
@@ -105,7 +113,7 @@ function colour(name) {
 }
 
 /**
- * @param {{symbol: string, interval: keyof INTERVALS, candles: Candle[],
+ * @param {{symbol: string, interval: keyof typeof INTERVALS, candles: Candle[],
  *   onPoint: (candle: Candle | null) => void}} props
  */
 function Chart({ symbol, interval, candles, onPoint }) {
@@ -121,8 +129,8 @@ function Chart({ symbol, interval, candles, onPoint }) {
       autoSize: true,
       crosshair: { mode: CrosshairMode.Normal },
       layout: { attributionLogo: false, fontSize: 11 }, // the footer has notice and link
-      rightPriceScale: { borderVisible: false, scaleMargins: { top: 0.06, bottom: 0.22 } },
-      timeScale: { borderVisible: false, rightOffset: 4, minBarSpacing: 1 },
+      rightPriceScale: { borderVisible: false, entireTextOnly: true, scaleMargins: { top: 0.06, bottom: 0.22 } },
+      timeScale: { borderVisible: false, minBarSpacing: 1 },
     });
     const prices = chart.addSeries(CandlestickSeries, {
       borderVisible: false,
@@ -169,7 +177,10 @@ function Chart({ symbol, interval, candles, onPoint }) {
     chart.timeScale().applyOptions({ timeVisible: interval !== "1d" });
     const key = `${symbol} ${interval}`;
     if (candles.length && known.shown !== key) {
-      chart.timeScale().setVisibleLogicalRange({ from: candles.length - 120, to: candles.length + 4 });
+      // Few candles are drawn wider.
+      const room = (chart.timeScale().width() || 300) - LABELS_PX;
+      const barSpacing = Math.max(CANDLE_PX_MIN, Math.min(CANDLE_PX_MAX, room / candles.length));
+      chart.timeScale().applyOptions({ barSpacing, rightOffset: LABELS_PX / barSpacing });
     }
     known.shown = candles.length ? key : "";
   }, [candles, theme]);

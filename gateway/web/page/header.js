@@ -3,7 +3,7 @@
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
 import { countText, direction, moneyText, percentText, priceText, timeText } from "./numbers.js";
 import { useStore } from "./store.js";
-import { logOut, select, store, switchTheme } from "./trading.js";
+import { logOut, select, store, switchTheme, valueChange } from "./trading.js";
 
 const STATES = { TRADING: "Trading", AUCTION: "Auction", HALTED: "Halted" };
 
@@ -51,7 +51,7 @@ function Instrument() {
       </label>
       <strong class=${`last ${way}`}>${priceText(last)}</strong>
       <span class=${`change ${way}`}>${percentText(last, close)}</span>
-      <span class=${`state ${state.toLowerCase()}`}>${STATES[/** @type {keyof STATES} */ (state)] ?? state}</span>
+      <span class=${`state ${state.toLowerCase()}`}>${STATES[/** @type {keyof typeof STATES} */ (state)] ?? state}</span>
       <dl class="facts">
         <div><dt>Bid</dt><dd>${priceText(quote?.bid)}</dd></div>
         <div><dt>Ask</dt><dd>${priceText(quote?.ask)}</dd></div>
@@ -64,12 +64,14 @@ function Instrument() {
 function Account() {
   const portfolio = useStore(store, (state) => state.portfolio);
   const account = useStore(store, (state) => state.user?.account);
+  const change = useStore(store, valueChange);
+  const [total, dayPnL] = portfolio ? [portfolio.totalValue + change, portfolio.dayPnL + change] : [];
   return html`
     <dl class="facts account">
       <div class="wide"><dt>Account</dt><dd>${account}</dd></div>
-      <div class="wide"><dt>Total value</dt><dd>${moneyText(portfolio?.totalValue)}</dd></div>
+      <div class="wide"><dt>Total value</dt><dd>${moneyText(total)}</dd></div>
       <div><dt>Day P&L</dt>
-        <dd class=${direction(portfolio?.dayPnL)}>${moneyText(portfolio?.dayPnL, true)}</dd></div>
+        <dd class=${direction(dayPnL)}>${moneyText(dayPnL, true)}</dd></div>
     </dl>
   `;
 }

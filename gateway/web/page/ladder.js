@@ -11,7 +11,7 @@ import { cancelOrder, isOpen, openTicket, store } from "./trading.js";
 
 const ROW_PX = 20;
 const TOUCH_ROW_PX = 30; // page.css has the same
-const EDGE_ROWS = 3;
+const EDGE_ROWS = 5;
 const STEPS = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000];
 
 /** Recentre the ladder, from the key C. @type {() => void} */
@@ -52,7 +52,7 @@ export function Ladder() {
   recentre = centre;
 
   const bottom = view ? view.top - (count - 1) * view.step : 0;
-  const edge = view ? EDGE_ROWS * view.step : 0;
+  const edge = view ? Math.min(EDGE_ROWS, count / 4) * view.step : 0;
   const isAway = view !== null && middle !== null && (middle > view.top - edge || middle < bottom + edge);
   useEffect(() => {
     if (middle === null) return;

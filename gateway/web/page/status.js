@@ -77,7 +77,7 @@ export function Status() {
         <${Table} caption="Instruments" heads=${["Symbol", "State", "Reason"]}
           rows=${(instruments ?? []).map((/** @type {any} */ each) => [
             each.symbol,
-            html`<span class=${`state ${each.tradingState.toLowerCase()}`}>${STATES[/** @type {keyof STATES} */ (each.tradingState)]}</span>`,
+            html`<span class=${`state ${each.tradingState.toLowerCase()}`}>${STATES[/** @type {keyof typeof STATES} */ (each.tradingState)]}</span>`,
             each.reason,
           ])} />
       <//>
@@ -156,7 +156,7 @@ export function Latency({ stages }) {
       <caption class="hidden">Latency by stage</caption>
       <thead><tr><th scope="col">Stage</th><td></td><th scope="col" class="number">p50</th><th scope="col" class="number">p99</th></tr></thead>
       <tbody>${stages.map((each) => html`
-        <tr><th scope="row">${STAGES[/** @type {keyof STAGES} */ (each.stage)] ?? each.stage}</th>
+        <tr><th scope="row">${STAGES[/** @type {keyof typeof STAGES} */ (each.stage)] ?? each.stage}</th>
           <td class="bar"><i style=${{ width: `${(each.p99Us / most) * 100}%` }}></i><i class="half" style=${{ width: `${(each.p50Us / most) * 100}%` }}></i></td>
           <td class="number">${millisecondsText(each.p50Us)}</td><td class="number">${millisecondsText(each.p99Us)}</td></tr>
       `)}</tbody>

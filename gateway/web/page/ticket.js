@@ -79,6 +79,10 @@ export function Ticket() {
           <${Stepped} id="ticket-stop" label="Stop price" value=${ticket.stopPrice} onInput=${sets("stopPrice")}
             onStep=${(/** @type {number} */ steps) => stepPrice("stopPrice", steps)} />
         `}
+        ${!isBuy && !ticket.changes && html`
+          <label class="check"><input type="checkbox" checked=${ticket.isShort}
+            onChange=${(/** @type {any} */ event) => editTicket({ isShort: event.target.checked })} /> Short sale</label>
+        `}
         ${needsPrice(ticket) && !ticket.changes && html`
           <details>
             <summary>Conditions${ticket.postOnly || ticket.displayQuantity ? " ·" : ""}</summary>

@@ -4,7 +4,7 @@
  */
 
 import { countText, priceText, toUnits } from "./numbers.js";
-import { Refusal, isLoggedOut, newName, request } from "./requests.js";
+import { Refusal, isLoggedOut, newName, request, requestOnce } from "./requests.js";
 import { Store } from "./store.js";
 import { Stream } from "./stream.js";
 import { otherTheme, savedTheme, showTheme } from "./theme.js";
@@ -29,12 +29,12 @@ const ORDERS_KEPT = 1_000;
  *   sequence: number, reason: string, session: string}} Order
  * @typedef {{sequence: number, orderId: string, symbol: string, side: string, quantity: number,
  *   price: number, timestamp: string | number}} Trade
- * @typedef {{symbol: string, quantity: number, avgPrice: number}} Holding
+ * @typedef {{symbol: string, quantity: number, avgPrice: number, lastPrice: number}} Holding
  * @typedef {{cash: number, totalValue: number, dayPnL: number, buyingPower: number | null,
  *   holdings: Holding[]}} Portfolio
  * @typedef {{id: number, kind: "good" | "bad" | "plain", text: string}} Notice
  * @typedef {{side: "BUY" | "SELL", type: string, timeInForce: string, quantity: string, price: string,
- *   stopPrice: string, displayQuantity: string, postOnly: boolean, isTouched: boolean, stage: "edit" | "review" | "sending",
+ *   stopPrice: string, displayQuantity: string, postOnly: boolean, isShort: boolean, isTouched: boolean, stage: "edit" | "review" | "sending",
  *   problem: string, changes: Order | null}} Ticket
  */
 
@@ -42,7 +42,7 @@ const ORDERS_KEPT = 1_000;
 function emptyTicket() {
   return {
     side: "BUY", type: "LIMIT", timeInForce: "DAY", quantity: "100", price: "", stopPrice: "",
-    displayQuantity: "", postOnly: false, isTouched: false, stage: "edit", problem: "", changes: null,
+    displayQuantity: "", postOnly: false, isShort: false, isTouched: false, stage: "edit", problem: "", changes: null,
   };
 }
 
@@ -102,15 +102,16 @@ export async function logIn(user, password) {
 }
 
 export async function logOut() {
+  // A late answer would remove the cookie of the next login, so the form waits for it.
+  await requestOnce("POST", "/v1/logout").catch(() => null);
   leave();
-  await request("POST", "/v1/logout").catch(() => null);
 }
 
 function leave() {
   stream?.close();
   stream = null;
   clearTimeout(portfolioTimer);
-  store.set({ user: null, connected: false, wasConnected: false, orders: {}, trades: [],
+  store.set({ user: null, connected: false, wasConnected: false, symbol: "", orders: {}, trades: [],
     portfolio: null, ticket: emptyTicket(), view: "trading" });
 }
 
@@ -162,7 +163,7 @@ export function select(symbol) {
   const quantity = String(Math.max(lot, Math.round((Number(ticket.quantity) || 100) / lot) * lot));
   const changes = { stage: /** @type {const} */ ("edit"), price: "", stopPrice: "", problem: "", isTouched: false };
   store.set({ symbol, book: null, ticket: { ...ticket, ...changes, quantity, changes: null } });
-  stream?.follow(Object.keys(instruments), [symbol]);
+  stream?.follow(["*"], [symbol]);
 }
 
 /**
@@ -317,7 +318,11 @@ function onOrderUpdate(update) {
       .then((found) => keepOrders([orderOf(found)]), () => null);
   }
   const what = `${sideText(order.side)} ${order.symbol}`;
-  if (update.lastQty) {
+  if (update.event === "BUSTED") {
+    notify("bad", `Trade busted: ${what}, ${countText(update.lastQty)} at ${priceText(toUnits(update.lastPrice))}`);
+    void loadOrders();
+    schedulePortfolio(AFTER_FILL_MS);
+  } else if (update.lastQty) {
     const trade = {
       sequence: update.sequence, orderId: order.orderId, symbol: order.symbol, side: order.side,
       quantity: update.lastQty, price: toUnits(update.lastPrice) ?? 0, timestamp: update.ts,
@@ -335,10 +340,6 @@ function onOrderUpdate(update) {
     notify("bad", `Rejected: ${what}${reasonText(order.reason)}`);
   } else if (order.status === "EXPIRED") {
     notify("plain", `Expired: ${what}`);
-  } else if (String(update.event).toLowerCase().includes("bust")) {
-    notify("bad", `A trade was declared void: ${what}`);
-    void loadOrders();
-    schedulePortfolio(AFTER_FILL_MS);
   }
 }
 
@@ -390,6 +391,7 @@ async function loadPortfolio() {
     const found = await request("GET", "/v1/portfolio");
     const holdings = found.holdings.map((/** @type {any} */ each) => ({
       symbol: each.symbol, quantity: each.quantity, avgPrice: toUnits(each.avgPrice) ?? 0,
+      lastPrice: toUnits(each.lastPrice) ?? 0,
     }));
     store.set({ portfolio: {
       cash: toUnits(found.cashBalance) ?? 0,
@@ -402,6 +404,17 @@ async function loadPortfolio() {
     // The next attempt follows; the header shows the state of the connection.
   }
   if (store.state.user) schedulePortfolio(PORTFOLIO_MS);
+}
+
+/**
+ * The change of the holdings' value since the portfolio was loaded, at the newest prices.
+ * @param {typeof store.state} state
+ */
+export function valueChange({ portfolio, quotes }) {
+  return (portfolio?.holdings ?? []).reduce(
+    (sum, { symbol, quantity, lastPrice }) => sum + quantity * ((quotes[symbol]?.last ?? lastPrice) - lastPrice),
+    0,
+  );
 }
 
 // --- the ticket ----------------------------------------------------------------------------------
@@ -455,6 +468,7 @@ export function changeOrder(order) {
   store.set({ tab: "trade", view: "trading", ticket: {
     ...emptyTicket(),
     side: order.side === "BUY" ? "BUY" : "SELL",
+    isShort: order.side.startsWith("SELL_SHORT"),
     type: order.type,
     timeInForce: order.timeInForce,
     quantity: String(order.quantity),
@@ -534,7 +548,7 @@ export async function submitTicket() {
       : await request("POST", "/v1/orders", newOrder(sent, symbol), waiting);
     if (order?.orderId) keepOrders([orderOf(order)]);
     if (sent.changes) store.set({ ticket: emptyTicket() });
-    else finishTicket({ postOnly: false, displayQuantity: "" });
+    else finishTicket({ postOnly: false, isShort: false, displayQuantity: "" });
     if (order?.status === "PENDING") {
       notify("plain", "The exchange has not confirmed the order yet. It is in the list of open orders as soon as it does.");
     } else if (order && isOpen(order) && !order.filledQty) {
@@ -558,7 +572,7 @@ function finishTicket(changes) {
 function newOrder(ticket, symbol) {
   return {
     symbol,
-    side: ticket.side,
+    side: sideOf(ticket),
     type: ticket.type,
     quantity: Number(ticket.quantity),
     timeInForce: ticket.timeInForce,
@@ -568,6 +582,11 @@ function newOrder(ticket, symbol) {
     ...(ticket.displayQuantity.trim() && { displayQuantity: Number(ticket.displayQuantity) }),
     ...(ticket.postOnly && { postOnly: true }),
   };
+}
+
+/** @param {Ticket} ticket */
+function sideOf(ticket) {
+  return ticket.side === "SELL" && ticket.isShort ? "SELL_SHORT" : ticket.side;
 }
 
 /** @param {Ticket} ticket */
@@ -588,7 +607,7 @@ function changesOf(ticket) {
 export function ticketText(ticket, symbol) {
   const price = needsPrice(ticket) ? ` at ${priceText(toUnits(ticket.price))}` : " at market";
   const stop = needsStop(ticket) ? `, stop ${priceText(toUnits(ticket.stopPrice))}` : "";
-  return `${sideText(ticket.side)} ${countText(Number(ticket.quantity))} ${symbol}${price}${stop}`;
+  return `${sideText(sideOf(ticket))} ${countText(Number(ticket.quantity))} ${symbol}${price}${stop}`;
 }
 
 /**
