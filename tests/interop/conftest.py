@@ -22,8 +22,8 @@ from exchange.config.settings import AUTHORITY
 
 JUDGES = ("itch", "meatpy", "nasdaq_protocols")
 
-# The tests with FIX engines, test_fix_*.py, look for those themselves, and so does test_alpaca.py.
-collect_ignore_glob = [] if all(map(find_spec, JUDGES)) else ["test_[!fa]*.py"]
+# test_fix_*.py, test_alpaca*.py and test_web_*.py look for their judges themselves.
+collect_ignore_glob = [] if all(map(find_spec, JUDGES)) else ["test_[!faw]*.py"]
 
 
 @pytest.fixture(scope="session")

@@ -129,7 +129,8 @@ def test_other_types_of_orders(venue: Venue) -> None:
     trail = ann.submit_order(TrailingStopOrderRequest(**common, trail_price=2.5))
     assert (trail.trail_price, trail.type) == ("2.50", "trailing_stop")
     market = ann.submit_order(MarketOrderRequest(**(common | {"time_in_force": TimeInForce.DAY})))
-    assert market.status == OrderStatus.CANCELED  # nobody sells
+    assert market.status == OrderStatus.NEW
+    assert ann.get_order_by_id(market.id).status == OrderStatus.CANCELED  # nobody sells
     assert {each.id for each in ann.cancel_orders()} == {stop.id, trail.id}
     assert ann.get_orders() == []
 
