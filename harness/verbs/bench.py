@@ -46,6 +46,7 @@ def register(cli: click.Group) -> None:
     _register_fanout(bench)
     _register_faults(bench)
     _register_monitoring(bench)
+    _register_reference_data(bench)
     _register_web(bench)
     _register_soak(bench)
     _register_suite(bench)
@@ -256,6 +257,25 @@ def _register_monitoring(bench: click.Group) -> None:
 
         facts = _run(run_monitoring(requests, seconds, say), "monitoring")
         _print(facts, "monitoring", as_json)
+        return EXIT_OK
+
+
+def _register_reference_data(bench: click.Group) -> None:
+    @verb(bench, "reference-data", "exchange bench reference-data --json")
+    @click.option("--accounts", type=click.IntRange(0, 90_000), default=10_000, show_default=True)
+    @click.option("--instruments", type=click.IntRange(0, 60_000), default=8_000, show_default=True)
+    @durability_option
+    @json_option
+    def reference_data(accounts: int, instruments: int, durability: str, as_json: bool) -> int:
+        """Loading accounts and instruments while a client trades.
+
+        The time of `exchange apply` with CSV files, and how long orders wait for their
+        answer before, during and after it.
+        """
+        from harness.bench.reference_data import run_reference_data
+
+        facts = _run(run_reference_data(accounts, instruments, durability, say), "reference-data")
+        _print(facts, "reference-data", as_json)
         return EXIT_OK
 
 
