@@ -11,7 +11,7 @@ import errno
 import os
 import secrets
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
@@ -124,13 +124,15 @@ async def _submit(
     tls: ssl.SSLContext | None,
     is_done: Callable[[list[Event]], bool] = lambda events: True,
     history: Callable[[list[tuple[int, Event]]], None] | None = None,
+    following: Callable[[list[tuple[int, Event]]], Command | None] = lambda events: None,
 ) -> list[tuple[int, Event]]:
     """Put one command through the log; returns all events from then until it was answered: those
     of its log entry, after a failover perhaps of some before it. `is_done` is asked with the events
     of that entry and of each later one; the first True ends the wait. `history` takes all events
     instead, from the oldest one on. Raises Unreachable, NoQuorum."""
     seen: list[tuple[int, Event]] = []
-    answered = asyncio.get_running_loop().create_future()
+    loop = asyncio.get_running_loop()
+    answered = loop.create_future()
     number = 0
 
     def on_batch(batch: EventBatch) -> None:
@@ -157,10 +159,17 @@ async def _submit(
     )
     await _answers(addresses, "ping", tls)  # says at once what the wait would only say at its end
     try:
-        async with asyncio.timeout(timeout_s):
+        async with asyncio.timeout(timeout_s) as limit:
             await client.start()
             number = client.submit(command)
             await answered
+            # `following` takes the events of each command, and may return a further command.
+            while (further := following(seen)) is not None:
+                limit.reschedule(loop.time() + timeout_s)
+                seen.clear()
+                answered = loop.create_future()
+                number = client.submit(further)
+                await answered
     except ClientRefused as error:
         raise Unreachable(f"the cluster refuses this tool: {error}") from error
     except TimeoutError as error:
@@ -211,6 +220,30 @@ async def submit_operator_command(
     if await _all_note_operators(addresses, tls):
         command = (OPERATE, operator, reason, command)
     return [event for _, event in await _submit(addresses, command, timeout_s, tls, is_done)]
+
+
+async def submit_operator_commands(
+    addresses: dict[int, Address],
+    commands: Sequence[Command],
+    on_events: Callable[[list[Event]], None],
+    *,
+    operator: str,
+    reason: str = "",
+    timeout_s: float = 5.0,
+    tls: ssl.SSLContext | None = None,
+) -> None:
+    """The same for several commands over one connection, each in a log entry of its own and with
+    `timeout_s` of its own. `on_events` gets the events of each before the next one is submitted;
+    whatever it raises ends the series."""
+    if await _all_note_operators(addresses, tls):
+        commands = [(OPERATE, operator, reason, command) for command in commands]
+    rest = iter(commands[1:])
+
+    def following(events: list[tuple[int, Event]]) -> Command | None:
+        on_events([event for _, event in events])
+        return next(rest, None)
+
+    await _submit(addresses, commands[0], timeout_s, tls, following=following)
 
 
 async def ask(

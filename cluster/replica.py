@@ -67,12 +67,17 @@ class StateMark:
 
 
 def _told(field: Any) -> Any:
-    """A field of an operator's command as it is remembered: a few numbers as they are, of all other
-    lists the length."""
+    """A field of an operator's command as it is remembered: a few numbers, or a table of one row,
+    as they are; of all other lists the length."""
     if type(field) is not tuple:
         return field
     is_short = len(field) <= _NUMBERS_TOLD and all(type(each) is int for each in field)
-    return field if is_short else len(field)
+    is_one_row = len(field) == 1 and type(field[0]) is tuple and len(field[0]) <= _NUMBERS_TOLD
+    return field if is_short or is_one_row else len(field)
+
+
+def _as_tuple(value: Any) -> Any:
+    return tuple(map(_as_tuple, value)) if type(value) in (list, tuple) else value
 
 
 class Action(NamedTuple):
@@ -162,8 +167,7 @@ class Replica:
                 raise ValueError(f"it has version {version}; this program reads {SNAPSHOT_VERSION}")
             if version > 1:
                 for time_ns, operator, reason, command in fields.pop():
-                    told = tuple(tuple(each) if type(each) is list else each for each in command)
-                    replica.actions.append(Action(time_ns, operator, reason, told))
+                    replica.actions.append(Action(time_ns, operator, reason, _as_tuple(command)))
                 for name, role, sessions in fields.pop():
                     replica.grants[name] = Grant(role, tuple(sessions))
                 replica.identity = _identity_of(fields.pop())
