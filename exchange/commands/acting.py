@@ -116,10 +116,28 @@ def act_in_parts(
 ) -> list[int]:
     """Give one command for each `together` rows, so that no order waits for all of them. Return the
     numbers of those that wait for a second operator. Raises ExitWith for a refusal."""
+    starts = range(0, len(rows), together)
     numbers: list[int] = []
-    for first in range(0, len(rows), together):
-        events = act(config, command_of(tuple(rows[first : first + together])))
-        numbers += proposals_in(events, f"the first {first:,} rows were taken" if first else "")
+    done = iter(starts)
+
+    def take(events: list[Event]) -> None:
+        first = next(done)
+        numbers.extend(
+            proposals_in(events, f"the first {first:,} rows were taken" if first else "")
+        )
+
+    if rows:
+        asyncio.run(
+            admin.submit_operator_commands(
+                node_addresses(config),
+                [command_of(tuple(rows[first : first + together])) for first in starts],
+                take,
+                operator=operator_name(config),
+                reason=reason(),
+                timeout_s=TIMEOUT_S,
+                tls=client_tls(config),
+            )
+        )
     return numbers
 
 

@@ -30,6 +30,9 @@ _GROUP_BLANKS: Final = re.compile("(?<=[0-9])[ \u00a0\u2009\u202f'\u2019](?=[0-9
 _EXPONENT: Final = re.compile("[0-9]([.,][0-9]{1,15})?E[+-]?[0-9]{1,2}", re.IGNORECASE)
 _GROUPED: Final = re.compile("[0-9]{1,3}([.,][0-9]{3})+")
 _PLAIN_DECIMAL: Final = re.compile(r"[0-9]{1,9}(\.[0-9]{1,20})?")
+_FENCE: Final = "```"
+"""Around a table that was copied from a chat or a wiki."""
+_TOTALS: Final = ("total", "totals", "grand total", "sum", "summe", "gesamt")
 _FLAGS: Final = {
     **dict.fromkeys(("1", "true", "yes", "y", "x"), True),
     **dict.fromkeys(("0", "false", "no", "n"), False),
@@ -66,7 +69,7 @@ def read_csv_members(path: Path, section: type[Any], identity: str) -> list[tupl
                 if identity in names:
                     header = names
                     _check_header(path, line, header, known, example)
-            elif any(cells):
+            elif any(cells) and not cells[0].startswith(_FENCE):
                 place = f"{path.name}, line {line}"
                 if any(cells[len(header) :]):
                     problem = f"has {len(cells)} values, and the header {len(header)} columns"
@@ -83,14 +86,34 @@ def read_csv_members(path: Path, section: type[Any], identity: str) -> list[tupl
                 members.append((place, table))
     except csv.Error as error:
         raise ConfigError(str(path), f"is no CSV file ({error})", example) from error
+    if not members:
+        raise ConfigError(str(path), "has a header and nothing below it", example)
+    _check_for_total(members, identity)
     return members
+
+
+def _check_for_total(members: list[tuple[str, Any]], identity: str) -> None:
+    """Refuse a last line of sums, which would become an account with everybody's cash. A name in
+    capitals may be a real one, and counts as a sum only if one of its numbers is."""
+    *others, (place, last) = members
+    name = last.get(identity, "")
+    if not others or name.casefold().rstrip(":") not in _TOTALS:
+        return
+    has_a_sum = any(
+        type(value) is int
+        and value == sum(n for _, row in others if type(n := row.get(key)) is int)
+        for key, value in last.items()
+    )
+    if has_a_sum or not name.isupper():
+        problem = f"{name!r} looks like a line of sums: remove it, or move it up if it is a name"
+        raise ConfigError(place, problem, f"a last line with an ordinary {identity}")
 
 
 def _rows(text: str, delimiter: str) -> Iterator[tuple[int, list[str]]]:
     """(number of the line, cells without blanks around them)."""
     reader = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, strict=True)
     for cells in reader:
-        yield reader.line_num, [cell.strip() for cell in cells]
+        yield reader.line_num, [cell.strip().replace("\u00a0", " ") for cell in cells]
 
 
 def _column(cell: str) -> str:

@@ -278,10 +278,7 @@ def _members_of(
     if name in CSV_LISTS:
         example += f', or {name} = "{name}.csv" above the first table'
         if isinstance(items, str) and items:
-            members = read_csv_members(folder / items, section, identity)
-            if not members:
-                raise ConfigError(name, f"{items} has a header and nothing below it", example)
-            return members
+            return read_csv_members(folder / items, section, identity)
     if not isinstance(items, list) or not items:
         raise ConfigError(name, f"{items!r} is not a list of tables", example)
     return [(f"{name}[{position}]", item) for position, item in enumerate(items, 1)]

@@ -1,8 +1,8 @@
 """`exchange bench reference-data`: many accounts and instruments come while a client trades.
 
-`exchange apply` runs as a process of its own and reads CSV files. A FIX client sends one order after
-the other meanwhile. The longest wait for an answer bounds the longest pause of matching from above;
-the waits before and after the load show how much of it is the machine's.
+`exchange apply` runs as a process of its own and reads CSV files. Meanwhile a FIX client sends one
+order after the other. No pause of matching is longer than the longest wait for an answer. The waits
+before and after the load show how much of it the machine causes.
 """
 
 from __future__ import annotations

@@ -161,4 +161,7 @@ def command_text(command: Command) -> str:
         return _conversion_text(*command[1:])
     if kind == CommandKind.APPROVE_CHANGE:
         return f"approvals {'approve' if command[2] else 'reject'} {command[1]}"
-    return _VERBS[kind] + _rows_text(kind, command)
+    rows = _rows_text(kind, command)
+    if kind == CommandKind.SET_SECURITIES and rows and len(command[1]) == 1:
+        return f"instruments change{rows}"
+    return _VERBS[kind] + rows

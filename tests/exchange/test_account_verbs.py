@@ -1,0 +1,99 @@
+"""The verbs for accounts, instruments and limits, on an exchange that runs."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shlex
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+
+from exchange.cli import cli
+from exchange.commands import accounts
+from exchange.commands.options import ExitWith
+from harness.local import local_exchange
+
+
+class Operator:
+    """Types verbs in this process, which is quicker than starting one for each."""
+
+    def __init__(self, source: Path) -> None:
+        self.source = source
+
+    def __call__(self, line: str, name: str = "ann") -> Any:
+        """What the verb prints with --json. Raises ExitWith for a refusal."""
+        words = [*shlex.split(line), "--json", "--config", str(self.source)]
+        result = CliRunner().invoke(cli, words, env={"LOGNAME": name})
+        if result.exception is not None and getattr(result.exception, "code", 1):
+            raise result.exception
+        return json.loads(result.stdout)
+
+    def file(self, text: str) -> Path:
+        path = self.source.with_name("list.csv")
+        path.write_text(text)
+        return path
+
+
+def counting_starts_with_a_whole_file_or_not_at_all(operator: Operator) -> None:
+    good = "account,symbol,quantity,price\nACC1,AAPL,10,90.00\n"
+    with pytest.raises(ExitWith, match="type `exchange market end-day` first"):
+        operator("risk start")
+    operator("market end-day")
+    with pytest.raises(ExitWith, match="line 3: there is no account NONE"):
+        operator(f"risk start --positions {operator.file(good + 'NONE,AAPL,1,1.00')}")
+    assert operator(f"risk start --positions {operator.file(good)}") == {"positions": 1}
+    operator("instruments dividend AAPL 2.00")
+    shown = operator("accounts show ACC1")
+    assert (shown["realized"], shown["unrealized"]) == (20_0000, 80_0000)
+    assert shown["positions"][0]["average_cost"] == 90_0000
+
+
+def reference_data_changes_one_by_one_and_from_files(operator: Operator) -> None:
+    assert operator("accounts add NEW --firm F7 --cash 10.50")["available"] == 10_5000
+    assert operator("accounts change ACC2 --max-order-quantity 5")["max_order_quantity"] == 5
+    assert operator("audit list")[-1]["action"].startswith("accounts change ACC2 --max-order-qu")
+    assert operator("instruments change MSFT --lot-size 100")["lot_size"] == 100
+    undone = operator("apply --changes")
+    assert (undone["changed_accounts"], undone["changed_instruments"]) == (["ACC2"], ["MSFT"])
+    operator("instruments add NEWCO --reference-price 25 --margin-bps 5000")
+    terms = operator.file("symbol,sector,restricted\nNEWCO,Oil,yes")
+    operator(f"instruments import-risk {terms}")
+    new = operator("instruments list")[-1]
+    assert (new["sector"], new["margin_bps"], new["status"]) == ("Oil", 5_000, "SUSPENDED")
+
+
+def a_restricted_list_leaves_a_kill_switch(operator: Operator) -> None:
+    operator("kill-switch --firm F7 --symbol MSFT")
+    assert operator("risk restrict F7 --firm AAPL MSFT")["restricted"] == ["AAPL"]
+    assert operator("risk restrict F7 --firm AAPL MSFT --lift")["restricted"] == []
+    stopped = [row for row in operator("kill-switch --list") if row["name"] == "F7"]
+    assert [(row["symbol"], row["status"]) for row in stopped] == [("MSFT", "HALTED")]
+
+
+def all_parts_of_a_file_wait_for_the_second_operator(operator: Operator) -> None:
+    operator.source.write_text(operator.source.read_text() + "\n[operators]\napprovals = 2\n")
+    operator("apply")
+    rows = operator.file("account,symbol,quantity,price\n" + "NEW,MSFT,1,50.00\n" * 3)
+    assert operator(f"accounts import-positions {rows}") == {"waits_for_approval": [1, 2]}
+    operator("approvals approve 1 2", "bob")
+    assert operator("accounts show NEW")["positions"][0]["quantity"] == 3
+
+
+def test_an_operator_runs_the_accounts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(accounts, "_TOGETHER", 2)
+
+    async def run() -> None:
+        async with local_exchange(tmp_path / "x", {"risk.enabled": "false"}) as local:
+            assert local.config.source is not None
+            for story in (
+                counting_starts_with_a_whole_file_or_not_at_all,
+                reference_data_changes_one_by_one_and_from_files,
+                a_restricted_list_leaves_a_kill_switch,
+                all_parts_of_a_file_wait_for_the_second_operator,
+            ):
+                await asyncio.to_thread(story, Operator(local.config.source))
+
+    asyncio.run(run())
