@@ -1,11 +1,11 @@
-"""The heart of a node, without its sockets: queue, Raft, replicated service, and who hears of it.
+"""A node without its sockets: queue, consensus, replicated service, and the receivers of events.
 
-The way of a command through this file: submit -> Sequencer -> Consensus.propose -> (log, majority
-on disk) -> _apply on every node -> sinks, event store, clients. One batch of ours is in flight at a
-time: what arrives meanwhile becomes the next one, which leaves when the one before it is committed,
-and travels while that one is applied.
+A command passes `submit`, the Sequencer and `Consensus.propose`. Once a majority has it on disk,
+`_apply` runs on every node and feeds event store, sinks and clients. One batch is in flight at a
+time. Commands that arrive meanwhile form the next batch, which leaves when the previous one is
+committed and is replicated while that one is applied.
 
-Time, network and disk come from a Runtime, so a simulation runs this very code.
+Time, network and disk come from a Runtime, so the simulation runs this same code.
 """
 
 from __future__ import annotations
@@ -20,40 +20,38 @@ from typing import Final, Protocol
 
 from cluster.access import Grant
 from cluster.clock import LeaderClock
-from cluster.codec import GRANT, IDENTIFY, ClientFrame, pack_commands
+from cluster.codec import GRANT, IDENTIFY, TOOL_PREFIX, ClientFrame, encode_batch, pack_commands
 from cluster.consensus.member import Consensus
 from cluster.identity import Identity, Membership, check_identity, listed, new_cluster_id
 from cluster.interface import AppliedBatch, EventSink, NodeRole, Upkeep
-from cluster.node_clock import NodeClock, steady_clock_ns
+from cluster.node_clock import steady_clock_ns
 from cluster.replica import ClientRecord
 from cluster.runtime import Runtime, Timer
-from cluster.sequencer import Sequencer
 from cluster.service import Command, Service
 from cluster.settings import NodeSettings
-from cluster.snapshots.keeper import MakeSnapshot, SnapshotKeeper
+from cluster.snapshots.keeper import MakeSnapshot
 from cluster.snapshots.node_storage import EVENTS, NodeStorage
-from cluster.snapshots.receiver import SnapshotReceiver
-from cluster.snapshots.transfer import SnapshotSender
 from cluster.storage.marker import counts_as_voter, read_marker, remove_marker, write_marker
 from cluster.storage.segment import JournalError
 from cluster.timings import Timings
 
+_FRAME_OVERHEAD_BYTES: Final = 64
+_QUICK_BYTES: Final = 4 << 10
 _RECENT_COMMITS: Final = 4_096
 _SLOWNESS_KNOWN_FOR: Final = 2_000
-"""So many commands are applied before the service is asked again whether one may take long."""
+"""Commands that are applied before `Service.may_take_long` is asked again."""
 _TRANSFER_STEP_S: Final = 0.002
 _TRANSFER_TIMEOUT_S: Final = 1.0
 _LOOK_FOR_SUCCESSOR_S: Final = 0.05
 _NEXT_SUCCESSOR_S: Final = 5.0
 _SUCCESSOR_LAG_MAX: Final = 100
-"""A leader whose clock is wrong waits for a successor that lacks no more entries than these: while
-they are sent, clients wait."""
+"""Entries that the successor of a leader with a wrong clock may lack. Clients wait for them."""
 
 logger = logging.getLogger(__name__)
 
 
 class Clients(Protocol):
-    """Those who are told what happened: the client port of a live node."""
+    """The client port, as far as the core needs it."""
 
     @property
     def clients(self) -> list[str]: ...
@@ -65,18 +63,73 @@ class Clients(Protocol):
     def access_changed(self) -> None: ...
 
 
-class NodeCore:
-    """One member of the cluster as a state machine over its runtime.
+class Sequencer:
+    """The leader's queue: turns frames into log entries, with one time stamp per entry. Pure.
 
-    `clients` is set before start(). `make_snapshot` blocks; it is called beside the loop.
-    `on_snapshot_received(index)`: a snapshot from the leader is ready; the node is to close and to
-    start again on it. `wall_clock_ns` stamps batches; `steady_clock_ns` cannot be set, and shows
-    when the other one was (cluster/node_clock.py). `upkeep` says what is done as time passes.
-    `on_forgotten(count)` follows a batch of so many events: they were told, and are gone. Raises
-    JournalError if the folder is another node's.
+    An idle cluster sends each command at once; a busy one sends all that arrived in one round trip.
+    When the queue is full the node stops reading from its clients, so no command is dropped.
     """
 
-    clients: Clients
+    def __init__(self, max_batch_bytes: int, max_pending_bytes: int, rules_version: int) -> None:
+        self._rules_version = rules_version
+        self._max_batch_bytes = max_batch_bytes
+        self._max_pending_bytes = max_pending_bytes
+        self._frames: deque[ClientFrame] = deque()
+        self.pending_bytes = 0
+        self.is_quick = False
+        """Whether the last batch has few commands, and all are those of clients."""
+        self.batches = 0
+
+    def add(self, frame: ClientFrame) -> None:
+        """Queue a frame."""
+        self._frames.append(frame)
+        self.pending_bytes += len(frame.commands) + _FRAME_OVERHEAD_BYTES
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the node must stop reading from clients."""
+        return self.pending_bytes > self._max_pending_bytes
+
+    @property
+    def has_room_again(self) -> bool:
+        """Whether reading may resume. The limit is half the bound, to avoid oscillation."""
+        return self.pending_bytes <= self._max_pending_bytes // 2
+
+    def take_batch(self, now_ns: int) -> bytes | None:
+        """Return the payload of the next log entry, or None. It holds at most `max_batch_bytes`,
+        unless a single frame is larger; the client port limits frames."""
+        if not self._frames:
+            return None
+        taken: list[ClientFrame] = []
+        size = 0
+        while self._frames:
+            frame_bytes = len(self._frames[0].commands) + _FRAME_OVERHEAD_BYTES
+            if taken and size + frame_bytes > self._max_batch_bytes:
+                break
+            taken.append(self._frames.popleft())
+            size += frame_bytes
+        self.pending_bytes -= size
+        self.is_quick = size <= _QUICK_BYTES and all(
+            frame.client_id and not frame.client_id.startswith(TOOL_PREFIX) for frame in taken
+        )
+        self.batches += 1
+        return encode_batch(now_ns, taken, self._rules_version)
+
+    def clear(self) -> None:
+        """Drop all frames. Clients send them again to the next leader."""
+        self._frames.clear()
+        self.pending_bytes = 0
+
+
+class NodeCore:
+    """One member of the cluster. Raises JournalError if the folder is another node's.
+
+    * `make_snapshot` blocks and runs beside the loop.
+    * `on_snapshot_received(index)`: the node must close and restart on the leader's snapshot.
+    * `wall_clock_ns` stamps batches. `steady_clock_ns` cannot be set and so reveals clock jumps.
+    * `upkeep` returns the commands that are due as time passes.
+    * `on_forgotten(count)`: the events of a batch were published and released.
+    """
 
     def __init__(
         self,
@@ -109,19 +162,16 @@ class NodeCore:
         self.sequencer = Sequencer(
             settings.max_batch_bytes, settings.max_pending_bytes, self.service.rules_version
         )
-        self.clock = NodeClock(
-            settings.node_id, settings.max_clock_difference_ms, wall_clock_ns, steady_clock_ns
-        )
         self._disk, self._wal_dir = storage.disk, storage.folders.wal
         self._identity, self._grants = self.replica.identity, self.replica.grants
         marker = read_marker(self._disk, self._wal_dir, settings.node_id)
         may_vote = counts_as_voter(marker)
         if may_vote:
-            self._write_marker()
+            self._set_voter(True)
         elif marker is not None:
             logger.warning(
                 "%s is a copy: this node votes once every other member has answered and it has all "
-                "that they have",
+                "their entries",
                 self._wal_dir.parent,
             )
         self.membership = Membership(
@@ -131,27 +181,28 @@ class NodeCore:
             lambda: self.replica.identity,
             self.service.rules_version,
         )
+        self._rng = rng or random.SystemRandom()
         self.raft = Consensus(
             settings,
-            storage.journal,
+            storage,
+            runtime,
+            self.membership,
             apply=self._apply,
             on_commit=self._committed,
             may_take_long=self._may_take_long,
             on_change=self._role_changed,
             on_fatal=on_fatal,
-            runtime=runtime,
-            clock=self.clock,
-            base_index=storage.base_index,
-            membership=self.membership,
             may_vote=may_vote,
-            grant_vote=self._write_marker,
-            revoke_vote=lambda: remove_marker(self._disk, self._wal_dir),
-            rng=rng,
+            set_voter=self._set_voter,
+            make_snapshot=make_snapshot,
+            day_files=self._day_files,
+            on_snapshot_received=on_snapshot_received,
+            wall_clock_ns=wall_clock_ns,
+            steady_clock_ns=steady_clock_ns,
+            rng=self._rng,
         )
-        self._sender, self.snapshots = self._wire_snapshots(
-            storage, runtime, make_snapshot, on_snapshot_received, on_fatal
-        )
-        self._storage = storage
+        self.clock, self.snapshots = self.raft.clock, self.raft.snapshots.keeper
+        self._events_dir = storage.folders.events
         self._sinks = sinks
         self._runtime = runtime
         self._upkeep = upkeep
@@ -159,125 +210,75 @@ class NodeCore:
         self._ticks = LeaderClock(
             runtime, self.clock.now_ns, settings.clock_tick_ms, self._submit_due
         )
-        self._in_flight = False
-        self._proposed_s = 0.0
+        self._in_flight = self._is_quick = self._propose_scheduled = False
+        self._first_waiting_s = self._proposed_s = 0.0
         self._counted_s = 0.0
         """When the batch in flight was committed; 0.0 once it is being applied."""
-        self._first_waiting_s = 0.0
-        self._is_quick = False
         self._service_is_slow = True
         self._ask_service_at = 0
-        self._propose_scheduled = False
-        self._rng = rng or random.SystemRandom()
-        self._was_ready = False
         self._grace: dict[str, Timer] = {}
         self._transfer_to: int | None = None
         self._transfer_deadline_s = 0.0
         self._successor_timer: Timer | None = None
 
-    def _wire_snapshots(
-        self,
-        storage: NodeStorage,
-        runtime: Runtime,
-        make_snapshot: MakeSnapshot,
-        on_received: Callable[[int], None],
-        on_fatal: Callable[[BaseException], None],
-    ) -> tuple[SnapshotSender, SnapshotKeeper]:
-        """Those who take, send and receive snapshots, connected with each other and with Raft."""
-        settings = self.settings
-        sender = SnapshotSender(
-            storage.disk,
-            storage.snapshots,
-            self._day_files,
-            self.raft.snapshots.send,
-            chunk_bytes=settings.snapshot_chunk_bytes,
-            background=runtime.background,
-            first_index=lambda: storage.journal.first_index,
-            on_missing=self._snapshot_missing,
-        )
-        receiver = SnapshotReceiver(
-            storage.disk,
-            storage.folders.incoming,
-            frozenset(storage.folders.day),
-            self.raft.snapshots.send,
-            runtime.background,
-            on_received,
-            is_needed=self.raft.snapshots.is_needed,
-        )
-        rank = sorted(settings.raft_addresses).index(settings.node_id)
-        keeper = SnapshotKeeper(
-            storage,
-            self.replica,
-            runtime,
-            make_snapshot,
-            after_bytes=settings.snapshot_after_bytes * (10 + rank) // 10,
-            position=self._snapshot_position,
-            flush_day_files=self._day_files,
-            on_taken=lambda: receiver.abandon_if_idle(runtime.time()),
-            is_fetched=lambda: sender.is_busy(runtime.time()),
-            on_fatal=on_fatal,
-        )
-        link = self.raft.snapshots
-        link.sender, link.receiver = sender, receiver
-        link.on_damaged = keeper.check
-        return sender, keeper
+    async def start(self, clients: Clients) -> None:
+        """Replay the journal, then connect to the peers."""
+        self.clients = clients
+        await self.raft.start()
 
-    def _write_marker(self) -> None:
-        """This folder is that of a voter. Until the log names the members, those count with which
-        it became one: nobody may divide the cluster by another configuration."""
-        known, configured = self._identity, self.settings.identity
-        identity = Identity(known.cluster_id, known.members or configured.members)
-        write_marker(self._disk, self._wal_dir, self.node_id, identity)
+    async def close(self) -> None:
+        """Leave the cluster."""
+        self._stop_timers()
+        await self.raft.close()
+
+    # --- the folder ---
+
+    def _set_voter(self, may_vote: bool) -> None:
+        """Write or remove the voter's marker. Until the log names the members, the marker fixes
+        them, so that a changed configuration cannot split the cluster."""
+        if may_vote:
+            known, configured = self._identity, self.settings.identity
+            identity = Identity(known.cluster_id, known.members or configured.members)
+            write_marker(self._disk, self._wal_dir, self.node_id, identity)
+        else:
+            remove_marker(self._disk, self._wal_dir)
 
     def _identified(self) -> None:
-        """The log says which exchange this is, and who its members are."""
+        """The log has named this exchange and its members."""
         self._identity = known = self.replica.identity
         problem = check_identity(known, self.settings.identity, self._wal_dir.parent)
         if problem is not None:
             raise JournalError(problem)
         logger.info("exchange %s, nodes %s", known.cluster_id, listed(known.members))
-        if self.raft.may_vote:
-            self._write_marker()
+        if self.raft.elections.may_vote:
+            self._set_voter(True)
 
-    async def start(self) -> None:
-        """Replay the journal, then meet the peers."""
-        await self.raft.start()
-        self.snapshots.start()
-
-    async def close(self) -> None:
-        """Leave the cluster."""
-        self.snapshots.close()
-        self._ticks.stop()
-        self._stop_looking_for_successor()
-        for timer in self._grace.values():
-            timer.cancel()
-        await self.raft.close()
+    def _day_files(self) -> dict[str, tuple[Path, list[tuple[str, int]]]]:
+        """Return the current day files, by folder name."""
+        files = {EVENTS: (self._events_dir, self.events.files())}
+        return files | {name: sink.day_files() for name, sink in self._sinks.items()}
 
     # --- commands in ---
 
     @property
     def is_ready(self) -> bool:
-        """Whether this node leads and takes orders."""
         return self.raft.is_ready
 
     @property
     def leader_id(self) -> int | None:
-        """The leader as far as this node knows."""
         return self.raft.leader_id
 
     @property
     def term(self) -> int:
-        """Current Raft term."""
         return self.raft.term
 
     @property
     def grants(self) -> Mapping[str, Grant]:
-        """What clients may do, by name."""
         return self.replica.grants
 
     @property
     def cluster_id(self) -> str:
-        """Id of this exchange; "" while nobody has named it."""
+        """Id of this exchange; "" until the log or the configuration names it."""
         return self.membership.cluster_id
 
     @property
@@ -286,7 +287,7 @@ class NodeCore:
         return not self.sequencer.is_full
 
     def client_record(self, client_id: str) -> ClientRecord | None:
-        """What the replicated state knows of a client."""
+        """Return a client's record in the replicated state."""
         return self.replica.clients.get(client_id)
 
     def submit(self, client_frame: ClientFrame) -> None:
@@ -299,11 +300,11 @@ class NodeCore:
             self._runtime.call_soon(self._propose_turn)
 
     def _submit_own(self, *commands: Command) -> None:
-        """Commands that are no client's: they have no numbers and are not sent again."""
+        """Queue commands of the node itself. They have no numbers and are never sent again."""
         self.submit(ClientFrame("", 0, 0, pack_commands(list(commands))))
 
     def _submit_due(self) -> None:
-        """Put into the log what is due by time."""
+        """Queue the commands that are due by time."""
         now_ns = self.clock.now_ns()
         commands: Sequence[Command] = ()
         if self._upkeep is not None:
@@ -333,8 +334,8 @@ class NodeCore:
     # --- the log ---
 
     def _committed(self) -> None:
-        """On the leader: the batch in flight counts. The next one leaves now, with the news of it,
-        and is on its way to the disks while everybody applies this one."""
+        """On the leader: the batch in flight is committed. The next one leaves now, announces that
+        commit, and travels to the disks while all nodes apply this one."""
         self._is_quick = self._in_flight and self.sequencer.is_quick
         if self._in_flight:
             committed, last = self.raft.commit_index, self.raft.journal.last_index
@@ -345,8 +346,8 @@ class NodeCore:
             self._propose_next()
 
     def _may_take_long(self) -> bool:
-        """Whether to apply the batch that has just been committed may take as long as many trades
-        do: it has many commands, or one that is no client's, or the service says so."""
+        """Whether the committed batch may take long to apply: it has many commands, or one that is
+        not a client's, or the service expects it."""
         applied = self.replica.applied_commands
         if applied >= self._ask_service_at:
             self._ask_service_at = applied + _SLOWNESS_KNOWN_FOR
@@ -386,43 +387,22 @@ class NodeCore:
         self.timings["egress"].add(time.perf_counter() - applied_s)
         return len(batch.events)
 
-    # --- snapshots ---
-
-    def _snapshot_position(self) -> int:
-        """The state after this entry can be rebuilt from our disk."""
-        return min(self.raft.applied_index, self.raft.journal.durable_index)
-
-    def _snapshot_missing(self) -> None:
-        self.snapshots.take_at_once()
-
-    def _day_files(self) -> dict[str, tuple[Path, list[tuple[str, int]]]]:
-        """Day files as they are now, by folder name."""
-        folder = self._storage.folders.events
-        files = {EVENTS: (folder, self._storage.events.files())}
-        return files | {name: sink.day_files() for name, sink in self._sinks.items()}
-
     # --- roles ---
 
     def _role_changed(self) -> None:
-        """After a tick in which role, term, leader or standby changed. A new leader takes its role
-        once it has applied what the one before it may have published."""
-        if self.raft.is_ready:
-            role = NodeRole.LEADER
-        elif self.raft.is_standby:
-            role = NodeRole.STANDBY
-        else:
-            role = NodeRole.FOLLOWER
-        if role is not self.role:
-            logger.info("role: %s -> %s (term %d)", self.role, role, self.raft.term)
-            self.role = role
+        """A new leader takes its role once it has applied all that its predecessor may have
+        published."""
+        before = self.role
+        following = NodeRole.STANDBY if self.raft.is_standby else NodeRole.FOLLOWER
+        self.role = role = NodeRole.LEADER if self.raft.is_ready else following
+        if role is not before:
+            logger.info("role: %s -> %s (term %d)", before, role, self.raft.term)
             for sink in self._sinks.values():
                 sink.on_role(role)
-        ready = self.raft.is_ready
-        if self._was_ready and not ready:
-            self._lost_leadership()
-        elif ready and not self._was_ready:
-            self._became_ready()
-        self._was_ready = ready
+            if before is NodeRole.LEADER:
+                self._lost_leadership()
+            elif role is NodeRole.LEADER:
+                self._became_ready()
         if self._successor_timer is None:
             self._look_for_successor()
 
@@ -448,31 +428,33 @@ class NodeCore:
         self.clients.became_ready()
 
     def _lost_leadership(self) -> None:
-        self._ticks.stop()
-        self._stop_looking_for_successor()
+        self._stop_timers()
         self._in_flight = False
         self._transfer_to = None
         self.sequencer.clear()
-        for timer in self._grace.values():
-            timer.cancel()
-        self._grace.clear()
         self.clients.lost_leadership()
+
+    def _stop_timers(self) -> None:
+        self._ticks.stop()
+        for timer in (self._successor_timer, *self._grace.values()):
+            if timer is not None:
+                timer.cancel()
+        self._successor_timer = None
+        self._grace.clear()
 
     # --- planned transfer ---
 
     def transfer(self, to: int | None = None) -> int:
-        """Hand leadership over, to the most caught-up peer unless one is named; returns to whom.
+        """Hand leadership to a peer, by default the one with the longest log; return its id.
 
-        New batches wait while the last one commits and the peer catches up; then it is asked to
-        stand. If it does not lead within a second, this node goes on. Raises ValueError with a
-        sentence when this cannot be."""
+        New batches wait while the last one commits and the peer catches up. If the peer does not
+        lead within a second, this node continues. Raises ValueError with the reason."""
         if not self.raft.is_ready:
             raise ValueError(f"node {self.node_id} is not the leader; node {self.leader_id} is")
         if to == self.node_id:
             raise ValueError(f"node {to} leads already")
-        target = self.raft.most_caught_up() if to is None else to
-        if target is None or target not in self.raft.connected_peers:
-            connected = self.raft.connected_peers
+        target, connected = self._best_peer() if to is None else to, self.raft.network.connected
+        if target is None or target not in connected:
             raise ValueError(f"node {target} is not connected to the leader; {connected} are")
         if not self.clock.may_lead(target):
             raise ValueError(f"the clock of node {target} is wrong: see exchange status")
@@ -484,30 +466,35 @@ class NodeCore:
         self._transfer_step()
         return target
 
+    def _best_peer(self) -> int | None:
+        """Return the connected peer with the longest log, preferring those with a right clock."""
+        peers = self.raft.network.connected
+        on_time = [peer for peer in peers if self.clock.may_lead(peer)]
+        return min(on_time or peers, key=self.raft.lag, default=None)
+
     def _transfer_step(self) -> None:
-        """Ask once the log is level; give up at the deadline."""
+        """Ask the peer to stand without a pre-vote (TimeoutNow, Ongaro 3.10). It can win only when
+        it has the whole log."""
         target = self._transfer_to
         if target is None:
             return
         if self._runtime.time() > self._transfer_deadline_s:
-            logger.warning("node %d did not take over: going on as leader", target)
-            self._end_transfer()
-            return
-        asked = not self._in_flight and self.raft.hand_over(target)
-        wait_s = 0.1 if asked else _TRANSFER_STEP_S  # once asked, an election needs a moment
-        self._runtime.call_later(wait_s, self._transfer_step)
-
-    def _end_transfer(self) -> None:
-        self._transfer_to = None
-        self._propose_next()
+            logger.warning("node %d did not take over: continuing as leader", target)
+            self._transfer_to = None
+            self._propose_next()
+        elif self._in_flight or not self.raft.is_leader or self.raft.lag(target) > 0:
+            self._runtime.call_later(_TRANSFER_STEP_S, self._transfer_step)
+        else:
+            self.raft.network.send(target, {"type": "campaign_now", "term": self.term})
+            self._runtime.call_later(0.1, self._transfer_step)  # time for the election
 
     def _look_for_successor(self) -> None:
-        """While we lead with a clock that is wrong: hand over to a member whose clock is right, as
-        soon as one has nearly all of our log. Until then the time that counts is written."""
+        """A leader with a wrong clock hands over as soon as a member with a right clock has nearly
+        the whole log. Until then it writes the cluster's time instead of its own."""
         self._successor_timer = None
         if not self.raft.is_ready or not self.clock.is_wrong:
             return
-        wait_s, successor = _LOOK_FOR_SUCCESSOR_S, self.raft.most_caught_up()
+        wait_s, successor = _LOOK_FOR_SUCCESSOR_S, self._best_peer()
         if (
             successor is not None
             and self._transfer_to is None
@@ -518,21 +505,16 @@ class NodeCore:
             self.transfer(successor)
         self._successor_timer = self._runtime.call_later(wait_s, self._look_for_successor)
 
-    def _stop_looking_for_successor(self) -> None:
-        if self._successor_timer is not None:
-            self._successor_timer.cancel()
-            self._successor_timer = None
-
-    # --- gateways that go away ---
+    # --- disconnected gateways ---
 
     def client_joined(self, client_id: str) -> None:
-        """A client is served again: its next absence has the whole grace time."""
+        """Cancel the grace period of a client that has connected again."""
         timer = self._grace.pop(client_id, None)
         if timer is not None:
             timer.cancel()
 
     def client_left(self, client_id: str) -> None:
-        """A client's connection ended; if it was a gateway, it has the grace time to come back."""
+        """Start the grace period of a client whose connection has ended."""
         if self.raft.is_ready and client_id not in self._grace:
             self._grace[client_id] = self._runtime.call_later(
                 self.settings.gateway_grace_ms / 1000, lambda: self._grace_over(client_id)

@@ -122,12 +122,11 @@ class Node:
             self.settings.tls,
         )
         self._http = NodeHttp(self, self.settings.http_bind, self.settings.http_names)
-        self.core.clients = self._port
         for sink in self._sinks.values():
             await sink.start()
         await self._http.start()
         begun_s, loaded_commands = time.monotonic(), storage.replica.applied_commands
-        await self.core.start()
+        await self.core.start(self._port)
         self._start_facts["replay_s"] = round(time.monotonic() - begun_s, 3)
         replayed = storage.replica.applied_commands - loaded_commands
         self._start_facts["replayed_commands"] = replayed
@@ -243,10 +242,16 @@ class Node:
     def progress(self) -> tuple[Any, ...]:
         """Where this node is: the values of a Progress, which takes longer to make than these."""
         core = self.core
-        journal, replica = core.raft.journal, core.replica
+        raft, journal, replica = core.raft, core.raft.journal, core.replica
         return (
             str(core.role),
-            *core.raft.standing(),
+            raft.is_ready,
+            raft.elections.may_vote,
+            raft.term,
+            raft.leader_id,
+            raft.commit_index,
+            raft.applied_index,
+            raft.behind_leader,
             journal.last_index,
             journal.durable_index,
             replica.next_event_seq - 1,
@@ -256,7 +261,7 @@ class Node:
     def condition(self) -> Condition:
         """How this node is."""
         core, raft, journal = self.core, self.core.raft, self.core.raft.journal
-        replica, clock = core.replica, core.clock
+        replica, clock, peers = core.replica, core.clock, raft.network.connected
         mark = next(reversed(replica.marks.values()), None)
         status = {
             "node_id": self.node_id,
@@ -271,11 +276,11 @@ class Node:
             "cluster_id": core.membership.cluster_id,
             "durability": str(self.settings.durability),
             "compiled": is_compiled(),
-            "elections": raft.elections,
+            "elections": raft.elections.campaigns,
             "leader_changes": raft.leader_changes,
             "disk_free_bytes": self._space.free_bytes,
             "disk_warning": self._space.warning,
-            "peers_connected": raft.connected_peers,
+            "peers_connected": peers,
             "clients": self._port.clients,
             "batches": core.sequencer.batches,
             "clock_error_ms": clock.error_ms,
@@ -287,9 +292,9 @@ class Node:
         return Condition(
             status=status,
             started_s=self._started_s,
-            lags=[*raft.peer_lag_entries.items()],
+            lags=[(peer, raft.lag(peer)) for peer in peers] if raft.is_leader else [],
             clock_offsets_ns=[*clock.offsets_ns.items()],
-            refusals=[*raft.refusals.items()],
+            refusals=[*raft.network.refusals.items()],
             stages={name: timings.counted for name, timings in core.timings.items()},
             pauses=raft.pauses.counted,
         )

@@ -9,7 +9,7 @@ time for two hours. Three rules prevent this:
   nobody can set. After a jump it goes on with the steady one, until the clocks of the others show
   whether the new time is right.
 * A node compares its clock with those of the others (clock_comparison.py). While its own is not the
-  one that counts, or near it, others lead (consensus/candidacy.py, core.py). If it has to lead all
+  one that counts, or near it, others lead (consensus/election.py, core.py). If it has to lead all
   the same, it writes the time that counts.
 * Time in the log goes on at nearly its usual speed, also when the log is ahead of all clocks.
 
@@ -46,13 +46,11 @@ def steady_clock_ns() -> int:
 class NodeClock:
     """Belongs to the event loop of one node."""
 
-    network: Network
-    """Set before anything is heard or sent."""
-
     def __init__(
         self,
         node_id: int,
         max_difference_ms: int,
+        network: Network,
         wall_clock_ns: Callable[[], int],
         steady_clock_ns: Callable[[], int],
     ) -> None:
@@ -63,6 +61,7 @@ class NodeClock:
         self.error_ms = 0.0
         """How far our wall clock is ahead of the one that counts."""
         self._node_id = node_id
+        self._network = network
         self._limit_ns = max_difference_ms * 1_000_000
         self._wall_clock_ns = wall_clock_ns
         self._steady_clock_ns = steady_clock_ns
@@ -114,11 +113,11 @@ class NodeClock:
     def ask(self, peer_id: int) -> None:
         """Ask a peer what time it is."""
         question = {"type": "clock_request", "asked_ns": self._steady_clock_ns()}
-        self.network.send(peer_id, question)
+        self._network.send(peer_id, question)
 
     def _ask_all(self) -> None:
         self._asked_ns = self._steady_clock_ns()
-        for peer_id in self.network.connected:
+        for peer_id in self._network.connected:
             self.ask(peer_id)
 
     def handle(self, peer_id: int, message: dict[str, Any]) -> None:
@@ -126,7 +125,7 @@ class NodeClock:
         asked_ns = message["asked_ns"]
         if message["type"] == "clock_request":
             answer = {"type": "clock", "asked_ns": asked_ns, "agrees": self.agrees}
-            self.network.send(peer_id, answer | {"time_ns": self._wall_clock_ns()})
+            self._network.send(peer_id, answer | {"time_ns": self._wall_clock_ns()})
             return
         self._others.heard(
             peer_id,
@@ -174,7 +173,7 @@ class NodeClock:
                 self._offset_ns = right.middle_ns
             self.is_wrong = all(
                 self._others.asked_ns(peer_id) >= self._doubted_ns
-                for peer_id in self.network.connected
+                for peer_id in self._network.connected
             )
         self._note(right, own_ns, now_ns)
 
@@ -186,8 +185,8 @@ class NodeClock:
         own_ns = self._wall_clock_ns() - self._steady_clock_ns()
         return {
             peer_id: self._others.middle_ns(peer_id) - own_ns
-            for peer_id in self._others.nodes  # none before there is a network
-            if peer_id in self.network.connected
+            for peer_id in self._others.nodes
+            if peer_id in self._network.connected
         }
 
     @property
@@ -202,7 +201,7 @@ class NodeClock:
         """One line in the log when a clock begins to be wrong, and one when that is over: at half
         of the limit, or a clock that is just there would fill the log."""
         wrong: dict[int, int] = {}
-        for node_id in (self._node_id, *self.network.connected):
+        for node_id in (self._node_id, *self._network.connected):
             if node_id == self._node_id:
                 clock, certain = Distance(own_ns, own_ns), self.is_wrong
             elif node_id in self._others.nodes:

@@ -21,6 +21,7 @@ from cluster.transport import Members, PeerNetwork
 
 _CLOSE_TIMEOUT_S = 5.0
 T = TypeVar("T")
+Message = dict[str, Any]
 FlushDone = Callable[[FlushJob, BaseException | None], None]
 
 
@@ -33,7 +34,7 @@ class Network(Protocol):
     def refusals(self) -> dict[int, str]: ...
     def epoch(self, peer_id: int) -> int | None: ...
     def backlog(self, peer_id: int) -> int: ...
-    def send(self, peer_id: int, message: dict[str, Any]) -> None: ...
+    def send(self, peer_id: int, message: Message) -> None: ...
     async def start(self) -> None: ...
     async def close(self) -> None: ...
 
@@ -69,7 +70,7 @@ class Runtime(Protocol):
         settings: NodeSettings,
         members: Members,
         *,
-        on_message: Callable[[int, int, dict[str, Any]], None],
+        on_message: Callable[[int, int, Message], None],
         on_connected: Callable[[int, int], None],
         on_disconnected: Callable[[int, int], None],
     ) -> Network: ...
@@ -111,7 +112,7 @@ class LiveRuntime:
         settings: NodeSettings,
         members: Members,
         *,
-        on_message: Callable[[int, int, dict[str, Any]], None],
+        on_message: Callable[[int, int, Message], None],
         on_connected: Callable[[int, int], None],
         on_disconnected: Callable[[int, int], None],
     ) -> Network:

@@ -1,8 +1,7 @@
-"""What promises durability waits here until the disk has it.
+"""Votes and acknowledgements wait here until the disk has what they promise.
 
-Whatever a tick adds to the journal is written and fdatasynced on a thread of its own, one flush at
-a time, so that heartbeats go on while a disk is slow. A vote or an acknowledgement leaves when the
-flush that covers it has returned.
+The journal is written and synced one flush at a time, on a thread of its own unless the disk is
+fast, so that heartbeats continue while a disk is slow.
 """
 
 from __future__ import annotations
@@ -10,63 +9,51 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
-from cluster.runtime import Flusher, Network, Runtime
+from cluster.runtime import Message, Network, Runtime
 from cluster.storage.journal import FlushJob, Journal
 
 _DISK_HANGS_S: Final = 1.0
 """A flush that takes longer counts as a disk that hangs."""
 _SLOW_S: Final = 0.002
-"""A flush that takes longer is one for the disk thread, and so is the next one for each
-millisecond."""
-_FAST_MOST: Final = 100
+"""After a slower flush, the thread runs one further flush for each millisecond that it took."""
+_THREAD_FLUSHES_MAX: Final = 100
 _WAITING_BYTES_MAX: Final = 32 << 20
-"""With so much before the disk a follower takes no more entries."""
-
-Message = dict[str, Any]
+"""A follower takes no more entries while this much waits for the disk."""
 
 logger = logging.getLogger(__name__)
 
 
 class DiskGate:
-    """The flushes of one journal, and who waits for them. Belongs to the event loop.
-
-    `on_durable()` follows each flush.
-    `on_error(error)` is called when a flush failed: nothing may leave after it.
-    """
+    """The flushes of one journal and the messages that wait for them. `on_durable()` follows each
+    flush. `on_error(error)` follows a failed one, after which no message may leave."""
 
     def __init__(
         self,
         journal: Journal,
         runtime: Runtime,
+        network: Network,
         *,
         on_durable: Callable[[], None],
         on_error: Callable[[BaseException], None],
     ) -> None:
         self._journal = journal
-        self._runtime = runtime
+        self._time = runtime.time
+        self._network = network
         self._on_durable = on_durable
         self._on_error = on_error
-        self._begun = 0
-        self._begun_s = 0.0
-        self._done = 0
+        self._started = self._done = 0
+        self._started_s = 0.0
         self._messages: deque[tuple[int, int, int | None, Message]] = deque()
-        self._fast_wanted = 0
-        """So many fast flushes before the loop does one itself again."""
-        self._is_behind = False
-        self._closed = False
-        self._flusher: Flusher
-        self.network: Network
-        """Where messages leave; set before the first one is held."""
-
-    def start(self) -> None:
-        """Start the disk thread."""
-        self._flusher = self._runtime.flusher(self._journal, self._flushed)
+        self._on_thread = 0
+        """Number of fast flushes before the loop runs one itself again."""
+        self._is_behind = self._closed = False
+        self._flusher = runtime.flusher(journal, self._flushed)
 
     def close(self, *, flush: bool) -> None:
-        """End the disk thread, after a last flush if asked for."""
-        if not self._closed and hasattr(self, "_flusher"):
+        """End the disk thread, after a last flush if `flush` is set."""
+        if not self._closed:
             if flush:
                 self.flush()
             self._flusher.close()
@@ -74,62 +61,59 @@ class DiskGate:
 
     @property
     def hangs(self) -> bool:
-        """The flush under way takes longer than any disk may. A leader would acknowledge nothing
-        while its heartbeats go on, so it must not lead, nor stand."""
-        running = self._begun > self._done
-        return running and self._runtime.time() - self._begun_s > _DISK_HANGS_S
+        """Whether the running flush takes too long. Such a node must neither lead nor stand: it
+        would commit nothing while its heartbeats continue."""
+        return self._started > self._done and self._time() - self._started_s > _DISK_HANGS_S
 
     def has_room(self) -> bool:
-        """Whether more entries may wait for the disk. The log says when not, and when the disk has
-        caught up."""
+        """Whether more entries may wait for the disk. Logs the first refusal."""
         if self._journal.waiting_bytes < _WAITING_BYTES_MAX:
             return True
         if not self._is_behind:
             self._is_behind = True
             logger.warning(
-                "the disk does not keep up: %d MiB of the journal wait for it. This node takes no "
-                "more entries until there is room, and gets them again then",
+                "the disk does not keep up: %d MiB of the journal are not yet written. This node "
+                "takes no more entries until there is room, and then requests them again",
                 self._journal.waiting_bytes >> 20,
             )
         return False
 
-    def excuse(self, late_s: float) -> None:
-        """Our own loop was late by so much: it could not hear that a flush is done."""
-        self._begun_s += late_s
+    def stalled(self, late_s: float) -> None:
+        """Do not count a stall of the event loop against the running flush."""
+        self._started_s += late_s
 
     @property
     def holds_vote_request(self) -> bool:
-        """Our request for votes still waits for our own disk: not the time for another term."""
+        """Whether a request for votes still waits for the disk. A new term would void it."""
         return any(waits[3]["type"] == "request_vote" for waits in self._messages)
 
     @property
     def ticket(self) -> int:
-        """What `is_served` takes: the flush that will cover everything noted so far."""
-        return self._begun + (1 if self._journal.needs_sync() else 0)
+        """Number of the flush that covers everything in the journal now."""
+        return self._started + (1 if self._journal.needs_sync() else 0)
 
     def is_served(self, ticket: int) -> bool:
         """Whether that flush has returned."""
         return ticket <= self._done
 
     def hold(self, peer_id: int, epoch: int | None, message: Message) -> None:
-        """Send a message once everything noted so far is durable; with an `epoch` only if that
-        connection still stands then. That is an acknowledgement, and takes the place of the one
-        before it if both wait for the same flush: there may be thousands."""
+        """Send a message once everything in the journal now is durable. An acknowledgement has an
+        `epoch` and leaves only on that connection. It replaces the previous one if both wait for
+        the same flush, because there may be thousands."""
         place = (self.ticket, peer_id, epoch)
         if epoch is not None and self._messages and self._messages[-1][:3] == place:
             self._messages.pop()
         self._messages.append((*place, message))
 
     def flush(self, *, at_once: bool = False) -> None:
-        """Hand what was added since the last flush to the disk thread. `at_once`: nothing else is
-        to be done meanwhile, so a few bytes may be flushed here and now, while the disk is fast.
-        The thread would take longer to begin, and to say that it is done."""
-        if self._begun == self._done and self._journal.needs_sync():
+        """Start a flush unless one is running. `at_once`: the loop has nothing else to do, so it
+        may write a few bytes to a fast disk itself, which is quicker than waking the thread."""
+        if self._started == self._done and self._journal.needs_sync():
             job = self._journal.flush_begin()
             if job is not None:
-                self._begun += 1
-                self._begun_s = self._runtime.time()
-                if at_once and not self._fast_wanted and self._journal.only_writes(job):
+                self._started += 1
+                self._started_s = self._time()
+                if at_once and not self._on_thread and self._journal.only_writes(job):
                     self._flusher.run(job)
                 else:
                     self._flusher.submit(job)
@@ -142,18 +126,18 @@ class DiskGate:
                 raise error
             self._journal.flush_end(job)
             self._done += 1
-            took_s = self._runtime.time() - self._begun_s
+            took_s = self._time() - self._started_s
             if took_s > _SLOW_S:
-                self._fast_wanted = min(self._fast_wanted + round(1_000 * took_s), _FAST_MOST)
-            elif self._fast_wanted:
-                self._fast_wanted -= 1
+                self._on_thread = min(self._on_thread + round(1_000 * took_s), _THREAD_FLUSHES_MAX)
+            elif self._on_thread:
+                self._on_thread -= 1
             if self._is_behind and not self._journal.needs_sync():
                 self._is_behind = False
                 logger.info("the disk has caught up with the journal")
             while self._messages and self.is_served(self._messages[0][0]):
                 _, peer_id, epoch, message = self._messages.popleft()
-                if epoch is None or self.network.epoch(peer_id) == epoch:
-                    self.network.send(peer_id, message)
+                if epoch is None or self._network.epoch(peer_id) == epoch:
+                    self._network.send(peer_id, message)
             self._on_durable()
         except Exception as raised:
             self._on_error(raised)

@@ -1,54 +1,60 @@
-"""When to stand for election: suspicion of the leader and the pre-vote. Pure; time is an argument.
+"""Elections: when a member stands, whom it votes for, and whether it may vote.
 
-pysyncobj elects only when it is told to. This module decides when:
+pysyncobj starts an election only when this module asks for one:
 
-* the connection to the leader breaks (its process died): at once, staggered by rank, so that the
-  members do not split their votes;
-* the leader is silent for `suspect_after_s` although connected (it hangs, or the network is cut);
-  for longer where pauses are usual, as on a machine with too much to do: up to eight times that;
-* there was none to begin with.
+* The connection to the leader broke (its process died): at once, staggered by rank, so that the
+  members do not split their votes.
+* The leader is connected but silent for `suspect_after_s` (it hangs, or the network is cut). The
+  timeout grows up to eightfold where pauses are usual, as on an overloaded machine.
+* There has been no leader since the start.
 
-Before a real election, which raises the term and so disturbs a healthy leader, a member asks the
-others whether they would vote for it (Ongaro, "Consensus: bridging theory and practice", 9.6). A
-member that hears its leader, or has a longer log, says no.
+An election raises the term and so deposes a healthy leader. Therefore a member first asks for
+pre-votes (Ongaro, "Consensus: bridging theory and practice", 9.6). A member that hears its leader,
+or has a longer log, denies the pre-vote.
 """
 
 from __future__ import annotations
 
+import logging
 import random
-from enum import Enum
-from typing import Any
+from collections.abc import Callable
+from typing import Final
 
-STAGGER_S = 0.015
+from cluster.consensus import guard
+from cluster.consensus.disk_gate import DiskGate
+from cluster.consensus.raft import RaftCore
+from cluster.identity import Position
+from cluster.node_clock import NodeClock
+from cluster.runtime import Message, Network
+from cluster.storage.journal import Journal
+
+STAGGER_S: Final = 0.015
 """Time between the attempts of members of consecutive rank."""
-RETRY_AFTER_DENIAL_S = 0.008
-"""A member that has not noticed yet that the leader is gone denies; ask again soon."""
-GRANT_S = 0.060
-"""A member that granted its pre-vote stands no earlier than this after it; twice as long for each
-round that it has asked for itself since there was a leader that stayed: with slow disks an election
-takes longer than this, and whoever stands in the middle of it deposes its winner."""
-USUAL_PAUSES = 2.0
-"""A silence is suspicious when it is so many times the longest pause of late."""
-PATIENCE_MAX = 8.0
-"""... or so many times `suspect_after_s`, if that is less."""
-STALLS_OF_A_SILENCE = 2.0
-"""What is said during a stall is heard after it, or one turn of the loop later."""
-_PAUSE_MEMORY_S = 10.0
-_CAMPAIGN_DOUBLINGS_MAX = 5
-_ASKING_DOUBLINGS_MAX = 4
-STALL_S = 0.020
-"""A node whose own loop was late by this much suspects itself before it suspects the leader."""
+GRANT_S: Final = 0.060
+"""A member that granted a pre-vote does not stand for this long. The time doubles with each of its
+own rounds since the last stable leader: with slow disks an election takes longer, and a member that
+stands during it deposes the winner."""
+STALL_S: Final = 0.020
+"""An event loop that is late by more than this has stalled."""
+OTHERS_GO_FIRST_S: Final = 0.5
+"""A member with a wrong clock stands after a majority has had no leader for this long: it may be
+the only one with the last entries, and then no other member can win."""
+_RETRY_AFTER_DENIAL_S: Final = 0.008
+"""A member denies until it notices that the leader is gone, so the question is repeated soon."""
+_TIMEOUT_PAUSES: Final = 2.0
+_TIMEOUT_FACTOR_MAX: Final = 8.0
+"""The timeout is twice the leader's longest recent pause, at most eight times `suspect_after_s`."""
+_STALLS_DISCOUNTED: Final = 2.0
+"""A message that arrives during a stall is read after it, or one turn of the loop later."""
+_PAUSE_MEMORY_S: Final = 10.0
+_CAMPAIGN_DOUBLINGS_MAX: Final = 5
+_ROUND_DOUBLINGS_MAX: Final = 4
+
+logger = logging.getLogger(__name__)
 
 
-class Action(Enum):
-    """What the caller is to do."""
-
-    PRE_VOTE = "pre-vote"
-    CAMPAIGN = "campaign"
-
-
-class Election:
-    """Suspicion and pre-vote of one member. All times are seconds of one monotonic clock."""
+class ElectionTimer:
+    """Timeouts and pre-vote rounds of one member. Pure; times are seconds of a monotonic clock."""
 
     def __init__(
         self,
@@ -60,189 +66,315 @@ class Election:
         rng: random.Random,
     ) -> None:
         self.leader_id: int | None = None
+        self.others = [member for member in members if member != node_id]
+        self.majority = len(members) // 2 + 1
         self.round = 0
         self.cause = "there was no leader"
-        """Why the latest round was begun, for the log."""
+        """Reason for the latest round, for the log."""
         self.led_until_s = now_s
-        """When a leader was heard last, be it ourselves."""
+        """When this member last heard a leader or led."""
         self._node_id = node_id
         self._members = members
-        self._suspect_after_s = suspect_after_s
+        self._suspect_after_s = self._timeout_s = suspect_after_s
+        self._timeout_max_s = _TIMEOUT_FACTOR_MAX * suspect_after_s
         self._rng = rng
-        self._last_heard_s = float("-inf")
-        self._granted: dict[int, None] = {}
-        self._waiting = False
-        self._grants_end_s = 0.0
-        self._campaigns = 0
-        self._asked = 0
-        self._leader_since_s = now_s
-        self._longest_pause_s = 0.0
-        self._patient_until_s = 0.0
-        self._may_be_patient = False
-        self._longest_stall_s = 0.0
-        self._excused_s = 0.0
         self._deadline_s = now_s + suspect_after_s * (1 + rng.random())
-
-    @property
-    def majority(self) -> int:
-        """How many votes decide."""
-        return len(self._members) // 2 + 1
+        self._leader_since_s = now_s
+        self._last_heard_s = float("-inf")
+        self._longest_pause_s = self._longest_stall_s = self._discounted_s = 0.0
+        self._busy_until_s = 0.0
+        self._may_be_busy = False
+        self._is_asking = False
+        self._granted: set[int] = set()
+        self._grants_end_s = 0.0
+        self._round_doublings = self._campaign_doublings = 0
 
     def heard_leader(self, leader_id: int, now_s: float) -> None:
-        """An append_entries of the current term came in."""
+        """Restart the timeout: the leader of the current term has sent a message."""
         if leader_id == self.leader_id:
-            self._note_pause(now_s - self._last_heard_s)
+            pause_s = now_s - self._last_heard_s
+            kept = max(0.0, 1.0 - pause_s / _PAUSE_MEMORY_S)
+            self._longest_pause_s = max(pause_s, self._longest_pause_s * kept)
+            usual_s = min(_TIMEOUT_PAUSES * self._longest_pause_s, self._timeout_max_s)
+            self._timeout_s = max(self._suspect_after_s, usual_s)
         self._follow(leader_id, now_s)
         self._last_heard_s = now_s
-        self._may_be_patient = True
-        suspect_at_s = now_s + self._patience_with_leader_s + self._rank() * STAGGER_S
-        self._deadline_s = max(suspect_at_s, self._patient_until_s)
-
-    def _note_pause(self, pause_s: float) -> None:
-        """The leader is heard again after `pause_s`; long pauses are forgotten by and by."""
-        kept = max(0.0, 1.0 - pause_s / _PAUSE_MEMORY_S)
-        self._longest_pause_s = max(pause_s, self._longest_pause_s * kept)
-
-    @property
-    def _patience_with_leader_s(self) -> float:
-        """After how long a silence the leader is suspected."""
-        usual_s = min(USUAL_PAUSES * self._longest_pause_s, PATIENCE_MAX * self._suspect_after_s)
-        return max(self._suspect_after_s, usual_s)
-
-    def lost_connection(self, peer_id: int, now_s: float) -> None:
-        """A connection broke. If it was the leader's, do not wait for silence."""
-        if peer_id == self.leader_id:
-            rank = self._rank()
-            self.leader_id = None
-            self._patient_until_s = 0.0
-            self.cause = f"the connection to the leader, node {peer_id}, broke"
-            self._deadline_s = min(self._deadline_s, now_s + rank * STAGGER_S)
-
-    def stalled(self, late_s: float) -> None:
-        """Our own loop was late: what we did not hear in that time is our own fault. But a leader
-        that lives is heard after a stall, so that not every one counts.
-
-        Story: (1) a member that was away has 500 log entries to apply, a piece per turn of the
-        loop; (2) the leader hangs; (3) a third member asks for pre-votes, and is denied until the
-        last entry is applied, if each piece excuses the silence."""
-        if late_s > STALL_S:
-            self._deadline_s += late_s
-            self._longest_stall_s = max(self._longest_stall_s, late_s)
-            excusable_s = max(
-                STALLS_OF_A_SILENCE * self._longest_stall_s, PATIENCE_MAX * self._suspect_after_s
-            )
-            excused_s = min(late_s, excusable_s - self._excused_s)
-            self._excused_s += excused_s
-            self._last_heard_s += excused_s
-
-    def be_patient(self, until_s: float) -> None:
-        """The leader may be busy until then: its silence is no cause for suspicion, the loss of its
-        connection is. Once for each time that it is heard: the later pieces of a backlog are old
-        news, with which it was done long ago."""
-        if self.leader_id is not None and self._may_be_patient:
-            self._may_be_patient = False
-            self._patient_until_s = until_s
-            self._deadline_s = max(self._deadline_s, until_s)
+        self._may_be_busy = True
+        self._deadline_s = max(now_s + self._timeout_s + self._stagger_s(), self._busy_until_s)
 
     def leads(self, now_s: float) -> None:
-        """We are the leader ourselves."""
+        """Restart the timeout: this member is the leader."""
         self._follow(self._node_id, now_s)
         self._deadline_s = now_s + self._suspect_after_s
 
     def _follow(self, leader_id: int, now_s: float) -> None:
-        """There is a leader. Only one that stays ends the growing of pauses: one that is deposed
-        as soon as it is elected is what they are for. Nobody is patient with another one than the
-        one that was busy."""
+        """Only a stable leader resets the doublings, which exist for leaders that are deposed right
+        after their election. `expect_silence` does not carry over to another leader."""
         self.led_until_s = now_s
-        self._waiting = False
-        self._longest_stall_s = self._excused_s = 0.0
+        self._is_asking = False
+        self._longest_stall_s = self._discounted_s = 0.0
         if leader_id != self.leader_id:
             self.leader_id, self._leader_since_s = leader_id, now_s
-            self._patient_until_s = 0.0
+            self._busy_until_s = 0.0
         elif now_s - self._leader_since_s > self._suspect_after_s:
-            self._campaigns = self._asked = 0
+            self._campaign_doublings = self._round_doublings = 0
+
+    def lost_connection(self, peer_id: int, now_s: float) -> None:
+        """If the broken connection was the leader's, do not wait for the timeout."""
+        if peer_id == self.leader_id:
+            self._deadline_s = min(self._deadline_s, now_s + self._stagger_s())
+            self.leader_id = None
+            self._busy_until_s = 0.0
+            self.cause = f"the connection to the leader, node {peer_id}, broke"
 
     def stepped_down(self, now_s: float) -> None:
-        """We were the leader and are not any more: let others go first."""
+        """This member no longer leads: let the others stand first."""
         if self.leader_id == self._node_id:
             self.leader_id = None
-            self.cause = "this node stepped down, and no other one leads"
+            self.cause = "this node stepped down, and no other node leads"
             self._deadline_s = now_s + self._suspect_after_s
 
-    def on_time(self, now_s: float) -> Action | None:
-        """PRE_VOTE when it is time to ask the others (with `round`), else None."""
+    def stalled(self, late_s: float) -> None:
+        """Do not count a stall of this member as silence of the leader. The discount is limited,
+        because a live leader is heard after a stall.
+
+        Story: (1) a member that was away applies 500 entries, a few per turn of the loop; (2) the
+        leader hangs; (3) if every turn were discounted, the third member would be denied its
+        pre-vote until the last entry is applied."""
+        self._deadline_s += late_s
+        self._longest_stall_s = max(self._longest_stall_s, late_s)
+        limit_s = max(_STALLS_DISCOUNTED * self._longest_stall_s, self._timeout_max_s)
+        discount_s = min(late_s, limit_s - self._discounted_s)
+        self._discounted_s += discount_s
+        self._last_heard_s += discount_s
+
+    def expect_silence(self, until_s: float) -> None:
+        """The leader may be busy until then: only a broken connection starts an election. Counts
+        once per message of the leader, which finished the later parts of a backlog long ago."""
+        if self.leader_id is not None and self._may_be_busy:
+            self._may_be_busy = False
+            self._busy_until_s = until_s
+            self._deadline_s = max(self._deadline_s, until_s)
+
+    def starts_round(self, now_s: float) -> bool:
+        """Start a round of pre-votes if the timeout has expired. Each round lasts twice as long as
+        the last: on a slow network, rounds that end before their answers would repeat for ever."""
         if now_s < self._deadline_s:
-            return None
+            return False
         self.round += 1
         if self.leader_id is not None:
             silence_ms = 1000 * (now_s - self._last_heard_s)
             self.cause = f"the leader, node {self.leader_id}, was silent for {silence_ms:.0f} ms"
-        self._granted = {self._node_id: None}
-        self._waiting = True
-        # Twice as long each time: on a slow network a new round before the old one's answers are in
-        # would begin again for ever.
-        patience_s = (0.030 + 0.030 * self._rng.random()) * (1 << self._asked)
-        self._grants_end_s = now_s + GRANT_S * (1 << self._asked)
-        self._asked = min(self._asked + 1, _ASKING_DOUBLINGS_MAX)
-        self._deadline_s = now_s + patience_s + STAGGER_S * self._rank()
-        return Action.CAMPAIGN if self.majority == 1 else Action.PRE_VOTE
+        self._granted = {self._node_id}
+        self._is_asking = True
+        factor = 1 << self._round_doublings
+        self._round_doublings = min(self._round_doublings + 1, _ROUND_DOUBLINGS_MAX)
+        self._grants_end_s = now_s + GRANT_S * factor
+        self._deadline_s = now_s + (0.030 + 0.030 * self._rng.random()) * factor + self._stagger_s()
+        return True
 
     def grants(
-        self,
-        peer_id: int,
-        message: dict[str, Any],
-        *,
-        now_s: float,
-        term: int,
-        last: tuple[int, int],
+        self, peer_id: int, message: Message, *, now_s: float, term: int, last: Position
     ) -> bool:
-        """Whether we would vote for the sender. `last` is our last log entry's (term, index).
-
-        Who grants leaves the other one time to win. Of two that ask each other at the same moment
-        with equal logs the one with the lower id goes first: two elections in one term would split
-        the votes, and cost a whole round."""
+        """Whether this member, whose log ends at `last`, grants a pre-vote. If so, it leaves the
+        sender time to win. Of two members with equal logs that ask each other, the lower id goes
+        first: two elections in one term would split the votes and cost a whole round."""
         hears_leader = self.leader_id is not None and (
-            now_s - self._last_heard_s < self._patience_with_leader_s
-            or now_s < self._patient_until_s
+            now_s - self._last_heard_s < self._timeout_s or now_s < self._busy_until_s
         )
         if self.leader_id == self._node_id or hears_leader:
             return False
-        theirs = (message["last_log_term"], message["last_log_index"])
+        theirs = _log_end(message)
         if theirs < last or message["term"] <= term:
             return False
-        if self._waiting and theirs == last and self._node_id < peer_id:
+        if self._is_asking and theirs == last and self._node_id < peer_id:
             return False
-        self._waiting = False
-        self._deadline_s = max(self._deadline_s, now_s + GRANT_S * (1 << self._asked))
+        self._is_asking = False
+        self._deadline_s = max(self._deadline_s, now_s + GRANT_S * (1 << self._round_doublings))
         return True
 
-    def answered(self, peer_id: int, message: dict[str, Any], now_s: float) -> Action | None:
-        """CAMPAIGN when a majority would vote for us in this round, else None.
+    def wins_round(self, peer_id: int, message: Message, now_s: float) -> bool:
+        """Count an answer to a pre-vote; return whether it completes a majority.
 
-        Who has granted leaves us time to win, no more. Story: (1) a member asks, the others grant;
-        (2) it is suspended before it reads that; (3) another one leads for a minute; (4) it goes
-        on, and deposes a healthy leader by old grants."""
-        if not self._waiting or message["round"] != self.round or now_s > self._grants_end_s:
-            return None
+        Grants expire. Story: (1) the others grant; (2) the member is suspended before it reads the
+        grants; (3) another member leads for a minute; (4) the old grants depose that leader.
+
+        The wait for the real votes doubles after each failed election: each vote waits for two
+        disks, and with slow disks terms that end before their votes would repeat for ever."""
+        if not self._is_asking or message["round"] != self.round or now_s > self._grants_end_s:
+            return False
         if not message["granted"]:
-            self._deadline_s = min(self._deadline_s, now_s + RETRY_AFTER_DENIAL_S)
-            return None
-        self._granted[peer_id] = None
+            self._deadline_s = min(self._deadline_s, now_s + _RETRY_AFTER_DENIAL_S)
+            return False
+        self._granted.add(peer_id)
         if len(self._granted) < self.majority:
-            return None
-        self._waiting = False
-        self._deadline_s = now_s + self._patience_s()
-        return Action.CAMPAIGN
+            return False
+        self._is_asking = False
+        wait_s = (0.1 + 0.1 * self._rng.random()) * (1 << self._campaign_doublings)
+        self._campaign_doublings = min(self._campaign_doublings + 1, _CAMPAIGN_DOUBLINGS_MAX)
+        self._deadline_s = now_s + wait_s
+        return True
 
-    def _patience_s(self) -> float:
-        """How long to wait for the votes. Twice as long after each election that came to nothing:
-        with slow disks (each vote waits for two of them) a new term before the old one's votes are
-        in would begin again for ever."""
-        patience_s = (0.1 + 0.1 * self._rng.random()) * (1 << self._campaigns)
-        self._campaigns = min(self._campaigns + 1, _CAMPAIGN_DOUBLINGS_MAX)
-        return patience_s
+    def _stagger_s(self) -> float:
+        """Return this member's delay, by its rank among the members other than the leader."""
+        rank = self._members.index(self._node_id)
+        if self.leader_id is not None and self.leader_id < self._node_id:
+            rank -= 1
+        return rank * STAGGER_S
 
-    def _rank(self) -> int:
-        """Our place among the members that could follow the leader."""
-        others = [member for member in self._members if member != self.leader_id]
-        return others.index(self._node_id) if self._node_id in others else 0
+
+class Elections:
+    """The election messages of one member, and its right to vote.
+
+    A node that lost its disk has forgotten its votes and acknowledgements. Story: (1) leader N and
+    follower W have entry 5 on disk, so it is committed; (2) W loses its disk and starts empty; (3)
+    N is cut off; (4) the third node, which never had 5, gets W's vote: 5 is lost. Or W votes for X,
+    forgets it, and votes for Y in the same term. A backup or any other copy has the same defect.
+
+    So a node without its own voter's marker (storage/marker.py) asks every other member for its
+    position. It becomes a voter when its disk has every entry that any of them had, and it has
+    given up its vote in every term that any of them had seen. A new cluster is no special case: its
+    members meet, none has entries, and all become voters. `set_voter(may_vote)` durably writes or
+    removes the marker.
+    """
+
+    def __init__(
+        self,
+        timer: ElectionTimer,
+        journal: Journal,
+        core: RaftCore,
+        gate: DiskGate,
+        network: Network,
+        clock: NodeClock,
+        *,
+        may_vote: bool,
+        set_voter: Callable[[bool], None],
+        schedule_tick: Callable[[], None],
+    ) -> None:
+        self.may_vote = may_vote
+        self.campaigns = 0
+        self._timer = timer
+        self._journal = journal
+        self._core = core
+        self._gate = gate
+        self._network = network
+        self._clock = clock
+        self._set_voter = set_voter
+        self._schedule_tick = schedule_tick
+        self._votes = guard.VoteCount()
+        self._positions: dict[int, tuple[int, Position]] = {}
+        """Without the right to vote: term and end of log of each member that has answered."""
+        self._abstained_at: int | None = None
+        self._cut_off_until_s = 0.0
+        """When too few members were last connected for any of them to win."""
+
+    def stand_if_due(self, now_s: float) -> None:
+        """Ask for pre-votes if the timeout has expired and the disk can store this node's vote."""
+        if len(self._network.connected) + 1 < self._timer.majority:
+            self._cut_off_until_s = now_s
+        if self._gate.hangs or self._gate.holds_vote_request or not self._may_stand(now_s):
+            return
+        if self._timer.starts_round(now_s):
+            question = self._position("pre_vote", self._core.term + 1)
+            for peer_id in self._network.connected:
+                self._clock.ask(peer_id)  # the peer's time arrives before its pre-vote
+                self._network.send(peer_id, question | {"round": self._timer.round})
+
+    def _may_stand(self, now_s: float) -> bool:
+        leaderless_s = now_s - max(self._timer.led_until_s, self._cut_off_until_s)
+        return self.may_vote and (self._clock.agrees or leaderless_s >= OTHERS_GO_FIRST_S)
+
+    def handle(self, peer_id: int, message: Message, now_s: float) -> None:
+        """Process a message about elections. An exception must stop the node."""
+        core, journal, timer = self._core, self._journal, self._timer
+        match message["type"]:
+            case "pre_vote":
+                last = (journal.last_term, journal.last_index)
+                granted = (
+                    self._may_elect(message)
+                    and not self._gate.hangs
+                    and timer.grants(peer_id, message, now_s=now_s, term=core.term, last=last)
+                )
+                answer = {"type": "response_pre_vote", "term": core.term, "granted": granted}
+                self._network.send(peer_id, answer | {"round": message["round"]})
+            case "response_pre_vote":
+                if not message["granted"] and message["term"] > core.term and not core.is_leader:
+                    core.adopt_term(peer_id, message["term"])  # or it would be denied for ever
+                if timer.wins_round(peer_id, message, now_s):
+                    self._campaign(now_s)
+            case "campaign_now":
+                if message["term"] == core.term and peer_id == timer.leader_id:
+                    self._campaign(now_s)
+            case "request_vote":
+                if self._may_elect(message) and self._gate.has_room():  # a vote is written, too
+                    core.deliver(peer_id, message)
+            case "response_vote":
+                is_current = self.may_vote and message["term"] == core.term
+                if is_current and self._votes.counts(core.term, peer_id):
+                    core.deliver(peer_id, message)
+            case "position_request":
+                self._network.send(peer_id, self._position("position", core.term))
+            case "position" if not self.may_vote:
+                # The first answer counts: later entries cannot rest on a forgotten promise.
+                self._positions.setdefault(peer_id, (message["term"], _log_end(message)))
+
+    def _campaign(self, now_s: float) -> None:
+        if self._may_stand(now_s):
+            self.campaigns += 1
+            term = self._core.term + 1
+            logger.info("standing for election in term %d: %s", term, self._timer.cause)
+            self._core.campaign()
+            self._schedule_tick()
+
+    def _position(self, kind: str, term: int) -> Message:
+        index, last_term = self._journal.last_index, self._journal.last_term
+        return {"type": kind, "term": term, "last_log_index": index, "last_log_term": last_term}
+
+    # --- the right to vote ---
+
+    def ask_for_positions(self) -> None:
+        """Without the right to vote: ask the members that have not answered yet."""
+        for peer_id in self._timer.others:
+            if not self.may_vote and peer_id not in self._positions:
+                self._network.send(peer_id, {"type": "position_request"})
+
+    def _covers_all(self, last: Position) -> bool:
+        """Whether all members have answered, and a log that ends at `last` has their entries."""
+        heard = self._positions.values()
+        return len(heard) == len(self._timer.others) and all(last >= end for _, end in heard)
+
+    def _may_elect(self, request: Message) -> bool:
+        """A node without the right to vote still votes for a candidate that has every entry, in a
+        term that no member had seen: that vote cannot lose an entry. So a cluster whose folders are
+        all copies elects the member with the most complete log once all members are up."""
+        return self.may_vote or (
+            self._covers_all(_log_end(request)) and request["term"] > self._highest_term()
+        )
+
+    def _highest_term(self) -> int:
+        return max(term for term, _ in self._positions.values())
+
+    def seek_vote(self) -> None:
+        """Take the next step towards the right to vote: catch up, abstain, write the marker."""
+        if self.may_vote:
+            return
+        durable_index = self._journal.durable_index
+        durable_last = (self._journal.term_at(durable_index) or 0, durable_index)
+        if self._abstained_at is not None:
+            if self._gate.is_served(self._abstained_at):
+                self._set_voter(True)
+                self.may_vote = True
+                logger.info("this node may vote")
+        elif self._covers_all(durable_last):
+            self._core.abstain(self._highest_term())
+            self._abstained_at = self._gate.ticket
+            self._gate.flush()
+
+    def revoke_vote(self) -> None:
+        """Give up the right to vote and seek it again. A running campaign fails."""
+        self._set_voter(False)
+        self.may_vote, self._positions, self._abstained_at = False, {}, None
+
+
+def _log_end(message: Message) -> Position:
+    return message["last_log_term"], message["last_log_index"]

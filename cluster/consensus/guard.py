@@ -1,54 +1,50 @@
-"""The safety rules that stand between the network and pysyncobj.
+"""The safety rules between the network and pysyncobj.
 
-pysyncobj 0.3.17 has faults that lose acknowledged entries (docs/consensus.md). Every
-message in or out of it passes through these rules. They are pure functions of a message and of a
-few numbers, so each of them can be tested, simulated and switched off alone. The names A1, A2 ...
-are those of the fault list; each docstring tells the failure that its rule prevents.
-
-Raft messages are the dicts that pysyncobj makes. None of these functions changes its argument.
+pysyncobj 0.3.17 has faults that lose acknowledged entries; docs/consensus.md lists them as A1, A2
+and so on. Every message to or from it passes these rules. They are pure functions that do not
+change their arguments, so each can be tested, simulated and removed alone. Each docstring describes
+the failure that its rule prevents.
 """
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple
 
-Message = dict[str, Any]
+from cluster.runtime import Message
+from cluster.storage.journal import Journal
 
 MAX_APPLY_AHEAD = 512
 """C7: how many entries one message may let a follower apply in one go."""
 
 
 class SafetyViolation(Exception):
-    """What must never be, was about to be. The process stops; the journal is kept as it is."""
-
-
-class Log(Protocol):
-    """The part of the journal that the rules look at."""
-
-    @property
-    def first_index(self) -> int: ...
-    @property
-    def last_index(self) -> int: ...
-    @property
-    def last_term(self) -> int: ...
-    def term_at(self, index: int) -> int | None: ...
+    """A Raft invariant was about to be broken. The process stops and leaves the journal as is."""
 
 
 class Delivery(NamedTuple):
-    """What to do with an append_entries.
-
-    `message` goes to pysyncobj, None if it must not. pysyncobj answers with a next_node_idx: it is
-    lowered to `next_index_cap` if that is not None, and replaced by `reply` if that is not None.
-    """
+    """The verdict on an append_entries: `message` goes to pysyncobj unless it is None."""
 
     message: Message | None
     next_index_cap: int | None = None
     reply: Message | None = None
 
+    def corrected(self, stock_answer: Message) -> Message:
+        """Replace pysyncobj's answer by `reply`, or lower it to `next_index_cap`."""
+        cap = self.next_index_cap
+        if cap is not None and cap < stock_answer["next_node_idx"]:
+            return stock_answer | {"next_node_idx": cap}
+        return self.reply or stock_answer
+
+
+def answer(index: int, *, success: bool = False, reset: bool = False) -> Message:
+    """Return a follower's answer: `success` acknowledges the log before `index`, `reset` asks the
+    leader to continue there."""
+    return {"type": "next_node_idx", "next_node_idx": index, "reset": reset, "success": success}
+
 
 def check_append_entries(
     message: Message,
-    log: Log,
+    log: Journal,
     *,
     current_term: int,
     commit_index: int,
@@ -95,7 +91,7 @@ def check_append_entries(
     return _deliver_new(message, log, known, commit_limit=applied_index + MAX_APPLY_AHEAD)
 
 
-def _count_known(message: Message, log: Log, commit_index: int) -> int:
+def _count_known(message: Message, log: Journal, commit_index: int) -> int:
     """How many of the entries, from the first on, the log has already.
 
     A19: a conflict at or below the commit index. Story: (1) 9 is committed and the client told; (2)
@@ -118,7 +114,7 @@ def _count_known(message: Message, log: Log, commit_index: int) -> int:
     return known
 
 
-def _deliver_new(message: Message, log: Log, known: int, *, commit_limit: int) -> Delivery:
+def _deliver_new(message: Message, log: Journal, known: int, *, commit_limit: int) -> Delivery:
     """Deliver the entries but for the first `known`, and a commit index of `commit_limit` at most.
 
     A1: pysyncobj deletes everything after prevLogIdx on every append_entries, also when the
@@ -130,29 +126,23 @@ def _deliver_new(message: Message, log: Log, known: int, *, commit_limit: int) -
     message vouched for.
     """
     entries = message["entries"]
-    vouched_index = entries[-1][1] if entries else message["prevLogIdx"]
-    commit_index = min(message["commit_index"], vouched_index, commit_limit)
+    matched_index = entries[-1][1] if entries else message["prevLogIdx"]
+    commit_index = min(message["commit_index"], matched_index, commit_limit)
     if known == len(entries):
-        delivered = message | {
-            "prevLogIdx": log.last_index,
-            "prevLogTerm": log.last_term,
-            "entries": (),
-            "commit_index": commit_index,
-        }
-        return Delivery(delivered, next_index_cap=vouched_index + 1)
-    first_new = entries[known][1]
+        return Delivery(_heartbeat(message, log, commit_index), next_index_cap=matched_index + 1)
     before = entries[known - 1][2] if known else message["prevLogTerm"]
-    delivered = message | {
-        "prevLogIdx": first_new - 1,
-        "prevLogTerm": before,
-        "entries": entries[known:],
-        "commit_index": commit_index,
-    }
-    return Delivery(delivered)
+    previous = {"prevLogIdx": entries[known][1] - 1, "prevLogTerm": before}
+    return Delivery(message | previous | {"entries": entries[known:], "commit_index": commit_index})
+
+
+def _heartbeat(message: Message, log: Journal, commit_index: int) -> Message:
+    """Return the message without entries and placed at the end of the log: it deletes nothing."""
+    previous = {"prevLogIdx": log.last_index, "prevLogTerm": log.last_term}
+    return message | previous | {"entries": (), "commit_index": commit_index}
 
 
 def _refuse_previous(
-    message: Message, log: Log, known_term: int | None, commit_index: int, *, reset: bool
+    message: Message, log: Journal, known_term: int | None, commit_index: int, *, reset: bool
 ) -> Delivery:
     """Let pysyncobj note the leader (an empty message about our own last entry), and answer with
     the place from which the leader should send; it does so if it is to `reset`.
@@ -173,19 +163,7 @@ def _refuse_previous(
     # The leader has all that is committed. An old message about entries that our journal has
     # forgotten must not send it back behind that, to a snapshot that nobody needs.
     next_index = max(next_index, commit_index + 1, log.first_index + 1)
-    heartbeat = message | {
-        "prevLogIdx": log.last_index,
-        "prevLogTerm": log.last_term,
-        "entries": (),
-        "commit_index": 0,
-    }
-    reply = {
-        "type": "next_node_idx",
-        "next_node_idx": next_index,
-        "reset": reset,
-        "success": False,
-    }
-    return Delivery(heartbeat, reply=reply)
+    return Delivery(_heartbeat(message, log, 0), reply=answer(next_index, reset=reset))
 
 
 class Offer(NamedTuple):
@@ -196,7 +174,7 @@ class Offer(NamedTuple):
 
 
 def check_snapshot_offer(
-    message: Message, log: Log, *, current_term: int, commit_index: int, is_leader: bool
+    message: Message, log: Journal, *, current_term: int, commit_index: int, is_leader: bool
 ) -> Offer:
     """Decide on a leader's offer of a snapshot, which it makes when it no longer has the entries
     that it thinks we need.
@@ -220,13 +198,7 @@ def check_snapshot_offer(
         raise SafetyViolation(f"A18: a second leader in term {term} offered a snapshot")
     index = message["index"]
     wanted = index > commit_index and log.term_at(index) != message["snapshot_term"]
-    reply = {
-        "type": "next_node_idx",
-        "next_node_idx": max(commit_index, index) + 1,
-        "reset": not wanted,
-        "success": False,
-    }
-    return Offer(wanted, reply)
+    return Offer(wanted, answer(max(commit_index, index) + 1, reset=not wanted))
 
 
 def acknowledgement_counts(message: Message, *, current_term: int, epoch: int) -> bool:
@@ -237,7 +209,7 @@ def acknowledgement_counts(message: Message, *, current_term: int, epoch: int) -
     return bool(message["term"] == current_term and message["epoch"] == epoch)
 
 
-def vouch(message: Message, *, may_vote: bool) -> Message:
+def mask_non_voter(message: Message, *, may_vote: bool) -> Message:
     """A20: pysyncobj counts what any member acknowledges. Story: (1) node 2 leads term 1 and is cut
     off with entry 4 on itself only; (2) node 3 votes for node 1 in term 2, and acknowledges the
     entry 4 of that term, which is committed; (3) node 3 loses its disk, and with it what it has
@@ -254,21 +226,14 @@ class VoteCount:
     reconnect; the candidate has its own vote and the same other one twice, three of five, and
     leads beside another leader. So the second vote of a voter in a term is dropped."""
 
-    __slots__ = ("_term", "_voters")
-
     def __init__(self) -> None:
-        self._term = -1
-        self._voters: dict[int, None] = {}
+        self._last_terms: dict[int, int] = {}
 
     def counts(self, term: int, voter: int) -> bool:
-        """True the first time that node `voter` grants its vote in `term`, our current one."""
-        if term != self._term:
-            self._term = term
-            self._voters = {}
-        if voter in self._voters:
-            return False
-        self._voters[voter] = None
-        return True
+        """Whether this is the first vote of `voter` in `term`, the current term."""
+        is_first = self._last_terms.get(voter) != term
+        self._last_terms[voter] = term
+        return is_first
 
 
 def needs_durable_log(message: Message, *, acknowledgements_wait: bool) -> bool:
@@ -282,14 +247,6 @@ def needs_durable_log(message: Message, *, acknowledgements_wait: bool) -> bool:
     return acknowledgements_wait and kind == "next_node_idx" and bool(message["success"])
 
 
-def outdate_leader(message: Message, *, current_term: int, is_leader: bool) -> Message | None:
-    """C2, the other end: what a stuck leader gives to pysyncobj when a peer names a higher term: a
-    vote request that cannot win, whose term pysyncobj adopts."""
-    if not is_leader or message["term"] <= current_term:
-        return None
-    return {
-        "type": "request_vote",
-        "term": message["term"],
-        "last_log_index": 0,
-        "last_log_term": 0,
-    }
+def deposes_leader(message: Message, *, current_term: int, is_leader: bool) -> bool:
+    """C2, the leader's end: whether a higher_term message ends this node's leadership."""
+    return is_leader and message["term"] > current_term

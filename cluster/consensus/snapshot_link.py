@@ -1,107 +1,122 @@
-"""Where messages about snapshots meet consensus: who may offer, who is answered, what is wanted."""
+"""The snapshots of one member: connects their keeper, sender and receiver with Raft."""
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Any
 
 from cluster.codec import CodecError
 from cluster.consensus import guard
-from cluster.consensus.candidacy import Candidacy
+from cluster.consensus.election import ElectionTimer
 from cluster.consensus.raft import RaftCore
-from cluster.runtime import Network, Runtime
+from cluster.runtime import Message, Network, Runtime
+from cluster.settings import NodeSettings
+from cluster.snapshots.keeper import MakeSnapshot, SnapshotKeeper
+from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.receiver import SnapshotReceiver
-from cluster.snapshots.transfer import SnapshotSender
-from cluster.storage.journal import Journal
-
-Message = dict[str, Any]
+from cluster.snapshots.transfer import DayFiles, SnapshotSender
 
 logger = logging.getLogger(__name__)
 
 
 class SnapshotLink:
-    """The snapshot messages of one member; `sender`, `receiver` and `on_damaged` are set before the
-    member starts. `on_damaged(index)`: a peer found a snapshot of ours damaged, though each piece
-    arrived as it was sent."""
-
-    sender: SnapshotSender
-    receiver: SnapshotReceiver
-    on_damaged: Callable[[int], None]
-    network: Network
+    """Takes, offers and fetches snapshots. NodeCore describes the callbacks."""
 
     def __init__(
         self,
-        journal: Journal,
-        core: RaftCore,
-        candidacy: Candidacy,
+        settings: NodeSettings,
+        storage: NodeStorage,
         runtime: Runtime,
+        network: Network,
+        core: RaftCore,
+        timer: ElectionTimer,
         *,
-        heartbeat_s: float,
+        make_snapshot: MakeSnapshot,
+        day_files: DayFiles,
+        on_received: Callable[[int], None],
+        on_fatal: Callable[[BaseException], None],
     ) -> None:
-        self._journal = journal
+        self._journal = storage.journal
+        self._network = network
         self._core = core
-        self._candidacy = candidacy
+        self._timer = timer
         self._time = runtime.time
-        self._heartbeat_s = heartbeat_s
+        self._heartbeat_s = settings.heartbeat_ms / 1000
         self._offered_s: dict[int, float] = {}
-
-    def send(self, peer_id: int, message: Message) -> None:
-        """Where sender and receiver put their messages."""
-        self.network.send(peer_id, message)
-
-    def is_needed(self, index: int) -> bool:
-        """Whether a snapshot that was fetched is still of use."""
-        return not self._core.is_leader and index > self._core.commit_index
+        rank = sorted(settings.raft_addresses).index(settings.node_id)
+        self.keeper: SnapshotKeeper = SnapshotKeeper(
+            storage,
+            storage.replica,
+            runtime,
+            make_snapshot,
+            after_bytes=settings.snapshot_after_bytes * (10 + rank) // 10,
+            position=lambda: min(core.applied_index, storage.journal.durable_index),
+            flush_day_files=day_files,
+            on_taken=lambda: self.receiver.abandon_if_idle(runtime.time()),
+            is_fetched=lambda: self.sender.is_busy(runtime.time()),
+            on_fatal=on_fatal,
+        )
+        self.sender: SnapshotSender = SnapshotSender(
+            storage.disk,
+            storage.snapshots,
+            day_files,
+            network.send,
+            chunk_bytes=settings.snapshot_chunk_bytes,
+            background=runtime.background,
+            first_index=lambda: storage.journal.first_index,
+            on_missing=self.keeper.take_at_once,
+        )
+        self.receiver: SnapshotReceiver = SnapshotReceiver(
+            storage.disk,
+            storage.folders.incoming,
+            frozenset(storage.folders.day),
+            network.send,
+            runtime.background,
+            on_received,
+            is_needed=lambda index: not core.is_leader and index > core.commit_index,
+        )
 
     def offer(self, peer_id: int) -> None:
-        """In the place of entries that the journal no longer has. Called after every commit: an
-        offer goes out in the place of heartbeats only."""
+        """Offer a snapshot, at most once per heartbeat."""
         now_s = self._time()
         due_s = self._offered_s.get(peer_id, float("-inf")) + self._heartbeat_s
-        if now_s >= due_s and not self.network.backlog(peer_id):
+        if now_s >= due_s and not self._network.backlog(peer_id):
             self._offered_s[peer_id] = now_s
             self.sender.offer(peer_id, self._core.term)
 
     def handle(self, peer_id: int, message: Message) -> None:
-        """A message about snapshots. Raises SafetyViolation, OSError."""
-        match message["type"]:
-            case "snapshot_offer":
-                self._offered(peer_id, message)
-            case "snapshot_request":
-                if self._core.is_leader and message["term"] == self._core.term:
-                    self.sender.requested(peer_id, message, self._time())
-            case "snapshot_damaged":
-                self.on_damaged(message["index"])
-            case "snapshot_files" | "snapshot_chunk":
-                if peer_id == self._candidacy.leader_id and not self._core.is_leader:
-                    self._candidacy.heard_leader(peer_id)
-                    self._take(peer_id, message)
-
-    def _take(self, peer_id: int, message: Message) -> None:
-        try:
-            if message["type"] == "snapshot_files":
-                self.receiver.listed(peer_id, message, self._time())
-            else:
-                self.receiver.received(peer_id, message, self._time())
-        except CodecError as error:
-            logger.error("node %d: not taken: %s", peer_id, error)
+        """Process a message about snapshots. Raises SafetyViolation, OSError."""
+        core, kind, now_s = self._core, message["type"], self._time()
+        if kind == "snapshot_offer":
+            self._offered(peer_id, message)
+        elif kind == "snapshot_request":
+            if core.is_leader and message["term"] == core.term:
+                self.sender.requested(peer_id, message, now_s)
+        elif kind == "snapshot_damaged":  # although each piece arrived as it was sent
+            self.keeper.check(message["index"])
+        elif peer_id == self._timer.leader_id and not core.is_leader:
+            self._timer.heard_leader(peer_id, now_s)
+            take = self.receiver.listed if kind == "snapshot_files" else self.receiver.received
+            try:
+                take(peer_id, message, now_s)
+            except CodecError as error:
+                logger.error("%s from node %d rejected: %s", kind, peer_id, error)
 
     def _offered(self, peer_id: int, message: Message) -> None:
-        offer = guard.check_snapshot_offer(
+        core = self._core
+        wanted, reply = guard.check_snapshot_offer(
             message,
             self._journal,
-            current_term=self._core.term,
-            commit_index=self._core.commit_index,
-            is_leader=self._core.is_leader,
+            current_term=core.term,
+            commit_index=core.commit_index,
+            is_leader=core.is_leader,
         )
-        if message["term"] > self._core.term:
-            self._candidacy.adopt_term(peer_id, message["term"])
-        if message["term"] == self._core.term:
-            self._candidacy.heard_leader(peer_id)
-        reply = offer.reply
+        if message["term"] > core.term:
+            core.adopt_term(peer_id, message["term"])
+        if message["term"] == core.term:
+            self._timer.heard_leader(peer_id, self._time())
         if reply["type"] == "next_node_idx":
-            reply = reply | {"term": self._core.term, "epoch": self.network.epoch(peer_id)}
-        self.network.send(peer_id, reply)
-        if offer.wanted:
+            reply = reply | {"term": core.term, "epoch": self._network.epoch(peer_id)}
+        self._network.send(peer_id, reply)
+        if wanted:
             self.receiver.offered(peer_id, message, self._time())

@@ -11,7 +11,7 @@ from dataclasses import replace
 from random import Random
 from typing import Final
 
-from cluster.consensus.candidacy import OTHERS_GO_FIRST_S
+from cluster.consensus.election import OTHERS_GO_FIRST_S
 from harness.simulation.member import Member
 from harness.simulation.options import Options
 from harness.simulation.world import EPOCH_NS, Violation, World
@@ -84,7 +84,7 @@ class WrongClock:
         if core is None or core.clock.agrees:
             return
         self._world.count("elections with a wrong clock")
-        leaderless_s = self._world.time() - core.raft._candidacy._election.led_until_s
+        leaderless_s = self._world.time() - core.raft._timer.led_until_s
         if leaderless_s < OTHERS_GO_FIRST_S:
             raise Violation(
                 f"node {member.node_id} knows that its clock is wrong, and stands for election "

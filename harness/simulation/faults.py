@@ -80,7 +80,8 @@ class Nemesis:
             member.slow_disk_until_s = 0.0
             self.restart(member)
         if not all(
-            member.core is not None and member.core.raft.may_vote for member in self.members
+            member.core is not None and member.core.raft.elections.may_vote
+            for member in self.members
         ):
             for member in self.members:  # who lost a disk needs all the others
                 member.disk_hangs = False

@@ -108,9 +108,9 @@ class Member:
 
     @property
     def is_voter(self) -> bool:
-        """Whether it may vote, or may once it is up again (cluster/consensus/voting.py)."""
+        """Whether it may vote, or may once it is up again (cluster/consensus/election.py)."""
         if self.core is not None:
-            return self.core.raft.may_vote
+            return self.core.raft.elections.may_vote
         return counts_as_voter(find_marker(self.disk, FOLDERS.wal))
 
     @property
@@ -208,10 +208,9 @@ class Member:
         )
         self._watch_leading(core)
         self.port = ClientPort(core, storage.events, _no_answer, NOWHERE, runtime)
-        core.clients = self.port
         self.core = core
         self.is_starting = True
-        _run(core.start())
+        _run(core.start(self.port))
         self.is_starting = False
         self.world.note(
             "node %d started on the snapshot after %d, log %d to %d",

@@ -16,11 +16,10 @@ from cluster import core
 from cluster.clock_comparison import ClockComparison
 from cluster.codec import ClientFrame, unpack_commands
 from cluster.consensus import guard
-from cluster.consensus.candidacy import Candidacy
 from cluster.consensus.disk_gate import DiskGate
+from cluster.consensus.election import Elections
 from cluster.consensus.guard import Delivery, VoteCount
 from cluster.consensus.raft import RaftCore
-from cluster.consensus.voting import VotingRight
 from cluster.core import NodeCore
 from cluster.identity import Membership
 from cluster.node_clock import NodeClock
@@ -230,14 +229,14 @@ GUARD = (
         "C6",
         "a peer that does not read is sent more and more",
         RaftCore,
-        "_SyncObj__sendAppendEntries",
-        edited("if self._backlog(int(peer.id)) <= _BACKLOG_BYTES_MAX:", "if True:"),
+        "send_entries",
+        edited("if self._network.backlog(peer_id) <= _BACKLOG_BYTES_MAX:", "if True:"),
     ),
     Mutation(
         "C7",
         "a backlog is applied in one turn of the loop",
         RaftCore,
-        "_apply_some",
+        "apply_committed",
         edited("min(self.commit_index, first + _APPLY_ENTRIES - 1)", "self.commit_index"),
     ),
 )
@@ -255,7 +254,7 @@ NEXT_ENTRY = (
         "entries of an earlier term count as committed, and a later leader replaces them",
         RaftCore,
         "advance",
-        edited(" or self.journal.term_at(index) != self.term", ""),
+        edited(" or self._journal.term_at(index) != self.term", ""),
     ),
 )
 
@@ -282,31 +281,34 @@ PROMISES = (
     Mutation(
         "disk first, hear all",
         "who lost a disk votes after hearing one member, which may know as little as itself",
-        VotingRight,
-        "is_due",
-        edited("if self.granted or self.missing:", "if self.granted or not self._heard:"),
+        Elections,
+        "seek_vote",
+        edited(
+            "self._covers_all(durable_last)",
+            "self._positions and all(durable_last >= end for _, end in self._positions.values())",
+        ),
     ),
     Mutation(
         "disk first, abstain",
         "who lost a disk votes again in a term in which it may have voted",
-        Candidacy,
+        Elections,
         "seek_vote",
-        edited("self._core.abstain(self._voting.highest_term)"),
+        edited("self._core.abstain(self._highest_term())"),
         unneeded="a leader with its vote has an entry of that term, and it votes once it has that",
     ),
     Mutation(
         "A20",
         "who lost a disk acknowledges to an old leader what it has promised another one to refuse",
         guard,
-        "vouch",
+        "mask_non_voter",
         edited('if may_vote or not message["success"]:', "if True:"),
     ),
     Mutation(
         "disk first, match",
         "what was acknowledged before a disk was lost still counts",
         RaftCore,
-        "forget_match",
-        always(None),
+        "disconnected",
+        edited("self.match_indexes.pop(peer_id, None)"),
     ),
     Mutation(
         "duplicates",
@@ -441,7 +443,7 @@ SNAPSHOTS = (
 )
 
 _NOBODY_HANDS_OVER = (NodeCore, "_look_for_successor", always(None))
-_MAY_STAND = "not self._lets_others_lead"
+_MAY_STAND = "leaderless_s >= OTHERS_GO_FIRST_S"
 
 CLOCKS = (
     Mutation(
@@ -477,18 +479,16 @@ CLOCKS = (
     Mutation(
         "clock: others go first",
         "who knows that its clock is wrong stands for election like everybody",
-        Candidacy,
-        "stand_if_due",
+        Elections,
+        "_may_stand",
         edited(_MAY_STAND, "True"),
-        also=((Candidacy, "_act", edited(_MAY_STAND, "True")),),
     ),
     Mutation(
         "clock: but not for ever",
         "who knows that its clock is wrong never stands, though only it has the last entry",
-        Candidacy,
-        "stand_if_due",
-        edited(_MAY_STAND, "self._clock.agrees"),
-        also=((Candidacy, "_act", edited(_MAY_STAND, "self._clock.agrees")),),
+        Elections,
+        "_may_stand",
+        edited(_MAY_STAND, "False"),
     ),
     Mutation(
         "clock: hand over",
@@ -515,9 +515,9 @@ FOLDERS = (
     Mutation(
         "copies of all folders",
         "nobody may vote, and nobody leads any more",
-        VotingRight,
-        "may_elect",
-        edited("return True", "return True\n    return False"),
+        Elections,
+        "_may_elect",
+        edited("self._covers_all(_log_end(request))", "False"),
     ),
     Mutation(
         "members",

@@ -1,6 +1,6 @@
 """Plots: faults that follow each other, in an order that chance alone meets once in a million runs.
 
-Each is a story about a rule of guard.py or voting.py in cluster/consensus and knows nothing of the
+Each is a story about a rule of cluster/consensus/guard.py or election.py and does not know the
 rule: it brings the cluster to the place where the rule is all that helps. A plot is a generator: it
 yields virtual seconds to let pass, or a condition to wait for, and it is given up
 when that takes too long. It returns whether it came to its end. Whatever it did is undone after it.
@@ -128,7 +128,7 @@ def _disk_lost_after_an_acknowledgement(nemesis: Nemesis) -> Steps:
         fabric.hold(leader.node_id, node.node_id)
     fabric.hold(late.node_id, leader.node_id)
     raft = leader.core.raft
-    yield lambda: raft._core.match_index(loser.node_id) > raft.commit_index
+    yield lambda: raft._core.match_indexes.get(loser.node_id, 0) > raft.commit_index
     if not nemesis.wipe(loser):
         return False
     loser.start_after(0.1)

@@ -38,15 +38,14 @@ class Gate(DiskGate):
         self.runtime = ManualRuntime()
         self.released = 0
         self.errors: list[BaseException] = []
+        self.net = FakeNetwork()
         super().__init__(
             self.journal,
             self.runtime,  # type: ignore[arg-type]
+            self.net,  # type: ignore[arg-type]
             on_durable=self._release,
             on_error=self.errors.append,
         )
-        self.net = FakeNetwork()
-        self.network = self.net  # type: ignore[assignment]
-        self.start()
 
     def _release(self) -> None:
         self.released += 1
@@ -209,7 +208,7 @@ def test_a_disk_is_not_blamed_for_what_our_own_loop_did_not_hear_of_it():
     gate.add()
     gate.flush()
     gate.runtime.advance(3.0)
-    gate.excuse(2.9)
+    gate.stalled(2.9)
     assert not gate.hangs
     gate.runtime.advance(1.0)
     assert gate.hangs
@@ -285,8 +284,8 @@ def test_there_is_room_again_once_the_disk_has_taken_what_waits(
     gate.flush()
     gate.disk.finish()
     assert [record.message for record in caplog.records] == [
-        "the disk does not keep up: 0 MiB of the journal wait for it. This node takes no more "
-        "entries until there is room, and gets them again then",
+        "the disk does not keep up: 0 MiB of the journal are not yet written. This node takes no "
+        "more entries until there is room, and then requests them again",
         "the disk has caught up with the journal",
     ]
 

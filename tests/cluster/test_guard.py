@@ -158,17 +158,11 @@ def test_votes_always_wait_for_the_disk_and_acknowledgements_unless_durability_i
     assert not guard.needs_durable_log({"type": "append_entries"}, acknowledgements_wait=True)
 
 
-def test_a_stuck_leader_adopts_a_higher_term_through_a_vote_that_cannot_be_won():
+def test_a_stuck_leader_is_deposed_by_a_higher_term():
     message = {"type": "higher_term", "term": 9}
-    outdated = guard.outdate_leader(message, current_term=4, is_leader=True)
-    assert outdated == {
-        "type": "request_vote",
-        "term": 9,
-        "last_log_index": 0,
-        "last_log_term": 0,
-    }
-    assert guard.outdate_leader(message, current_term=9, is_leader=True) is None
-    assert guard.outdate_leader(message, current_term=4, is_leader=False) is None
+    assert guard.deposes_leader(message, current_term=4, is_leader=True)
+    assert not guard.deposes_leader(message, current_term=9, is_leader=True)
+    assert not guard.deposes_leader(message, current_term=4, is_leader=False)
 
 
 # --- snapshots ------------------------------------------------------------------------------------

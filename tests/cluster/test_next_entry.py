@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -22,22 +23,26 @@ class Member:
         self.next: list[bytes] = []
         self.journal = Journal(Path("wal"), segment_bytes=4096, disk=MemoryDisk())
         self.journal.add(b"\x01", 1, 1)
+        nodes = dict.fromkeys(range(1, members + 1))
+        settings: Any = SimpleNamespace(
+            node_id=1, raft_addresses=nodes, heartbeat_ms=10, suspect_after_ms=50
+        )
+        network: Any = SimpleNamespace(
+            send=lambda *sent: self.sent.append(sent), backlog=lambda _: 0
+        )
         self.core = RaftCore(
-            1,
-            list(range(2, members + 1)),
+            settings,
             self.journal,
-            heartbeat_s=0.01,
-            fallback_s=0.1,
+            network,
             base_index=1,
             apply=lambda *entry: self.applied.append(entry),
             on_commit=self.propose_next,
             may_take_long=lambda: self.long,
-            send=lambda *message: self.sent.append(message),
+            reply=network.send,
             offer_snapshot=lambda _: None,
-            backlog=lambda _: 0,
         )
         for peer in range(2, members + 1):
-            self.core.bridge.connected(peer)
+            self.core.connected(peer)
 
     def propose_next(self) -> None:
         while self.next:
@@ -115,7 +120,7 @@ def test_followers_hear_at_once_of_an_entry_that_may_take_long(long: bool):
     member.core.apply_committed()
     told = [message["commit_index"] for _, message in member.sent]
     assert told == ([3, 3] if long else [])
-    assert member.core.has_news is not long
+    assert member.core.has_unannounced_commit is not long
 
 
 def test_the_next_batch_carries_the_news_and_a_large_one_comes_behind_them():
@@ -140,6 +145,13 @@ def test_a_peer_that_lacks_more_is_not_sent_the_next_entry_alone():
     member.core.acknowledged(3, {"next_node_idx": 1, "reset": True, "success": False})
     member.core.append(b"order")
     assert [peer for peer, _ in member.sent] == [2]
+
+
+def test_a_leader_adopts_a_higher_term_without_giving_its_vote():
+    member = Member()
+    member.lead(2)
+    member.core.adopt_term(3, 9)
+    assert (member.core.term, member.core.is_leader, member.sent) == (9, False, [])
 
 
 def append_entries(**changes: Any) -> dict[str, Any]:
@@ -168,7 +180,7 @@ def append_entries(**changes: Any) -> dict[str, Any]:
 )
 def test_a_follower_takes_nothing_but_the_next_entry_of_its_leader(changes: dict[str, Any]):
     member = Member()
-    member.core.bridge.deliver(2, append_entries(entries=[], prevLogIdx=1))
+    member.core.deliver(2, append_entries(entries=[], prevLogIdx=1))
     assert member.core.follows(2, append_entries())
     assert member.core.follows(2, append_entries(entries=[]))
     assert not member.core.follows(3, append_entries()), "node 3 does not lead"

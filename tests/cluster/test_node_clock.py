@@ -26,11 +26,9 @@ class Nodes:
         """Nodes that are connected, and answer nothing."""
         self.away: dict[int, None] = {}
         self._on_the_way: list[tuple[int, int, dict[str, Any]]] = []
-        self.clocks = {
-            node: NodeClock(node, 1_000, self._wall(node), self._steady) for node in self
-        }
-        for node, clock in self.clocks.items():
-            clock.network = _Wires(self, node)  # type: ignore[assignment]
+        self.clocks: dict[int, NodeClock] = {}
+        for node in self:
+            self.restart(node)
         self.run(1.0)
 
     def __iter__(self) -> Any:
@@ -72,8 +70,8 @@ class Nodes:
                 clock.left(node)
 
     def restart(self, node: int) -> None:
-        self.clocks[node] = NodeClock(node, 1_000, self._wall(node), self._steady)
-        self.clocks[node].network = _Wires(self, node)  # type: ignore[assignment]
+        wires: Any = _Wires(self, node)
+        self.clocks[node] = NodeClock(node, 1_000, wires, self._wall(node), self._steady)
 
     def error_s(self, node: int) -> float:
         """How far what a node would write into the log is from the true time."""

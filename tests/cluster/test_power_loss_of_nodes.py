@@ -75,8 +75,7 @@ class LiveNode:
             on_snapshot_received=self._snapshot_received,
             on_fatal=self.cluster.failures.append,
         )
-        self.core.clients = Nobody()
-        await self.core.start()
+        await self.core.start(Nobody())
 
     async def stop(self) -> None:
         core, self.core = self.core, None
@@ -203,7 +202,7 @@ async def an_eventful_day(cluster: LiveCluster) -> None:
     await cluster.trade(10)
     old = await cluster.leader()
     assert old.core is not None
-    journal, network = old.core.raft.journal, old.core.raft._network
+    journal, network = old.core.raft.journal, old.core.raft.network
     network.send = lambda peer_id, message: None  # type: ignore[method-assign]
     last_index = journal.last_index
     old.core.submit(cluster.order())

@@ -258,3 +258,13 @@ def test_a_follower_whose_clock_is_wrong_is_not_elected_and_delays_nobody(place:
             leader.crash(power_loss=False)
             run.world.run_until(1.55)
             assert leader_of(run) is followers[1 - place], f"seed {seed}"
+
+
+def test_the_leader_knows_how_many_entries_each_follower_lacks(quiet: Run):
+    leader = leader_of(quiet)
+    slow, level = (member for member in quiet.members if member is not leader)
+    slow.disk_hangs = True
+    quiet.world.run_until(quiet.world.now_s + 0.5)
+    raft = leader.core.raft
+    assert raft.lag(level.node_id) <= 1
+    assert raft.lag(slow.node_id) == raft.journal.last_index - slow.journal.durable_index > 1
