@@ -1,17 +1,343 @@
-"""The leader's clock: time passes in the log although nobody trades.
+"""The clock of a node: what time it writes into the log, and whether it is right.
 
-Only the leader has one that runs, so there is one, and it stands for as long as nobody leads. What
-it brings into the log says no more than that it is now as late as the entry says: a leader that
-begins may say so at once, whatever the one before has said.
+Clocks are set while an exchange runs: by a time service that has lost its way, by an administrator,
+by a host that slept. Story: (1) the leader's clock jumps two hours ahead for three seconds; (2) it
+writes that time into the log, and orders expire; (3) time never goes back, so nothing happens by
+time for two hours. Three rules prevent this:
+
+* A leader writes the time of its wall clock as long as that moves with the steady clock, which
+  nobody can set. After a jump it goes on with the steady one, until the clocks of the others show
+  whether the new time is right.
+* A node compares its clock with those of the others (ClockComparison). While its own is not the
+  one that counts, or near it, others lead (consensus/election.py, core.py). If it has to lead all
+  the same, it writes the time that counts.
+* Time in the log goes on at nearly its usual speed, also when the log is ahead of all clocks.
+
+Nothing here is on the way of an order but `now_ns` and `log_reached`.
 """
 
 from __future__ import annotations
 
+import logging
+import time
 from collections.abc import Callable
+from typing import Any, Final, NamedTuple
 
-from cluster.runtime import Runtime, Timer
+from cluster.runtime import Network, Runtime, Timer
 
-_NS_PER_MS = 1_000_000
+MESSAGES: Final = ("clock_request", "clock")
+"""Messages between nodes that belong here."""
+_ASK_EVERY_NS: Final = 250_000_000
+_SLOWER: Final = 20
+"""While the log is ahead of the clocks, its time is slower by one 20th: a day that has begun two
+hours early is on time again after 40 hours, and no auction or pause takes noticeably longer."""
+_STEADY: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+"""Goes on while the host sleeps, as the wall clock does."""
+_DRIFT: Final = 2_000
+"""Two clocks that nobody sets part by one 2,000th of the time that passes, at most: so much, 500
+millionths, is the most by which time services hurry a clock."""
+_NS_PER_MS: Final = 1_000_000
+
+logger = logging.getLogger(__name__)
+
+
+def steady_clock_ns() -> int:
+    """A clock that cannot be set."""
+    return time.clock_gettime_ns(_STEADY)
+
+
+class Distance(NamedTuple):
+    """How far a clock is ahead of our steady clock: by `low_ns` at least, `high_ns` at most."""
+
+    low_ns: int
+    high_ns: int
+
+    @property
+    def middle_ns(self) -> int:
+        """The best guess."""
+        return (self.low_ns + self.high_ns) // 2
+
+    def widened(self, by_ns: int) -> Distance:
+        """The same, known less well."""
+        return Distance(self.low_ns - by_ns, self.high_ns + by_ns)
+
+    def gap_ns(self, other: Distance) -> int:
+        """How far two clocks are from one another at least."""
+        return max(0, self.low_ns - other.high_ns, other.low_ns - self.high_ns)
+
+
+class _Reading(NamedTuple):
+    distance: Distance
+    asked_ns: int
+    heard_ns: int
+
+
+class ClockComparison:
+    """The latest readings of the other members' clocks. Pure.
+
+    A clock is described by its distance from this node's steady clock. An answer gives that
+    distance as a range, because the peer read its clock between question and answer. So a slow
+    answer is imprecise but never wrong, and the first one reveals a clock that is hours off.
+    """
+
+    def __init__(self) -> None:
+        self._readings: dict[int, _Reading] = {}
+
+    def heard(self, node_id: int, *, asked_ns: int, time_ns: int, now_ns: int) -> None:
+        """The clock of a node said `time_ns`, between `asked_ns` and `now_ns` of our steady clock.
+
+        What was known before narrows it down, unless the clock was set in between."""
+        found = Distance(time_ns - now_ns, time_ns - asked_ns).widened(
+            (now_ns - asked_ns) // _DRIFT
+        )
+        if node_id in self._readings:
+            known = self.distance(node_id, now_ns)
+            if not found.gap_ns(known):
+                found = Distance(max(found.low_ns, known.low_ns), min(found.high_ns, known.high_ns))
+        self._readings[node_id] = _Reading(found, asked_ns, now_ns)
+
+    def forget(self, node_id: int) -> None:
+        """The clock of this node does not count any more."""
+        self._readings.pop(node_id, None)
+
+    @property
+    def nodes(self) -> list[int]:
+        """Whose clocks are known."""
+        return list(self._readings)
+
+    def asked_ns(self, node_id: int) -> int:
+        """When the question was put that a node has answered last; -1: it has answered none."""
+        return self._readings[node_id].asked_ns if node_id in self._readings else -1
+
+    def distance(self, node_id: int, now_ns: int) -> Distance:
+        """The clock of a node, as far as it is known by now."""
+        reading = self._readings[node_id]
+        return reading.distance.widened((now_ns - reading.heard_ns) // _DRIFT)
+
+    def middle_ns(self, node_id: int) -> int:
+        """The best guess at that distance, which time does not change."""
+        return self._readings[node_id].distance.middle_ns
+
+    def right(self, own_ns: int, now_ns: int) -> Distance:
+        """The clock that counts, ours (`own_ns` ahead of the steady one) among them: the middle one
+        of three, the second of four, the earlier one of two.
+
+        The earlier one, because time that has passed in the log cannot be taken back: orders have
+        expired by then. The order of the lower ends and that of the upper ends are looked at apart,
+        so the clock that counts is between the two whatever the exact distances are."""
+        known = [self.distance(node_id, now_ns) for node_id in self._readings]
+        known.append(Distance(own_ns, own_ns))
+        middle = (len(known) - 1) // 2
+        return Distance(
+            sorted(distance.low_ns for distance in known)[middle],
+            sorted(distance.high_ns for distance in known)[middle],
+        )
+
+
+class NodeClock:
+    """Belongs to the event loop of one node."""
+
+    def __init__(
+        self,
+        node_id: int,
+        max_difference_ms: int,
+        network: Network,
+        wall_clock_ns: Callable[[], int],
+        steady_clock_ns: Callable[[], int],
+    ) -> None:
+        self.agrees = True
+        """Whether our wall clock is near the one that counts, by all that is known."""
+        self.is_wrong = False
+        """Whether it is not, and the others have said so since: all of them may have been set."""
+        self.error_ms = 0.0
+        """How far our wall clock is ahead of the one that counts."""
+        self._node_id = node_id
+        self._network = network
+        self._limit_ns = max_difference_ms * 1_000_000
+        self._wall_clock_ns = wall_clock_ns
+        self._steady_clock_ns = steady_clock_ns
+        self._others = ClockComparison()
+        self._disagreeing: dict[int, None] = {}
+        """Nodes that count their own clocks as wrong."""
+        self._wrong: dict[int, int] = {}
+        """How far the clocks that are wrong are ahead, by node, as long as they are."""
+        self._log_ahead_ns = 0
+        self._last_steady_ns = self._asked_ns = self._doubted_ns = steady_clock_ns()
+        self._last_ns = 0
+        """The latest time in the log, and when it was that on our steady clock."""
+        self._offset_ns = wall_clock_ns() - self._last_steady_ns
+        """What we write is ahead of our steady clock by so much."""
+
+    # --- the time of the log ---
+
+    def now_ns(self) -> int:
+        """The time for the next log entry."""
+        steady_ns = self._steady_clock_ns()
+        if self.agrees:
+            offset_ns = self._wall_clock_ns() - steady_ns
+            if -self._limit_ns <= offset_ns - self._offset_ns <= self._limit_ns:
+                self._offset_ns = offset_ns
+        now_ns = steady_ns + self._offset_ns
+        passed_ns = steady_ns - self._last_steady_ns
+        least_ns = self._last_ns + passed_ns - passed_ns // _SLOWER
+        self._last_steady_ns = steady_ns
+        self._last_ns = now_ns = now_ns if now_ns > least_ns else least_ns
+        return now_ns
+
+    def log_reached(self, time_ns: int) -> None:
+        """An entry of this time was applied."""
+        if time_ns > self._last_ns:
+            self._last_ns = time_ns
+            self._last_steady_ns = self._steady_clock_ns()
+
+    # --- the clocks of the others ---
+
+    def beat(self) -> None:
+        """Called with each heartbeat: see whether our clock was set, and ask for the others'."""
+        now_ns = self._steady_clock_ns()
+        moved_ns = self._wall_clock_ns() - now_ns - self._offset_ns
+        if self.agrees and abs(moved_ns) > self._limit_ns:
+            self._compare()
+        if now_ns - self._asked_ns >= _ASK_EVERY_NS:
+            self._ask_all()
+
+    def ask(self, peer_id: int) -> None:
+        """Ask a peer what time it is."""
+        question = {"type": "clock_request", "asked_ns": self._steady_clock_ns()}
+        self._network.send(peer_id, question)
+
+    def _ask_all(self) -> None:
+        self._asked_ns = self._steady_clock_ns()
+        for peer_id in self._network.connected:
+            self.ask(peer_id)
+
+    def handle(self, peer_id: int, message: dict[str, Any]) -> None:
+        """A question or an answer of a peer."""
+        asked_ns = message["asked_ns"]
+        if message["type"] == "clock_request":
+            answer = {"type": "clock", "asked_ns": asked_ns, "agrees": self.agrees}
+            self._network.send(peer_id, answer | {"time_ns": self._wall_clock_ns()})
+            return
+        self._others.heard(
+            peer_id,
+            asked_ns=asked_ns,
+            time_ns=message["time_ns"],
+            now_ns=self._steady_clock_ns(),
+        )
+        if message["agrees"]:
+            self._disagreeing.pop(peer_id, None)
+        else:
+            self._disagreeing[peer_id] = None
+        self._compare()
+
+    def may_lead(self, peer_id: int) -> bool:
+        """Whether a peer counts its own clock as right, as far as it has said anything."""
+        return peer_id not in self._disagreeing
+
+    def left(self, peer_id: int) -> None:
+        """A peer is gone. If its clock was right it goes on to count for as long as we run: two
+        nodes that are left know by it which of them is wrong."""
+        now_ns = self._steady_clock_ns()
+        if peer_id in self._others.nodes:
+            right = self._others.right(self._wall_clock_ns() - now_ns, now_ns)
+            if self._others.distance(peer_id, now_ns).gap_ns(right) > self._limit_ns:
+                self._others.forget(peer_id)
+        self._disagreeing.pop(peer_id, None)
+        self._compare()
+
+    def _compare(self) -> None:
+        """See whether our clock is right, by all that is known now."""
+        now_ns = self._steady_clock_ns()
+        own_ns = self._wall_clock_ns() - now_ns
+        right = self._others.right(own_ns, now_ns)
+        earliest_ns, latest_ns = right.widened(self._limit_ns)
+        self.error_ms = round((own_ns - right.middle_ns) / 1e6, 3)
+        if earliest_ns <= own_ns <= latest_ns:
+            self.agrees, self.is_wrong = True, False
+            self._offset_ns = own_ns
+        else:
+            if self.agrees:
+                self.agrees = False
+                self._doubted_ns = now_ns
+                self._ask_all()
+            if not earliest_ns <= self._offset_ns <= latest_ns:
+                self._offset_ns = right.middle_ns
+            self.is_wrong = all(
+                self._others.asked_ns(peer_id) >= self._doubted_ns
+                for peer_id in self._network.connected
+            )
+        self._note(right, own_ns, now_ns)
+
+    # --- for people ---
+
+    @property
+    def offsets_ns(self) -> dict[int, int]:
+        """How far the clocks of the peers are ahead of ours."""
+        own_ns = self._wall_clock_ns() - self._steady_clock_ns()
+        return {
+            peer_id: self._others.middle_ns(peer_id) - own_ns
+            for peer_id in self._others.nodes
+            if peer_id in self._network.connected
+        }
+
+    @property
+    def warnings(self) -> list[str]:
+        """What is wrong with clocks, in sentences."""
+        found = [self._about(node_id, error_ns) for node_id, error_ns in self._wrong.items()]
+        if self._log_ahead_ns:
+            found.append(_about_log(self._log_ahead_ns))
+        return found
+
+    def _note(self, right: Distance, own_ns: int, now_ns: int) -> None:
+        """One line in the log when a clock begins to be wrong, and one when that is over: at half
+        of the limit, or a clock that is just there would fill the log."""
+        wrong: dict[int, int] = {}
+        for node_id in (self._node_id, *self._network.connected):
+            if node_id == self._node_id:
+                clock, certain = Distance(own_ns, own_ns), self.is_wrong
+            elif node_id in self._others.nodes:
+                clock = self._others.distance(node_id, now_ns)
+                certain = clock.gap_ns(right) > self._limit_ns
+            else:
+                continue
+            error_ns = clock.middle_ns - right.middle_ns
+            if certain or (node_id in self._wrong and abs(error_ns) > self._limit_ns // 2):
+                wrong[node_id] = error_ns
+                if node_id not in self._wrong:
+                    logger.warning("%s", self._about(node_id, error_ns))
+            elif node_id in self._wrong:
+                logger.info("the clock of node %d is right again", node_id)
+        self._wrong = wrong
+        passed_ns = now_ns - self._last_steady_ns
+        ahead_ns = self._last_ns + passed_ns - passed_ns // _SLOWER - now_ns - self._offset_ns
+        if ahead_ns > self._limit_ns and not self._log_ahead_ns:
+            logger.warning("%s", _about_log(ahead_ns))
+        elif ahead_ns <= self._limit_ns and self._log_ahead_ns:
+            logger.info("the time of the log is that of the clocks again")
+        self._log_ahead_ns = ahead_ns if ahead_ns > self._limit_ns else 0
+
+    def _about(self, node_id: int, error_ns: int) -> str:
+        which = "behind" if error_ns < 0 else "ahead"
+        text = f"the clock of node {node_id} is {_duration(error_ns)} {which}"
+        if len(self._others.nodes) == 1:
+            text += ", or the other one is wrong: of two the earlier one counts"
+        return f"{text}. While another node can lead, node {node_id} does not"
+
+
+def _about_log(ahead_ns: int) -> str:
+    return (
+        f"the time of the log is {_duration(ahead_ns)} ahead of the clocks: it goes on, slower by "
+        f"one {_SLOWER}th, until they meet"
+    )
+
+
+def _duration(ns: int) -> str:
+    """A length of time in the unit that suits it."""
+    seconds = abs(ns) / 1e9
+    for unit, length_s in (("days", 86_400), ("hours", 3_600)):
+        if seconds >= 1.5 * length_s:
+            return f"{seconds / length_s:.1f} {unit}"
+    return f"{seconds:.3f} s"
 
 
 class LeaderClock:

@@ -19,12 +19,11 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from cluster.access import Grant
-from cluster.clock import LeaderClock
+from cluster.clock import LeaderClock, steady_clock_ns
 from cluster.codec import GRANT, IDENTIFY, TOOL_PREFIX, ClientFrame, encode_batch, pack_commands
 from cluster.consensus.member import Consensus
 from cluster.identity import Identity, Membership, check_identity, listed, new_cluster_id
 from cluster.interface import AppliedBatch, EventSink, NodeRole, Upkeep
-from cluster.node_clock import steady_clock_ns
 from cluster.replica import ClientRecord
 from cluster.runtime import Runtime, Timer
 from cluster.service import Command, Service

@@ -20,11 +20,11 @@ import random
 from collections.abc import Callable
 from typing import Final
 
+from cluster.clock import NodeClock
 from cluster.consensus import guard
 from cluster.consensus.disk_gate import DiskGate
 from cluster.consensus.raft import RaftCore
 from cluster.identity import Position
-from cluster.node_clock import NodeClock
 from cluster.runtime import Message, Network
 from cluster.storage.journal import Journal
 

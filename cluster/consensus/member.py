@@ -21,14 +21,14 @@ import random
 from collections.abc import Callable
 from typing import Any, Final
 
+from cluster.clock import MESSAGES as CLOCK_MESSAGES
+from cluster.clock import NodeClock
 from cluster.consensus import guard
 from cluster.consensus.disk_gate import DiskGate
 from cluster.consensus.election import STALL_S, Elections, ElectionTimer
 from cluster.consensus.raft import RaftCore
 from cluster.consensus.snapshot_link import SnapshotLink
 from cluster.identity import Membership
-from cluster.node_clock import MESSAGES as CLOCK_MESSAGES
-from cluster.node_clock import NodeClock
 from cluster.runtime import Message, Runtime
 from cluster.settings import Durability, NodeSettings
 from cluster.snapshots.keeper import MakeSnapshot

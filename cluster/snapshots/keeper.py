@@ -16,7 +16,7 @@ from cluster.replica import Replica
 from cluster.runtime import Runtime
 from cluster.snapshots.maker import SnapshotMade
 from cluster.snapshots.node_storage import NodeStorage
-from cluster.storage.day_files_sync import UnsyncedDayFiles
+from cluster.storage.day_files import UnsyncedDayFiles
 from cluster.storage.disk import NoSpace
 
 _LOOK_EVERY_S: Final = 0.25

@@ -36,7 +36,7 @@ from cluster.service import Service
 from cluster.snapshots.node_storage import NodeFolders
 from cluster.snapshots.rebuild import rebuild
 from cluster.snapshots.store import SnapshotError, SnapshotHeader, SnapshotStore
-from cluster.storage.day_files_sync import UnsyncedDayFiles, sync_files
+from cluster.storage.day_files import UnsyncedDayFiles, sync_files
 from cluster.storage.disk import Disk, RealDisk
 from cluster.storage.segment import JournalError
 

@@ -14,9 +14,12 @@ File format, and what happens to a torn tail: segment.py.
 from __future__ import annotations
 
 import contextlib
+import functools
 import logging
+import queue
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, overload
@@ -30,15 +33,25 @@ from cluster.storage.segment import (
     JournalError,
     LogState,
     RecordKind,
+    SegmentWriter,
     encode_record,
 )
-from cluster.storage.segment_writer import SegmentWriter
 from cluster.timings import Timings
 
-__all__ = ["Disk", "Entry", "FlushJob", "Journal", "JournalError", "RealDisk"]
+__all__ = [
+    "Disk",
+    "Entry",
+    "FlushDone",
+    "FlushJob",
+    "FlushThread",
+    "Journal",
+    "JournalError",
+    "RealDisk",
+]
 
 logger = logging.getLogger(__name__)
 
+_CLOSE_TIMEOUT_S: Final = 5.0
 _TRIM_ENTRIES: Final = 512
 _FEW_BYTES: Final = 4 << 10
 DEFAULT_SEGMENT_BYTES: Final = 64 << 20
@@ -62,6 +75,9 @@ class FlushJob:
     durable_term_vote: tuple[int, str | None]
     done: bool = False
     seconds: float = 0.0
+
+
+FlushDone = Callable[[FlushJob, BaseException | None], None]
 
 
 class Journal:
@@ -429,3 +445,43 @@ class Journal:
                 f"{self._free()}. Free space, and start it again"
             )
         return f"{self._directory}: write or sync failed ({error}); {advice}"
+
+
+class FlushThread:
+    """Writes and syncs beside the loop, so that heartbeats continue while a disk is slow.
+
+    `done(job, error)` follows each flush on the loop; `on_loop` schedules it from the thread."""
+
+    def __init__(
+        self, journal: Journal, done: FlushDone, on_loop: Callable[[Callable[[], None]], None]
+    ) -> None:
+        self._journal = journal
+        self._done = done
+        self._on_loop = on_loop
+        self._jobs: queue.SimpleQueue[FlushJob | None] = queue.SimpleQueue()
+        self._thread = threading.Thread(target=self._serve, name="journal", daemon=True)
+        self._thread.start()
+
+    def submit(self, job: FlushJob) -> None:
+        """Run a flush on the thread."""
+        self._jobs.put(job)
+
+    def run(self, job: FlushJob) -> None:
+        """Run a flush on the loop. No submitted flush may be unfinished."""
+        self._done(job, self._flush(job))
+
+    def close(self) -> None:
+        """Finish the submitted flushes, unless the disk hangs."""
+        self._jobs.put(None)
+        self._thread.join(_CLOSE_TIMEOUT_S)
+
+    def _serve(self) -> None:
+        while (job := self._jobs.get()) is not None:
+            self._on_loop(functools.partial(self._done, job, self._flush(job)))
+
+    def _flush(self, job: FlushJob) -> Exception | None:
+        try:
+            self._journal.flush_run(job)
+        except Exception as error:  # `done` stops the node
+            return error
+        return None

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
 
-from cluster.runtime import FlushDone
 from cluster.settings import NodeSettings
-from cluster.storage.journal import FlushJob, Journal
+from cluster.storage.journal import FlushDone, FlushJob, Journal
 from cluster.transport import Members
 from harness.simulation.disk import PowerLoss
 from harness.simulation.network import Fabric, SimulatedNetwork

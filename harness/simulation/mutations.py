@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 from cluster import core
-from cluster.clock_comparison import ClockComparison
+from cluster.clock import ClockComparison, NodeClock
 from cluster.codec import ClientFrame, unpack_commands
 from cluster.consensus import guard
 from cluster.consensus.disk_gate import DiskGate
@@ -22,7 +22,6 @@ from cluster.consensus.guard import Delivery, VoteCount
 from cluster.consensus.raft import RaftCore
 from cluster.core import NodeCore
 from cluster.identity import Membership
-from cluster.node_clock import NodeClock
 from cluster.replica import Replica
 from cluster.snapshots import node_storage
 from cluster.snapshots import receiver as snapshot_receiver
@@ -30,7 +29,7 @@ from cluster.snapshots.keeper import SnapshotKeeper
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage import journal, segment
 from cluster.storage.journal import Journal
-from cluster.storage.segment_writer import SegmentWriter
+from cluster.storage.segment import SegmentWriter
 from harness.simulation.checks import Checks
 from harness.simulation.run import run_seed
 from oms.commands import Command

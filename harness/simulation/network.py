@@ -12,9 +12,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from cluster.clock import MESSAGES as CLOCK_MESSAGES
 from cluster.codec import decode_raft_message, pack
 from cluster.identity import Stranger
-from cluster.node_clock import MESSAGES as CLOCK_MESSAGES
 from cluster.transport import Members
 from harness.simulation.world import Life, Violation, World
 

@@ -8,8 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from cluster.runtime import FlushDone
-from cluster.storage.journal import FlushJob, Journal
+from cluster.storage.journal import FlushDone, FlushJob, Journal
 
 Callback = Callable[[], None]
 

@@ -11,9 +11,8 @@ from test_replica_snapshot import RandomLog
 
 from cluster.codec import pack
 from cluster.replica import Replica
-from cluster.runtime import FlushDone
 from cluster.snapshots.store import SnapshotHeader
-from cluster.storage.journal import Entry, FlushJob, Journal
+from cluster.storage.journal import Entry, FlushDone, FlushJob, Journal
 from exchange.service import ExchangeService
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.world import Life, World

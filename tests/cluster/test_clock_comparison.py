@@ -2,7 +2,7 @@
 
 import random
 
-from cluster.clock_comparison import ClockComparison, Distance
+from cluster.clock import ClockComparison, Distance
 
 S = 1_000_000_000
 HOUR = 3600 * S

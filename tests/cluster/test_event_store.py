@@ -14,8 +14,7 @@ from hypothesis import strategies as st
 
 from cluster.interface import AppliedBatch
 from cluster.storage import day_files
-from cluster.storage.day_files import BLOCK_BYTES
-from cluster.storage.day_files_sync import UnsyncedDayFiles, sync_files
+from cluster.storage.day_files import BLOCK_BYTES, UnsyncedDayFiles, sync_files
 from cluster.storage.disk import NoSpace, RealDisk, RealDiskFile
 from cluster.storage.event_store import EVENT_FILES, EventStore, EventStoreError
 from cluster.storage.segment import JournalError

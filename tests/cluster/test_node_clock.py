@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster.node_clock import NodeClock
+from cluster.clock import NodeClock
 
 MS = 1_000_000
 S = 1000 * MS

@@ -13,7 +13,7 @@ from cluster.snapshots.maker import MakerProcess, SnapshotMade, make_snapshot
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage import journal as journal_module
-from cluster.storage.day_files_sync import UnsyncedDayFiles
+from cluster.storage.day_files import UnsyncedDayFiles
 from exchange.service import ExchangeService
 
 FOLDERS = NodeFolders(NODE, {})
