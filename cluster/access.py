@@ -1,8 +1,8 @@
-"""Who may do what on the client port: one role for each name in a certificate. Pure.
+"""Authorization on the client port: one role for each name in a certificate. Pure.
 
-The grants are replicated: exchange.toml gives the first set, `exchange access` changes it while the
-exchange runs, and a name that is not among them gets nothing. They count where the nodes speak TLS
-and exchange.toml asks for them (tls.roles): without a certificate a name is only a claim.
+Grants are replicated: exchange.toml provides the first set, and `exchange access` changes it while
+the exchange runs. A name without a grant is denied. Grants apply only with TLS and tls.roles,
+because without a certificate a name is only a claim.
 """
 
 from __future__ import annotations
@@ -16,34 +16,34 @@ from cluster.codec import TOOL_PREFIX, told
 Names = frozenset[str]
 """The DNS names in a certificate."""
 CLIENT_PREFIX: Final = "client-"
-"""How the names of clients begin there."""
+"""Prefix of a client's name in a certificate."""
 OPERATOR: Final = "operator"
-"""The name of whoever types the verbs of `exchange`."""
+"""The name under which the verbs of `exchange` connect."""
 EVERYBODY: Final = "*"
 """Stands for all sessions in a grant."""
 _FOR_ALL: Final = ("ping", "exchange", "status")
-"""Queries to a node that need no role: its HTTP port has the same facts. Not a set, nor is the next
-one: a request may hold what cannot be hashed."""
+"""Queries that need no role: the HTTP port shows the same facts. This and the next constant are
+tuples, because a request may be unhashable."""
 _FOR_ROLES: Final = ("commits", "mark")
-"""Those for everybody who has a role, and for nodes, as are those of the service. All others change
-something, or say what operators do: they are for operators."""
+"""Queries for nodes and for every role, like those of the service. All others change something or
+reveal operators' actions, and need the operator role."""
 
 
 class Role(StrEnum):
-    """What a name is for."""
+    """The purpose of a name."""
 
     GATEWAY = "gateway"
-    """Enters orders for its sessions, and hears what becomes of them."""
+    """Enters orders for its sessions and receives their events."""
     READER = "reader"
-    """Hears what becomes of the orders of its sessions; reads market data."""
+    """Receives the events of its sessions and reads market data."""
     OPERATOR = "operator"
-    """Runs the market and the cluster, and hears everything."""
+    """Runs the market and the cluster, and receives all events."""
     NOBODY = "nobody"
-    """Had a role, which was revoked."""
+    """The role was revoked."""
 
 
 class Grant(NamedTuple):
-    """What a name may do, for which sessions."""
+    """A role and the sessions to which it applies."""
 
     role: str
     sessions: tuple[str, ...] = ()
@@ -58,7 +58,7 @@ _NOTHING: Final = Grant(Role.NOBODY)
 
 
 class Denied(ValueError):
-    """A name may not do what it asked for; the text says what it may do."""
+    """The grant does not allow a request; the text says what it allows."""
 
 
 def names_in(certificate: Names) -> list[str]:
@@ -69,8 +69,8 @@ def names_in(certificate: Names) -> list[str]:
 
 
 def grant_of(grants: Grants, certificate: Names, client_id: str) -> Grant:
-    """What a client may do that introduces itself as `client_id`. A tool has a name that was drawn
-    for one command: it may do what the operator may whose certificate it shows."""
+    """Return the grant of a client that introduces itself as `client_id`. A tool uses a random name
+    for each command and gets the grant of the operator whose certificate it shows."""
     if not client_id.startswith(TOOL_PREFIX):
         return grants.get(client_id, _NOTHING)
     found = (grants.get(name, _NOTHING) for name in names_in(certificate))
@@ -78,12 +78,12 @@ def grant_of(grants: Grants, certificate: Names, client_id: str) -> Grant:
 
 
 def check_introduction(client_id: str, grant: Grant, owners: Iterable[str] | None) -> None:
-    """Raise Denied unless a client with this grant may hear of the sessions that it names; None are
-    all events."""
+    """Raise Denied unless this grant allows the events of the named sessions; None means all
+    events."""
     if grant.role == Role.NOBODY and client_id.startswith(TOOL_PREFIX):
         raise Denied(
-            "the certificate is not that of an operator: tls.operator in exchange.toml names the "
-            "one that is shown, and exchange access grant NAME --role operator makes an operator"
+            "the certificate is not an operator's: tls.operator in exchange.toml names the "
+            "certificate in use, and exchange access grant NAME --role operator makes an operator"
         )
     if grant.role == Role.NOBODY:
         raise _without_role(client_id)
@@ -91,15 +91,15 @@ def check_introduction(client_id: str, grant: Grant, owners: Iterable[str] | Non
     if grant.role != Role.OPERATOR and not grant.covers(wanted):
         missing = sorted(set(wanted) - set(grant.sessions))
         raise Denied(
-            f"{client_id} ({grant.role}) may not hear of session {missing[0]}: exchange access "
-            f"grant {client_id} --role {grant.role}, with --session for each of its sessions, "
-            "allows it"
+            f"{client_id} ({grant.role}) may not receive events of session {missing[0]}: "
+            f"exchange access grant {client_id} --role {grant.role}, with --session for each of "
+            "its sessions, allows it"
         )
 
 
 def check_submission(client_id: str, grant: Grant, commands: Iterable[Any]) -> None:
-    """Raise Denied unless a client with this grant may submit these commands: those of sessions are
-    for their gateways, all others for operators."""
+    """Raise Denied unless this grant allows these commands. Commands of a session need its gateway;
+    all others need an operator."""
     sessions: set[str] = {getattr(command, "session", "") for command in commands}
     if grant.role == Role.OPERATOR and sessions == {""}:
         return
@@ -111,9 +111,9 @@ def check_submission(client_id: str, grant: Grant, commands: Iterable[Any]) -> N
 
 
 def check_operator(certificate: Names, grant: Grant, commands: Iterable[Any]) -> None:
-    """Raise Denied unless each command of an operator names one of the certificate's names. Marks
-    and questions change nothing, and need none. An operator with a grant for all sessions is a page
-    where people log in: it names them."""
+    """Raise Denied unless each operator's command names one of the certificate's names. Marks and
+    queries change nothing and need none. An operator with a grant for all sessions is a web page
+    with its own login, and names its users."""
     if EVERYBODY in grant.sessions:
         return
     names = names_in(certificate)
@@ -122,16 +122,16 @@ def check_operator(certificate: Names, grant: Grant, commands: Iterable[Any]) ->
         changes_nothing = hasattr(command, "mark_id") or hasattr(command, "request_id")
         if operator not in names and not changes_nothing:
             raise Denied(
-                f"a command of an operator names who gives it, and this one names {operator}; the "
-                f"certificate is that of {', '.join(names)}"
+                f"an operator's command must name its sender, and this one names {operator}; the "
+                f"certificate belongs to {', '.join(names)}"
             )
 
 
 def check_query(
     grants: Grants, certificate: Names, sink: str, request: Any, of_service: Container[str]
 ) -> None:
-    """Raise Denied unless the owner of a certificate may ask this. What the sinks of a node know is
-    for everybody who has a role, and for other nodes; so are the queries `of_service`."""
+    """Raise Denied unless the owner of a certificate may send this query. Queries of sinks and
+    those in `of_service` are open to nodes and to every role."""
     asked = request[0] if sink == "node" and type(request) is tuple and request else None
     if asked in _FOR_ALL:
         return
@@ -139,7 +139,7 @@ def check_query(
     if names and all(grants.get(name, _NOTHING).role == Role.NOBODY for name in names):
         raise _without_role(names[0])
     if type(asked) is not str:
-        return  # the node refuses what makes no sense
+        return  # the node rejects malformed requests
     if asked in _FOR_ROLES or asked in of_service:
         return
     if grant_of(grants, certificate, TOOL_PREFIX).role != Role.OPERATOR:

@@ -34,10 +34,10 @@ from cluster.settings import Address
 from cluster.tls import dial_options, reason
 
 _SOON_S: Final = 0.5
-"""How long a node is waited for where others may answer, too."""
+"""Timeout for one node when others may answer instead."""
 _LATE_S: Final = 3.0
 _LAG_ALLOWED: Final = 1_000
-"""Log entries that a node may be behind and still be asked for what rarely changes."""
+"""Log entries that a node may lag and still answer for data that rarely changes."""
 
 
 class Unreachable(Exception):
@@ -61,7 +61,7 @@ async def query(
     and ValueError with the node's text on a refusal."""
     options: dict[str, Any] = {}
     if tls is not None:
-        assert node_id is not None, "with TLS it must be known which node is asked"
+        assert node_id is not None, "with TLS the node id is required"
         options = dial_options(tls, node_id)
     try:
         async with asyncio.timeout(timeout_s):
@@ -107,8 +107,8 @@ async def status(
 async def exchange_id(
     address: Address, *, node_id: int | None = None, tls: ssl.SSLContext | None = None
 ) -> str:
-    """Id of the exchange that a node belongs to; "" when it has none yet, or is of a release that
-    knew none. Raises Unreachable after half a second: a verb that halts the market asks first."""
+    """Return the id of a node's exchange; "" if it has none yet or its release has no ids. Raises
+    Unreachable after half a second, because a verb that halts the market asks this first."""
     try:
         return str(
             await query(address, "node", ("exchange",), timeout_s=_SOON_S, node_id=node_id, tls=tls)
@@ -126,10 +126,10 @@ async def _submit(
     history: Callable[[list[tuple[int, Event]]], None] | None = None,
     following: Callable[[list[tuple[int, Event]]], Command | None] = lambda events: None,
 ) -> list[tuple[int, Event]]:
-    """Put one command through the log; returns all events from then until it was answered: those
-    of its log entry, after a failover perhaps of some before it. `is_done` is asked with the events
-    of that entry and of each later one; the first True ends the wait. `history` takes all events
-    instead, from the oldest one on. Raises Unreachable, NoQuorum."""
+    """Put one command through the log and return all events until its answer: those of its log
+    entry and, after a failover, possibly earlier ones. `is_done` gets the events of that entry and
+    of each later one; the first True ends the wait. With `history`, all events from the oldest on
+    are returned. Raises Unreachable, NoQuorum."""
     seen: list[tuple[int, Event]] = []
     loop = asyncio.get_running_loop()
     answered = loop.create_future()
@@ -157,7 +157,7 @@ async def _submit(
         from_event_seq=0 if history is None else THE_OLDEST,
         tls=tls,
     )
-    await _answers(addresses, "ping", tls)  # says at once what the wait would only say at its end
+    await _answers(addresses, "ping", tls)  # fails at once instead of at the timeout
     try:
         async with asyncio.timeout(timeout_s) as limit:
             await client.start()
@@ -186,8 +186,8 @@ async def _submit(
 async def _answers(
     addresses: dict[int, Address], question: str, tls: ssl.SSLContext | None
 ) -> dict[int, Any]:
-    """What each node answers that does so soon. When none does they get more time: the machine may
-    be busy. Raises Unreachable when none answers at all, with the reason of each."""
+    """Return the answers of the nodes that answer promptly. If none does, wait longer: the machine
+    may be busy. Raises Unreachable, with each node's reason, if none answers."""
     for timeout_s in (_SOON_S, _LATE_S):
         answers = await asyncio.gather(
             *(
@@ -214,9 +214,9 @@ async def submit_operator_command(
     tls: ssl.SSLContext | None = None,
     is_done: Callable[[list[Event]], bool] = lambda events: True,
 ) -> list[Event]:
-    """Put an operator command through the log, with who gives it and why. Returns the events of its
-    log entry, which may hold those of other commands too, and of the next ones until `is_done` says
-    of the events of one that nothing more comes. Raises Unreachable, NoQuorum."""
+    """Put an operator's command through the log, with person and reason. Returns the events of its
+    log entry, which may include those of other commands, and of later entries until `is_done`
+    returns True. Raises Unreachable, NoQuorum."""
     if await _all_note_operators(addresses, tls):
         command = (OPERATE, operator, reason, command)
     return [event for _, event in await _submit(addresses, command, timeout_s, tls, is_done)]
@@ -278,7 +278,7 @@ async def read_events(
 
 
 async def _all_note_operators(addresses: dict[int, Address], tls: ssl.SSLContext | None) -> bool:
-    """Whether no node is of the release that knew neither exchange ids nor who gives a command."""
+    """Whether all nodes run a release that records exchange ids and operators."""
     answers = await asyncio.gather(
         *(exchange_id(address, node_id=node, tls=tls) for node, address in addresses.items()),
         return_exceptions=True,
@@ -289,7 +289,8 @@ async def _all_note_operators(addresses: dict[int, Address], tls: ssl.SSLContext
 async def actions(
     addresses: dict[int, Address], *, tls: ssl.SSLContext | None = None
 ) -> list[Action]:
-    """What operators did, the latest last, as the leader has it. Raises Unreachable, NoQuorum."""
+    """Return the leader's list of operators' actions, oldest first. Raises Unreachable,
+    NoQuorum."""
     found = await _ask_node(addresses, await _leader(addresses, tls), "audit", tls)
     return [Action(*fields) for fields in found]
 
@@ -303,8 +304,8 @@ async def transfer(
 ) -> tuple[int, int, float]:
     """Hand leadership over; returns (old leader, new leader, seconds it took).
 
-    Raises Unreachable, NoQuorum (nobody leads, or nobody took over in time), and ValueError with
-    the leader's sentence when it refuses."""
+    Raises Unreachable, NoQuorum (no node leads, or none took over in time), and ValueError with the
+    leader's reason when it refuses."""
     loop = asyncio.get_running_loop()
     old = await _leader(addresses, tls)
     begun_s = loop.time()
@@ -324,7 +325,7 @@ async def _ask_node(
     tls: ssl.SSLContext | None,
     *values: Any,
 ) -> Any:
-    """What a node says of itself. Raises Unreachable, also when the node refuses to answer."""
+    """Query one node. Raises Unreachable, also when the node refuses to answer."""
     request = (question, *values)
     try:
         return await query(addresses[node_id], "node", request, node_id=node_id, tls=tls)
@@ -355,9 +356,8 @@ async def grants(
 async def ask_follower(
     addresses: dict[int, Address], question: str, *, tls: ssl.SSLContext | None = None
 ) -> Any:
-    """The answer of a node that has caught up, and does not lead if possible: for what rarely
-    changes. Raises Unreachable, also when the node is of an older program and does not know the
-    question."""
+    """Query a node that has caught up, preferably a follower: for data that rarely changes. Raises
+    Unreachable, also when the node's release does not know the query."""
     facts = list((await _answers(addresses, "status", tls)).values())
     newest = max(int(one["applied_index"]) for one in facts)
     level = [one for one in facts if newest - int(one["applied_index"]) <= _LAG_ALLOWED]
@@ -366,8 +366,8 @@ async def ask_follower(
 
 
 class CommonCause(ValueError):
-    """A node took no snapshot, for a reason that the next one may have, too. A disk of the same
-    size is as full: ask no other node until this one is well."""
+    """A snapshot failed for a reason that other nodes may share, such as a full disk of the same
+    size. Ask no other node until this one is repaired."""
 
 
 async def take_snapshot(
@@ -377,15 +377,14 @@ async def take_snapshot(
     timeout_s: float = 300.0,
     tls: ssl.SSLContext | None = None,
 ) -> dict[str, Any]:
-    """Let a node take a snapshot, unless it has one of this very place of the log, and wait until
-    it is durable; returns the facts of its status whose names begin with `snapshot`. Raises
-    Unreachable, ValueError with the node's sentence when it refuses or when none came of it, and
-    CommonCause."""
+    """Make a node take a snapshot, unless it has one at this log index, and wait until it is
+    durable. Returns the fields of its status that start with `snapshot`. Raises Unreachable,
+    CommonCause, and ValueError with the node's reason if it refuses or fails."""
     before = await status(address, node_id=node_id, tls=tls)
     try:
         return await _take_snapshot(address, node_id, before, timeout_s, tls)
     except Unreachable as error:
-        text = f"it stopped when it was to take a snapshot, and its log says why ({error})"
+        text = f"it stopped while taking a snapshot; see its log ({error})"
         raise CommonCause(text) from error
     except ValueError as error:
         if any(words in str(error) for words in (NO_ROOM, os.strerror(errno.ENOSPC))):
@@ -456,7 +455,7 @@ async def _await_mark(
     node_id: int, address: Address, mark_id: str, timeout_s: float, tls: ssl.SSLContext | None
 ) -> tuple[int, str] | None:
     deadline_s = asyncio.get_running_loop().time() + timeout_s
-    # A node that makes its hash answers nobody meanwhile.
+    # A node does not answer while it computes its hash.
     while (left_s := deadline_s - asyncio.get_running_loop().time()) > 0:
         try:
             mark = await query(

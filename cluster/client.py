@@ -25,7 +25,7 @@ from cluster.resolver import Resolver
 from cluster.service import Command, Event
 from cluster.settings import Address
 from cluster.timings import Timings
-from cluster.tls import Complaints, NotWelcome, dial_options
+from cluster.tls import NotWelcome, PeerWarnings, dial_options
 
 _PING_EVERY_S: Final = 0.5
 _SILENCE_S: Final = 2.0
@@ -129,7 +129,7 @@ class ClusterClient:
         self._nodes = nodes
         self._tls = tls
         self._resolver = Resolver()
-        self._complaints = Complaints()
+        self._warnings = PeerWarnings()
         self._tasks: list[asyncio.Task[None]] = []
         self._first_leader: asyncio.Future[None] | None = None
         self._call_soon: Callable[[Callable[[], None]], object]
@@ -182,7 +182,7 @@ class ClusterClient:
                     # uvloop drops a connection that is made at the very moment of the time-out, and
                     # does not tell its protocol.
                     link.connection_lost(None)
-                    self._complaints.about(node_id, error)
+                    self._warnings.about(node_id, error)
                     pause_s = await self._rest(pause_s)
                     continue
             link.write((FrameKind.QUERY, 0, "node", ("ping",)))
@@ -190,11 +190,11 @@ class ClusterClient:
                 async with asyncio.timeout(_PING_EVERY_S):
                     await link.closed.wait()
             if link.has_answered:
-                self._complaints.end(node_id)
+                self._warnings.end(node_id)
                 pause_s = _FIRST_PAUSE_S
             elif link.closed.is_set():
                 # Let in and thrown out again: a full node, or one that refuses our certificate.
-                self._complaints.about(node_id, link.lost_by)
+                self._warnings.about(node_id, link.lost_by)
                 pause_s = await self._rest(pause_s)
             if link.silent_for_s > _SILENCE_S:
                 link.abort()

@@ -1,19 +1,18 @@
-"""The clock of a node: what time it writes into the log, and whether it is right.
+"""The clock of a node: the time that it writes into the log, and whether that time is right.
 
-Clocks are set while an exchange runs: by a time service that has lost its way, by an administrator,
-by a host that slept. Story: (1) the leader's clock jumps two hours ahead for three seconds; (2) it
-writes that time into the log, and orders expire; (3) time never goes back, so nothing happens by
-time for two hours. Three rules prevent this:
+Clocks are set while an exchange runs: by a faulty time service, by an administrator, or after a
+host slept. Story: (1) the leader's clock jumps two hours ahead for three seconds; (2) it writes
+that time into the log, and orders expire; (3) log time never goes back, so no timed event happens
+for two hours. Three rules prevent this:
 
-* A leader writes the time of its wall clock as long as that moves with the steady clock, which
-  nobody can set. After a jump it goes on with the steady one, until the clocks of the others show
-  whether the new time is right.
-* A node compares its clock with those of the others (ClockComparison). While its own is not the
-  one that counts, or near it, others lead (consensus/election.py, core.py). If it has to lead all
-  the same, it writes the time that counts.
-* Time in the log goes on at nearly its usual speed, also when the log is ahead of all clocks.
+* A leader writes the time of its wall clock while that moves with the steady clock, which cannot be
+  set. After a jump it continues with the steady clock until the other nodes confirm the new time.
+* A node compares its clock with the others' to find the cluster's time (ClockComparison). While its
+  own clock is far from that time, it lets others lead (consensus/election.py, core.py). If it must
+  lead anyway, it writes the cluster's time.
+* Log time advances at nearly its usual speed, even when the log is ahead of all clocks.
 
-Nothing here is on the way of an order but `now_ns` and `log_reached`.
+Only `now_ns` and `log_reached` are on the path of an order.
 """
 
 from __future__ import annotations
@@ -29,13 +28,13 @@ MESSAGES: Final = ("clock_request", "clock")
 """Messages between nodes that belong here."""
 _ASK_EVERY_NS: Final = 250_000_000
 _SLOWER: Final = 20
-"""While the log is ahead of the clocks, its time is slower by one 20th: a day that has begun two
-hours early is on time again after 40 hours, and no auction or pause takes noticeably longer."""
+"""While the log is ahead of the clocks, its time runs slower by 1/20: a lead of two hours is gone
+after 40 hours, and no auction or pause takes noticeably longer."""
 _STEADY: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""Goes on while the host sleeps, as the wall clock does."""
+"""Continues while the host sleeps, like the wall clock."""
 _DRIFT: Final = 2_000
-"""Two clocks that nobody sets part by one 2,000th of the time that passes, at most: so much, 500
-millionths, is the most by which time services hurry a clock."""
+"""Two clocks that are not set drift apart by at most 1/2,000 of the elapsed time: time services
+slew a clock by at most 500 ppm."""
 _NS_PER_MS: Final = 1_000_000
 
 logger = logging.getLogger(__name__)
@@ -47,7 +46,7 @@ def steady_clock_ns() -> int:
 
 
 class Distance(NamedTuple):
-    """How far a clock is ahead of our steady clock: by `low_ns` at least, `high_ns` at most."""
+    """The range in which a clock is ahead of this node's steady clock."""
 
     low_ns: int
     high_ns: int
@@ -58,7 +57,7 @@ class Distance(NamedTuple):
         return (self.low_ns + self.high_ns) // 2
 
     def widened(self, by_ns: int) -> Distance:
-        """The same, known less well."""
+        """Return the range extended at both ends."""
         return Distance(self.low_ns - by_ns, self.high_ns + by_ns)
 
     def gap_ns(self, other: Distance) -> int:
@@ -84,9 +83,8 @@ class ClockComparison:
         self._readings: dict[int, _Reading] = {}
 
     def heard(self, node_id: int, *, asked_ns: int, time_ns: int, now_ns: int) -> None:
-        """The clock of a node said `time_ns`, between `asked_ns` and `now_ns` of our steady clock.
-
-        What was known before narrows it down, unless the clock was set in between."""
+        """Record that a node's clock showed `time_ns` between `asked_ns` and `now_ns` of the steady
+        clock. The previous reading narrows the range, unless the clock was set in between."""
         found = Distance(time_ns - now_ns, time_ns - asked_ns).widened(
             (now_ns - asked_ns) // _DRIFT
         )
@@ -102,11 +100,11 @@ class ClockComparison:
 
     @property
     def nodes(self) -> list[int]:
-        """Whose clocks are known."""
+        """The nodes whose clocks are known."""
         return list(self._readings)
 
     def asked_ns(self, node_id: int) -> int:
-        """When the question was put that a node has answered last; -1: it has answered none."""
+        """Return when the last request that a node answered was sent; -1 if there is none."""
         return self._readings[node_id].asked_ns if node_id in self._readings else -1
 
     def distance(self, node_id: int, now_ns: int) -> Distance:
@@ -119,12 +117,12 @@ class ClockComparison:
         return self._readings[node_id].distance.middle_ns
 
     def right(self, own_ns: int, now_ns: int) -> Distance:
-        """The clock that counts, ours (`own_ns` ahead of the steady one) among them: the middle one
-        of three, the second of four, the earlier one of two.
+        """Return the cluster's time: the middle clock of three, the second of four, the earlier of
+        two. This node's clock, `own_ns` ahead of its steady clock, is one of them.
 
-        The earlier one, because time that has passed in the log cannot be taken back: orders have
-        expired by then. The order of the lower ends and that of the upper ends are looked at apart,
-        so the clock that counts is between the two whatever the exact distances are."""
+        The earlier one counts because log time cannot be taken back once orders have expired. Lower
+        and upper ends are sorted separately, so the result contains the true value whatever the
+        exact distances are."""
         known = [self.distance(node_id, now_ns) for node_id in self._readings]
         known.append(Distance(own_ns, own_ns))
         middle = (len(known) - 1) // 2
@@ -135,7 +133,7 @@ class ClockComparison:
 
 
 class NodeClock:
-    """Belongs to the event loop of one node."""
+    """The time of one node. Runs on its event loop."""
 
     def __init__(
         self,
@@ -146,11 +144,12 @@ class NodeClock:
         steady_clock_ns: Callable[[], int],
     ) -> None:
         self.agrees = True
-        """Whether our wall clock is near the one that counts, by all that is known."""
+        """Whether the wall clock is near the cluster's time, as far as is known."""
         self.is_wrong = False
-        """Whether it is not, and the others have said so since: all of them may have been set."""
+        """Whether it is not, and the peers have confirmed that since: all clocks may have been
+        set."""
         self.error_ms = 0.0
-        """How far our wall clock is ahead of the one that counts."""
+        """How far the wall clock is ahead of the cluster's time."""
         self._node_id = node_id
         self._network = network
         self._limit_ns = max_difference_ms * 1_000_000
@@ -164,9 +163,9 @@ class NodeClock:
         self._log_ahead_ns = 0
         self._last_steady_ns = self._asked_ns = self._doubted_ns = steady_clock_ns()
         self._last_ns = 0
-        """The latest time in the log, and when it was that on our steady clock."""
+        """The latest time in the log; `_last_steady_ns` is the steady clock at that moment."""
         self._offset_ns = wall_clock_ns() - self._last_steady_ns
-        """What we write is ahead of our steady clock by so much."""
+        """How far the written time is ahead of the steady clock."""
 
     # --- the time of the log ---
 
@@ -193,7 +192,7 @@ class NodeClock:
     # --- the clocks of the others ---
 
     def beat(self) -> None:
-        """Called with each heartbeat: see whether our clock was set, and ask for the others'."""
+        """With each heartbeat: detect a jump of the wall clock, and request the peers' times."""
         now_ns = self._steady_clock_ns()
         moved_ns = self._wall_clock_ns() - now_ns - self._offset_ns
         if self.agrees and abs(moved_ns) > self._limit_ns:
@@ -212,7 +211,7 @@ class NodeClock:
             self.ask(peer_id)
 
     def handle(self, peer_id: int, message: dict[str, Any]) -> None:
-        """A question or an answer of a peer."""
+        """Process a peer's request or answer."""
         asked_ns = message["asked_ns"]
         if message["type"] == "clock_request":
             answer = {"type": "clock", "asked_ns": asked_ns, "agrees": self.agrees}
@@ -231,12 +230,12 @@ class NodeClock:
         self._compare()
 
     def may_lead(self, peer_id: int) -> bool:
-        """Whether a peer counts its own clock as right, as far as it has said anything."""
+        """Whether a peer has not reported its own clock as wrong."""
         return peer_id not in self._disagreeing
 
     def left(self, peer_id: int) -> None:
-        """A peer is gone. If its clock was right it goes on to count for as long as we run: two
-        nodes that are left know by it which of them is wrong."""
+        """Handle a disconnected peer. If its clock was right it continues to count, so that two
+        remaining nodes can tell which of them is wrong."""
         now_ns = self._steady_clock_ns()
         if peer_id in self._others.nodes:
             right = self._others.right(self._wall_clock_ns() - now_ns, now_ns)
@@ -246,7 +245,7 @@ class NodeClock:
         self._compare()
 
     def _compare(self) -> None:
-        """See whether our clock is right, by all that is known now."""
+        """Decide from the current readings whether this node's clock is right."""
         now_ns = self._steady_clock_ns()
         own_ns = self._wall_clock_ns() - now_ns
         right = self._others.right(own_ns, now_ns)
@@ -282,15 +281,15 @@ class NodeClock:
 
     @property
     def warnings(self) -> list[str]:
-        """What is wrong with clocks, in sentences."""
+        """Problems with clocks, as sentences."""
         found = [self._about(node_id, error_ns) for node_id, error_ns in self._wrong.items()]
         if self._log_ahead_ns:
             found.append(_about_log(self._log_ahead_ns))
         return found
 
     def _note(self, right: Distance, own_ns: int, now_ns: int) -> None:
-        """One line in the log when a clock begins to be wrong, and one when that is over: at half
-        of the limit, or a clock that is just there would fill the log."""
+        """Log once when a clock becomes wrong and once when it is right again. The second threshold
+        is half the limit, or a clock near the limit would fill the log."""
         wrong: dict[int, int] = {}
         for node_id in (self._node_id, *self._network.connected):
             if node_id == self._node_id:
@@ -313,7 +312,7 @@ class NodeClock:
         if ahead_ns > self._limit_ns and not self._log_ahead_ns:
             logger.warning("%s", _about_log(ahead_ns))
         elif ahead_ns <= self._limit_ns and self._log_ahead_ns:
-            logger.info("the time of the log is that of the clocks again")
+            logger.info("the time of the log matches the clocks again")
         self._log_ahead_ns = ahead_ns if ahead_ns > self._limit_ns else 0
 
     def _about(self, node_id: int, error_ns: int) -> str:
@@ -326,8 +325,8 @@ class NodeClock:
 
 def _about_log(ahead_ns: int) -> str:
     return (
-        f"the time of the log is {_duration(ahead_ns)} ahead of the clocks: it goes on, slower by "
-        f"one {_SLOWER}th, until they meet"
+        f"the time of the log is {_duration(ahead_ns)} ahead of the clocks: it runs slower by "
+        f"1/{_SLOWER} until they agree"
     )
 
 
@@ -341,8 +340,11 @@ def _duration(ns: int) -> str:
 
 
 class LeaderClock:
-    """Calls `tick` when it is started, and then whenever the wall clock comes to a multiple of the
-    interval: what is to happen at a full second does, and all nodes agree on when that is."""
+    """Lets time pass in the log while no client trades. Runs only on the leader.
+
+    Calls `tick` at the start and whenever the wall clock reaches a multiple of the interval, so an
+    event that is due at a full second happens then.
+    """
 
     def __init__(
         self,
@@ -351,7 +353,7 @@ class LeaderClock:
         interval_ms: int,
         tick: Callable[[], None],
     ) -> None:
-        """`interval_ms` 0: the clock stands still."""
+        """An `interval_ms` of 0 disables the clock."""
         self._runtime = runtime
         self._wall_clock_ns = wall_clock_ns
         self._interval_ns = interval_ms * _NS_PER_MS
@@ -360,14 +362,14 @@ class LeaderClock:
         self._next_ns = 0
 
     def start(self) -> None:
-        """Tick now, and go on until stop()."""
+        """Tick now, and continue until stop()."""
         if self._interval_ns:
             self.stop()
             self._tick()
             self._set_timer()
 
     def stop(self) -> None:
-        """Tick no more. May be called twice."""
+        """Stop ticking. May be called twice."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -378,7 +380,7 @@ class LeaderClock:
         self._timer = self._runtime.call_later((self._next_ns - now_ns) / 1e9, self._on_timer)
 
     def _on_timer(self) -> None:
-        # A timer may be early by the grain of its clock; the tick must not be.
+        # A timer may fire early by the resolution of its clock; the tick must not.
         missing_ns = self._next_ns - self._wall_clock_ns()
         if 0 < missing_ns <= self._interval_ns:
             self._timer = self._runtime.call_later(missing_ns / 1e9, self._on_timer)

@@ -1,7 +1,7 @@
-"""Room for connections at a port that strangers reach. No I/O, no clock.
+"""Limits on connections at a port that untrusted peers can reach. No I/O, no clock.
 
-A new connection is always let in. Beyond a limit the oldest one of the address that has most of
-them makes room, so whoever opens many connections closes its own.
+A new connection is always accepted. Beyond a limit, the oldest connection of the address with the
+most connections is closed, so a peer that opens many closes its own.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ class ConnectionSlots(Generic[Connection]):
     common: `most` in all, `most_of_one` of each host."""
 
     def __init__(self, most: int, most_of_one: int | None = None) -> None:
-        """Without `most_of_one` a host may have all slots that others do not want."""
-        assert most > 0, "a port without slots serves nobody"
+        """Without `most_of_one`, one host may use all free slots."""
+        assert most > 0, "a port needs at least one slot"
         self._most = most
         self._most_of_one = most if most_of_one is None else most_of_one
         self._host_of: dict[Connection, Hashable] = {}
@@ -47,7 +47,7 @@ class ConnectionSlots(Generic[Connection]):
         return iter(self._host_of)
 
     def enter(self, connection: Connection, host: Hashable) -> Connection | None:
-        """Take in a connection from `host`. Returns the one that has lost its slot for it."""
+        """Add a connection from `host`. Returns the connection that lost its slot, if any."""
         self._host_of[connection] = host
         ours = self._by_host.setdefault(host, {})
         ours[connection] = None

@@ -290,7 +290,7 @@ class NodeCore:
         return self.replica.clients.get(client_id)
 
     def submit(self, client_frame: ClientFrame) -> None:
-        """Queue commands for the log; all that arrives in this turn of the loop goes together."""
+        """Queue commands for the log. All that arrive in one turn of the loop share a batch."""
         if not self.sequencer.pending_bytes:
             self._first_waiting_s = time.perf_counter()
         self.sequencer.add(client_frame)
@@ -525,5 +525,5 @@ class NodeCore:
             return
         commands = self.service.lost_client_commands(client_id)
         if commands:
-            logger.warning("client %s did not come back in time", client_id)
+            logger.warning("client %s did not reconnect in time", client_id)
             self._submit_own(*commands)

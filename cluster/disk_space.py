@@ -1,4 +1,4 @@
-"""How much room a node has left on its disk, for its status, its metrics and its log."""
+"""The free disk space of a node, for its status, its metrics and its log."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from cluster.storage.disk import Disk
 
 _LOOK_EVERY_S: Final = 10.0
 _FILES_AHEAD: Final = 2
-"""With room for fewer new files of the journal there is a warning."""
+"""The node warns when fewer new journal files would fit."""
 
 logger = logging.getLogger(__name__)
 
 
 class DiskSpace:
-    """Looks every ten seconds, beside the event loop: a disk that hangs may not answer."""
+    """Checks every ten seconds, beside the event loop, because a disk may hang."""
 
     def __init__(self, disk: Disk, directory: Path, file_bytes: int, runtime: Runtime) -> None:
         """`file_bytes`: the size of a file of the journal. Raises OSError."""
@@ -28,15 +28,15 @@ class DiskSpace:
         self._closed = False
         self.free_bytes = disk.free_bytes(directory)
         self.warning: str | None = None
-        """What an operator should know of it."""
+        """The warning for operators, if any."""
         self._judge()
 
     def start(self) -> None:
-        """Look again from time to time."""
+        """Start the periodic check."""
         self._runtime.call_later(_LOOK_EVERY_S, self._look)
 
     def close(self) -> None:
-        """Look no more."""
+        """Stop the periodic check."""
         self._closed = True
 
     def _look(self) -> None:

@@ -2,13 +2,12 @@
 
 | exception that leaves a callback or a task | consequence |
 |---|---|
-| of a connection or a look-up: refused, reset, timed out, unreachable, TLS, name not found | a line in the log; whoever needs the connection makes it again |
-| of an HTTP request, which changes nothing | a line in the log |
+| from a connection or a look-up: refused, reset, timed out, unreachable, TLS, name not found | a line in the log; its owner connects again |
+| from an HTTP request, which changes nothing | a line in the log |
 | everything else: a disk that fails, a safety rule that is violated, a bug | the process stops |
 
-The last row is strict because the state of the process may be half changed by then. A process that
-is started again has its state from the log and the disk; one that goes on could tell clients what
-is not true.
+The last row is strict because the state of the process may be half changed. A restarted process
+takes its state from the log and the disk; one that continued could send clients wrong reports.
 """  # noqa: E501
 
 from __future__ import annotations
@@ -62,8 +61,8 @@ def stops_process(context: dict[str, Any]) -> bool:
 def handle_failures(
     loop: asyncio.AbstractEventLoop, on_fatal: Callable[[BaseException], None]
 ) -> None:
-    """From now on log what the loop reports, and call `on_fatal` with what must stop the process.
-    An event loop on its own only logs, and somebody would wait for ever."""
+    """Log every exception that the loop reports, and call `on_fatal` for those that must stop the
+    process. By default the loop only logs, and clients would wait for ever."""
 
     def handle(_: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         message, error = context.get("message"), context.get("exception")
@@ -79,8 +78,8 @@ def handle_failures(
 
 
 def report_failure(task: asyncio.Task[Any]) -> None:
-    """For Task.add_done_callback: report what ended a task at once. The loop itself does so when
-    the task is forgotten, which for one that is kept is never."""
+    """For Task.add_done_callback: report a task's exception at once. The loop reports it only when
+    the task is collected, which never happens to a task that is kept."""
     if not task.cancelled() and task.exception() is not None:
         text = f"{task.get_name()} ended"
         context = {"message": text, "exception": task.exception(), "task": task}
@@ -90,8 +89,8 @@ def report_failure(task: asyncio.Task[Any]) -> None:
 def reports_disk_errors(
     method: Callable[Concatenate[Of, Arguments], None],
 ) -> Callable[Concatenate[Of, Arguments], None]:
-    """For the methods of a protocol that lead to files. uvloop takes each OSError out of a protocol
-    for that of a broken connection: it closes the connection and reports nothing."""
+    """Decorate a protocol method that accesses files. uvloop treats every OSError from a protocol
+    as a broken connection: it closes the connection and reports nothing."""
 
     @functools.wraps(method)
     def run(self: Of, /, *arguments: Arguments.args, **options: Arguments.kwargs) -> None:
@@ -113,16 +112,16 @@ def _is_of_the_network(error: BaseException) -> bool:
 
 
 def _is_of_a_closed_connection(error: BaseException) -> bool:
-    """uvloop may close a connection while TLS has bytes left for it, and reports its own attempt to
-    write them. No line of ours has a part in that."""
+    """uvloop may close a connection while TLS has bytes left for it, and then reports its own
+    attempt to write them. No code of the exchange is involved."""
     files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
     is_of_uvloop = bool(files) and all(name.startswith("uvloop/") for name in files)
     return isinstance(error, RuntimeError) and is_of_uvloop
 
 
 def _is_of_http(context: dict[str, Any]) -> bool:
-    """Older versions of aiohttp have let exceptions out (for a URL that is none). Should one do so
-    again, whoever causes it must not stop the process; the connection is closed by then. Tools use
-    this file, too, and start faster without aiohttp: the name of the module is enough."""
+    """aiohttp may let an exception escape, for example for a malformed URL. A client must not be
+    able to stop the process that way; the connection is closed by then. The module is recognised by
+    name, so that tools start without importing aiohttp."""
     module = type(context.get("protocol")).__module__
     return module == "cluster.http_server" or module.startswith("aiohttp.")

@@ -1,7 +1,7 @@
-"""The garbage collector of a node: it looks at little, often, and never at everything.
+"""Garbage collection in a node: small and frequent collections, and never a full one.
 
-Orders and events leave no cycles (a test says so); what does leave some, such as a connection, is
-young when it is dropped.
+Orders and events form no cycles (a test checks this). Objects that do, such as connections, are
+young when they are dropped.
 """
 
 from __future__ import annotations
@@ -12,17 +12,16 @@ from contextlib import contextmanager
 from typing import Final
 
 _YOUNG_ONLY: Final = (50_000, 10, 1 << 30)
-"""Thresholds. Python's own first one, 700, looks several times at the events of every batch, all of
-which are gone when the batch is. A full collection looks at every order that came since the start:
-half a second for a million of them, in which nothing is matched and the other nodes elect a
-leader."""
+"""Thresholds. Python's first threshold, 700, scans the events of every batch several times,
+although all are released with the batch. A full collection scans every order: half a second for a
+million, during which nothing is matched and the other nodes elect a new leader."""
 _EVENTS: Final = 2_000
 
 
 @contextmanager
 def no_collection() -> Iterator[None]:
-    """Let the collector rest, and never look at what was made meanwhile: it stays, and to look for
-    garbage in it would be a quarter of a replay. Afterwards there are no full collections."""
+    """Disable the collector, then freeze all objects created meanwhile: they are long-lived, and
+    scanning them would take a quarter of a replay. Full collections stay off afterwards."""
     gc.collect()
     gc.disable()
     try:
@@ -33,17 +32,17 @@ def no_collection() -> Iterator[None]:
         gc.enable()
 
 
-class YoungEvents:
-    """Lets what young events leave, orders, grow old in time.
+class IncrementalGc:
+    """Collects the young generation every 2,000 events, so that each pause stays near 0.5 ms.
 
-    Python looks at young objects when so many more have come than have gone. In a node in which as
-    many orders end as are entered that is hardly ever: 200,000 young ones gather, and one look at
-    them takes 0.2 s, on all nodes at the same batch. Looked at soon, those of 2,000 events take
-    0.5 ms. It pays to do so when the events are gone, which outnumber what they leave.
+    Python collects when allocations exceed deallocations by a threshold. That hardly happens in a
+    node where as many orders end as are entered: 200,000 young objects accumulate, and one
+    collection takes 0.2 s, on all nodes at the same batch. The best moment is after the events are
+    released, because they outnumber the orders that remain.
 
-    What was there when nobody left any garbage is never looked at again: it is orders. After a look
-    that found some (a request to the HTTP port that failed), the next one looks at the same objects
-    once more, since others like that may have been alive yet.
+    Objects that survive a collection without garbage are orders and are frozen. After a collection
+    that found garbage (such as a failed HTTP request), the next one scans the same objects again,
+    since similar ones may still have been alive.
     """
 
     __slots__ = ("_events", "_found_some")
@@ -53,7 +52,7 @@ class YoungEvents:
         self._found_some = False
 
     def add(self, count: int) -> None:
-        """So many events were applied, told, and forgotten."""
+        """Count events that were applied, published and released."""
         self._events += count
         if self._events >= _EVENTS and gc.isenabled():
             self._events = 0

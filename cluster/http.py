@@ -1,11 +1,11 @@
-"""The HTTP port of a node, as far as the node has to do with it: next to nothing.
+"""The node's side of its HTTP port.
 
-A process of its own serves the pages (cluster/pages.py). It is told the condition of the node once
-a second, and asks for its progress when somebody wants a page, at most twenty times a second
-however many do. Connections, requests and text cost the node's event loop nothing.
+A separate process serves the pages (cluster/pages.py). It receives the node's condition once a
+second and requests its progress for each page, at most twenty times a second. Connections, requests
+and text cost the node's event loop nothing.
 
-The node opens the port, and the process has it from there. The two share a socket, whose end is the
-end of the process, too, however the node has ended.
+The node opens the port and hands it to that process. The two share a socket; when it closes, for
+whatever reason, the process ends.
 """
 
 from __future__ import annotations
@@ -26,29 +26,29 @@ from cluster.settings import Address
 from cluster.status import Condition
 
 QUESTION: Final = b"?"
-"""All else that the process sends is a line for the log."""
+"""Everything else that the process sends is a line for the log."""
 PROGRESS: Final = b"P"
 CONDITION: Final = b"C"
-"""What the node sends begins with one of them."""
+"""Each message of the node starts with one of these."""
 CONDITION_S: Final = 1.0
 """How old the condition in a page may be."""
 LINE_BYTES_MAX: Final = 400
 _TIMED: Final = 10
-"""One answer in so many is timed: to read the clock of a thread takes a tenth of an answer."""
+"""One answer in this many is timed: reading the thread's clock costs a tenth of an answer."""
 _PORT_FREE_S: Final = 1.0
 """The process of a node that was killed ends a moment after the node."""
 _RETRY_S: Final = 0.02
 _AGAIN_S: Final = 1.0
 _AGAIN_MAX_S: Final = 60.0
-"""A process that ended is started again after so long; after twice as long when it ended again
-without a question."""
+"""A process that ended is restarted after a delay, which doubles up to this limit whenever it ends
+again without a request."""
 
 logger = logging.getLogger(__name__)
 _of_facts = LimitedLog(logger)
 
 
 class Watched(Protocol):
-    """What HTTP needs of a node."""
+    """The node, as far as HTTP needs it."""
 
     def progress(self) -> tuple[Any, ...]:
         """The values of a Progress, for each request."""
@@ -65,7 +65,7 @@ class NodeHttp:
         self.answers = 0
         """How often the process has asked."""
         self.used_s = 0.0
-        """CPU time that it has cost the event loop, about."""
+        """Approximate CPU time that the answers cost the event loop."""
         self._node = node
         self._bind = bind
         self._names = names
@@ -132,7 +132,7 @@ class NodeHttp:
             self._ended()
 
     def tell_condition(self) -> None:
-        """Now, and again once a second."""
+        """Send the condition now and once a second."""
         if self._socket is None:
             return
         begun_s = time.thread_time()
@@ -149,10 +149,10 @@ class NodeHttp:
         except BlockingIOError:
             pass  # it is stopped, and gets the next one
         except Exception as error:  # a bug in a read changes nothing, and stops no node
-            _of_facts.warning("the HTTP pages lack facts", exc_info=error)
+            _of_facts.warning("cannot collect the status for the HTTP pages", exc_info=error)
 
     def _ended(self) -> None:
-        """Nobody ends it but an operator, the kernel without memory, or a bug."""
+        """The process was ended by an operator, by the kernel for lack of memory, or by a bug."""
         assert self._process is not None, "somebody has spoken"
         self._hang_up()
         self._process.kill()

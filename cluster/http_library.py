@@ -1,8 +1,8 @@
-"""aiohttp for all who speak HTTP here, imported so that a process starts up to 0.3 s sooner.
+"""Imports aiohttp so that a process starts up to 0.3 s sooner.
 
-Whoever imports aiohttp gets a TLS context for calls to strangers, filled with every authority that
-the machine trusts. Nobody here makes such calls (what speaks TLS names its authorities itself), and
-a killed node is back that much sooner.
+At import, aiohttp builds a client TLS context with every authority that the machine trusts. The
+exchange never uses that context (its TLS code names its own authorities), so the import skips them
+and a killed node returns sooner.
 """
 
 from __future__ import annotations

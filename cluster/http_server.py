@@ -1,4 +1,4 @@
-"""The HTTP server of every process: by which names it is called, how many connections it has."""
+"""The HTTP server of every process, with limits on host names and connections."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from cluster.reader_share import MAX_WAITING, ReaderShare, TooManyReaders
 from cluster.settings import HTTP_IDLE_S, Address
 
 CONNECTIONS_MAX: Final = 200
-"""Of those who watch a process. Nobody needs more than a few."""
+"""Limit for monitoring clients, which need only a few."""
 _SHARE_OF_ONE: Final = 4
-"""One address has at most one in so many of all connections."""
+"""One address may use at most 1/4 of all connections."""
 _CLOSE_S: Final = 1.0
-"""How long a process that ends waits for clients that do not read their answers, twice. By default
-aiohttp waits for two minutes, and whoever stops the process has killed it by then. As long it reads
-the rest of a body that was refused."""
+"""How long a stopping process waits, twice, for clients that do not read their answers. aiohttp's
+default of two minutes would get the process killed. The rest of a refused body is read for the same
+time."""
 
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -70,7 +70,7 @@ class HttpServer:
             self._server = await loop.create_server(self.connection, sock=bind)
 
     async def set_up(self) -> None:
-        """Be ready for connections. Enough for whoever listens elsewhere, as with TLS."""
+        """Prepare for connections. Sufficient for a caller with its own listener, as with TLS."""
         await self._runner.setup()
 
     async def close(self) -> None:
@@ -125,7 +125,7 @@ class HttpConnection(asyncio.Protocol):
         self._inner.resume_writing()
 
     def give_way(self) -> None:
-        """A newer connection has taken our slot."""
+        """Close: a newer connection has taken the slot."""
         assert self._transport is not None, "only open connections have slots"
         host = (self._transport.get_extra_info("peername") or ("",))[0]
         _of_strangers.warning("HTTP: %s has too many connections open: the oldest is closed", host)
@@ -135,8 +135,7 @@ class HttpConnection(asyncio.Protocol):
 def _for_known_hosts(hosts: KnownHosts) -> Callable[..., Awaitable[web.StreamResponse]]:
     @web.middleware
     async def for_known_hosts(request: web.Request, handler: _Handler) -> web.StreamResponse:
-        """Only browsers must be kept from asking on behalf of foreign pages, and they always send
-        Host."""
+        """Check Host. Only browsers can be misused by foreign pages, and they always send it."""
         for header in request.headers.getall("Host", ()):
             refusal = hosts.refusal(header)
             if refusal is not None:
@@ -147,7 +146,7 @@ def _for_known_hosts(hosts: KnownHosts) -> Callable[..., Awaitable[web.StreamRes
 
 
 def in_turn(share: ReaderShare, page: _Handler) -> _Handler:
-    """A page that is long, and that anybody may ask for again and again."""
+    """Wrap a long page that any client may request repeatedly."""
 
     async def after_others(request: web.Request) -> web.StreamResponse:
         try:

@@ -1,9 +1,8 @@
-"""Which exchange this is, and what its members say of themselves when they meet.
+"""The identity of an exchange, and the introduction that its members exchange. Pure.
 
-A cluster gets an id when it begins. The first leader puts it into the log, together with the
-numbers of the members: so every node, every snapshot and every copy of a folder carries both, and
-no configuration file can change them. Members that do not belong together refuse each other with a
-sentence that names both sides. All of it is pure.
+The first leader writes the cluster's id and the numbers of its members into the log. So every node,
+snapshot and copy of a folder carries both, and no configuration file can change them. Members that
+do not belong together refuse each other with a text that names both sides.
 """
 
 from __future__ import annotations
@@ -18,15 +17,15 @@ ID_LENGTH_MAX: Final = 32
 
 
 class Identity(NamedTuple):
-    """The exchange that a log is of, and the numbers of its members. Both are empty before the
-    first leader has named them, and in the folders of programs that named none."""
+    """The id of an exchange and the numbers of its members. Both are empty until the first leader
+    has written them, and in folders of releases without ids."""
 
     cluster_id: str = ""
     members: tuple[int, ...] = ()
 
 
-class Stranger(Exception):
-    """Somebody who must not be talked to: the text names both sides."""
+class PeerMismatch(Exception):
+    """A peer must be refused; the text names both sides."""
 
 
 def new_cluster_id(rng: Random | None = None) -> str:
@@ -45,10 +44,11 @@ Landmark = tuple[int, int, int]
 
 
 class Introduction(NamedTuple):
-    """What a member says of itself to another one.
+    """A member's description of itself for a peer.
 
-    `committed` is the last entry that it knows to be committed, `last` the end of its log on its
-    disk; `remembered` is the last entry that the other one has once acknowledged to it."""
+    `committed` is the last entry that it knows to be committed, `last` the end of the log on its
+    disk, and `remembered` the last entry that the peer has acknowledged to it.
+    """
 
     cluster_id: str
     members: tuple[int, ...]
@@ -64,19 +64,21 @@ _LENGTHS: Final = {"committed": 3, "last": 3, "remembered": 2}
 
 
 def read_introduction(value: Any) -> Introduction:
-    """An introduction that came over a wire. Raises Stranger when it is none."""
+    """Parse a received introduction. Raises PeerMismatch if it is malformed."""
     if type(value) is not tuple or tuple(map(type, value)) != _TYPES:
-        raise Stranger("its introduction has other fields than this program's: another release?")
+        raise PeerMismatch(
+            "its introduction has unexpected fields: run the same release on all nodes"
+        )
     read = Introduction._make(value)
     numbers = [*read.members, *read.committed, *read.last, *read.remembered]
     fits = all(len(getattr(read, name)) == length for name, length in _LENGTHS.items())
     if not fits or any(type(number) is not int for number in numbers):
-        raise Stranger("its introduction makes no sense")
+        raise PeerMismatch("its introduction is malformed")
     return read
 
 
 class Log(Protocol):
-    """The part of the journal that is looked at."""
+    """The part of the journal that the checks read."""
 
     @property
     def commit_index(self) -> int: ...
@@ -87,7 +89,7 @@ class Log(Protocol):
 
 
 class Membership:
-    """What one member says of itself, whom it refuses, and what it remembers of the others."""
+    """One member's introduction, its checks of peers, and its memory of their acknowledgements."""
 
     def __init__(
         self,
@@ -97,8 +99,8 @@ class Membership:
         identity: Callable[[], Identity],
         rules_version: int,
     ) -> None:
-        """`identity()` is what the log says by now; until it says anything, `configured` counts.
-        `rules_version` is that of the service."""
+        """`identity()` returns the identity in the log; while that is empty, `configured` applies.
+        `rules_version` is the service's."""
         self._rules = rules_version
         self._configured_id, self._members = configured
         self._durability = durability
@@ -106,15 +108,15 @@ class Membership:
         self._identity = identity
         self._remembered: dict[int, Position] = {}
         self.met: dict[int, Introduction] = {}
-        """What each peer has said of itself when it was met last."""
+        """The latest introduction of each peer."""
 
     @property
     def cluster_id(self) -> str:
-        """Id of this exchange; "" while nobody has named it."""
+        """Id of this exchange; "" until the log or the configuration names it."""
         return self._identity().cluster_id or self._configured_id
 
     def introduction(self, peer_id: int) -> Introduction:
-        """What to say to a peer."""
+        """Return the introduction for a peer."""
         return Introduction(
             self.cluster_id,
             self._members,
@@ -126,20 +128,20 @@ class Membership:
         )
 
     def check(self, peer_id: int, theirs: Introduction) -> None:
-        """Raise Stranger if a peer does not belong to this cluster, or is not set up like it."""
+        """Raise PeerMismatch if a peer belongs to another cluster or has other settings."""
         ours = self.cluster_id
         if ours and theirs.cluster_id and ours != theirs.cluster_id:
-            raise Stranger(
+            raise PeerMismatch(
                 f"it belongs to exchange {theirs.cluster_id}, this node to exchange {ours}: see "
                 "cluster.id and addresses.node_raft in exchange.toml, and the data folders"
             )
         if theirs.members != self._members:
-            raise Stranger(
+            raise PeerMismatch(
                 f"its members are nodes {listed(theirs.members)}, this node's are nodes "
                 f"{listed(self._members)}: give all nodes the same addresses.node_raft"
             )
         if theirs.rules != self._rules:
-            raise Stranger(
+            raise PeerMismatch(
                 f"its program has rules {theirs.rules}, this node's has rules {self._rules}: "
                 "run the same release on all nodes"
             )
@@ -152,27 +154,27 @@ class Membership:
         return (0, 0, 0) if term is None else (index, term, crc32c(self._log.entry(index)[0]))
 
     def _check_history(self, landmark: Landmark, *, is_committed: bool) -> None:
-        """Two logs of one cluster have the same entry wherever they have one of the same term, and
-        wherever both know it to be committed. This finds folders that carry the same id, and have
-        gone different ways: a copy of the exchange that was traded on."""
+        """Two logs of one cluster have the same entry wherever the terms are equal or both know it
+        to be committed. This detects folders with the same id that have diverged, such as a copy of
+        the exchange that was traded on."""
         index, term, checksum = landmark
         our_term = self._log.term_at(index) if index else None
         if our_term is None:
             return
         differs = our_term != term and is_committed and index <= self._log.commit_index
         if differs or (our_term == term and crc32c(self._log.entry(index)[0]) != checksum):
-            raise Stranger(
+            raise PeerMismatch(
                 f"it has another log entry {index} than this node, of term {term}, here of term "
                 f"{our_term}: one of the two folders belongs to another exchange, or is a copy "
-                "that was traded on. `exchange verify` on both shows where they part"
+                "that was traded on. `exchange verify` on both shows where they diverge"
             )
 
     @property
     def warnings(self) -> list[str]:
-        """What is allowed and differs from peer to peer."""
+        """Settings that differ between peers but are allowed."""
         return [
             f"node {peer} runs with cluster.durability = {theirs.durability}, this node with "
-            f"{self._durability}: an acknowledgement promises no more than the weaker of the two"
+            f"{self._durability}: the weaker of the two applies to acknowledgements"
             for peer, theirs in sorted(self.met.items())
             if theirs.durability != self._durability
         ]
@@ -180,13 +182,13 @@ class Membership:
     # --- acknowledgements that somebody has forgotten ---
 
     def remember(self, peer_id: int, acknowledged: Position) -> None:
-        """A peer has gone that had this entry on its disk."""
+        """Record the last entry on the disk of a peer that has disconnected."""
         if acknowledged > self._remembered.get(peer_id, (0, 0)):
             self._remembered[peer_id] = acknowledged
 
     def has_forgotten(self, peer_id: int) -> bool:
-        """Whether a peer remembers an acknowledgement of ours that our disk does not: it was put
-        back to an earlier state."""
+        """Whether a peer remembers an acknowledgement for an entry that this node's disk lacks: the
+        disk was put back to an earlier state."""
         return peer_id in self.met and self.met[peer_id].remembered > self._last
 
     @property
@@ -196,8 +198,8 @@ class Membership:
 
 
 def check_identity(known: Identity, configured: Identity, where: object) -> str | None:
-    """What is wrong with the folder `where`, which belongs to `known`, for a node that is so
-    `configured`; None when it fits. What is empty fits everything."""
+    """Return why the folder `where`, which belongs to `known`, does not fit the `configured`
+    identity; None if it fits. An empty value fits everything."""
     if known.cluster_id and configured.cluster_id not in ("", known.cluster_id):
         return (
             f"{where} belongs to exchange {known.cluster_id}, and exchange.toml is of exchange "

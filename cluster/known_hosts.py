@@ -1,8 +1,8 @@
-"""By which names our HTTP servers may be called.
+"""The host names under which the HTTP servers answer.
 
-A web page that somebody opens at work may have its own name resolve to an address in the office,
-and its scripts then read whatever answers there (DNS rebinding). Their requests carry that name in
-the header Host, so a server that answers to its own names only shows them nothing.
+A foreign web page can make its own name resolve to an internal address, and its scripts then read
+whatever answers there (DNS rebinding). Their requests carry that name in the Host header, so a
+server that answers only to its own names reveals nothing.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class KnownHosts:
         self._names = {name.lower() for name in names}
 
     def refusal(self, header: str) -> str | None:
-        """Why a request with this value of Host gets no page: a sentence. None: it gets one."""
+        """Return the reason to refuse a request with this Host header, or None."""
         host = _host_of(header)
         if "." not in host or host in self._names or _is_address(host):
             return None

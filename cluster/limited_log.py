@@ -1,4 +1,4 @@
-"""Lines of which strangers can cause as many as they like: a few at once, then one a second."""
+"""Rate limit for log lines that untrusted peers can cause: a burst, then one per second."""
 
 from __future__ import annotations
 

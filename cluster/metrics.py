@@ -22,7 +22,7 @@ _VALUES: Final = {
     "last_log_index": ("last_log_index", "gauge", "Last index in the journal"),
     "durable_index": ("durable_index", "gauge", "Last index covered by a finished fdatasync"),
     "event_seq": ("event_seq", "gauge", "Number of the last event"),
-    "snapshot_index": ("snapshot_index", "gauge", "Log entry after which the newest snapshot is"),
+    "snapshot_index": ("snapshot_index", "gauge", "Log index of the newest snapshot"),
     "may_vote": ("may_vote", "gauge", "1 when the node may vote"),
     "journal_bytes": ("journal_size_bytes", "gauge", "Size of the journal on disk"),
     "journal_bytes_since_snapshot": (
@@ -36,12 +36,16 @@ _VALUES: Final = {
     "duplicate_commands": (
         "duplicate_commands_total",
         "counter",
-        "Commands dropped because they had been seen",
+        "Commands dropped as duplicates",
     ),
     "batches": ("batches_total", "counter", "Batches proposed by this node"),
     "elections": ("elections_total", "counter", "Elections that this node stood for"),
-    "leader_changes": ("leader_changes_total", "counter", "Leaders that this node has seen come"),
-    "monitoring_answers": ("monitoring_answers_total", "counter", "How often they were collected"),
+    "leader_changes": ("leader_changes_total", "counter", "Leader changes seen by this node"),
+    "monitoring_answers": (
+        "monitoring_answers_total",
+        "counter",
+        "Status collections for HTTP pages",
+    ),
     "snapshots_taken": ("snapshots_total", "counter", "Snapshots taken"),
     "snapshots_failed": ("snapshot_failures_total", "counter", "Snapshots that were not made"),
 }
@@ -55,7 +59,7 @@ _OLDER_NAMES: Final = {
     "snapshots_taken": "Same as snapshots_total",
     "snapshots_failed": "Same as snapshot_failures_total",
     "journal_bytes_since_snapshot": "Same as journal_growth_bytes",
-    "longest_pause_ms": "How late the event loop was at most, in milliseconds",
+    "longest_pause_ms": "Longest delay of the event loop, in milliseconds",
     "uptime_s": "Same as uptime_seconds",
 }
 
@@ -95,7 +99,7 @@ class Page:
 
 
 def metrics_page(status: Mapping[str, Any], histograms: Mapping[str, Histogram]) -> bytes:
-    """What Prometheus gets of a node: its status, and its `fsync`, `replicate`, `apply` and
+    """Return a node's metrics: its status, and the histograms `fsync`, `replicate`, `apply` and
     `loop_delay`."""
     page = Page()
     for fact, (name, kind, text) in _VALUES.items():
@@ -106,24 +110,24 @@ def metrics_page(status: Mapping[str, Any], histograms: Mapping[str, Histogram])
     page.value(
         "clock_error_seconds",
         "gauge",
-        "How far the clock of this node is ahead of the one that counts",
+        "Offset of this node's clock from the cluster's time",
         status["clock_error_ms"] / 1000,
     )
     page.value(
         "monitoring_seconds_total",
         "counter",
-        "Time that the event loop spent on the facts for HTTP pages",
+        "Time that the event loop spent collecting status for HTTP pages",
         status["monitoring_s"],
     )
     page.family(
         "peer_clock_offset_seconds",
         "gauge",
-        "How far the clock of another node is ahead of that of this one",
+        "Offset of a peer's clock from this node's clock",
         {f'peer="{peer}"': ms / 1000 for peer, ms in status["clock_offset_ms"].items()},
     )
     page.histogram("fsync_duration_seconds", "Writes to the journal", histograms["fsync"])
     page.histogram(
-        "commit_duration_seconds", "From a batch to its majority", histograms["replicate"]
+        "commit_duration_seconds", "Time from proposal to commit", histograms["replicate"]
     )
     page.histogram("apply_duration_seconds", "Batches carried out", histograms["apply"])
     page.histogram("loop_delay_seconds", "Lateness of the event loop", histograms["loop_delay"])

@@ -15,7 +15,7 @@ from cluster.codec import told
 from cluster.core import NodeCore
 from cluster.disk_space import DiskSpace
 from cluster.failures import handle_failures
-from cluster.garbage import YoungEvents, no_collection
+from cluster.garbage import IncrementalGc, no_collection
 from cluster.http import NodeHttp
 from cluster.interface import EventSink, NodeRole, Upkeep
 from cluster.limited_log import LimitedLog
@@ -37,7 +37,7 @@ class NodeFailed(Exception):
 
 
 class Node:
-    """One member of the cluster, with everything that lives on its events.
+    """One member of the cluster, with the consumers of its events.
 
     It replicates a `service`. `sinks` get every batch, and answer queries under their names ("itch"
     ...). `derivations` is MODULE:FUNCTION, which makes their derivations, by the same names, in the
@@ -53,7 +53,7 @@ class Node:
         derivations: str = "",
         upkeep: Upkeep | None = None,
     ) -> None:
-        assert bool(sinks) == bool(derivations), "sinks and their derivations come together"
+        assert bool(sinks) == bool(derivations), "sinks require derivations, and the reverse"
         self.settings = settings
         self.node_id = settings.node_id
         self.core: NodeCore
@@ -111,7 +111,7 @@ class Node:
             on_snapshot_received=self._snapshot_received,
             on_fatal=self._fatal,
             upkeep=self._upkeep,
-            on_forgotten=YoungEvents().add,
+            on_forgotten=IncrementalGc().add,
         )
         self._port = ClientPort(
             self.core,
@@ -138,8 +138,8 @@ class Node:
         return self.core.role
 
     async def run(self) -> None:
-        """Serve until stop() is called, or until the node has to be closed, made anew and started
-        on a snapshot that it received. Raises NodeFailed when it must not go on."""
+        """Serve until stop() is called, or until the node must be recreated on a snapshot that it
+        received. Raises NodeFailed on a fatal error."""
         await asyncio.shield(self._stopped)
 
     def stop(self) -> None:
@@ -159,7 +159,7 @@ class Node:
         self.events.close()
 
     def _snapshot_received(self, index: int) -> None:
-        logger.info("the snapshot after entry %d is here: starting again on it", index)
+        logger.info("the snapshot after entry %d has arrived: restarting on it", index)
         self.stop()
 
     def _fatal(self, error: BaseException) -> None:
@@ -178,10 +178,10 @@ class Node:
     # --- reads ---
 
     def answer(self, sink: str, request: Any) -> Any:
-        """Answer a query. Raises ValueError with a sentence on nonsense.
+        """Answer a query. Raises ValueError with the reason for an invalid one.
 
-        A bug in a read changes nothing, and stops no node: else whoever asks one node after the
-        other would stop them all."""
+        A bug in a read changes nothing and does not stop the node: otherwise a client could stop
+        all nodes by asking each in turn."""
         if (
             sink == "node"
             and type(request) is tuple
@@ -194,7 +194,7 @@ class Node:
             raise
         except Exception as error:
             _of_queries.warning("a query of %r failed", sink, exc_info=error)
-            text = f"this node cannot answer that: {type(error).__name__}; its log has the trace"
+            text = f"the query failed: {type(error).__name__}; the node's log has the traceback"
             raise ValueError(text) from error
 
     def _carry_out(self, request: tuple[Any, ...]) -> int:
@@ -203,7 +203,7 @@ class Node:
         if request[0] != "transfer" or len(request) != 2:
             raise ValueError(f"unknown node query {request[0]!r} with {len(request) - 1} values")
         if request[1] is not None and type(request[1]) is not int:
-            raise ValueError("a transfer names a node by its number, or nobody")
+            raise ValueError("a transfer takes a node number or no value")
         return self.core.transfer(request[1])
 
     def _read(self, sink: str, request: Any) -> Any:
@@ -213,7 +213,7 @@ class Node:
             return self._sinks[sink].query(request, self.state)
         if not (type(request) is tuple and request and type(request[0]) is str):
             known = known_queries(self._service)
-            raise ValueError(f"a node query is an array that begins with one of {known}")
+            raise ValueError(f"a node query is an array that starts with one of {known}")
         kind, *values = request
         if kind == "mark" and len(values) == 1 and type(values[0]) is str:
             mark = self.core.replica.marks.get(values[0])
@@ -230,7 +230,7 @@ class Node:
 
     @property
     def state(self) -> Any:
-        """That of the service after the last applied entry, to be read only."""
+        """The service's state after the last applied entry. Read only."""
         return self.core.service.state
 
     def status(self) -> dict[str, Any]:
@@ -240,7 +240,7 @@ class Node:
         )
 
     def progress(self) -> tuple[Any, ...]:
-        """Where this node is: the values of a Progress, which takes longer to make than these."""
+        """Return the values of a Progress; a plain tuple is quicker to build."""
         core = self.core
         raft, journal, replica = core.raft, core.raft.journal, core.replica
         return (
@@ -259,7 +259,7 @@ class Node:
         )
 
     def condition(self) -> Condition:
-        """How this node is."""
+        """Collect the slowly changing part of the status."""
         core, raft, journal = self.core, self.core.raft, self.core.raft.journal
         replica, clock, peers = core.replica, core.clock, raft.network.connected
         mark = next(reversed(replica.marks.values()), None)
@@ -312,6 +312,6 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
 
 
 def known_queries(service: type[Service]) -> list[str]:
-    """How queries to a node begin."""
+    """Return the names of all queries to a node."""
     of_service = (*service.queries, *service.operator_queries)
     return [*_READS, *of_service, "mark", "transfer", "snapshot"]

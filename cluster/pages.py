@@ -39,24 +39,24 @@ class NoAnswer(Exception):
 
 
 class NodeLink:
-    """Asks the node, one question at a time and not too often. A request gets the answer to a
-    question that was put after it came: no page shows less progress than there was by then."""
+    """Queries the node, one request at a time and at a limited rate. A page uses the answer to a
+    query sent after the page was requested, so it never shows stale progress."""
 
     def __init__(self, node: socket.socket) -> None:
         self.condition: Condition | None = None
         self._node = node
         self._loop = asyncio.get_running_loop()
         self._wanted: asyncio.Future[Progress] | None = None
-        """The answer to the next question, if anybody waits for it."""
+        """The answer to the next query, if a page waits for it."""
         self._asked: asyncio.Future[Progress] | None = None
         """The answer to the last question, while it is missing."""
         self._next_s = 0.0
-        """When the next question may be put."""
+        """When the next query may be sent."""
         node.setblocking(False)
         self._loop.add_reader(node, self._on_readable)
 
     async def progress(self) -> Progress:
-        """Where the node is now. Raises NoAnswer."""
+        """Return the node's current progress. Raises NoAnswer."""
         if self._wanted is None:
             self._wanted = self._loop.create_future()
             if self._asked is None:
@@ -78,7 +78,7 @@ class NodeLink:
         except OSError:
             data = b""
         if not data:
-            # The node has ended, and needs the port when it comes back: nobody is waited for.
+            # The node has ended and needs the port when it restarts, so exit at once.
             os._exit(0)
         values = unpack(data[1:])
         if data[:1] == CONDITION:
@@ -92,7 +92,7 @@ class NodeLink:
 
 
 class Pages:
-    """What there is to be read."""
+    """The handlers of the pages."""
 
     def __init__(self, node: NodeLink) -> None:
         self._node = node
@@ -110,7 +110,9 @@ class Pages:
         return application
 
     async def _not_found(self, _: web.Request) -> web.Response:
-        return web.Response(status=404, text="there are /healthz /readyz /status /metrics\n")
+        return web.Response(
+            status=404, text="not found; the pages are /healthz /readyz /status /metrics\n"
+        )
 
     async def _healthz(self, _: web.Request) -> web.Response:
         await self._node.progress()
@@ -131,10 +133,10 @@ class Pages:
         return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})
 
     async def _read_status(self) -> dict[str, Any]:
-        """What the node itself answers to whoever asks for its status on the client port."""
+        """Return the same status that the node gives on its client port."""
         progress = await self._node.progress()
         condition = self._node.condition
-        if condition is None:  # it is told before the first answer, unless that has failed
+        if condition is None:  # it precedes the first answer, unless it failed
             raise NoAnswer
         for stage, counted in condition.stages.items():
             self._timings.setdefault(stage, Timings()).copy(counted)
@@ -153,7 +155,7 @@ async def _without_an_answer(
 
 
 class _NodeLog(logging.Handler):
-    """Has the node log what is said here."""
+    """Forwards log records to the node."""
 
     def __init__(self, node: socket.socket) -> None:
         super().__init__(logging.WARNING)
@@ -174,16 +176,16 @@ async def _serve(node: socket.socket, port: socket.socket, names: Sequence[str])
 
 
 def _give_way() -> None:
-    """Matching goes first. A batch process that the node wakes waits for its turn where another one
-    would interrupt the node."""
+    """Give matching priority: a batch process that the node wakes waits for its turn instead of
+    preempting the node."""
     os.nice(_NICENESS)
     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
 def _main(port: str, *names: str) -> None:
-    _give_way()  # not sooner: whoever starts the node waits for its pages
+    _give_way()  # not sooner: the supervisor waits for the pages
     for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, signal.SIG_IGN)  # whoever ends the node ends us
+        signal.signal(number, signal.SIG_IGN)  # this process ends with the node
     node = socket.socket(fileno=os.dup(sys.stdin.fileno()))
     logging.basicConfig(handlers=[_NodeLog(node)])
     asyncio.run(_serve(node, socket.socket(fileno=int(port)), names))

@@ -1,4 +1,4 @@
-"""Text that somebody else wrote, on its way to a terminal or into a log."""
+"""Escaping of untrusted text for terminals and logs."""
 
 from __future__ import annotations
 

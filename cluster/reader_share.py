@@ -1,9 +1,9 @@
-"""How much of its time a process gives to those who read its pages.
+"""Limits the share of a process's time that its pages use.
 
-Gateways and market data make their pages on the event loop that passes orders on or reads the
-lines, and a long one takes milliseconds. So one is made at a time, the loop comes by in between,
-and all of them together get a share of the time: what they have used is paid for with a pause
-before the next page. However many ask, orders and lines go on.
+Gateways and market data build their pages on the event loop that also handles orders or the feed,
+and a long page takes milliseconds. So one page is built at a time, the loop runs in between, and
+the time used is paid for with a pause before the next page. No number of readers can stop orders or
+the feed.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 SHARE = 0.25
-"""Of the time, at most, unless a process has another one."""
+"""Default for the largest share of the time."""
 MAX_WAITING = 200
-"""Who comes when so many are waiting is told to come later."""
+"""Further readers are asked to try again later."""
 _SHORTEST_PAUSE_S = 0.002
 """A debt below this is carried over: a timer has no finer steps, and short pages are many."""
 
@@ -26,19 +26,19 @@ class TooManyReaders(Exception):
 
 
 class ReaderShare:
-    """Who wants to make a page does it in an `async with share.turn():`, without any await."""
+    """Build a page inside `async with share.turn():`, without any await."""
 
     def __init__(
         self, clock: Callable[[], float] = time.perf_counter, *, share: float = SHARE
     ) -> None:
         self.waiting = 0
-        """For their turn, or at it."""
+        """Readers that wait or are being served."""
         self.refused = 0
         self._clock = clock
         self._share = share
         self._lock = asyncio.Lock()
         self._paid_at_s = 0.0
-        """When all that was used will be paid for."""
+        """When the time used so far is paid for."""
 
     @asynccontextmanager
     async def turn(self) -> AsyncIterator[None]:

@@ -1,23 +1,22 @@
-"""When a majority of the disks is destroyed: the folder of another member, made from a survivor's.
+"""After the loss of a majority of the disks: create another member's folder from a survivor's.
 
-A minority can neither commit nor elect, for ever, since it cannot know what the destroyed majority
-acknowledged without it. Somebody has to decide that what the survivor holds is the truth now. This
-module carries that out: a copy of the survivor's folder that votes as another member. Survivor and
-copies together are a majority again; what only destroyed disks had is lost.
+A minority can never commit or elect, because it cannot know what the lost majority acknowledged
+without it. An operator must decide that the survivor's log is now the truth. This module copies the
+survivor's folder so that it votes as another member. Survivor and copies form a majority again;
+entries that only the lost disks had are gone.
 
-What keeps a decision of people from becoming a fault of the log:
+Three rules keep that decision from corrupting the log:
 
-* Votes. The member whose name the copy takes may have voted in terms that the survivor never saw.
-  So the copy begins in a term far beyond all of them, and has given its vote there to itself. It
-  votes in no term in which its predecessor can have voted.
-* A destroyed disk that turns up again. The first entry after the rescue has that far higher term,
-  so whoever holds it wins every election against the old disk, and the old node, once it meets the
-  rescued ones, gives up its tail or stops (A19) if it knew that to be committed.
-* Two rescues that know nothing of each other. Two histories with the same term at the same index
-  would pass for one, so the term is drawn at random: they differ, and the nodes notice (A19).
+* Votes. The replaced member may have voted in terms that the survivor never saw. So the copy starts
+  in a far higher term, in which it has voted for itself.
+* A lost disk that reappears. The first entry after the rescue has that far higher term, so its
+  holders win every election against the old disk. When the old node meets them, it drops its tail,
+  or stops (A19) if it knew the tail to be committed.
+* Two independent rescues. Two histories with the same term at the same index would pass as one, so
+  the term is random: the histories differ, and the nodes detect it (A19).
 
-What nothing here can prevent: a majority of OLD disks that is started again by itself. It has
-never heard of the rescue, and is as good a cluster as ever: see docs/runbooks.md.
+Nothing here prevents a majority of OLD disks from being started on its own. It knows nothing of the
+rescue and forms a working cluster: see docs/runbooks.md.
 """
 
 from __future__ import annotations
@@ -46,26 +45,26 @@ from cluster.storage.segment import TEMPORARY_SUFFIX
 from cluster.verify import verify
 
 TERM_STEP: Final = 1_000_000
-"""A copy begins one to two such steps above the survivor's term. Each election raises the term by
-one, so that the destroyed nodes cannot have come that far."""
+"""A copy starts one to two such steps above the survivor's term. Each election raises the term by
+one, so the lost nodes cannot have reached it."""
 PARTIAL_SUFFIX: Final = ".partial"
 _DISK: Final = RealDisk()
 
 
 class RescueError(Exception):
-    """Nothing was made: what is in the way, and what to do."""
+    """Nothing was created; the text gives the obstacle and the remedy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Survivor:
-    """What the folder of a stopped node holds, after every check that verify and replay know.
+    """The content of a stopped node's folder, after all checks of verify and replay.
 
     The log ends with entry `last_index` of `last_term`, the node had seen `term`. `event_seq` is
     the last event that the log brings, `state_hash` the hash of the state after it. Entries up to
-    `committed_index`, and events up to `committed_event_seq`, were known to be committed; what
-    follows was on this disk, and may never have been acknowledged. `may_vote`: the node had the
-    right to vote, so its log lacks nothing that it ever promised; of a copy (`is_copy`) that is
-    true up to the time when it was made.
+    `committed_index`, and events up to `committed_event_seq`, were known to be committed; later
+    ones were on this disk and may never have been acknowledged. `may_vote`: the node had the right
+    to vote, so its log lacks nothing that it ever promised; of a copy (`is_copy`) that is true up
+    to the time when it was made.
     """
 
     folder: Path
@@ -89,11 +88,10 @@ class Survivor:
 
 @contextmanager
 def stopped(folder: Path) -> Iterator[None]:
-    """Keep a node's folder from being used meanwhile. Raises RescueError when it is no such folder,
-    or in use."""
+    """Lock a node's folder. Raises RescueError if it is not a node's folder, or is in use."""
     wal = NodeFolders(folder, {}).wal
     if not wal.is_dir():
-        raise RescueError(f"{folder}: no folder of a node: there is no {wal.name}/ in it")
+        raise RescueError(f"{folder}: not a node's folder: there is no {wal.name}/ in it")
     try:
         lock = _DISK.lock(wal)
     except BlockingIOError as error:
@@ -105,8 +103,8 @@ def stopped(folder: Path) -> Iterator[None]:
 
 
 def inspect(service: type[Service], folder: Path) -> Survivor:
-    """Check a stopped node's folder to its last byte, and say what it holds. Changes nothing.
-    Raises RescueError when it must not be copied as it is."""
+    """Check every byte of a stopped node's folder and describe its content. Changes nothing. Raises
+    RescueError if it must not be copied."""
     folders = NodeFolders(folder, {})
     if (folders.incoming / MARKER).exists():
         raise RescueError(
@@ -118,7 +116,7 @@ def inspect(service: type[Service], folder: Path) -> Survivor:
         first = problems[0]
         raise RescueError(
             f"{first.file} at byte {first.offset}: {first.what} (`exchange verify {folder}` shows "
-            "all there is). Take another survivor. If this is a snapshot, and an older one lies "
+            "all problems). Use another survivor. If this is a snapshot and an older one is "
             "beside it, move the damaged one away and repeat"
         )
     try:
@@ -159,7 +157,7 @@ def _replayed(service: type[Service], folder: Path, folders: NodeFolders) -> Sur
 
 
 def check_target(target: Path) -> None:
-    """Raises RescueError when the folder to be made, or a half of it, exists."""
+    """Raise RescueError if the target folder, or a partial one, exists."""
     if target.exists():
         raise RescueError(f"{target}: exists already; nothing is ever overwritten. Move it away")
     partial = _partial(target)
@@ -214,7 +212,7 @@ def become_voter(
 
 
 def _copy(source: Path, target: Path) -> None:
-    """Copy a folder durably, but for what is the survivor's own or half-done."""
+    """Copy a folder durably, except for the survivor's own and unfinished files."""
     _DISK.make_directory(target)
     for path in sorted(source.iterdir()):
         if path.is_dir():

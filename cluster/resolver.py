@@ -1,9 +1,9 @@
-"""Connections to hosts by their names, which outlive a name server that hangs.
+"""Connections to hosts by name that survive a hanging name server.
 
-An event loop looks names up in a few threads that all its work shares, and cannot call a look-up
-off: whoever gives up after a second leaves a thread busy for ten, and an exception that nobody
-takes. Here each name has at most one look-up at a time, in a thread of its own, and its result is
-kept for the next attempt. While the name server is silent, the last known addresses are used.
+An event loop resolves names in a small shared thread pool and cannot cancel a look-up: a caller
+that gives up after a second leaves a thread busy for ten, and an unretrieved exception. Here each
+name has at most one look-up at a time, in its own thread, and the result is kept for the next
+attempt. While the name server is silent, the last known addresses are used.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import Any, Final
 from cluster.settings import Address
 
 _PATIENCE_S: Final = 0.2
-"""How long a new look-up is waited for when there are addresses from before."""
+"""How long to wait for a new look-up when earlier addresses are known."""
 
 
 class Resolver:
@@ -66,12 +66,11 @@ class Resolver:
             return found
         if known is not None:
             return known
-        assert found is not None, "without known addresses the look-up was waited for"
+        assert found is not None, "the first look-up of a host is always awaited"
         raise found
 
     def _look_up(self, host: str) -> asyncio.Future[list[str] | OSError]:
-        """Begin a look-up. Its result may be an exception; it never raises one, so that nobody has
-        to be there for it."""
+        """Start a look-up. An error is returned as its result, so it need not be awaited."""
         loop = asyncio.get_running_loop()
         result: asyncio.Future[list[str] | OSError] = loop.create_future()
 
@@ -103,5 +102,5 @@ def _addresses_of(host: str) -> list[str] | OSError:
     except OSError as error:
         return error
     except UnicodeError as error:
-        return OSError(f"{host!r} is not the name of a host: {error}")
+        return OSError(f"{host!r} is not a valid host name: {error}")
     return [str(address[0]) for *_, address in found]

@@ -1,7 +1,7 @@
-"""What consensus needs of the outside world: time, timers, connections to peers, a disk thread.
+"""The environment of consensus: time, timers, connections to peers, and a disk thread.
 
-The live one is an event loop, TCP and a thread. A simulation puts its own in the same place, and so
-runs the very code that runs in production.
+The live runtime is an event loop, TCP and a thread. The simulation substitutes its own, and so runs
+the same code as production.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a node, and whoever connects to one, must be told. Made by exchange/config/settings.py."""
+"""The settings of a node and of its clients. Built by exchange/config/settings.py."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ from cluster.identity import Identity
 from cluster.service import Command
 
 HTTP_IDLE_S: Final = 15.0
-"""An HTTP connection that asks for nothing is closed after so long: it counts among the files that
-a process may have open."""
+"""An idle HTTP connection is closed after this time, because it uses a file descriptor."""
 
 
 class Address(NamedTuple):
@@ -29,7 +28,7 @@ class Address(NamedTuple):
 
 
 class Durability(StrEnum):
-    """What an acknowledgement promises (docs/consensus.md says what each one survives)."""
+    """The guarantee of an acknowledgement; docs/consensus.md lists what each mode survives."""
 
     MAJORITY_DISK = "majority-disk"
     LEADER_DISK = "leader-disk"
@@ -38,19 +37,18 @@ class Durability(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TlsSettings:
-    """How a process proves who it is, and whom it believes. PEM files.
+    """The certificate and key of a process, and the authority that it trusts. PEM files.
 
     The certificate names its owner in a subjectAltName: DNS `node-N` for a node, `client-NAME` for
-    whoever connects under the client_id NAME (cluster/tls.py). The authority signs all of them and
-    nothing else: it is the only one that is believed.
+    the client with client_id NAME (cluster/tls.py). The authority signs these certificates and no
+    others, and is the only one trusted.
     """
 
     certificate: Path
     private_key: Path
     authority: Path
     has_roles: bool = False
-    """On the client port of a node: each name may do what its role allows (cluster/access.py), and
-    no name anything else."""
+    """Whether the client port limits each name to its role (cluster/access.py)."""
 
 
 @dataclass(frozen=True)
@@ -109,9 +107,9 @@ class NodeSettings(ReplicationSettings):
     snapshot_chunk_bytes: int = 256 << 10
     """Size of the pieces in which a snapshot goes to another node."""
     grants: dict[str, Grant] = field(default_factory=dict)
-    """What clients may do, by name, as long as the cluster knows nothing of them."""
+    """Initial grants by name, for names that the cluster does not know yet."""
     first_commands: tuple[Command, ...] = ()
-    """What the first leader of a new cluster puts into the log for the service."""
+    """The service's commands with which the first leader of a new cluster starts the log."""
     tls: TlsSettings | None = None
     """None: Raft and client protocol are plain TCP."""
 

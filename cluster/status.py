@@ -1,10 +1,9 @@
-"""The status of a node: what the node collects, and what others make of it.
+"""The status of a node: the facts that it collects, and the values derived from them.
 
-While a node collects facts it matches nothing, and code that has not run for a while takes three
-times as long as in a loop. So Progress is what a single request for a page may cost, and the other
-facts, Condition, are collected once a second whether anybody asks or not. What follows from them is
-computed by whoever shows it: the process that serves HTTP (cluster/pages.py), or the node itself
-for a question on the client port.
+A node matches nothing while it collects facts, and cold code takes three times as long as in a
+loop. So a request for a page costs only a Progress; the Condition is collected once a second.
+Derived values are computed where they are shown: in the HTTP process (cluster/pages.py), or in the
+node for a query on the client port.
 """
 
 from __future__ import annotations
@@ -16,12 +15,12 @@ from typing import Any, Final, NamedTuple
 from cluster.timings import Pauses, Timings
 
 _CLOSE_ENTRIES: Final = 100
-"""A node that is so few log entries behind the leader counts as level: under load there always are
-some on their way."""
+"""A node that lags by at most this many entries counts as level: under load some are always in
+transit."""
 
 
 class Progress(NamedTuple):
-    """Where a node is."""
+    """A node's position in the log."""
 
     role: str
     ready: bool
@@ -40,11 +39,11 @@ class Progress(NamedTuple):
 
 
 class Condition(NamedTuple):
-    """How a node is: plain values and tuples. It may cross to another process of the same machine,
-    which has the same steady clock."""
+    """The slowly changing facts of a node, as plain values and tuples. They may be sent to another
+    process of the same machine, which has the same steady clock."""
 
     status: dict[str, Any]
-    """All of the status that neither Progress has nor follows from the rest."""
+    """The fields of the status that are neither in Progress nor derived."""
     started_s: float
     """By time.monotonic."""
     lags: Sequence[tuple[int, int]]
@@ -60,7 +59,7 @@ class Condition(NamedTuple):
 
 
 def not_ready(progress: Progress) -> str | None:
-    """Why others must not rely on a node at the moment, None when they may."""
+    """Return why a node is not ready, or None."""
     if progress.leader_id is None:
         return "no leader"
     if not progress.may_vote:

@@ -1,7 +1,6 @@
-"""How long things take in a node, for its status and its metrics.
+"""Durations in a node, for its status and its metrics.
 
-Everything is counted in fixed buckets: a value costs 0.1 us when it is added, and whoever asks for
-percentiles stops nobody for a sort.
+Values are counted in fixed buckets: adding one costs 0.1 us, and percentiles need no sort.
 """
 
 from __future__ import annotations
@@ -12,22 +11,22 @@ from itertools import accumulate
 from operator import sub
 from typing import Final, NamedTuple
 
-OTHERS_TAKE_LONGER: Final = 4.0
-"""A log entry that kept us busy for a second may keep another member busy for so many more: a
-machine with too much to do is not fair to everybody."""
+PEER_STALL_FACTOR: Final = 4.0
+"""A log entry that kept this node busy for a second may keep a peer busy for this many more: an
+overloaded machine does not schedule fairly."""
 
 _STEPS: Final = (
     1.0, 1.1, 1.2, 1.3, 1.5, 1.6, 1.8, 2.0, 2.2, 2.5, 2.8,
     3.0, 3.3, 3.6, 4.0, 4.5, 5.0, 5.6, 6.0, 7.0, 8.0, 9.0,
 )  # fmt: skip
 _EDGES_S: Final = tuple(float(f"{step}e{power}") for power in range(-6, 1) for step in _STEPS)
-"""From 1 us to 9 s, an eighth apart at most: so exact are percentiles."""
+"""From 1 us to 9 s, at most an eighth apart: this is the precision of percentiles."""
 _HISTOGRAM_S: Final = (
     20e-6, 50e-6, 100e-6, 200e-6, 500e-6, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1.0,
 )  # fmt: skip
-"""Edges of what Prometheus gets; each is one of the edges above."""
+"""Bucket edges for Prometheus; each is one of the edges above."""
 _WINDOW: Final = 4096
-"""Percentiles are of so many values at least, and of those since somebody last asked."""
+"""Percentiles cover at least this many values, and all values since the last query."""
 _PAUSES_MS: Final = (5, 10, 20, 50, 100, 200, 500)
 
 
@@ -60,7 +59,7 @@ class Timings:
         return self.total_s, self._counts
 
     def copy(self, counted: tuple[float, Sequence[int]]) -> None:
-        """Have the values that were counted in another process until now."""
+        """Take over the values that another process has counted."""
         self.total_s, counts = counted
         self._counts = list(counts)
 
@@ -90,7 +89,7 @@ class Timings:
 
 
 def _percentile_us(until: list[int], percent: int) -> float:
-    """The edge below which that many are; `until` counts the values up to each edge."""
+    """Return the edge below which `percent` of the values lie; `until` has cumulative counts."""
     if not until[-1]:
         return 0.0
     place = bisect_right(until, until[-1] * percent // 100)
@@ -98,7 +97,7 @@ def _percentile_us(until: list[int], percent: int) -> float:
 
 
 class Pauses:
-    """How late the event loop came to a timer: for so long nothing was matched, sent or heard."""
+    """Delays of the event loop's timers: during each, nothing was matched, sent or received."""
 
     __slots__ = ("_counts", "longest_s", "total_s")
 
@@ -119,7 +118,7 @@ class Pauses:
         return self.total_s, self.longest_s, self._counts
 
     def copy(self, counted: tuple[float, float, Sequence[int]]) -> None:
-        """Have the pauses that were counted in another process until now."""
+        """Take over the pauses that another process has counted."""
         self.total_s, self.longest_s, counts = counted
         self._counts = list(counts)
 
@@ -138,6 +137,6 @@ class Pauses:
 
 
 def histograms(stages: Mapping[str, Timings], pauses: Pauses) -> dict[str, Histogram]:
-    """What the metrics of a node have of them; the pauses are `loop_delay`."""
+    """Return the histograms for a node's metrics; the pauses are `loop_delay`."""
     found = {name: timings.histogram() for name, timings in stages.items()}
     return found | {"loop_delay": pauses.histogram()}

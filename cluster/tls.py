@@ -1,15 +1,15 @@
-"""Mutual TLS: who may talk to a node, and under which name.
+"""Mutual TLS: the peers that may connect to a node, and their names.
 
 TLS 1.3, both sides show a certificate of the one authority, and the names in it are checked:
 
 | certificate | Raft port | client port |
 |---|---|---|
-| `node-N`, N a member | as node N and nobody else | queries |
+| `node-N`, N a member | only as node N | queries |
 | `client-NAME` | nothing | as client_id NAME |
 | `client-operator` | nothing | as client_id `operator` and any `admin-...` |
 
-Whoever dials node N accepts the certificate `node-N` only. A connection becomes a protocol object
-after its handshake and never before, so that a stranger reaches no line of the node's code.
+A process that dials node N accepts only the certificate `node-N`. A connection gets its protocol
+object after the handshake, so an unauthenticated peer reaches none of the node's code.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class TlsError(OSError):
 
 
 class NotWelcome(Exception):
-    """Whoever it is, there is nothing for him here, or not at the moment; the text says why."""
+    """The peer is authenticated but may not connect, or not now; the text says why."""
 
 
 # --- names ----------------------------------------------------------------------------------------
@@ -66,8 +66,8 @@ def is_client(names: Names) -> bool:
 
 
 def may_be_client(names: Names, client_id: str, *, has_roles: bool = False) -> bool:
-    """Whether the owner of a certificate may introduce itself with this client_id. `has_roles`:
-    that of a tool may be anybody's, whose role decides what the tool may do."""
+    """Whether the owner of a certificate may introduce itself with this client_id. With
+    `has_roles`, any client certificate may use a tool's id, and its role limits the tool."""
     may_be_tool = has_roles or client_name(OPERATOR) in names
     return client_name(client_id) in names or (may_be_tool and client_id.startswith(TOOL_PREFIX))
 
@@ -82,10 +82,10 @@ def names_of(transport: asyncio.BaseTransport) -> Names:
 
 
 def server_context(settings: TlsSettings) -> ssl.SSLContext:
-    """For ports of a node: nobody gets in without a certificate. Raises TlsError."""
+    """Return the context for a node's ports, which require a certificate. Raises TlsError."""
     context = _context(ssl.PROTOCOL_TLS_SERVER, settings)
     context.verify_mode = ssl.CERT_REQUIRED
-    # Without tickets no session is resumed: each connection shows its certificate anew.
+    # Without tickets no session is resumed: each connection shows its certificate.
     context.num_tickets = 0
     return context
 
@@ -99,7 +99,7 @@ def client_context(settings: TlsSettings) -> ssl.SSLContext:
 
 
 def dial_options(context: ssl.SSLContext | None, node_id: int) -> dict[str, Any]:
-    """What loop.create_connection must be told to reach a node; nothing without TLS."""
+    """Return the options of loop.create_connection for a node; none without TLS."""
     if context is None:
         return {}
     return {
@@ -121,27 +121,29 @@ def _context(side: int, settings: TlsSettings) -> ssl.SSLContext:
 
 
 def load_authority(context: ssl.SSLContext, authority: Path) -> None:
-    """Name who signs the peers' certificates. Raises TlsError."""
+    """Load the authority that signs the peers' certificates. Raises TlsError."""
     # It may be one that another authority has signed.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     try:
         context.load_verify_locations(cafile=authority)
     except (OSError, ValueError) as error:
-        raise TlsError(f"{authority}: {reason(error)}; a PEM certificate") from error
+        raise TlsError(f"{authority}: {reason(error)}; expected a PEM certificate") from error
 
 
 def load_pair(context: ssl.SSLContext, certificate: Path, private_key: Path) -> None:
-    """Load our own certificate and its key. Raises TlsError."""
+    """Load this process's certificate and key. Raises TlsError."""
     try:
         context.load_cert_chain(certificate, private_key, _no_password)
     except (OSError, ValueError) as error:
         pair = f"{certificate} with {private_key.name}"
-        raise TlsError(f"{pair}: {reason(error)}; a certificate and its key, PEM") from error
+        raise TlsError(
+            f"{pair}: {reason(error)}; expected a certificate and its key in PEM"
+        ) from error
 
 
 def _no_password() -> str:
     """Without this OpenSSL would ask on the terminal."""
-    raise ValueError("the key is encrypted, and nobody is there to type its password")
+    raise ValueError("the key is encrypted; use a key without a password")
 
 
 def check_private(private_key: Path) -> None:
@@ -175,18 +177,18 @@ def reason(error: BaseException) -> str:
     return str(error) or type(error).__name__
 
 
-class Complaints:
-    """Log what is wrong with a peer once, and again when it is something else."""
+class PeerWarnings:
+    """Logs a peer's problem once, and again when the problem changes."""
 
     def __init__(self) -> None:
         self._last: dict[int, str] = {}
 
     def about(self, node_id: int, error: BaseException | None) -> None:
-        """A connection to a node failed, or was cut (with this error or None) before the node said
-        anything. A node that is away is no reason to complain."""
+        """Record that a connection to a node failed, or closed (with this error or None) before the
+        node sent anything. A node that is down causes no warning."""
         if error is None or isinstance(error, ConnectionResetError):
             # A handshake that fails ends like that: asyncio and uvloop send no alert.
-            text = "it hung up at once; its log says why"
+            text = "the peer closed the connection at once; see its log"
         elif isinstance(error, ssl.SSLError | NotWelcome):
             text = reason(error)
         else:
@@ -196,11 +198,11 @@ class Complaints:
             logger.warning("no connection to node %d: %s", node_id, text)
 
     def end(self, node_id: int) -> None:
-        """It works again."""
+        """Clear the problem of a node that is connected again."""
         self._last.pop(node_id, None)
 
     def known(self, connected: Container[int]) -> dict[int, str]:
-        """What is wrong with the nodes that are not connected, as far as it was said."""
+        """The logged problems of the nodes that are not connected."""
         return {node: text for node, text in self._last.items() if node not in connected}
 
 
@@ -212,8 +214,8 @@ class Listener:
     certificate, None without TLS. It may raise NotWelcome.
 
     With TLS at most `handshakes_max` connections are in their handshake at a time: a newer one
-    replaces the oldest of the address with most, so that silent ones keep nobody out. What fails is
-    one line in the log.
+    replaces the oldest of the address with most, so that idle connections cannot exhaust the limit.
+    A failure is one line in the log.
     """
 
     def __init__(
@@ -259,7 +261,7 @@ class Listener:
             self._server = await loop.create_server(lambda: self.make(None), bind.host, bind.port)
             self._address = Address(*self._server.sockets[0].getsockname()[:2])
         else:
-            # create_server(ssl=...) neither tells of handshakes that fail nor limits their number.
+            # create_server(ssl=...) neither reports failed handshakes nor limits their number.
             listening = socket.create_server((bind.host, bind.port), backlog=_BACKLOG)
             listening.setblocking(False)
             self._address = Address(*listening.getsockname()[:2])
@@ -281,7 +283,7 @@ class Listener:
                 try:
                     accepted, peer = await loop.sock_accept(listening)
                 except OSError as error:
-                    # Out of descriptors, or a peer that was gone before we looked.
+                    # Out of descriptors, or the peer has already disconnected.
                     self._refused("somebody", reason(error))
                     await asyncio.sleep(_ACCEPT_PAUSE_S)
                     continue
@@ -306,7 +308,7 @@ class Listener:
             self._refused(where, reason(error))
         except asyncio.CancelledError:
             accepted.close()  # where the handshake had not begun
-            newer = f"{self._handshakes_max} newer handshakes are under way, or the end"
+            newer = f"{self._handshakes_max} newer handshakes are running, or the port closed"
             self._refused(where, newer)
             raise
         else:
@@ -314,13 +316,13 @@ class Listener:
                 self._refused(where, gate.objection)
 
     def _refused(self, where: str, why: str) -> None:
-        """Say so, in at most one line a second, whatever comes."""
+        """Log a refusal, at most once a second."""
         self.refused += 1
         now_s = asyncio.get_running_loop().time()
         if now_s - self._reported_s >= _REPORT_EVERY_S:
             others = self.refused - self._reported - 1
             more = f" (and {others} more since the last line)" if others else ""
-            logger.warning("%s: %s gets nothing: %s%s", self.port_name, where, why, more)
+            logger.warning("%s: connection from %s refused: %s%s", self.port_name, where, why, more)
             self._reported, self._reported_s = self.refused, now_s
 
 
@@ -329,7 +331,7 @@ class _Gate(asyncio.Protocol):
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
-        self.objection: str | None = "it hung up during the handshake"
+        self.objection: str | None = "the peer closed the connection during the handshake"
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         try:

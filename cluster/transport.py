@@ -1,14 +1,13 @@
 """Connections between the nodes: one TCP connection per pair, msgpack frames, bounded queues.
 
-The member with the higher id dials. Both sides introduce themselves before anything else is
-believed: a hello, a hello in return, a welcome. A peer that is no member, belongs to another
-cluster or is set up in another way is told why, and cut off (cluster/identity.py). So is a second
-process under the id of one that is connected.
-A connection has an epoch, drawn by the side that dials, so that answers of an older connection can
-be told apart. A connection on which nothing arrived for a second is given up and dialled anew: TCP
-itself would notice a cut network only after minutes.
+The member with the higher id dials. Both sides introduce themselves first: a hello, a hello in
+return, a welcome. A peer that is not a member, belongs to another cluster or has other settings
+gets the reason and is disconnected (cluster/identity.py). So is a second process with the id of a
+connected one. Each connection has an epoch, chosen by the dialling side, that distinguishes its
+answers from those of older connections. A connection that is silent for a second is closed and
+dialled again, because TCP would notice a cut network only after minutes.
 
-With TLS a member is whom its certificate says; a hello in another name is refused.
+With TLS the certificate identifies a member; a hello in another name is refused.
 """
 
 from __future__ import annotations
@@ -24,15 +23,15 @@ from cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
 from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, told, unpack
 from cluster.connection_slots import ConnectionSlots
 from cluster.failures import report_failure
-from cluster.identity import Introduction, Stranger, read_introduction
+from cluster.identity import Introduction, PeerMismatch, read_introduction
 from cluster.limited_log import LimitedLog
 from cluster.resolver import Resolver
 from cluster.settings import Address, TlsSettings
-from cluster.timings import OTHERS_TAKE_LONGER
+from cluster.timings import PEER_STALL_FACTOR
 from cluster.tls import (
-    Complaints,
     Listener,
     NotWelcome,
+    PeerWarnings,
     client_context,
     dial_options,
     node_name,
@@ -47,7 +46,7 @@ _HELLO_TIMEOUT_S: Final = 2.0
 _PING_EVERY_S: Final = 0.1
 _SILENCE_S: Final = 1.0
 _STALL_S: Final = 0.1
-"""A shorter stall of this loop is no reason why a peer should be silent for so long."""
+"""A shorter stall of this loop cannot explain a peer's silence."""
 _UNKNOWN_CONNECTIONS_MAX: Final = 64
 _PING: Final = frame({"type": "ping"})
 _PING_BODY: Final = _PING[4:]
@@ -58,7 +57,7 @@ _of_strangers = LimitedLog(logger)
 
 
 class Members(Protocol):
-    """What is said to peers, and who is let in; see cluster.identity.Membership."""
+    """The introduction for peers and the check of theirs; see cluster.identity.Membership."""
 
     def introduction(self, peer_id: int) -> Introduction: ...
     def check(self, peer_id: int, theirs: Introduction) -> None: ...
@@ -95,14 +94,14 @@ class PeerNetwork:
         self._unknown: ConnectionSlots[_Link] = ConnectionSlots(_UNKNOWN_CONNECTIONS_MAX)
         """Connections from outside that have not introduced themselves."""
         self._dialled: dict[int, _Link] = {}
-        """Connections of ours that have not been answered yet."""
+        """Outgoing connections that have not been answered yet."""
         self._epoch = self._process = first_epoch
         self.listener = Listener(
             "raft port", self._accept, None if tls is None else server_context(tls)
         )
         self._context = None if tls is None else client_context(tls)
         self._resolver = Resolver()
-        self._complaints = Complaints()
+        self._warnings = PeerWarnings()
         self._tasks: list[asyncio.Task[None]] = []
         self.bytes_sent = 0
 
@@ -150,7 +149,7 @@ class PeerNetwork:
         if link is None or link.transport is None:
             return
         if link.transport.get_write_buffer_size() > _SEND_QUEUE_BYTES_MAX:
-            logger.warning("node %d does not read: connection cut", peer_id)
+            logger.warning("node %d does not read: connection closed", peer_id)
             link.abort()
             return
         data = frame(message)
@@ -161,7 +160,9 @@ class PeerNetwork:
     def _accept(self, names: Names | None) -> _Link:
         """The protocol of a connection that a peer made. Raises NotWelcome."""
         if names is not None and not any(node_name(peer) in names for peer in self._peers):
-            raise NotWelcome(f"the certificate of {', '.join(sorted(names))} is no other member's")
+            raise NotWelcome(
+                f"the certificate of {', '.join(sorted(names))} does not belong to a peer"
+            )
         return _Link(self, None, 0, names)
 
     async def _dial(self, peer_id: int) -> None:
@@ -169,7 +170,7 @@ class PeerNetwork:
         while True:
             if peer_id not in self._links and peer_id not in self._dialled:
                 if await self._introduced_to(peer_id):
-                    self._complaints.end(peer_id)
+                    self._warnings.end(peer_id)
                     pause_s = 0.02
                 else:
                     pause_s = min(pause_s * 1.5, 0.25)
@@ -186,38 +187,38 @@ class PeerNetwork:
                     self._addresses[peer_id],
                     **dial_options(self._context, peer_id),
                 )
-                # With TLS 1.3 the other side judges our certificate after our handshake is done.
+                # With TLS 1.3 the peer checks this node's certificate after the handshake has ended
+                # here.
                 await link.settled.wait()
         except (OSError, TimeoutError) as error:
-            self._complaints.about(peer_id, error)
+            self._warnings.about(peer_id, error)
             link.abort()
-            # uvloop drops a connection that is made at the very moment of the time-out, and does
-            # not tell its protocol.
+            # uvloop drops a connection that is made at the moment of the timeout, and does not
+            # notify its protocol.
             link.connection_lost(None)
         else:
             if link.peer_id is None:
-                self._complaints.about(peer_id, link.lost_by)
+                self._warnings.about(peer_id, link.lost_by)
         return link.peer_id is not None
 
     async def _watch(self) -> None:
-        """Ping idle connections, give up silent ones."""
+        """Ping idle connections and close silent ones."""
         loop = asyncio.get_running_loop()
         expected_s = loop.time() + _PING_EVERY_S
         patient_until_s = 0.0
         while True:
             await asyncio.sleep(_PING_EVERY_S)
             now_s = loop.time()
-            # A loop that was stalled itself must not take that for silence of the others, and what
-            # stalled it, a long log entry, may stall them for longer. Timers are always a little
-            # late: that is no stall.
+            # A stall of this loop is not silence of the peers, and its cause, a long log entry, may
+            # stall them for longer. The usual lateness of timers is not a stall.
             late_s = max(0.0, now_s - expected_s)
             if late_s > _STALL_S:
-                patient_until_s = max(patient_until_s, now_s + OTHERS_TAKE_LONGER * late_s)
+                patient_until_s = max(patient_until_s, now_s + PEER_STALL_FACTOR * late_s)
             expected_s = now_s + _PING_EVERY_S
             for link in list(self._links.values()):
                 link.last_received_s += late_s
                 if now_s - link.last_received_s > _SILENCE_S and now_s > patient_until_s:
-                    logger.warning("node %s is silent: connection cut", link.peer_id)
+                    logger.warning("node %s is silent: connection closed", link.peer_id)
                     link.abort()
                 elif not link.sent and link.transport is not None:
                     link.transport.write(_PING)
@@ -229,7 +230,7 @@ class PeerNetwork:
     # --- called by the links ---
 
     def hello(self, to: int, epoch: int) -> bytes:
-        """The frame that begins a connection."""
+        """Return the first frame of a connection."""
         return frame(
             {
                 "type": "hello",
@@ -243,49 +244,51 @@ class PeerNetwork:
         )
 
     def check_hello(self, value: dict[str, Any], names: Names | None) -> tuple[int, int, int]:
-        """(peer id, epoch, process) of a hello. Raises CodecError for somebody who gets no answer,
-        Stranger for a node that has to be told why it is refused."""
+        """Return (peer id, epoch, process) of a hello. Raises CodecError for a peer that gets no
+        answer, and PeerMismatch for a node that gets the reason for its refusal."""
         peer_id, to, epoch = value.get("from"), value.get("to"), value.get("epoch")
         if type(peer_id) is not int or type(to) is not int or type(epoch) is not int:
             raise CodecError("the hello names no nodes")
         if names is not None and node_name(peer_id) not in names:
             found = ", ".join(sorted(names))
-            raise CodecError(f"it says node {peer_id}, its certificate says {found}")
+            raise CodecError(f"it claims to be node {peer_id}, its certificate names {found}")
         if value.get("version") != _VERSION:
-            raise Stranger(
+            raise PeerMismatch(
                 f"its raft protocol has version {told(value.get('version'))}, this node's has "
                 f"{_VERSION}: run the same release on all nodes"
             )
         if to != self.node_id:
-            raise Stranger(f"the hello is for node {to}, this is node {self.node_id}")
+            raise PeerMismatch(f"the hello is for node {to}, this is node {self.node_id}")
         if peer_id not in self._peers:
-            raise Stranger(f"node {peer_id} is no member; members are {list(self._addresses)}")
+            raise PeerMismatch(
+                f"node {peer_id} is not a member; members are {list(self._addresses)}"
+            )
         theirs = read_introduction(value.get("about"))
         self._members.check(peer_id, theirs)
         there = self._links.get(peer_id)
         process = value.get("process")
         if there is not None and there.process != process:
-            raise Stranger(
+            raise PeerMismatch(
                 f"another process is node {peer_id}, and connected from {there.peer_address}: stop "
                 "one of the two. A copy of a folder must not run beside the original"
             )
         return peer_id, epoch, process if type(process) is int else 0
 
     def refused(self, peer_id: int, why: Exception) -> None:
-        """A node and this one do not talk to each other: one line in the log for each reason. Of
-        those that are no members there may be any number."""
+        """Log a refusal between a node and this one, once for each reason. Lines about non-members
+        are rate-limited."""
         if peer_id in self._peers:
-            self._complaints.about(peer_id, why)
+            self._warnings.about(peer_id, why)
         else:
             _of_strangers.warning("raft port: node %d is refused: %s", peer_id, why)
 
     @property
     def refusals(self) -> dict[int, str]:
         """Why there is no connection, by peer, where a reason is known."""
-        return self._complaints.known(self._links)
+        return self._warnings.known(self._links)
 
     def opened(self, link: _Link) -> None:
-        """A connection exists, nobody has introduced himself yet."""
+        """Register a connection whose peer has not introduced itself yet."""
         if link.dials is not None:
             self._dialled[link.dials] = link
             return
@@ -301,11 +304,11 @@ class PeerNetwork:
             old.abort()
             self.closed(old)
         self._links[peer_id] = link
-        self._complaints.end(peer_id)
+        self._warnings.end(peer_id)
         self.on_connected(peer_id, link.epoch)
 
     def _forget(self, link: _Link) -> None:
-        """A link is not unknown any more, or no more at all."""
+        """Remove a link that is now introduced or closed."""
         self._unknown.leave(link)
         if link.dials is not None and self._dialled.get(link.dials) is link:
             del self._dialled[link.dials]
@@ -319,9 +322,9 @@ class PeerNetwork:
 
 
 class _Link(asyncio.Protocol):
-    """One connection. `dials` is the peer that we dialled, None when we were dialled. `names` are
-    those in the certificate of whoever dialled us, None without TLS. It is `settled` once the peer
-    is known, or the connection lost."""
+    """One connection. `dials` is the peer that this node dialled, None for an incoming connection.
+    `names` are those in the certificate of an incoming peer, None without TLS. It is `settled` once
+    the peer is known or the connection is lost."""
 
     def __init__(
         self, network: PeerNetwork, dials: int | None, epoch: int, names: Names | None
@@ -329,7 +332,7 @@ class _Link(asyncio.Protocol):
         self.peer_id: int | None = None
         self.process = 0
         self._greeted: int | None = None
-        """Who has dialled us, and has to welcome us yet."""
+        """The peer that has dialled and whose welcome is outstanding."""
         self.settled = asyncio.Event()
         self.lost_by: Exception | None = None
         self.epoch = epoch
@@ -356,7 +359,7 @@ class _Link(asyncio.Protocol):
 
     @property
     def peer_address(self) -> str:
-        """Where the other end is, for sentences."""
+        """The address of the other end, for messages."""
         found = None if self.transport is None else self.transport.get_extra_info("peername")
         return found[0] if found else "an unknown address"
 
@@ -370,13 +373,13 @@ class _Link(asyncio.Protocol):
                     self._network.on_message(self.peer_id, self.epoch, decode_raft_message(body))
         except CodecError as error:
             if self.peer_id is None:
-                _of_strangers.warning("raft port: an unknown peer cut off: %s", error)
+                _of_strangers.warning("raft port: an unknown peer was disconnected: %s", error)
             else:
-                logger.warning("raft port: node %d cut off: %s", self.peer_id, error)
+                logger.warning("raft port: node %d was disconnected: %s", self.peer_id, error)
             self.abort()
 
     def _introduce(self, body: bytes) -> None:
-        """A frame before both sides know each other."""
+        """Process a frame of the introduction."""
         value = unpack(body)
         kind = value.get("type") if type(value) is dict else None
         if kind == "refused" and (self.dials or self._greeted) is not None:
@@ -392,7 +395,7 @@ class _Link(asyncio.Protocol):
         assert self.transport is not None
         try:
             peer_id, epoch, self.process = self._network.check_hello(hello, self._names)
-        except Stranger as stranger:
+        except PeerMismatch as stranger:
             self._network.refused(hello["from"], NotWelcome(str(stranger)))
             why = f"node {self._network.node_id} refuses it: {stranger}"
             self.transport.write(frame({"type": "refused", "why": why}))
@@ -409,7 +412,7 @@ class _Link(asyncio.Protocol):
         self._settle(peer_id)
 
     def _refused(self, why: str) -> None:
-        """The other side does not want to talk to us."""
+        """Handle a refusal by the peer."""
         peer_id = self.dials or self._greeted
         assert peer_id is not None
         self.lost_by = NotWelcome(why)

@@ -1,10 +1,10 @@
 """Check the journals of stopped nodes: each by itself, then against each other. Changes nothing.
 
-What must hold between two Raft logs, whatever happened ("In Search of an Understandable Consensus
-Algorithm", Log Matching Property): entries with the same index and term are the same, and so is
-everything before them. Above the last such entry the logs may differ: there at least one of them
-has a tail that was never committed, which is cut off when that node hears from the leader. What
-both nodes noted as committed must never differ.
+Two Raft logs always satisfy the Log Matching Property ("In Search of an Understandable Consensus
+Algorithm"): entries with the same index and term are equal, and so are all entries before them.
+After the last such entry the logs may differ: at least one has a tail that was never committed and
+is removed when its node hears from the leader. Entries that both nodes recorded as committed must
+never differ.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _DIGEST_BYTES = 16
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Something that must not be: in which file or folder, at which byte (0: all of it), what."""
+    """A fault: its file or folder, its byte offset (0: the whole file), and its description."""
 
     file: str
     offset: int
@@ -43,9 +43,9 @@ class Problem:
 
 @dataclass(slots=True)
 class NodeReport:
-    """One journal. `entries` counts what is in the log from `first_index` to `last_index`; with a
-    problem in it the log ends in front of the first one. `torn_tail_bytes` were never promised to
-    anyone and go when the node starts."""
+    """One journal. `entries` counts the log from `first_index` to `last_index`; a damaged log ends
+    before its first problem. `torn_tail_bytes` were never acknowledged and are removed when the
+    node starts."""
 
     directory: str
     segments: int = 0
@@ -153,8 +153,8 @@ def verify(
         if log.commit_index > result.agreed_index:
             result.notes.append(
                 f"{log.name} knows entry {log.commit_index} to be committed, but a majority of "
-                f"these journals agrees only up to {result.agreed_index}: right if journals of the "
-                "cluster are missing here or were rebuilt"
+                f"these journals agrees only up to {result.agreed_index}: expected if journals of "
+                "the cluster are missing here or were rebuilt"
             )
     return result
 
@@ -163,7 +163,7 @@ def verify(
 
 
 def _verify_node(service: type[Service], disk: Disk, directory: Path) -> tuple[NodeReport, _Log]:
-    """Read everything; after the first problem go on checking files, but not the log."""
+    """Read everything. After the first problem, continue to check files but not the log."""
     report = NodeReport(str(directory))
     if (directory / "wal").is_dir():
         directory = directory / "wal"
@@ -204,7 +204,7 @@ def _verify_node(service: type[Service], disk: Disk, directory: Path) -> tuple[N
 def _verify_snapshots(
     service: type[Service], disk: Disk, directory: Path, replay: LogReplay, report: NodeReport
 ) -> None:
-    """Read every snapshot to its end, and see whether the journal goes on from one."""
+    """Read every snapshot to its end, and check that the journal continues one of them."""
     try:
         names = disk.list_directory(directory)
     except OSError:
@@ -219,7 +219,7 @@ def _verify_snapshots(
             snapshot = decode_snapshot(disk.read(path), path)
             restore(service, snapshot)
             if snapshot.header.log_index != index:
-                raise SnapshotError(f"{path}: it is of entry {snapshot.header.log_index}")
+                raise SnapshotError(f"{path}: it belongs to entry {snapshot.header.log_index}")
         except (SnapshotError, OSError) as error:
             report.problems.append(Problem(str(path), 0, str(error)))
     if not report.problems and replay.first_index > max([1, *report.snapshots]):
@@ -254,7 +254,7 @@ def _scan(disk: Disk, path: Path, report: NodeReport, *, is_last: bool) -> Segme
 
 
 def _replay(path: Path, scan: SegmentScan, replay: LogReplay, report: NodeReport) -> None:
-    """Bring the log up to the end of the segment, and check what Raft says about terms and votes.
+    """Bring the log up to the end of the segment, and check Raft's rules for terms and votes.
 
     Stops at the first problem."""
     offset = 0
@@ -334,8 +334,8 @@ def _compare(one: _Log, other: _Log, result: VerifyReport) -> None:
         )
         return
     result.notes.append(
-        f"{names}: diverging uncommitted tail from {where}; what is not in the leader's log is cut "
-        "off when its node hears from the leader"
+        f"{names}: diverging uncommitted tail from {where}; entries that the leader lacks are "
+        "removed when the node hears from the leader"
     )
 
 

@@ -1,1 +1,1 @@
-"""Who may log in at a port for members: TLS, addresses and passwords, whatever the protocol."""
+"""Login checks for members' ports, for every protocol: TLS, addresses and passwords."""

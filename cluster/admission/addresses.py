@@ -1,4 +1,4 @@
-"""What a connection shows before it says a password: its address, and maybe a certificate."""
+"""Checks of a connection that precede the password: its address and its certificate."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _IPV6_CUSTOMER_BITS: Final = 64
 
 
 def _address(peer: str) -> IPv4Address | IPv6Address | None:
-    """The address in `peer` (host:port); None when the client had gone before we asked."""
+    """Return the address in `peer` (host:port); None if the client had already disconnected."""
     try:
         address = ipaddress.ip_address(peer.rpartition(":")[0])
     except ValueError:
@@ -33,18 +33,18 @@ def may_come_from(allowed: tuple[Network, ...], peer: str) -> bool:
 
 
 def objection(allowed: tuple[Network, ...], certificate_name: str, peer: str, names: Names) -> str:
-    """What speaks against a client before its password does; "" for nothing. `names` are those in
-    its certificate; without a `certificate_name` it may have any or none."""
+    """Return the reason to reject a client before its password is checked, or "". `names` are those
+    in its certificate; without a `certificate_name` any or none are accepted."""
     if not may_come_from(allowed, peer):
         return "it does not come from one of its allowed_addresses"
     if certificate_name and certificate_name.lower() not in map(str.lower, names):
-        return f"its certificate is not that of {certificate_name}"
+        return f"its certificate does not name {certificate_name}"
     return ""
 
 
 def origin(peer: str) -> str:
-    """The host in `peer` (host:port) for limits per address. Of IPv6 it is the network: one host
-    has as many addresses there as it likes."""
+    """Return the host in `peer` (host:port), for limits per address. For IPv6 it is the network,
+    because one host can use any number of addresses in it."""
     address = _address(peer)
     if isinstance(address, IPv6Address):
         return str(ipaddress.ip_network((address, _IPV6_CUSTOMER_BITS), strict=False))

@@ -1,4 +1,4 @@
-"""How long a client waits for the next check of a password after wrong ones."""
+"""Delays of the next password check after wrong passwords."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Delays(Generic[Who]):
     second after the one before, and the time doubles, `doublings` times at most. One wrong password
     is forgotten every `forget_s`.
 
-    A check counts as wrong until it was right, so those that come together wait, too.
+    A check counts as wrong until it succeeds, so simultaneous attempts are delayed as well.
     """
 
     def __init__(self, free: int, doublings: int, forget_s: float) -> None:
@@ -45,28 +45,28 @@ class Delays(Generic[Who]):
         doublings = round(number) - self._free
         if doublings < 0:
             return True
-        # A clock that was set back delays nobody.
+        # A clock that was set back causes no delay.
         return not 0 <= now_ns - since_ns < FIRST_DELAY_S * 2**doublings * NS_PER_SECOND
 
     def started(self, who: Who, now_ns: int) -> None:
-        """A check starts."""
+        """Record the start of a check."""
         number, since_ns = self._wrong.pop(who, (0.0, now_ns))
         forgotten = max(0, now_ns - since_ns) / self._forget_ns
         self._wrong[who] = _Wrong(min(max(0.0, number - forgotten) + 1, self._most), now_ns)
         bound(self._wrong)
 
     def was_right(self, who: Who) -> None:
-        """The check that started was no wrong one."""
+        """Record that the started check succeeded."""
         if who in self._wrong:
             number, since_ns = self._wrong[who]
             self._wrong[who] = _Wrong(max(0.0, number - 1), since_ns)
 
     def forget(self, who: Who) -> None:
-        """None of its wrong passwords count any more."""
+        """Forget all its wrong passwords."""
         self._wrong.pop(who, None)
 
 
 def bound(remembered: dict[Any, Any]) -> None:
-    """Strangers cannot fill the memory: beyond MAX_REMEMBERED the oldest entry goes."""
+    """Limit memory use: beyond MAX_REMEMBERED the oldest entry is dropped."""
     if len(remembered) > MAX_REMEMBERED:
         del remembered[next(iter(remembered))]

@@ -1,12 +1,12 @@
-"""The passwords that clients log in with: who is checked when, and who waits for it.
+"""Scheduling of the password checks of clients.
 
-A check takes tens of milliseconds (passwords.py). It runs in a thread, a few at a time, and the
+A check takes tens of milliseconds (passwords.py). Checks run in threads, a few at a time, and
 addresses take turns. Wrong passwords delay the next check of the same name from the same address,
-and of any name from there (delays.py). Other addresses notice nothing, so that nobody can lock a
-member out. A password that was right is remembered for the address that it came from, and is let in
-at once from there, whoever else guesses.
+and of any name from there (delays.py). Other addresses are not affected, so an attacker cannot lock
+a member out. A correct password is remembered for its address and accepted from there at once, even
+while others guess.
 
-The answer to a name that does not exist takes as long as the one to a wrong password.
+The answer to an unknown name takes as long as the answer to a wrong password.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from cluster.admission.delays import NS_PER_SECOND, Delays, bound
 from cluster.admission.passwords import MAX_PASSWORD_LENGTH, NOBODYS_HASH, PasswordHash
 
 AT_ONCE: Final = 2
-"""scrypt keeps a core busy: never all those of the machine."""
+"""Each scrypt check occupies a core, so checks must not take all cores."""
 MAX_CHECKS: Final = 256
-"""Under way, with those that wait. Beyond it the address that has the most gives way."""
+"""Running and waiting checks. Beyond this, the address with the most checks loses one."""
 MAX_CHECKS_PER_NAME: Final = 2
 """The same for one name from one address, where a name is that of one client."""
 MEMORY_S: Final = 3_600
@@ -36,10 +36,10 @@ _LONGEST_NAME: Final = 64
 
 RIGHT: Final = ""
 WRONG: Final = "the password is wrong"
-TOO_MANY: Final = "passwords come too fast from its address"
+TOO_MANY: Final = "too many password attempts from its address"
 
 Verdict = Callable[[str], None]
-"""Is told RIGHT, or why not: WRONG or TOO_MANY."""
+"""Gets RIGHT, WRONG or TOO_MANY."""
 RunAside = Callable[[Callable[[], bool], Callable[[bool], None]], object]
 """(work, done): do `work` somewhere else, then call `done` with its result on the event loop."""
 
@@ -77,8 +77,8 @@ class _Check:
 class PasswordChecks:
     """The checks that are under way, and the passwords that were right in the last hour.
 
-    Of these a keyed digest is remembered, whose key ends with the process. on_time() is to be
-    called about ten times a second while `under_way` is not 0.
+    Only a keyed digest of each is kept, and the key exists only in memory. Call on_time() about ten
+    times a second while `under_way` is not 0.
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class PasswordChecks:
         self._right: dict[tuple[str, str], tuple[bytes, int]] = {}  # digest, remembered until
         self._checks: dict[Hashable, _Check] = {}
         self._running = 0
-        # A typing error costs nothing; who guesses on has 450 attempts an hour.
+        # A typing error costs nothing; continued guessing gets 450 attempts an hour.
         self._of_names = Delays[tuple[str, str]](free=3, doublings=4, forget_s=60)
         # An address may be that of a firm with many sessions.
         self._of_addresses = Delays[str](free=20, doublings=3, forget_s=5)
@@ -111,10 +111,10 @@ class PasswordChecks:
         return client in self._checks
 
     def knows(self, name: str, peer: str, stored: PasswordHash | str, password: str) -> bool:
-        """Whether a password is right and need not be checked. Otherwise start() must follow.
+        """Whether a password is known to be right. Otherwise start() must follow.
 
-        Either it was found right not long ago, when it came from the address of `peer` (host:port),
-        too. Or it is `stored` in clear, and nobody at this address has to wait after wrong ones."""
+        It is known if it was recently accepted from the address of `peer` (host:port), or if it is
+        `stored` in clear and this address is not being delayed."""
         who, now_ns = (name, origin(peer)), self._clock_ns()
         digest, until_ns = self._right.get(who, (b"", 0))
         if hmac.compare_digest(digest, self._digest(password)) and now_ns < until_ns:
@@ -150,12 +150,12 @@ class PasswordChecks:
         self.on_time()
 
     def forget(self, client: Hashable) -> None:
-        """The client has gone and gets no verdict."""
+        """Drop the check of a client that has disconnected."""
         self._checks.pop(client, None)
 
     def on_time(self) -> None:
-        """Start what need not wait any longer, in the order of arrival; but whoever comes from an
-        address that has just had a check counts as having come then."""
+        """Start the checks that are due, in order of arrival. A check from an address that has just
+        had one counts as having arrived then."""
         while self._running < AT_ONCE:
             now_ns = self._clock_ns()
             ready = [
@@ -186,8 +186,8 @@ class PasswordChecks:
         bound(self._right)
 
     def _make_room(self, address: str) -> bool:
-        """Whether there is room for another check from an address: of too many, the latest of the
-        address that has the most is given up."""
+        """Whether there is room for another check from an address. At the limit, the latest check
+        of the address with the most checks is dropped."""
         if len(self._checks) < MAX_CHECKS:
             return True
         held = Counter(check.address for check in self._checks.values())
@@ -235,7 +235,7 @@ class CheckThreads:
         self._threads = ThreadPoolExecutor(AT_ONCE, thread_name_prefix="passwords")
 
     def run_aside(self, work: Callable[[], bool], done: Callable[[bool], None]) -> None:
-        """A RunAside. What is not done when the process closes is never done."""
+        """A RunAside. Work that is unfinished when the process closes is dropped."""
 
         def tell(finished: asyncio.Future[bool]) -> None:
             if not finished.cancelled():

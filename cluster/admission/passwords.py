@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 MAX_PASSWORD_LENGTH: Final = 128
 MAX_CASELESS_LENGTH: Final = 10
-"""Of a password of SoupBinTCP."""
+"""Limit of SoupBinTCP."""
 
 _SCHEME: Final = "scrypt"
 _CASELESS_SCHEME: Final = "scrypt-caseless"
@@ -27,7 +27,7 @@ _DIGEST_BYTES: Final = 32
 
 
 class PasswordHash(NamedTuple):
-    """A hash taken apart. `n` is the cost, `r` the block size, `p` the number of passes."""
+    """A parsed hash. `n` is the cost, `r` the block size, `p` the number of passes."""
 
     n: int
     r: int
@@ -39,7 +39,7 @@ class PasswordHash(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> PasswordHash:
-        """Read the text of a hash. Raises ValueError, also for costs that no gateway could bear."""
+        """Parse a hash. Raises ValueError, also for costs that would overload a gateway."""
         scheme, n, r, p, salt, digest = text.split("$")
         is_caseless = scheme == _CASELESS_SCHEME
         found = cls(int(n), int(r), int(p), bytes.fromhex(salt), bytes.fromhex(digest), is_caseless)
@@ -48,9 +48,9 @@ class PasswordHash(NamedTuple):
         if found.n < 2 or found.n & (found.n - 1) or found.r < 1:
             raise ValueError("not an scrypt hash")
         if not (1 <= found.p <= _MAX_P and 128 * found.n * found.r <= _MAX_MEMORY_BYTES):
-            raise ValueError("a check would cost too much")
+            raise ValueError("the cost parameters are too high")
         if len(found.salt) < _LEAST_SALT_BYTES or len(found.digest) != _DIGEST_BYTES:
-            raise ValueError("salt or digest have the wrong length")
+            raise ValueError("the salt or digest has the wrong length")
         return found
 
     def __str__(self) -> str:
@@ -101,4 +101,4 @@ def hash_password(password: str, *, is_caseless: bool = False) -> PasswordHash:
 NOBODYS_HASH: Final = PasswordHash(
     _N, _R, _P, secrets.token_bytes(_SALT_BYTES), secrets.token_bytes(_DIGEST_BYTES)
 )
-"""No password fits, and a check takes as long as that of any other."""
+"""Matches no password, and takes as long to check as any other hash."""

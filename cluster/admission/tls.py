@@ -1,7 +1,7 @@
-"""TLS for the clients of a gateway, who belong to other firms: they trust a public authority, or
-one that was agreed on, and have certificates of their own or none.
+"""TLS for the clients of a gateway. They belong to other firms, trust a public or agreed authority,
+and may have certificates of their own.
 
-The nodes' TLS (cluster/tls.py) is stricter, for both ends of it are ours.
+TLS between nodes (cluster/tls.py) is stricter, because the exchange controls both ends.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ class ListenerTls:
     they need none."""
 
     certificate: Path
-    """With those of the authorities between it and the one that clients know."""
+    """Includes the intermediate certificates up to the authority that clients trust."""
     private_key: Path
     client_authority: Path | None = None
 
 
 def listener_context(tls: ListenerTls) -> ssl.SSLContext:
-    """TLS 1.2 and 1.3, as FIX engines of ten years ago and of today speak it. Raises TlsError."""
+    """TLS 1.2 and 1.3, for both old and current FIX engines. Raises TlsError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_ciphers(_TLS_1_2_CIPHERS)
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
-    # Without tickets no session is resumed: each connection shows its certificate anew.
+    # Without tickets no session is resumed: each connection shows its certificate.
     context.num_tickets = 0
     check_private(tls.private_key)
     load_pair(context, tls.certificate, tls.private_key)

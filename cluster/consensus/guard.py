@@ -52,27 +52,27 @@ def check_append_entries(
     is_leader: bool,
     has_room: bool = True,
 ) -> Delivery:
-    """Decide on an append_entries before pysyncobj sees it.
+    """Check an append_entries before pysyncobj sees it.
 
-    A2: a message without prevLogIdx is pysyncobj's way to send a snapshot. Story: (1) entries 6-7
-    of a leader that is gone are in our log, never committed; (2) the new one sends a piece of its
-    snapshot, and its commit index 7 with it; (3) we apply the old 6-7. So it is refused: snapshots
-    travel beside pysyncobj.
+    A2: pysyncobj sends snapshots as messages without prevLogIdx. Story: (1) a follower has entries
+    6-7 of an old leader, never committed; (2) the new leader sends a piece of its snapshot with
+    commit index 7; (3) the follower applies the old 6-7. Such a message is dropped: snapshots
+    bypass pysyncobj.
 
-    A18: an append_entries of our own term while we lead. Story: (1) a disk has lost a vote, and its
-    node votes twice in a term; (2) both candidates lead; (3) each commits a 9 of its own. Stop.
+    A18: a leader receives an append_entries of its own term. Story: (1) a disk loses a vote, and
+    its node votes twice in a term; (2) both candidates lead; (3) each commits its own entry 9. The
+    node stops.
 
-    C2: an append_entries of a lower term. Story: (1) a leader is cut off, and another elected; (2)
-    it comes back, and its messages get no answer; (3) it never learns of its end, and its clients
-    wait for it. So it is told the term.
+    C2: an append_entries of a lower term. Story: (1) a leader is cut off, and another is elected;
+    (2) it returns, and its messages get no answer; (3) it never steps down, and its clients wait.
+    The answer names the current term.
 
     C7: the commit index is limited. Story: (1) a member was away for an hour; (2) the leader's
-    commit index lets it apply that hour in one tick; (3) it answers nobody for seconds, and does
-    not hear that the leader dies.
+    commit index lets it apply that hour in one tick; (3) it answers no peer for seconds and misses
+    the leader's death.
 
-    Without room (`has_room`: our disk does not keep up) entries are taken for lost on their way. We
-    ask for them when there is room, and not before, or they would come again with each heartbeat.
-    """
+    Without `has_room` (the disk is behind) entries are treated as lost. They are requested only
+    when there is room, or they would be sent again with each heartbeat."""
     term = message["term"]
     if term < current_term:
         return Delivery(None, reply={"type": "higher_term", "term": current_term})
@@ -92,12 +92,11 @@ def check_append_entries(
 
 
 def _count_known(message: Message, log: Journal, commit_index: int) -> int:
-    """How many of the entries, from the first on, the log has already.
+    """Return the number of leading entries that the log already has.
 
-    A19: a conflict at or below the commit index. Story: (1) 9 is committed and the client told; (2)
-    a leader without it, which there must not be, sends another 9; (3) pysyncobj logs a line and
-    replaces it. Stop.
-    """
+    A19: a conflict at or below the commit index. Story: (1) 9 is committed and reported; (2) a
+    leader without it, which must not exist, sends another 9; (3) pysyncobj logs a line and replaces
+    it. The node stops."""
     known = 0
     for _, index, entry_term in message["entries"]:
         existing = log.term_at(index)
@@ -115,16 +114,14 @@ def _count_known(message: Message, log: Journal, commit_index: int) -> int:
 
 
 def _deliver_new(message: Message, log: Journal, known: int, *, commit_limit: int) -> Delivery:
-    """Deliver the entries but for the first `known`, and a commit index of `commit_limit` at most.
+    """Deliver the entries after the first `known`, with a commit index of at most `commit_limit`.
 
-    A1: pysyncobj deletes everything after prevLogIdx on every append_entries, also when the
-    entries match. Story: (1) the leader sends [3-4] [5-6], the link breaks, and after two resets it
-    sends [3-4] [5-6] again; (2) the follower has acknowledged 3-6, and 5-6 are committed by that;
-    (3) the second [3-4] arrives and cuts 5-6 off; (4) the leader dies before [5-6] arrives again;
-    (5) the follower, being one of two, elects itself without 5-6, which clients were told. So only
-    what is new, or really conflicts, is delivered, and the answer vouches only for what this
-    message vouched for.
-    """
+    A1: pysyncobj deletes everything after prevLogIdx on every append_entries, even when the entries
+    match. Story: (1) the leader sends [3-4] [5-6], the link breaks, and after two resets it sends
+    both again; (2) the follower has acknowledged 3-6, which commits 5-6; (3) the second [3-4]
+    arrives and deletes 5-6; (4) the leader dies before [5-6] arrives again; (5) the follower is
+    elected without 5-6, which clients have seen. So only new or conflicting entries are delivered,
+    and the answer acknowledges no more than this message has matched."""
     entries = message["entries"]
     matched_index = entries[-1][1] if entries else message["prevLogIdx"]
     commit_index = min(message["commit_index"], matched_index, commit_limit)
@@ -144,13 +141,12 @@ def _heartbeat(message: Message, log: Journal, commit_index: int) -> Message:
 def _refuse_previous(
     message: Message, log: Journal, known_term: int | None, commit_index: int, *, reset: bool
 ) -> Delivery:
-    """Let pysyncobj note the leader (an empty message about our own last entry), and answer with
-    the place from which the leader should send; it does so if it is to `reset`.
+    """Let pysyncobj record the leader through a heartbeat, and answer with the index from which the
+    leader should send if `reset` is set.
 
     C5: a conflict. Story: (1) a leader that was cut off has appended 5,000 entries; (2) it follows
-    again, and the new one steps back by one of them in each round trip; (3) for seconds one more
-    lost node is a lost majority. So the answer names the first index of the conflicting term.
-    """
+    again, and the new leader steps back one entry per round trip; (3) for seconds, the loss of one
+    more node loses the majority. So the answer names the first index of the conflicting term."""
     next_index = min(log.last_index + 1, message["prevLogIdx"])
     if known_term is not None:
         if next_index <= commit_index:
@@ -160,14 +156,14 @@ def _refuse_previous(
             )
         while next_index - 1 > commit_index and log.term_at(next_index - 1) == known_term:
             next_index -= 1
-    # The leader has all that is committed. An old message about entries that our journal has
-    # forgotten must not send it back behind that, to a snapshot that nobody needs.
+    # The leader has all committed entries. An old message about trimmed entries must not send it
+    # back further, to an unnecessary snapshot.
     next_index = max(next_index, commit_index + 1, log.first_index + 1)
     return Delivery(_heartbeat(message, log, 0), reply=answer(next_index, reset=reset))
 
 
 class Offer(NamedTuple):
-    """What to do with a snapshot that a peer offers: `reply` to it, and take it if `wanted`."""
+    """The verdict on an offered snapshot: send `reply`, and fetch the snapshot if `wanted`."""
 
     wanted: bool
     reply: Message
@@ -176,21 +172,18 @@ class Offer(NamedTuple):
 def check_snapshot_offer(
     message: Message, log: Journal, *, current_term: int, commit_index: int, is_leader: bool
 ) -> Offer:
-    """Decide on a leader's offer of a snapshot, which it makes when it no longer has the entries
-    that it thinks we need.
+    """Check the offer of a snapshot, which a leader makes when it no longer has the entries that a
+    follower seems to need. A18 and C2 apply as for append_entries.
 
-    A12: an older snapshot would roll our state back. Story: (1) a slow answer of ours makes the
-    leader believe that we need entry 5, which it no longer has; (2) meanwhile we have applied up to
-    100 and acknowledged it; (3) the snapshot after entry 50 replaces state and log: what we vouched
-    for is gone. So nothing is taken that we have applied, or hold with the same term; the answer
-    names the entry after it, which the leader has. (The end of our log would be no answer: with a
-    conflict between the two the leader would go back to the snapshot for ever.)
+    A12: an older snapshot would roll the state back. Story: (1) a delayed answer makes the leader
+    believe that the follower needs entry 5, which is trimmed; (2) meanwhile the follower has
+    applied and acknowledged 100; (3) the snapshot after entry 50 replaces state and log, and
+    acknowledged entries are lost. So a snapshot is refused if its entry is committed here or held
+    with the same term. The answer names the entry after it, which the leader has. (With the end of
+    the log instead, a conflict between the two would send the leader back to the snapshot for
+    ever.)
 
-    An offer that is wanted is answered as well, with nothing new, so that the leader knows that a
-    majority hears it.
-
-    A18 and C2 as for append_entries.
-    """
+    A wanted offer is answered too, so that the leader knows that a majority hears it."""
     term = message["term"]
     if term < current_term:
         return Offer(False, {"type": "higher_term", "term": current_term})
@@ -202,20 +195,19 @@ def check_snapshot_offer(
 
 
 def acknowledgement_counts(message: Message, *, current_term: int, epoch: int) -> bool:
-    """A4: an acknowledgement carries no term in pysyncobj. Story: (1) a leader of term 2 sends 5,
-    the answer stays on the way; (2) it is deposed, 5 is replaced by another 5 of term 3, and it is
-    elected again in term 4; (3) the old answer arrives, and the new 5 counts as held by a node that
-    holds nothing of it. So an answer counts only in its own term and on its own connection."""
+    """A4: pysyncobj's acknowledgements carry no term. Story: (1) the leader of term 2 sends 5, and
+    the answer is delayed; (2) it is deposed, 5 is replaced in term 3, and it is elected again in
+    term 4; (3) the old answer arrives, and the new 5 counts for a node that does not have it. So an
+    answer counts only in its own term and on its own connection."""
     return bool(message["term"] == current_term and message["epoch"] == epoch)
 
 
 def mask_non_voter(message: Message, *, may_vote: bool) -> Message:
-    """A20: pysyncobj counts what any member acknowledges. Story: (1) node 2 leads term 1 and is cut
-    off with entry 4 on itself only; (2) node 3 votes for node 1 in term 2, and acknowledges the
-    entry 4 of that term, which is committed; (3) node 3 loses its disk, and with it what it has
-    promised; (4) it hears node 2 again, takes the entry 4 of term 1, and its acknowledgement makes
-    a majority: two entries 4 are committed. So what a member says that may not vote counts as a
-    sign of life and for nothing else, until it has heard every other member and has caught up."""
+    """A20: pysyncobj counts the acknowledgements of any member. Story: (1) node 2 leads term 1 and
+    is cut off as the only holder of entry 4; (2) node 3 votes for node 1 in term 2 and acknowledges
+    that term's entry 4, which is committed; (3) node 3 loses its disk and its promises; (4) it
+    hears node 2 again and acknowledges the entry 4 of term 1, which makes a majority: two entries 4
+    are committed. So the answer of a member that may not vote counts only as a sign of life."""
     if may_vote or not message["success"]:
         return message
     return message | {"success": False}
@@ -237,10 +229,10 @@ class VoteCount:
 
 
 def needs_durable_log(message: Message, *, acknowledgements_wait: bool) -> bool:
-    """Whether a message out promises something about our disk: votes always do, acknowledgements
-    of entries unless the cluster runs in a weaker durability mode. pysyncobj sends both before any
-    write. Story: (1) we vote for node 2, and lose power before the vote is written; (2) we come
-    back, and vote for node 3 in the same term; (3) both lead."""
+    """Whether an outgoing message promises something about the disk: votes always do, and
+    acknowledgements do in the default durability mode. pysyncobj sends both before any write.
+    Story: (1) a node votes for node 2 and loses power before the vote is written; (2) it restarts
+    and votes for node 3 in the same term; (3) both lead."""
     kind = message["type"]
     if kind in ("request_vote", "response_vote"):
         return True

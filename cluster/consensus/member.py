@@ -34,7 +34,7 @@ from cluster.settings import Durability, NodeSettings
 from cluster.snapshots.keeper import MakeSnapshot
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.transfer import DayFiles
-from cluster.timings import OTHERS_TAKE_LONGER, Pauses
+from cluster.timings import PEER_STALL_FACTOR, Pauses
 
 _REPLAY_ENTRIES_PER_TURN: Final = 500
 _LEADER_SILENCE_S: Final = 1.0
@@ -537,8 +537,8 @@ class Consensus:
         if took_s > STALL_S:
             self._beat_due_s += took_s
             self._discount(took_s)
-            self._timer.expect_silence(self._time() + OTHERS_TAKE_LONGER * took_s)
-            self._core.expect_silence(OTHERS_TAKE_LONGER * took_s)
+            self._timer.expect_silence(self._time() + PEER_STALL_FACTOR * took_s)
+            self._core.expect_silence(PEER_STALL_FACTOR * took_s)
 
     def _discount(self, late_s: float) -> None:
         """Do not count this node's own stall against the timeouts of its leader, its followers or

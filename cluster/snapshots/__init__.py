@@ -1,1 +1,1 @@
-"""The state after one log entry: made, kept, sent to who needs it."""
+"""Snapshots of the state after one log entry: creation, storage and transfer."""

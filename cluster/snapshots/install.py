@@ -1,9 +1,8 @@
-"""The files of a snapshot that came from another node, from arrival to their place.
+"""Installs the files of a snapshot that came from another node.
 
-They arrive in the folder `incoming`, each under a name that says where it belongs. A marker,
-written when all of them are synced and checked, makes them count; when the node starts the next
-time they are put in place. A crash at any moment leaves either the old files or all of the new
-ones.
+They arrive in the folder `incoming`, under names that give their destination. A marker, written
+when all are synced and checked, makes them valid; the next start of the node moves them into place.
+A crash at any moment leaves either the old files or all the new ones.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ MARKER: Final = "complete"
 NOTE: Final = "source"
 """The file that says from which node the others come."""
 PART: Final = ".part"
-"""How the name of a file ends that is not whole, or not synced."""
+"""Suffix of a file that is incomplete or not synced."""
 _FILES_MAX: Final = 4096
 _FILE_BYTES_MAX: Final = 1 << 40
 _FILE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
@@ -41,21 +40,21 @@ class OfferedFile(NamedTuple):
 
     @property
     def arrives_as(self) -> str:
-        """Its name in the folder of what arrives."""
+        """Its name in the folder `incoming`."""
         return f"{self.folder}@{self.name}"
 
 
 def check_received(data: bytes, path: Path, index: int) -> None:
     """A3: pysyncobj acknowledges a snapshot that fails to load. Story: (1) the leader's file is
-    damaged; (2) the follower cannot load it, and answers all the same with its own last index; (3)
-    the leader counts entries that it never had. Raises SnapshotError."""
+    damaged; (2) the follower cannot load it, and still answers with its own last index; (3) the
+    leader counts entries that it never had. Raises SnapshotError."""
     header = decode_snapshot(data, path).header
     if header.log_index != index:
-        raise SnapshotError(f"{path}: it is of entry {header.log_index}, not {index}")
+        raise SnapshotError(f"{path}: it belongs to entry {header.log_index}, not {index}")
 
 
 def check_list(index: int, files: list[OfferedFile], folders: frozenset[str]) -> None:
-    """Files of peers go into our folders only, under harmless names. Raises CodecError."""
+    """Accept only known folders and harmless names from a peer. Raises CodecError."""
     if not 0 < len(files) <= _FILES_MAX:
         raise CodecError(f"a snapshot of {len(files)} files; 1 to {_FILES_MAX} are allowed")
     named = [file.name for file in files if file.folder == SNAPSHOTS]
@@ -75,7 +74,7 @@ def checked(packed: bytes) -> bytes:
 
 
 def encode_marker(index: int, files: list[OfferedFile]) -> bytes:
-    """What says that all files of a snapshot are here."""
+    """Return the marker of a completely received snapshot."""
     return checked(pack((index, files)))
 
 
@@ -83,14 +82,14 @@ def _decode_marker(data: bytes, path: Path) -> tuple[int, list[OfferedFile]]:
     if len(data) < 4 or checked(data[4:]) != data:
         raise JournalError(
             f"{path}: damaged; remove the folder {path.parent} and start the node again: "
-            "what was being fetched is fetched once more"
+            "it fetches the snapshot again"
         )
     index, files = unpack(data[4:])
     return index, [OfferedFile(*file) for file in files]
 
 
 def write_synced(disk: Disk, path: Path, data: bytes) -> None:
-    """A small file that is there as a whole or not at all."""
+    """Write a small file atomically and durably."""
     temporary = path.with_name(f"{path.name}{PART}")
     file = disk.create(temporary)
     try:
@@ -103,7 +102,7 @@ def write_synced(disk: Disk, path: Path, data: bytes) -> None:
 
 
 def received_names(disk: Disk, directory: Path) -> list[str]:
-    """Names of what has arrived, and of the files about it. All else in the folder is not ours."""
+    """Return the names of received files and their notes. Other files in the folder are ignored."""
     names = disk.list_directory(directory)
     return [name for name in names if "@" in name or name.removesuffix(PART) in (MARKER, NOTE)]
 
@@ -121,7 +120,7 @@ def install_received(
     good = (known for known in reversed(snapshots.indexes()) if snapshots.is_good(known))
     if index > next(good, 0):
         _move_into_place(disk, directory, files, folders | {SNAPSHOTS: snapshots.directory})
-    for folder in (*folders.values(), snapshots.directory):  # also what an earlier try renamed
+    for folder in (*folders.values(), snapshots.directory):  # covers an earlier attempt, too
         disk.make_directory(folder)
         disk.sync_directory(folder)
     for name in sorted(received_names(disk, directory), key=lambda name: name == MARKER):
@@ -134,7 +133,8 @@ def install_received(
 def _move_into_place(
     disk: Disk, directory: Path, files: list[OfferedFile], folders: dict[str, Path]
 ) -> None:
-    """Day files first, the snapshot last: as long as it is not there, this is done again."""
+    """Move the day files first and the snapshot last: until it is in place, each start repeats
+    this."""
     for folder, path in folders.items():
         if folder == SNAPSHOTS:
             continue

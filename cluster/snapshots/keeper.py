@@ -1,7 +1,8 @@
-"""When a node takes a snapshot, and what follows from one: less journal, and a check of the state.
+"""Decides when a node takes a snapshot; afterwards trims the journal and checks the state.
 
-Automatic: once the journal has grown by a set size since the last snapshot. The members do it at
-different sizes, so that not all of them are busy at the same moment."""
+A snapshot is due when the journal has grown by a set size since the last one. Each member uses a
+different size, so that they are not all busy at the same moment.
+"""
 
 from __future__ import annotations
 
@@ -23,16 +24,15 @@ _LOOK_EVERY_S: Final = 0.25
 _TRIM_EVERY_S: Final = 0.005
 _RETRY_AFTER_S: Final = 60.0
 _BUSY_FACTOR: Final = 4
-"""A snapshot that a peer is fetching is not taken away until the journal is this many times over
-its size."""
+"""A snapshot that a peer is fetching is kept until the journal exceeds its limit by this factor."""
 
 MakeSnapshot = Callable[[int], SnapshotMade]
 
 logger = logging.getLogger(__name__)
 
 
-class NotNow(ValueError):
-    """No snapshot can be begun at the moment; the sentence says why."""
+class SnapshotRefused(ValueError):
+    """No snapshot can be started at the moment; the text says why."""
 
 
 class ReplicaDiverged(Exception):
@@ -41,7 +41,8 @@ class ReplicaDiverged(Exception):
 
 class SnapshotKeeper:
     """Snapshots of one node. `make(index)` runs beside the loop and returns once the snapshot after
-    that entry is durable. `position()` is the last entry that is applied, and on our disk."""
+    that entry is durable. `position()` is the last entry that is applied, and on this node's
+    disk."""
 
     def __init__(
         self,
@@ -57,8 +58,8 @@ class SnapshotKeeper:
         on_fatal: Callable[[BaseException], None],
         on_taken: Callable[[], None] = lambda: None,
     ) -> None:
-        """`flush_day_files()` hands all that is applied to the operating system, from where the
-        maker syncs it. `is_fetched()` tells whether a peer is fetching one at the moment."""
+        """`flush_day_files()` hands all applied data to the operating system, for the maker to
+        sync. `is_fetched()` returns whether a peer is fetching a snapshot."""
         self._storage = storage
         self._replica = replica
         self._runtime = runtime
@@ -78,22 +79,22 @@ class SnapshotKeeper:
         )
         """Written after the last snapshot, and before the journal was opened."""
         self.last_index = storage.base_index
-        """Entry after which the newest snapshot is, 0 before the first."""
+        """Log index of the newest snapshot; 0 before the first."""
         self.last_made: SnapshotMade | None = None
         self.taken = 0
         self.failed = 0
         self.problem: str | None = None
-        """Why the last snapshot came to nothing; None when it did not."""
+        """Why the last snapshot failed; None if it succeeded."""
         self.is_running = False
         self._is_checking = False
         self._closed = False
 
     def close(self) -> None:
-        """Take no snapshot any more; one that is being made changes nothing here."""
+        """Take no more snapshots, and ignore the result of a running one."""
         self._closed = True
 
     def start(self) -> None:
-        """Look from time to time from now on."""
+        """Start the periodic check."""
         self._runtime.call_later(_LOOK_EVERY_S, self._look)
 
     @property
@@ -102,13 +103,13 @@ class SnapshotKeeper:
         return self._bytes_before + self._storage.journal.bytes_written
 
     def take(self) -> int:
-        """Begin a snapshot; returns the log entry after which it will be, or that of the newest one
-        if nothing has come since. Raises NotNow."""
+        """Start a snapshot and return its log index, or that of the newest one if the log has not
+        grown. Raises SnapshotRefused."""
         index = self._position()
         if self.is_running:
-            raise NotNow("a snapshot is being taken already")
+            raise SnapshotRefused("a snapshot is being taken already")
         if index == 0:
-            raise NotNow("there is nothing yet of which a snapshot could be taken")
+            raise SnapshotRefused("there is no state to take a snapshot of yet")
         if index <= self.last_index:
             return self.last_index
         self._make_sure_of_room()
@@ -119,10 +120,9 @@ class SnapshotKeeper:
         return index
 
     def _make_sure_of_room(self) -> None:
-        """A disk without room for a snapshot may have some for the journal, which must not lose it.
-        Raises NotNow."""
+        """A snapshot must not use up the space that the journal needs. Raises SnapshotRefused."""
         directory = self._storage.snapshots.directory
-        # At most, the state has grown by what the journal has got.
+        # The state has grown by at most as much as the journal.
         needed = self._storage.snapshots.newest_size() + self.bytes_since
         try:
             free = self._storage.disk.free_bytes(directory)
@@ -131,9 +131,9 @@ class SnapshotKeeper:
                 raise NoSpace(errno.ENOSPC, text)
             self._flush_day_files()
         except NoSpace as error:
-            text = f"{NO_ROOM}: {error.strerror}. Free space, or give the disk more"
-            self._came_to_nothing(f"{text}; trading goes on, the journal is kept")
-            raise NotNow(text) from error
+            text = f"{NO_ROOM}: {error.strerror}. Free space or enlarge the disk"
+            self._came_to_nothing(f"{text}; trading continues and the journal is kept")
+            raise SnapshotRefused(text) from error
 
     def _came_to_nothing(self, problem: str) -> None:
         self.failed += 1
@@ -142,15 +142,14 @@ class SnapshotKeeper:
         logger.error("%s", problem)
 
     def take_at_once(self) -> None:
-        """A follower needs a snapshot and there is none for it: begin one, unless one is on its way
-        or cannot be."""
+        """Start a snapshot for a follower that needs one, unless one is running or impossible."""
         waits = self._closed or self._runtime.time() < self._retry_s
         if not waits and not self.is_running and self._position() > self.last_index:
-            with contextlib.suppress(NotNow):
+            with contextlib.suppress(SnapshotRefused):
                 self.take()
 
     def check(self, index: int) -> None:
-        """Read a snapshot that somebody found damaged, and put it aside if it is."""
+        """Check a snapshot that a peer reported as damaged, and set it aside if it is."""
         if not self._is_checking and index in self._storage.snapshots.indexes():
             self._is_checking = True
             self._runtime.background(
@@ -188,7 +187,7 @@ class SnapshotKeeper:
         if self._position() > self.last_index:
             try:
                 self.take()
-            except NotNow:
+            except SnapshotRefused:
                 pass  # the log has it
             except Exception as error:  # the disk, most likely
                 self._on_fatal(error)
@@ -201,7 +200,7 @@ class SnapshotKeeper:
             self._on_fatal(error)
             return
         if made is None:
-            self._came_to_nothing(f"{error}; trading goes on, the journal is kept")
+            self._came_to_nothing(f"{error}; trading continues and the journal is kept")
             return
         try:
             self._compare(made)
@@ -219,14 +218,14 @@ class SnapshotKeeper:
         logger.info("snapshot after entry %d: %d bytes", made.index, made.size)
 
     def _trim(self, first_index: int) -> None:
-        """Forget the entries that the older of two good snapshots includes, a little at a time, so
-        that trading does not wait for it. What lies between the two is kept, for followers that are
-        a little behind, and in case the newer one is damaged."""
+        """Drop the entries that the older of two good snapshots includes, in small steps, so that
+        trading does not wait. The entries between the two are kept for followers that lag, and in
+        case the newer one is damaged."""
         if not self._closed and self._storage.journal.trim(first_index):
             self._runtime.call_later(_TRIM_EVERY_S, lambda: self._trim(first_index))
 
     def _compare(self, made: SnapshotMade) -> None:
-        """Equal marks have equal hashes, or replaying the log does not lead to our state."""
+        """Check that equal marks have equal hashes: a replay must lead to this node's state."""
         for mark_id, event_seq, log_index, state_hash in made.marks:
             ours = self._replica.marks.get(mark_id)
             if ours is None or ours.log_index != log_index:
@@ -234,8 +233,8 @@ class SnapshotKeeper:
             if ours.state_hash != state_hash:
                 raise ReplicaDiverged(
                     f"at entry {log_index} (event {event_seq}) this node's state was "
-                    f"{ours.state_hash}, a replay of its journal gives {state_hash}. Nothing that "
-                    "it says can be trusted: keep its folder for an inquiry and follow the runbook "
+                    f"{ours.state_hash}, a replay of its journal gives {state_hash}. This node's "
+                    "state cannot be trusted: keep its folder for analysis and follow the runbook "
                     "'State hashes differ' in docs/runbooks.md"
                 )
 

@@ -1,15 +1,15 @@
 """Makes a snapshot from what is on disk, in a process of its own.
 
-The node goes on meanwhile: it is not forked (copying the page tables of a large process takes
-longer than matching may pause) and shares nothing but files. And since the snapshot comes out of a
-replay, one that cannot be replayed to the state that the node has is found while the journal that
-would show why is still there: the state hashes of all marks are compared.
+The node continues meanwhile: it is not forked (copying the page tables of a large process takes
+longer than matching may pause) and shares nothing but files. The snapshot results from a replay,
+and the state hashes of all marks are compared. So a node that differs from its own journal is
+detected while that journal still exists.
 
     python -m cluster.snapshots.maker WAL SNAPSHOTS INDEX --service MODULE:CLASS
         --derivations MODULE:FUNCTION --sync FOLDER
 
-prints a SnapshotMade as JSON. FUNCTION returns the derivations by name; each FOLDER of day
-files is synced before the snapshot counts, since nobody makes those files anew once the journal is
+prints a SnapshotMade as JSON. FUNCTION returns the derivations by name; each FOLDER of day files is
+synced before the snapshot counts, because those files cannot be rebuilt once the journal is
 trimmed.
 """
 
@@ -69,7 +69,7 @@ def make_snapshot(
     sync: Sequence[Path],
 ) -> SnapshotMade:
     """Rebuild the state after log entry `index` and write it. Raises JournalError, OSError; after
-    UnsyncedDayFiles the node must not go on."""
+    UnsyncedDayFiles the node must stop."""
     started_s = time.monotonic()
     snapshots = SnapshotStore(disk, snapshots_dir)
     rebuilt = rebuild(service, disk, wal_dir, snapshots, derivations, upto_index=index)
@@ -140,14 +140,14 @@ class MakerProcess:
         return SnapshotMade(**facts)
 
     def stop(self) -> None:
-        """End the process; a snapshot that is not durable yet is forgotten."""
+        """End the process; a snapshot that is not yet durable is discarded."""
         self._stopped = True
         if self._process is not None and self._process.poll() is None:
             self._process.kill()
 
 
 def _give_way() -> None:
-    """Matching goes first, that of other nodes on this machine, too."""
+    """Give priority to matching, including that of other nodes on this machine."""
     os.nice(_NICENESS)
     with contextlib.suppress(OSError):
         # Where Linux shares a processor out by session first, niceness counts within one session
@@ -157,17 +157,17 @@ def _give_way() -> None:
 
 
 def _end_with_parent() -> None:
-    """The node holds the other end of our stdin: when it is gone, a snapshot is nobody's."""
+    """Exit when the node does: it holds the other end of this process's stdin."""
 
     def wait() -> None:
-        os.read(0, 1)  # not sys.stdin, whose lock the end of the interpreter wants
+        os.read(0, 1)  # not sys.stdin, whose lock the interpreter needs at exit
         os._exit(1)
 
     threading.Thread(target=wait, daemon=True).start()
 
 
 def _named(text: str) -> Any:
-    """What MODULE:NAME stands for."""
+    """Import MODULE:NAME."""
     module, _, name = text.partition(":")
     return getattr(importlib.import_module(module), name)
 
@@ -182,7 +182,7 @@ def _main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--sync", type=Path, action="append", default=[])
     options = parser.parse_args(arguments)
     _give_way()
-    gc.disable()  # what a replay makes is needed until the end; looking for garbage is a quarter
+    gc.disable()  # a replay leaves no garbage, and collecting would take a quarter of the time
     with contextlib.suppress(OSError):  # out of memory: let it be this process, not the node
         Path("/proc/self/oom_score_adj").write_text("1000")
     _end_with_parent()

@@ -1,7 +1,7 @@
-"""What a node finds on its disk when it starts: snapshot, journal, and the state they amount to.
+"""Opens a node's disk at its start: snapshot, journal, and the resulting state.
 
-Opening them in the right order, and refusing what does not fit together, is all that happens here;
-a node that received a snapshot starts through the same door as one that was restarted.
+The files are opened in the right order, and refused if they do not fit together. A node that
+received a snapshot starts in the same way as one that was restarted.
 """
 
 from __future__ import annotations
@@ -41,17 +41,15 @@ class NodeFolders:
 
 
 def log_fits_snapshot(log: Journal, *, index: int, term: int, commit_index: int) -> bool:
-    """A9 - A11: whether a log goes on from the snapshot after entry `index` of `term`, as it is.
+    """A9 - A11: whether a log continues the snapshot after entry `index` of `term`.
 
-    False: it does not, and all that it holds is either in the snapshot or was never committed, so
-    it begins anew with that entry. Story: (1) a follower takes a snapshot after entry 50 and
-    crashes; (2) its journal still ends at 30; (3) it starts with state 50 and log 30, and appends
-    31 as sent by an old leader: from then on index and state mean different things. But a log that
-    holds entry 50 keeps what follows it: 51 was acknowledged, and may be committed by that.
+    If not, each of its entries is in the snapshot or was never committed, so the log restarts at
+    that entry. Story: (1) a follower receives a snapshot after entry 50 and crashes; (2) its
+    journal still ends at 30; (3) it starts with state 50 and log 30, and appends an old leader's
+    31: index and state no longer correspond. But a log that holds entry 50 keeps the later entries:
+    51 was acknowledged and may be committed.
 
-    Raises ValueError when there is a gap, or when they contradict each other about what is
-    committed.
-    """
+    Raises ValueError if there is a gap, or if the two disagree on a committed entry."""
     known_term = log.term_at(index)
     if known_term == term:
         return True
@@ -62,15 +60,15 @@ def log_fits_snapshot(log: Journal, *, index: int, term: int, commit_index: int)
         )
     if known_term is None and log.first_index <= log.last_index and index < log.first_index:
         raise ValueError(
-            f"A9: the snapshot is of entry {index}, the journal begins with entry "
-            f"{log.first_index}: what lies between is missing"
+            f"A9: the snapshot ends with entry {index}, the journal starts with entry "
+            f"{log.first_index}: the entries between are missing"
         )
     return False
 
 
 class NodeStorage:
-    """Everything opened. `base` is the header of the snapshot that the state comes from, None for
-    an empty start; `replica` is the state after it, and the journal goes on from there."""
+    """The opened storage. `base` is the header of the snapshot from which the state comes, or None;
+    `replica` is the state after it, and the journal continues from there."""
 
     def __init__(
         self,
@@ -98,8 +96,8 @@ class NodeStorage:
             disk.make_directory(folders.snapshots)
             self.snapshots.remove_unfinished()
             self.installed = install_received(disk, folders.incoming, self.snapshots, folders.day)
-            # What is there by name only might be gone after a power loss, when the journal that
-            # begins anew on it is not.
+            # An unsynced name might vanish in a power loss, while the journal that restarts on that
+            # snapshot would not.
             disk.sync_directory(folders.snapshots)
             snapshot = self.snapshots.newest()
             self.base = None if snapshot is None else snapshot.header
@@ -118,7 +116,7 @@ class NodeStorage:
 
     @property
     def base_index(self) -> int:
-        """Log entry after which the state is; 0 for an empty start."""
+        """Log index of the state; 0 for an empty start."""
         return 0 if self.base is None else self.base.log_index
 
     def _check_identity(self, known: Identity, configured: Identity) -> None:
@@ -127,7 +125,7 @@ class NodeStorage:
             raise JournalError(problem)
 
     def _join_journal(self) -> None:
-        """A9 - A11: snapshot and journal must be one story."""
+        """A9 - A11: the journal must continue the snapshot."""
         journal, base = self.journal, self.base
         if base is None:
             if journal.first_index > 1:
@@ -148,7 +146,7 @@ class NodeStorage:
             advice = rebuild_advice(self.folders.wal.parent)
             raise JournalError(f"{self.folders.wal}: {violation}. {advice}") from violation
         if not fits:
-            logger.info("the journal begins anew with entry %d", base.log_index)
+            logger.info("the journal restarts at entry %d", base.log_index)
             journal.rebase(base.entry, base.log_index, base.term)
 
     def close(self) -> None:

@@ -1,5 +1,5 @@
-"""From a node's folder to the state at one place of its log, without the node: what makes snapshots
-and what `exchange replay` shows. Changes nothing; the node may be running."""
+"""Rebuilds the state at one log index from a node's folder, for snapshots and for `exchange
+replay`. Changes nothing; the node may be running."""
 
 from __future__ import annotations
 
@@ -75,8 +75,8 @@ def rebuild(
 
 
 def read_journal(disk: Disk, wal_dir: Path) -> tuple[list[Entry], int]:
-    """(entries, commit index). A node that is writing meanwhile may show us the end of a flush
-    without its beginning, or a file that is gone when it is opened: then look again."""
+    """Return (entries, commit index). While a node is writing, the end of a flush may be visible
+    before its start, or a listed file may be gone: then read again."""
     for attempt in range(1, _READ_ATTEMPTS + 1):
         try:
             replay = recover(disk, wal_dir).replay
@@ -96,7 +96,9 @@ def _restore(
     header = snapshot.header
     for name, derivation in derivations.items():
         if name not in header.derived:
-            raise JournalError(f"{snapshot.path}: holds nothing for {name!r}: made without it")
+            raise JournalError(
+                f"{snapshot.path}: has no data for {name!r}: it was made without that sink"
+            )
         derivation.restore(header.derived[name])
     return restore(service, snapshot), (header.entry, header.log_index, header.term)
 

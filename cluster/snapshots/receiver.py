@@ -29,14 +29,13 @@ from cluster.snapshots.transfer import FETCHING_S, LIST, Background, Message, Se
 from cluster.storage.disk import Disk, DiskFile
 
 _REPEAT_AFTER_S: Final = 0.25
-"""A piece that was asked for and has not come is asked for again after this time."""
+"""A request without an answer is repeated after this time."""
 
 logger = logging.getLogger(__name__)
 
 
 class SnapshotReceiver:
-    """The follower's side. Whatever waits for the disk runs beside the loop; nothing is asked for
-    meanwhile."""
+    """The follower's side. Disk work runs beside the loop, and nothing is requested meanwhile."""
 
     def __init__(
         self,
@@ -62,11 +61,11 @@ class SnapshotReceiver:
         self._source: int | None = None
         self._index = 0
         self._files: list[OfferedFile] = []
-        """What is listed in the offer; empty while the list is not here."""
+        """The files of the offer; empty until the list has arrived."""
         self._whole: dict[str, int] = {}
         """Length of the files that have arrived and are synced, by the name they arrive as."""
         self._number = 0
-        """Which file comes now."""
+        """Number of the current file."""
         self._part: DiskFile | None = None
         self._part_name = ""
         self._offset = 0
@@ -75,27 +74,27 @@ class SnapshotReceiver:
         self._seen_s = float("-inf")
         """When the sender was last heard."""
         self._busy = False
-        """The disk is at work: nothing is asked for until it is done."""
+        """Disk work is running: nothing is requested until it is done."""
         self._closed = False
         self.bytes_received = 0
 
     # --- messages ---
 
     def offered(self, peer_id: int, message: Message, now_s: float) -> None:
-        """Begin, or go on."""
+        """Start or continue a transfer."""
         self._term, self._seen_s = message["term"], now_s
         if self._busy:
             return
         if message["source"] != self._source:
             self._begin(peer_id, message["source"], message["index"])
         elif message["index"] != self._index:
-            self._index, self._files = message["index"], []  # what is here stays, see `listed`
+            self._index, self._files = message["index"], []  # received files stay, see `listed`
             self._ask(peer_id, now_s)
         elif now_s - self._asked_s >= _REPEAT_AFTER_S:
             self._ask(peer_id, now_s)
 
     def listed(self, peer_id: int, message: Message, now_s: float) -> None:
-        """Take the list of files. Raises CodecError for one that no member makes."""
+        """Take the list of files. Raises CodecError for an invalid list."""
         if self._busy or (message["source"], message["index"]) != (self._source, self._index):
             return
         files = [OfferedFile(*file) for file in message["files"]]
@@ -133,7 +132,7 @@ class SnapshotReceiver:
             return
         data, file = message["data"], self._files[self._number]
         if crc32c(data) != message["crc"] or not 0 < len(data) <= file.size - self._offset:
-            logger.warning("a piece of the snapshot arrived damaged; it is asked for again")
+            logger.warning("a piece of the snapshot arrived damaged; requesting it again")
             return
         assert self._part is not None
         self._part.write_at(self._offset, data)
@@ -145,7 +144,7 @@ class SnapshotReceiver:
             self._ask(peer_id, now_s)
 
     def abandon(self) -> None:
-        """Nothing is being fetched any more: give the space back."""
+        """End the transfer and free its space."""
         if self._busy:
             return
         self._drop_part()
@@ -158,12 +157,12 @@ class SnapshotReceiver:
         self._run(clear, lambda: None)
 
     def abandon_if_idle(self, now_s: float) -> None:
-        """The same, unless something was asked for a moment ago."""
+        """Abandon the transfer unless it was active a moment ago."""
         if now_s - max(self._asked_s, self._seen_s) > FETCHING_S:
             self.abandon()
 
     def close(self) -> None:
-        """Stop; what is whole is kept for the next time."""
+        """Stop. Complete files are kept for the next transfer."""
         self._busy = self._closed = True
         if self._part is not None:
             self._part.close()
@@ -172,8 +171,7 @@ class SnapshotReceiver:
     # --- inside ---
 
     def _run(self, work: Callable[[], None], then: Callable[[], None]) -> None:
-        """Do something with the disk beside the loop, then go on. Whatever is raised stops the
-        node."""
+        """Run disk work beside the loop, then continue. An exception stops the node."""
         self._busy = True
 
         def done(_: None, error: BaseException | None) -> None:
@@ -187,7 +185,8 @@ class SnapshotReceiver:
         self._background(work, done)
 
     def _begin(self, peer_id: int, source: int, index: int) -> None:
-        """Another source than before; whole files of the same one from before a restart stay."""
+        """Switch to a new source. Complete files from that source, received before a restart,
+        stay."""
         self._drop_part()
         self._source, self._index, self._files = source, index, []
         self._whole = {}
@@ -203,7 +202,7 @@ class SnapshotReceiver:
                     self._disk.remove(self._directory / name)
                 elif "@" in name:
                     arrived[name] = self._disk.file_size(self._directory / name)
-            # before the note says that what is here is of this source
+            # before the note attributes the files to this source
             self._disk.sync_directory(self._directory)
             if not known:
                 write_synced(self._disk, self._directory / NOTE, note)
@@ -227,7 +226,7 @@ class SnapshotReceiver:
         self._send(peer_id, {"type": "snapshot_request", "term": self._term} | place)
 
     def _next_file(self, peer_id: int) -> None:
-        """Go on with the first file that is not whole; when all are, let them count."""
+        """Continue with the first incomplete file; when all are complete, write the marker."""
         for number, file in enumerate(self._files):
             if self._whole.get(file.arrives_as) != file.size:
                 self._number = number
@@ -252,8 +251,8 @@ class SnapshotReceiver:
         self._run(complete, then)
 
     def _open_part(self, file: OfferedFile) -> None:
-        """A file that has grown since it was whole goes on where it ended. Under another name: what
-        is unsynced must never be taken for whole."""
+        """A complete file that has grown at the source continues where it ended. It is renamed
+        first, so that unsynced data never counts as complete."""
         if self._part is not None and self._part_name == file.arrives_as:
             return
         self._drop_part()
@@ -269,7 +268,7 @@ class SnapshotReceiver:
         self._part_name, self._offset = file.arrives_as, begun
 
     def _end_of_file(self, peer_id: int, file: OfferedFile) -> None:
-        """Sync it, check it if it is the snapshot, and let it be whole."""
+        """Sync the file, check it if it is the snapshot, and mark it complete."""
         part, self._part = self._part, None
         index = self._index
         refusal: list[SnapshotError] = []

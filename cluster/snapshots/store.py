@@ -1,4 +1,4 @@
-"""Snapshots on disk: the state of the service after one log entry, checked before it is believed.
+"""Snapshots on disk: the state of the service after one log entry, checked at every read.
 
     file    magic 8s | format version u32 | header frame | frames of the state ... | end
     frame   length u32 | crc32c u32 (over the msgpack) | msgpack
@@ -6,9 +6,9 @@
 
 All integers are little-endian. The header is a SnapshotHeader as a msgpack array; the frames after
 it are the parts of cluster.replica.Replica.snapshot_parts. A file is written under a temporary
-name, synced, renamed, and the folder synced: a name that ends in `.snapshot` was whole once. It is
-hashed all the same whenever it is read. Two good ones are kept, in case the newer one is damaged
-later; one that is found damaged is put aside under the name `.damaged`.
+name, synced, renamed, and the folder synced: a name that ends in `.snapshot` was once complete. Two
+good ones are kept, in case the newer one is damaged later; one that is found damaged is set aside
+under the name `.damaged`.
 """
 
 from __future__ import annotations
@@ -47,17 +47,17 @@ logger = logging.getLogger(__name__)
 
 
 class SnapshotError(JournalError):
-    """A snapshot that cannot be used: which file, what is wrong with it, and what to do."""
+    """A snapshot cannot be used; the text gives the file, the fault and the remedy."""
 
 
 class DamagedSnapshot(SnapshotError):
-    """Its bytes are not what was written: it is of no use to anybody."""
+    """The file's bytes differ from those that were written."""
 
 
 class SnapshotHeader(NamedTuple):
-    """What a snapshot stands for: the state after log entry `log_index` of `term`, `entry`.
+    """Describes the state after log entry `log_index` of `term`, `entry`.
 
-    The next event has the number `next_event_seq`. `derived` holds what each sink needs to go on
+    The next event has the number `next_event_seq`. `derived` holds what each sink needs to continue
     (cluster.interface.Derivation.snapshot), by the sink's name. `state_hash` is that of the state.
     """
 
@@ -116,13 +116,13 @@ def encode_snapshot(header: SnapshotHeader, parts: Iterable[Any]) -> Iterator[by
 def decode_snapshot(data: bytes, path: Path) -> Snapshot:
     """Check a snapshot file's bytes and open it. Raises SnapshotError."""
     if len(data) < _PREFIX.size + len(_END) + _HASH_BYTES:
-        raise _damaged(path, f"{len(data)} bytes are too few")
+        raise _damaged(path, f"{len(data)} bytes are too few for a snapshot")
     magic, version = _PREFIX.unpack_from(data)
     if magic != MAGIC:
         raise _damaged(path, f"begins with {magic!r} instead of {MAGIC!r}")
     body = memoryview(data)[:-_HASH_BYTES]
     if hashlib.sha256(body).digest() != data[-_HASH_BYTES:]:
-        raise _damaged(path, "sha256 is not the one at its end")
+        raise _damaged(path, "sha256 does not match")
     if version != FORMAT_VERSION:
         raise SnapshotError(
             f"{path}: format version {version}, this program reads {FORMAT_VERSION}: "
@@ -178,7 +178,7 @@ class SnapshotStore:
         """Log indexes of the snapshots in the folder, oldest first; none of them checked."""
         try:
             names = self._disk.list_directory(self.directory)
-        except FileNotFoundError:  # nobody has written one yet
+        except FileNotFoundError:  # no snapshot was written yet
             return []
         found = (snapshot_index(name) for name in names)
         return sorted(index for index in found if index is not None)
@@ -193,7 +193,7 @@ class SnapshotStore:
         return self.directory / snapshot_name(index)
 
     def write(self, header: SnapshotHeader, parts: Iterable[Any]) -> int:
-        """Write a snapshot so that it counts or is not there; returns its size in bytes."""
+        """Write a snapshot atomically and durably; return its size in bytes."""
         path = self.path(header.log_index)
         temporary = path.with_suffix(TEMPORARY_SUFFIX)
         file = self._disk.create(temporary)
@@ -205,7 +205,7 @@ class SnapshotStore:
                 # Piece by piece: the journal's syncs wait behind all that the disk has to write.
                 file.sync_data()
         except OSError:
-            # A full disk: the journal must not be the next that finds it full.
+            # The disk is full: free the space for the journal.
             with contextlib.suppress(OSError):
                 self._disk.remove(temporary)
             raise
@@ -217,8 +217,8 @@ class SnapshotStore:
         return size
 
     def prune(self) -> list[int]:
-        """Keep the newest two that are good, and return their log entries, older first; remove
-        older ones and what was left half-written. Reads them whole: not for the event loop."""
+        """Keep the two newest good snapshots and return their log indexes, older first. Remove
+        older and unfinished ones. Reads whole files, so do not call it on the event loop."""
         self.remove_unfinished()
         good: list[int] = []
         for index in reversed(self.indexes()):
@@ -229,18 +229,18 @@ class SnapshotStore:
         return good
 
     def remove_unfinished(self) -> None:
-        """Remove what was left half-written."""
+        """Remove unfinished files."""
         for name in self._disk.list_directory(self.directory):
             if name.endswith(TEMPORARY_SUFFIX):
                 self._disk.remove(self.directory / name)
 
     def is_good(self, index: int) -> bool:
-        """Check a snapshot; one that is damaged is put aside, where it counts no more. One of a
-        newer program, or one that cannot be read just now, is neither good nor damaged."""
+        """Check a snapshot, and set it aside if it is damaged. One from a newer program, or one
+        that cannot be read at the moment, is neither good nor damaged."""
         try:
             self.load(index)
         except DamagedSnapshot as error:
-            logger.error("%s; it is put aside", error)
+            logger.error("%s; the file is set aside", error)
             self.put_aside(index)
         except FileNotFoundError:  # pruned meanwhile
             pass
@@ -251,7 +251,7 @@ class SnapshotStore:
         return False
 
     def put_aside(self, index: int) -> None:
-        """Let a damaged snapshot count no more; the last one is kept for an inquiry."""
+        """Set a damaged snapshot aside. The latest one is kept for analysis."""
         path = self.path(index)
         for name in self._disk.list_directory(self.directory):
             if name.endswith(DAMAGED_SUFFIX):
@@ -264,7 +264,7 @@ class SnapshotStore:
         path = self.path(index)
         snapshot = decode_snapshot(self._disk.read(path), path)
         if snapshot.header.log_index != index:
-            raise _damaged(path, f"it is of log entry {snapshot.header.log_index}")
+            raise _damaged(path, f"it belongs to log entry {snapshot.header.log_index}")
         return snapshot
 
     def header(self, index: int) -> SnapshotHeader:
@@ -286,9 +286,9 @@ class SnapshotStore:
         """The newest good snapshot, None if there is none at all; with `upto_event_seq` the newest
         that holds no later event.
 
-        One that is damaged is passed over with an error in the log, as long as an older one is
-        good: the journal reaches back to it. Raises SnapshotError when all are damaged, or when
-        one is of a newer program."""
+        A damaged one is skipped with an error in the log, as long as an older one is good: the
+        journal reaches back to it. Raises SnapshotError when all are damaged, or when one is of a
+        newer program."""
         failure: DamagedSnapshot | None = None
         passed_over = False
         for index in reversed(self.indexes()):
@@ -296,7 +296,7 @@ class SnapshotStore:
                 snapshot = self.load(index)
             except DamagedSnapshot as error:
                 failure = error
-                logger.error("%s; the one before it is taken", error)
+                logger.error("%s; using the previous snapshot", error)
                 continue
             if upto_event_seq is None or snapshot.header.next_event_seq - 1 <= upto_event_seq:
                 return snapshot

@@ -1,23 +1,23 @@
 """A snapshot from the leader to a follower whose next entry the leader no longer has.
 
-Beside pysyncobj, over the same connections, pulled by the follower in small pieces, so that neither
-heartbeats nor trading wait for it:
+The transfer bypasses pysyncobj and uses the same connections. The follower pulls small pieces, so
+that neither heartbeats nor trading wait for it:
 
     leader -> follower   snapshot_offer    in the place of heartbeats: which snapshot there is
     follower -> leader   snapshot_request  for the list of files, then for piece after piece
     leader -> follower   snapshot_files    the list
     leader -> follower   snapshot_chunk    a piece, with its checksum
 
-What is sent are files as they are on the leader's disk: the day files (events, market data), which
-otherwise only a replay from the start of the day could make, and the snapshot, which comes last.
-They arrive in the folder `incoming`. When all are there, synced, and the snapshot's hash is right,
-a marker makes them count; the node then closes, puts them in place and starts on them, the same way
-as after any restart. A crash at any moment leaves either the old files or all of the new ones.
+The leader sends files as they are on its disk: the day files (events, market data), which otherwise
+only a replay from the start of the day could make, and the snapshot, which comes last. They arrive
+in the folder `incoming`. When all are there, synced, and the snapshot's hash is right, a marker
+makes them valid; the node then closes, puts them in place and starts on them, the same way as after
+any restart. A crash at any moment leaves either the old files or all of the new ones.
 
-An offer names its source: one life of one node, whose day files only grow. As long as the source is
-the same, what has arrived is kept: a broken connection costs the piece under way, a restart of the
+An offer names its source: one run of one node, whose day files only grow. As long as the source is
+the same, received data is kept: a broken connection costs the piece under way, a restart of the
 follower the file under way, and a newer snapshot only the older one. Files of two sources are never
-mixed, since their blocks need not begin at the same numbers.
+mixed, since their blocks need not start at the same numbers.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ DEFAULT_CHUNK_BYTES: Final = 256 << 10
 LIST: Final = -1
 """File number in a request for the list."""
 FETCHING_S: Final = 5.0
-"""A peer that has asked for nothing for so long is not fetching any more."""
+"""A peer that has requested nothing for this long has stopped fetching."""
 
 logger = logging.getLogger(__name__)
 
@@ -57,7 +57,7 @@ class Background(Protocol):
 
 
 def _at_once(work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-    """Not beside the loop: where a disk never lets anybody wait."""
+    """Run the work at once: for disks that never block."""
     try:
         result = work()
     except Exception as error:
@@ -90,9 +90,9 @@ class SnapshotSender:
         on_missing: Callable[[], None] = lambda: None,
     ) -> None:
         """`day_files()` lists the day files as they are now, by folder name. `source` names this
-        life of this node; None draws a name. `background(work, done)` runs what waits for the
-        disk beside the loop. `first_index()` is the first entry that the journal
-        still has: an older snapshot is of no use. `on_missing()`: there is no snapshot to offer."""
+        run of the node; None picks a random name. `background(work, done)` runs disk work beside
+        the loop. `first_index()` is the first entry that the journal still has: an older snapshot
+        is of no use. `on_missing()`: there is no snapshot to offer."""
         self._disk = disk
         self._snapshots = snapshots
         self._day_files = day_files
@@ -111,8 +111,8 @@ class SnapshotSender:
         self._requested_s = float("-inf")
 
     def offer(self, peer_id: int, term: int) -> None:
-        """Tell a peer what it should fetch. What is wrong with our files must not stop a leader:
-        it is logged, and the peer waits for another leader, or for the next snapshot."""
+        """Offer a snapshot to a peer. A fault in the files must not stop a leader: it is logged,
+        and the peer waits for another leader or the next snapshot."""
         try:
             newest = self._newest_good()
         except OSError as error:
@@ -121,7 +121,7 @@ class SnapshotSender:
         if newest is None:
             self._complain(
                 f"node {peer_id} needs a snapshot and {self._snapshots.directory} has none that "
-                "the journal goes on from; one is taken now"
+                "the journal continues; taking one now"
             )
             self._on_missing()
             return
@@ -139,7 +139,7 @@ class SnapshotSender:
         )
 
     def _complain(self, text: str) -> None:
-        """Once: an offer is due with every heartbeat."""
+        """Log a problem only once: an offer is due with every heartbeat."""
         if text != self._complaint:
             self._complaint = text
             logger.error("%s", text)
@@ -155,14 +155,14 @@ class SnapshotSender:
             try:
                 self._newest = (index, self._snapshots.header(index).term)
             except DamagedSnapshot as error:
-                logger.error("%s; it is put aside", error)
+                logger.error("%s; the file is set aside", error)
                 self._snapshots.put_aside(index)
             else:
                 return self._newest
         return None
 
     def requested(self, peer_id: int, message: Message, now_s: float) -> None:
-        """Send the list, or a piece. What cannot be read is offered anew."""
+        """Send the list, or a piece. What cannot be read is offered again."""
         if message["source"] != self._source:
             return
         self._requested_s = now_s
@@ -172,8 +172,8 @@ class SnapshotSender:
             self._send_list(peer_id, message["index"])
 
     def _send_list(self, peer_id: int, index: int) -> None:
-        """There is one list of each snapshot, and it stays: files grow meanwhile, messages come
-        late, and of two lists the peer might go by the one and we by the other."""
+        """Each snapshot has one fixed list. Files grow and messages come late, so with two lists
+        the peer might use one and the leader the other."""
         try:
             kept = self._snapshots.indexes()
             self._lists = {at: files for at, files in self._lists.items() if at in kept}
@@ -207,12 +207,12 @@ class SnapshotSender:
         return _Offer(files, paths)
 
     def _send_piece(self, peer_id: int, message: Message) -> None:
-        """Read it beside the loop: files of hours ago may be on the disk only."""
+        """Read beside the loop: older files may not be cached."""
         if peer_id in self._reading:
             return
         offer = self._lists.get(message["index"])
         if offer is None:
-            # The peer goes by a list that is gone here, and would ask for ever.
+            # The peer uses a list that no longer exists here, and would ask for ever.
             self._send_list(peer_id, message["index"])
             return
         number, offset = message["file"], message["offset"]
@@ -243,12 +243,12 @@ class SnapshotSender:
         self._background(read, done)
 
     def _become_another_source(self, peer_id: int, error: BaseException | None) -> None:
-        """The oldest file of a day may go at any time, and all that follow it in the list have
-        other numbers then. Peers begin anew: what they have is of the source that we were."""
-        logger.warning("the snapshot for node %d is offered anew: %s", peer_id, error)
+        """The oldest day file may be removed at any time, which renumbers the list. With a new
+        source name, peers start the transfer again."""
+        logger.warning("the snapshot for node %d is offered again: %s", peer_id, error)
         self._lists.clear()
         self._source = secrets.randbits(63)
 
     def is_busy(self, now_s: float) -> bool:
-        """Whether a peer is fetching: a new snapshot would take the one that it fetches away."""
+        """Whether a peer is fetching a snapshot, which a new one would remove."""
         return now_s - self._requested_s < FETCHING_S

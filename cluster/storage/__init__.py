@@ -1,1 +1,1 @@
-"""What a node writes to its disk: journal, events, and the calls for it."""
+"""A node's files: journal, events, and the disk interface."""

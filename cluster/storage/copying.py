@@ -12,7 +12,7 @@ _PIECE_BYTES: Final = 1 << 20
 
 
 class Copied(NamedTuple):
-    """What a copy holds."""
+    """Description of a finished copy."""
 
     size: int
     sha256: str
@@ -21,11 +21,11 @@ class Copied(NamedTuple):
 def copy_file(
     disk: Disk, source: Path, target: Path, *, size: int | None = None, begin: bytes = b""
 ) -> Copied:
-    """Copy the first `size` bytes of a file, None: all that it has now, and sync the copy; `begin`
-    takes the place of the first bytes. The source may grow, or lose its name, meanwhile.
+    """Copy the first `size` bytes of a file (None: its current size) and sync the copy. `begin`
+    replaces the first bytes. The source may grow or be removed meanwhile.
 
-    The disk gets each piece at once: a journal's sync would wait for all that has gathered. Raises
-    OSError."""
+    Each piece is written back at once, because a journal's sync would wait for all accumulated
+    data. Raises OSError."""
     digest = hashlib.sha256()
     with source.open("rb") as reader:
         left = reader.seek(0, 2) if size is None else size

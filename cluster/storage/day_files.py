@@ -1,4 +1,4 @@
-"""Numbered items of the day in a row of files: appended as they come, cut back at a restart.
+"""Numbered items of the day in a sequence of files: appended as they come, cut back at a restart.
 
 Events and ITCH messages follow from the log, but a node that starts from a snapshot does not see
 all of the log again, so what it has written must outlive it. A snapshot says which item comes next;
@@ -15,11 +15,11 @@ Two rules make this safe without a sync on the hot path and without overwriting 
 
 * A file replaces what the files before it hold from its own first item on. A restart cuts off whole
   blocks only and begins a new file; the superfluous end of the last block does not count.
-* Whoever makes a snapshot syncs the files first (`sync_files`, in another process). So below the
-  item that a snapshot names they are as good as synced, and above it nobody needs them.
+* The process that makes a snapshot syncs the files first (`sync_files`). So they are durable below
+  the item that a snapshot names, and not needed above it.
 
-For the same reason a full disk stops nobody: blocks wait in memory until there is room. Only what
-needs whole files, a snapshot, has to wait with them.
+For the same reason a full disk does not stop trading: blocks wait in memory until there is room.
+Only a snapshot, which needs complete files, waits with them.
 
 A file that is not the last is never changed, and the last one only grows; copied as they are they
 are the files of another node.
@@ -49,18 +49,17 @@ FORMAT_VERSION: Final = 2
 SEGMENT_BYTES: Final = 64 << 20
 MAX_BYTES: Final = 16 << 30
 BLOCK_BYTES: Final = 64 << 10
-"""What a store gathers for one write. Writes happen on the event loop: this much is copied into the
-kernel's memory within some 50 us, about what handing it to a thread and hearing back would cost.
-Items in memory but in no file are lost in a crash, which is all right: see above."""
+"""Size of one write. Writes happen on the event loop: copying this much to the kernel takes about
+50 us, like a round trip to a thread. Items that are only in memory are lost in a crash and rebuilt
+from the journal."""
 WRITE_BACK_BYTES: Final = 1 << 20
-"""The disk gets what was written in pieces of this size, as it comes: whoever syncs the whole
-machine, or the system itself when enough has gathered, would hold up the journal's syncs for half a
-second."""
+"""Written data is handed to the disk in pieces of this size. Otherwise a sync of the whole machine,
+or the kernel's own write-back, would delay the journal's syncs by half a second."""
 WAITING_BYTES_MAX: Final = 64 << 20
-"""How much waits for a full disk; as much as a new file of the journal, for which a node cannot
-wait."""
+"""Limit for blocks that wait for a full disk: the size of a new journal file, for which a node
+cannot wait."""
 _PAGE_BYTES: Final = 4_096
-"""Whole ones only: the next write would have to wait for one that is on its way."""
+"""Only whole pages are written back: the next write would wait for a page in transit."""
 
 _HEADER = struct.Struct("<8sIQ16sI")
 HEADER_BYTES: Final = _HEADER.size
@@ -79,17 +78,15 @@ class DayFileError(ValueError):
 
 
 class ForeignDayFile(DayFileError, JournalError):
-    """What a newer program wrote, or was written under another label, is sound, and must not be
-    thrown away."""
+    """A file from a newer program, or with another label. It is intact and must not be removed."""
 
 
 class UnsyncedDayFiles(JournalError):
-    """A sync failed: what the files have got since the last snapshot may not be on the disk."""
+    """A sync failed: data written since the last snapshot may not be on the disk."""
 
 
 class FileKind(NamedTuple):
-    """How files of one kind are told from others: first bytes of the content, both ends of the
-    name."""
+    """Identifies one kind of file: its first bytes, and the prefix and suffix of its name."""
 
     magic: bytes
     prefix: str
@@ -115,7 +112,7 @@ class Block(NamedTuple):
 
 
 class Readable(Protocol):
-    """As much of cluster.storage.disk.DiskFile as reading takes."""
+    """The part of cluster.storage.disk.DiskFile that reading needs."""
 
     def read_at(self, offset: int, size: int) -> bytes: ...
 
@@ -141,10 +138,10 @@ class _Segment:
 class DayFiles:
     """The files of one kind in one folder. One thread only; every method may raise OSError.
 
-    Opening drops everything from item `resume_at` on (1: everything there is) and keeps what leads
-    up to it without a gap; a warning tells what of it is damaged or missing. Raises ForeignDayFile,
-    and changes nothing, for files to go on from that have another `label` (at most 16 bytes).
-    Beyond `max_bytes` in all, the oldest files are removed.
+    Opening drops everything from item `resume_at` on (1: everything there is) and keeps the files
+    that lead up to it without a gap; a warning names damaged or missing ones. Raises
+    ForeignDayFile, and changes nothing, if the files to continue have another `label` (at most 16
+    bytes). Beyond `max_bytes` in all, the oldest files are removed.
     """
 
     def __init__(
@@ -167,9 +164,9 @@ class DayFiles:
         self._max_bytes = max_bytes
         self._writing: DiskFile | None = None
         self._handed_over = 0
-        """Up to here the disk has been given what is in that file."""
+        """Offset up to which the current file was handed to the disk."""
         self._waiting: deque[Block] = deque()
-        """What found the disk full, in order."""
+        """Blocks that found the disk full, in order."""
         self._reading: tuple[_Segment, DiskFile] | None = None
         self.next_number = resume_at
         """Number of the next item to be appended."""
@@ -195,8 +192,8 @@ class DayFiles:
         self.next_number = number
 
     def append(self, first: int, count: int, payload: bytes) -> None:
-        """Write the next `count` items, as one block. A full disk gets it later; raises NoSpace
-        when too much waits for that."""
+        """Write the next `count` items as one block. If the disk is full the block waits; raises
+        NoSpace when too much waits."""
         assert first == self.next_number, f"item {first} was appended, {self.next_number} is next"
         if not self._waiting or self._catch_up():
             try:
@@ -204,7 +201,7 @@ class DayFiles:
             except OSError as error:
                 if not is_full(error):
                     raise
-                logger.error("%s: %s; trading goes on", self._directory, error)
+                logger.error("%s: %s; trading continues", self._directory, error)
                 self._waiting.append(Block(first, first + count, payload))
         else:
             size = len(payload) + sum(len(block.payload) for block in self._waiting)
@@ -214,7 +211,7 @@ class DayFiles:
         self.next_number = first + count
 
     def _catch_up(self) -> bool:
-        """Write what waits for the disk; returns whether nothing is left."""
+        """Write the waiting blocks; return whether none is left."""
         while self._waiting:
             first, end, payload = self._waiting[0]
             try:
@@ -224,7 +221,7 @@ class DayFiles:
                     raise
                 return False
             self._waiting.popleft()
-        logger.info("%s: the disk has room again, and all that waited for it", self._directory)
+        logger.info("%s: the disk has room again; all waiting data is written", self._directory)
         return True
 
     def _no_space(self) -> NoSpace:
@@ -295,7 +292,7 @@ class DayFiles:
             self._reading = None
 
     def _begin_segment(self, first: int) -> None:
-        """Go on in a new file; remove old ones if they are too much."""
+        """Continue in a new file, and remove the oldest files beyond the limit."""
         if self._writing is not None:
             self._writing.close()
             self._writing = None
@@ -345,7 +342,7 @@ class DayFiles:
             if len(problems) > _PROBLEMS_TOLD:
                 why += f"; and {len(problems) - _PROBLEMS_TOLD} more"
             logger.warning(
-                "%s: the oldest item here is %d now; what cannot be used is removed: %s",
+                "%s: the oldest item is now %d; unusable files are removed: %s",
                 self._directory,
                 end,
                 why,
@@ -375,27 +372,27 @@ class DayFiles:
 
 
 def is_day_file(name: str) -> bool:
-    """Whether a file in a folder of day files may be one, of whatever kind. All else is not ours,
-    and is neither synced nor removed."""
+    """Whether a name is that of a day file of any kind. Other files are neither synced nor
+    removed."""
     return _ANY_KIND.fullmatch(name) is not None
 
 
 def sync_files(disk: Disk, directory: Path) -> None:
-    """Make everything that was written to the files of a folder so far survive a power loss.
+    """Make all data written to the files of a folder durable. Runs in the snapshot's process.
 
-    For another process than the one that writes. Raises UnsyncedDayFiles, which must stop the node.
-    Story: (1) a sync fails; (2) the next snapshot syncs the files again, and is told that all is
-    well (cluster/storage/disk.py); (3) the journal is trimmed; (4) the power goes, and what nobody
-    can make anew is gone. A node that starts begins new files at its last snapshot."""
+    Raises UnsyncedDayFiles, which must stop the node. Story: (1) a sync fails; (2) the next
+    snapshot syncs the files again, and that sync succeeds (cluster/storage/disk.py); (3) the
+    journal is trimmed; (4) the power fails, and data that cannot be rebuilt is lost. A restarted
+    node starts new files at its last snapshot."""
     try:
         for name in filter(is_day_file, disk.list_directory(directory)):
             _sync_file(disk, directory / name)
         disk.sync_directory(directory)
     except OSError as error:
         raise UnsyncedDayFiles(
-            f"{directory}: a sync failed ({error}): what was written last may not be on the disk. "
-            "The other nodes go on. Look at the disk (dmesg, SMART). Replace it, or start this "
-            "node again: it makes anew what came after its last snapshot"
+            f"{directory}: a sync failed ({error}): the last writes may not be on the disk. "
+            "The other nodes continue. Check the disk (dmesg, SMART). Replace it, or start this "
+            "node again: it rebuilds the data after its last snapshot"
         ) from error
 
 
@@ -432,7 +429,7 @@ def stored_label(kind: FileKind, directory: Path) -> bytes | None:
 
 def files_before(kind: FileKind, disk: Disk, directory: Path, number: int) -> list[tuple[str, int]]:
     """Name and length of the files that hold the items before `number`, oldest first; of each as
-    much as these items take. Their writer may go on meanwhile.
+    much as these items take. Their writer may continue meanwhile.
 
     Raises DayFileError when one is damaged or does not reach that far, OSError."""
     firsts = [kind.first(name) for name in disk.list_directory(directory)]

@@ -1,18 +1,18 @@
-"""The few calls that are made to a disk, behind a seam that a simulation can replace.
+"""The disk operations of a node, behind an interface that the simulation replaces.
 
-What journal, snapshots and day files rely on, and a simulated disk must honour:
+Journal, snapshots and day files rely on these rules, and a simulated disk must follow them:
 
-* after `sync_data` returns, every earlier `write_at` to that file survives a power loss;
-* after `sync_directory` returns, every earlier create, rename and remove in it survives;
-* before that, each written sector may be there or not, in any order, whole or torn;
-* bytes that were synced stay as they are when a later write to the same sector is torn;
-* a failed sync is final for its file: what was written since the last good one may be lost for
-  ever, and so may what is written after it, even if later syncs succeed. Until the power goes it
-  can be read all the same, by other processes too. So nobody goes on with a file whose sync may
-  have failed: what can be read is written to a new one.
+* After `sync_data` returns, every earlier `write_at` to that file survives a power loss.
+* After `sync_directory` returns, every earlier create, rename and remove in it survives.
+* Before that, each written sector may be present or not, in any order, whole or torn.
+* Synced bytes stay intact when a later write to the same sector is torn.
+* A failed sync is final for its file: data written since the last good sync may be lost, and so may
+  later data, even if later syncs succeed. Until the power fails it can still be read, by other
+  processes too. So a file whose sync may have failed is never continued: its readable content is
+  written to a new file.
 
-That is what Linux does: pages that could not be written count as clean, and stay in memory. On ext4
-(6.18) a later write to such a page of a reserved file is lost as well, though its sync returns.
+Linux behaves this way: pages that could not be written count as clean and stay in memory. On ext4
+(6.18) a later write to such a page of a reserved file is lost as well, although its sync returns.
 """
 
 from __future__ import annotations
@@ -37,18 +37,18 @@ _AT_FDCWD: Final = -100
 _STATX_BTIME: Final = 0x800
 _STATX_BYTES: Final = 256
 _STATX_BTIME_AT: Final = 80
-"""Where the time of birth stands in what statx fills in."""
+"""Offset of the birth time in the result of statx."""
 _CANNOT: Final = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
-"""What a file system says to a call that it does not have."""
+"""Errors of a file system that does not support a call."""
 _WRITE_BACKS_MAX: Final = 64
 
 
 class NoSpace(OSError):
-    """The disk is full; what was to be written is kept in memory."""
+    """The disk is full; the unwritten data is kept in memory."""
 
 
 def is_full(error: OSError) -> bool:
-    """Whether a disk had no room: it may have some again."""
+    """Whether an error means that the disk is full, which may be temporary."""
     return error.errno in (errno.ENOSPC, errno.EDQUOT)
 
 
@@ -62,9 +62,8 @@ class DiskFile(Protocol):
         """Return when everything written so far would survive a power loss (fdatasync)."""
 
     def write_back(self, offset: int, size: int) -> None:
-        """Let the disk have what was written in this range, and wait for it, as far as the system
-        can. Promises nothing, but leaves less for `sync_data`: for other files' syncs to wait for.
-        """
+        """Write this range to the disk and wait, as far as the system supports it. Guarantees
+        nothing, but shortens `sync_data`, for which the syncs of other files wait."""
 
     def begin_write_back(self, offset: int, size: int) -> None:
         """The same without waiting for it, and without an error: `sync_data` reports that."""
@@ -80,14 +79,14 @@ class DiskFile(Protocol):
         as far as the file system can."""
 
     def close(self) -> None:
-        """Give the file back. Does not sync."""
+        """Close the file. Does not sync."""
 
 
 class DirectoryLock(Protocol):
     """A lock that is held until it is released, or until the process is gone."""
 
     def release(self) -> None:
-        """Let others have the directory."""
+        """Release the lock."""
 
 
 class Disk(Protocol):
@@ -97,7 +96,8 @@ class Disk(Protocol):
         """Make the directory and its parents, durably; it may exist already."""
 
     def list_directory(self, path: Path) -> list[str]:
-        """Names of the files in the directory, sorted. Folders in it are not ours (lost+found)."""
+        """Return the sorted names of the files in the directory, without folders such as
+        lost+found."""
 
     def read(self, path: Path) -> bytes:
         """The whole file."""
@@ -106,11 +106,10 @@ class Disk(Protocol):
         """Length of a file in bytes."""
 
     def free_bytes(self, path: Path) -> int:
-        """How much can still be written where this directory is."""
+        """Return the free space of the directory's file system."""
 
     def birthmark(self, path: Path) -> bytes:
-        """What tells this file from every copy of it, for as long as it exists; a rename leaves it.
-        8 bytes."""
+        """Return 8 bytes that distinguish this file from every copy of it. A rename keeps them."""
 
     def create(self, path: Path) -> DiskFile:
         """A new empty file, or an old one emptied, for writing."""
@@ -132,8 +131,8 @@ class Disk(Protocol):
 
 
 def _born_ns(path: Path) -> int | None:
-    """When a file was made, in ns since the epoch; None where nobody knows. What Linux has, and
-    Python's os has not."""
+    """Return a file's birth time in ns since the epoch, or None if unknown. Python's os module
+    lacks statx."""
     if not hasattr(_libc, "statx"):
         return None
     found = ctypes.create_string_buffer(_STATX_BYTES)
@@ -146,7 +145,7 @@ def _born_ns(path: Path) -> int | None:
 
 
 def _sync_file_range(descriptor: int, offset: int, size: int, flags: int) -> int:
-    """What Linux has, and Python's os has not. Returns errno, 0 when all is well."""
+    """Call sync_file_range, which Python's os module lacks. Returns errno, or 0."""
     if sys.platform != "linux":
         return 0
     place = ctypes.c_int64(offset), ctypes.c_int64(size)
@@ -154,10 +153,11 @@ def _sync_file_range(descriptor: int, offset: int, size: int, flags: int) -> int
 
 
 class _WriteBacks:
-    """The thread that gives the disk what was written to any file of this process.
+    """The thread that starts the write-back of all files of this process.
 
-    While the disk does not keep up, requests beyond _WRITE_BACKS_MAX are dropped: the system writes
-    those pages when it sees fit."""
+    While the disk is behind, requests beyond _WRITE_BACKS_MAX are dropped: the kernel writes those
+    pages later.
+    """
 
     def __init__(self) -> None:
         self._requests: queue.Queue[tuple[int, int, int]] = queue.Queue(_WRITE_BACKS_MAX)
@@ -221,7 +221,7 @@ class RealDiskFile:
             os.fdatasync(self._descriptor)
 
     def write_back(self, offset: int, size: int) -> None:
-        """sync_file_range. An error is told once only, so it must not be lost here."""
+        """sync_file_range. An error is reported only once, so it must not be lost here."""
         self._sync_file_range(offset, size, _WRITE_AND_WAIT)
 
     def begin_write_back(self, offset: int, size: int) -> None:
@@ -230,7 +230,7 @@ class RealDiskFile:
         _write_backs.add(self._descriptor, offset, size)
 
     def _sync_file_range(self, offset: int, size: int, flags: int) -> None:
-        """Raises OSError, but not for what a file system cannot do."""
+        """Raises OSError, except when the file system does not support the call."""
         code = _sync_file_range(self._descriptor, offset, size, flags)
         if code and code not in _CANNOT:
             raise OSError(code, os.strerror(code))
@@ -274,8 +274,8 @@ class RealDisk:
     __slots__ = ()
 
     def make_directory(self, path: Path) -> None:
-        """mkdir -p, with an fsync of the parent even if the directory exists: whoever made it may
-        have been killed before that."""
+        """mkdir -p, with an fsync of the parent even if the directory exists: its creator may have
+        been killed before that."""
         if not path.is_dir():
             self.make_directory(path.parent)
             path.mkdir(exist_ok=True)

@@ -1,14 +1,14 @@
 """The Raft log and vote on disk: pysyncobj's Journal contract over append-only segment files.
 
-The log lives in memory as a list of tuples; every change to it, and every vote, is also a record
-in a buffer. A flush takes the whole buffer in one write and one fdatasync (group commit), on
-another thread if the caller likes, while the loop goes on adding. Nothing that promises durability
-may leave the node before `durable_index` and `durable_term_vote` say so.
+The log is a list of tuples in memory. Every change to it, and every vote, is also a record in a
+buffer. A flush writes the whole buffer with one write and one fdatasync (group commit), optionally
+on a FlushThread while the loop continues to add. No message that promises durability may leave the
+node before `durable_index` and `durable_term_vote` cover it.
 
-A truncation is a record too: nothing is ever overwritten. After the first failed write or sync the
-journal refuses every change (a sync that failed must never be tried again: see disk.py), and
-whoever opens it next writes what can be read to a new file before it counts as durable.
-File format, and what happens to a torn tail: segment.py.
+A truncation is a record too: nothing is overwritten. After the first failed write or sync the
+journal refuses every change, because a failed sync must never be repeated (see disk.py). The next
+process that opens it copies the readable content to a new file before that counts as durable.
+segment.py describes the file format and the handling of a torn tail.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ class Journal:
         self.fsync_count = 0
         """Flushes since the journal was opened."""
         self.flush_timings = Timings()
-        """How long flushes took: write, fdatasync, and a new file where one began."""
+        """Durations of flushes: write, fdatasync, and the creation of a file where needed."""
         self.bytes_written = 0
         """Bytes of all flushes since the journal was opened."""
         self._lock = self._take_lock()
@@ -165,7 +165,7 @@ class Journal:
         if recovered.dirty_end > last.used_bytes:
             logger.warning(
                 "%s: the last write before the crash was torn; bytes %d to %d are cut off (no "
-                "fdatasync covered them, so nobody was told that they are safe)",
+                "fdatasync covered them, so they were never acknowledged)",
                 last.path,
                 last.used_bytes,
                 recovered.dirty_end,
@@ -195,7 +195,7 @@ class Journal:
         self._first_index = 1
 
     def rebase(self, command: bytes, index: int, term: int) -> None:
-        """Begin anew with one entry, which a snapshot includes, durably. The vote stays."""
+        """Durably restart the log with one entry that a snapshot includes. The vote stays."""
         self.clear()
         self.add(command, index, term)
         self._commit_index = index
@@ -241,8 +241,8 @@ class Journal:
         return len(self._entries)
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
-        """Remember it for the next flush. It needs no flush of its own: what is committed beyond
-        `recovered_commit_index` is learnt from the leader. Called on every append."""
+        """Record the commit index for the next flush. It needs no flush of its own: after a restart
+        the leader reports later commits. Called on every append."""
         self._commit_index = raftCommitIndex
 
     def getRaftCommitIndex(self) -> int:
@@ -263,7 +263,7 @@ class Journal:
         return self._term
 
     def getVotedForNodeId(self) -> str | None:
-        """Who got this node's vote in the current term."""
+        """The node that got this node's vote in the current term."""
         return self._voted_for
 
     def onOneSecondTimer(self) -> None:
@@ -289,7 +289,7 @@ class Journal:
 
     @property
     def first_index(self) -> int:
-        """Index of the first entry; of an empty log, the index at which it would go on."""
+        """Index of the first entry; for an empty log, the next index."""
         return self._first_index
 
     @property
@@ -304,7 +304,7 @@ class Journal:
 
     @property
     def commit_index(self) -> int:
-        """Up to here entries are known to be committed. (pysyncobj begins to count at 1 again.)"""
+        """The last entry known to be committed. (pysyncobj starts at 1 after each restart.)"""
         return max(self._commit_index, self.recovered_commit_index)
 
     def term_at(self, index: int) -> int | None:
@@ -334,7 +334,7 @@ class Journal:
 
     @property
     def waiting_bytes(self) -> int:
-        """How much was noted and is not on the disk yet."""
+        """Bytes that are recorded but not yet on the disk."""
         return self._buffered_bytes + (0 if self._running is None else len(self._running.data))
 
     def flush_begin(self) -> FlushJob | None:
@@ -370,7 +370,7 @@ class Journal:
         return is_small and self._writer.only_writes(len(job.data), job.first_index)
 
     def flush_run(self, job: FlushJob) -> None:
-        """Write and sync; any thread. Raises JournalError, and then the journal is of no more use.
+        """Write and sync; any thread. Raises JournalError, after which the journal is unusable.
 
         Removes files that are no longer needed, after the record that says so is on disk."""
         with self._writer_lock:
@@ -390,7 +390,7 @@ class Journal:
     def flush_end(self, job: FlushJob) -> None:
         """Count what the job wrote as durable, as far as it is still part of the log."""
         self._refuse_after_failure()
-        assert job is self._running, "this is not the flush that was begun last"
+        assert job is self._running, "this is not the flush that was started last"
         assert job.done, "flush_run has not returned yet"
         self._running = None
         self.flush_timings.add(job.seconds)
@@ -416,8 +416,8 @@ class Journal:
             self._note(RecordKind.COMMIT, self._commit_index, 0)
 
     def _note_truncation(self, last_index: int) -> None:
-        """Entries beyond `last_index` are out: they count as durable no more, nor will they when
-        the running flush ends, even if it wrote entries of the same indexes."""
+        """Entries beyond `last_index` are removed. They no longer count as durable, not even when
+        the running flush, which wrote entries with the same indexes, ends."""
         self.durable_index = min(self.durable_index, last_index)
         if self._running is not None:
             self._running.durable_index = min(self._running.durable_index, last_index)
@@ -434,9 +434,9 @@ class Journal:
 
     def _describe(self, error: OSError) -> str:
         advice = (
-            "what was written last may not be on the disk. The other nodes go on. Look at the disk "
-            "(dmesg, SMART). Replace it, or start this node again: it writes anew what it finds "
-            "before it counts it"
+            "the last writes may not be on the disk. The other nodes continue. Check the disk "
+            "(dmesg, SMART). Replace it, or start this node again: it rewrites the end of its "
+            "journal before it relies on it"
         )
         if is_full(error):
             needed = self._writer.segment_bytes >> 20

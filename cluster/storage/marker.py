@@ -1,11 +1,11 @@
-"""The file that makes a folder that of a voter, and says whose folder it is.
+"""The file that marks a folder as a voter's and names its node.
 
     voter   magic 8s | format version u32 | crc32c u32 (of all the rest) | msgpack: node id,
             birthmark, id of the exchange, numbers of its members
 
-The birthmark is that of this very file (cluster/storage/disk.py): in a copy of the folder the file
-has another one than it says, so a copy is no voter. The file is made again at each start, so that
-an older copy is recognised even where it was written over it.
+The birthmark is that of this file itself (cluster/storage/disk.py). In a copy of the folder it no
+longer matches, so a copy is not a voter. The file is created again at each start, so that an older
+copy is recognised even where it was written over it.
 
 Version 1 had the node id as u64, and the checksum at its end; it counts as an original.
 """
@@ -32,7 +32,7 @@ _VERSION_1 = struct.Struct("<8sIQI")
 
 
 class Marker(NamedTuple):
-    """What a folder says of itself. `is_copy`: it was written for another place or another time."""
+    """The content of a marker. `is_copy`: it was written for another place or another time."""
 
     node_id: int
     identity: Identity
@@ -94,7 +94,7 @@ def counts_as_voter(marker: Marker | None) -> bool:
 def write_marker(
     disk: Disk, directory: Path, node_id: int, identity: Identity = NO_IDENTITY
 ) -> None:
-    """Note durably that the folder is that of a voter. Raises JournalError."""
+    """Durably mark the folder as a voter's. Raises JournalError."""
     path = directory / FILE_NAME
     temporary = directory / f"{FILE_NAME}.tmp"
     try:
@@ -110,7 +110,7 @@ def write_marker(
 
 
 def remove_marker(disk: Disk, directory: Path) -> None:
-    """Note durably that the folder is no voter's any more. Raises JournalError."""
+    """Durably remove the marker. Raises JournalError."""
     path = directory / FILE_NAME
     try:
         if FILE_NAME in disk.list_directory(directory):

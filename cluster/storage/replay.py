@@ -1,5 +1,5 @@
-"""From the segments of a folder to the log and the vote that they amount to: what a node
-does at its start. (`exchange replay` is cluster/snapshots/rebuild.py.)"""
+"""Recovers the log and the vote from the segments of a folder, at the start of a node. (`exchange
+replay` is cluster/snapshots/rebuild.py.)"""
 
 from __future__ import annotations
 
@@ -27,15 +27,14 @@ Entry: TypeAlias = tuple[bytes, int, int]
 
 
 class ReplayError(Exception):
-    """Records that are whole, one by one, but make no sense together."""
+    """Records are intact but contradict each other."""
 
 
 class LogReplay:
     """The state of log and vote after a number of records.
 
-    The log reaches from `first_index` to `next_index` - 1. `entries` are the last of them: what was
-    in files that are gone is missing in front, which is right as long as a later record says that
-    it is no longer needed; `missing` tells.
+    The log reaches from `first_index` to `next_index` - 1. `entries` lacks the entries of removed
+    files. That is correct if a later record drops them; otherwise `missing` lists them.
     """
 
     __slots__ = (
@@ -113,8 +112,8 @@ class LogReplay:
 
 @dataclass(frozen=True, slots=True)
 class RecoveredLog:
-    """What a folder holds. `last_content` is that of the last segment up to its last good record;
-    bytes from there to `dirty_end` are a torn tail. Nothing of it needs to be on the disk: see
+    """The content of a folder. `last_content` is the last segment up to its last good record; bytes
+    from there to `dirty_end` are a torn tail. None of it is known to be durable: see
     SegmentWriter.resume."""
 
     replay: LogReplay
@@ -124,7 +123,7 @@ class RecoveredLog:
 
 
 def rebuild_advice(folder: Path) -> str:
-    """What to do about a node's folder in which something is damaged."""
+    """Return the operator's steps for a damaged folder."""
     return (
         "Nothing was changed on disk. The other nodes hold the data: while all of them are up, "
         f"move {folder} away, start this node again, and wait until `exchange status` shows that "

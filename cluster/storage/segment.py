@@ -1,6 +1,6 @@
-"""The bytes of a journal segment, and how to tell a torn tail from lost data.
+"""Journal segments: their format, their writer, and how to tell a torn tail from lost data.
 
-A journal is a row of files `000000000001.seg`, `000000000002.seg`, ... Each is a header, then
+A journal is a sequence of files `000000000001.seg`, `000000000002.seg`, ... Each is a header, then
 records, then zeros up to the size that was reserved when the file was made (it never changes: that
 makes fdatasync cheaper, and a shortened file shows). All integers are little-endian.
 
@@ -18,12 +18,12 @@ without a sync of its own (it rides with the next flush, or with the kernel's ow
 power loss during a flush may leave any of its sectors, also a later one without an earlier one. So:
 
 * a bad record with no valid mark anywhere behind it belongs to the last flush, whose fdatasync
-  never returned: nobody was told that it is safe, and it is cut off;
+  never returned: it was never acknowledged, and it is cut off;
 * a bad record with a valid mark behind it was covered by a completed fdatasync: the disk lost data
   that was promised. That is damage, as is any bad record in a file that is not the last.
 
-What cannot be told apart: a power loss that also swallows the last mark, and on top of it damage
-within the very last flush. It takes two faults at once, on data that the other nodes hold.
+One case is ambiguous: a power loss that drops the last mark, combined with damage inside the last
+flush. It needs two faults at once, on data that the other nodes hold.
 """
 
 from __future__ import annotations
@@ -61,11 +61,11 @@ MARK_BYTES: Final = RECORD_BYTES + len(MARK_PAYLOAD)
 
 
 class JournalError(Exception):
-    """The journal cannot be trusted or cannot go on: which file, where, what, and what to do."""
+    """The journal cannot be trusted or continued; the text gives file, place, fault and remedy."""
 
 
 class SegmentError(Exception):
-    """What is wrong with a segment, and at which offset."""
+    """A fault in a segment, with its offset."""
 
     def __init__(self, offset: int, what: str) -> None:
         super().__init__(f"at byte {offset}: {what}")
@@ -74,11 +74,11 @@ class SegmentError(Exception):
 
 
 class NewerFormat(SegmentError):
-    """What a newer program wrote: sound, and not for this one."""
+    """Intact data that a newer program wrote."""
 
 
 class RecordKind(IntEnum):
-    """What a record says."""
+    """The type of a record."""
 
     ENTRY = 1  # index, term, payload
     TRUNCATE = 2  # entries from index on are no longer part of the log
@@ -105,7 +105,7 @@ EMPTY: Final = LogState(1, 1, 0, 0, None)
 
 
 class SegmentHeader(NamedTuple):
-    """`before` is the state of log and vote when the segment was begun."""
+    """`before` is the state of log and vote at the start of the segment."""
 
     number: int
     reserved_bytes: int
@@ -197,7 +197,7 @@ def decode_header(data: bytes) -> tuple[SegmentHeader, int]:
         data[_MAGIC_VERSION.size + _CRC_BYTES : end], crc32c(data[: _MAGIC_VERSION.size])
     )
     if computed != crc or end > len(data):
-        raise SegmentError(0, f"header checksum is {computed:08x}, {crc:08x} is written there")
+        raise SegmentError(0, f"header checksum is {computed:08x}, the file has {crc:08x}")
     voted_for = data[_HEADER.size : end].decode() if has_vote else None
     before = LogState(first_index, next_index, commit_index, term, voted_for)
     return SegmentHeader(number, reserved, before), end
@@ -236,16 +236,16 @@ class SegmentWriter:
         return sum(segment.used_bytes for segment in self._segments)
 
     def resume(self, segments: list[SegmentFile], content: bytes) -> None:
-        """Go on behind the last of existing segments, whose good records end with `content`.
+        """Continue the last of the existing segments, whose good records end with `content`, in a
+        new file that replaces it.
 
-        In a new file that takes its place. Story: (1) a sync fails, and the node stops; (2) it is
-        started again, reads entries and a vote that are not on the disk, syncs the file, is told
-        that all is well, and vouches for them; (3) the power goes, and they with it. So a file is
-        written by one process only, which ends with the first sync that fails. The files before the
-        last one are whole: each was synced before the next one was begun.
+        Story: (1) a sync fails, and the node stops; (2) it restarts, reads entries and a vote that
+        are not on the disk, syncs the file successfully, and acknowledges them; (3) the power
+        fails, and they are lost. So each file is written by one process only, which ends at the
+        first failed sync. Earlier files are complete: each was synced before the next one was
+        started.
 
-        Everything that was found is durable on return, and a torn end is gone.
-        """
+        On return all recovered content is durable, and a torn end is removed."""
         last = segments[-1]
         # The copy has its name only once all of it is synced, so a mark at its end is true.
         if not content.endswith(encode_mark(len(content) - MARK_BYTES, last.number)):
@@ -282,10 +282,8 @@ class SegmentWriter:
         segment.used_bytes += MARK_BYTES
 
     def _begin_segment(self, before: LogState, needed: int) -> None:
-        """Go on in the next file.
-
-        The old one is synced once more first: its last mark must not be torn once it is no longer
-        the last file."""
+        """Continue in the next file. The old one is synced again first: its last mark must not be
+        torn once it is no longer the last file."""
         number = 1
         if self._file is not None:
             self._file.sync_data()
@@ -299,14 +297,14 @@ class SegmentWriter:
         self._segments.append(SegmentFile(number, path, header_length, reserved, 0))
 
     def _create(self, path: Path, reserved_bytes: int, content: bytes) -> None:
-        """Write to a new file from here on. It is made under a temporary name, and gets its own,
-        which may be that of an older one, when it is durable."""
+        """Continue in a new file. It is created under a temporary name and renamed, possibly over
+        an older file, when it is durable."""
         temporary = path.with_suffix(TEMPORARY_SUFFIX)
         self._file = self._disk.create(temporary)
         try:
             self._file.allocate(reserved_bytes)
         except OSError as error:
-            if is_full(error):  # what it has got is more than others may need
+            if is_full(error):  # free the space that it has reserved
                 with contextlib.suppress(OSError):
                     self._disk.remove(temporary)
             raise
@@ -318,8 +316,8 @@ class SegmentWriter:
     def remove_below(self, first_index: int) -> None:
         """Remove whole files, oldest first, that hold only entries below `first_index`.
 
-        The record that says so must be durable by now. Each removal is made durable before the
-        next, so that the files always are an unbroken row."""
+        The record that drops those entries must be durable by now. Each removal is made durable
+        before the next, so that the files never have a gap."""
         while len(self._segments) > 1 and self._segments[0].highest_index < first_index:
             self._disk.remove(self._segments[0].path)
             self._disk.sync_directory(self._directory)
@@ -336,7 +334,7 @@ class SegmentWriter:
 
 
 def _record_problem(data: bytes, offset: int) -> str:
-    """Say what is wrong with the record at `offset`."""
+    """Describe the fault of the record at `offset`."""
     available = len(data) - offset
     if available < RECORD_BYTES:
         return f"{available} bytes are too few for a record"
@@ -344,7 +342,7 @@ def _record_problem(data: bytes, offset: int) -> str:
     if length < _KIND_INDEX_TERM_BYTES or length > available - 8:
         return f"record length {length} is impossible here ({available - 8} bytes are left)"
     computed = crc32c(data[offset + _CRC_BYTES : offset + 8 + length])
-    return f"record checksum is {computed:08x}, {crc:08x} is written there"
+    return f"record checksum is {computed:08x}, the file has {crc:08x}"
 
 
 def _records(data: bytes, offset: int, content_end: int) -> Iterator[Record]:
@@ -397,7 +395,7 @@ def scan_segment(data: bytes, number: int) -> SegmentScan:
     end = records[-1].offset + RECORD_BYTES + len(records[-1].payload) if records else start
     for record in records:
         if record.kind == RecordKind.SYNC_MARK and record[1:3] != (record.offset, number):
-            raise SegmentError(record.offset, "a sync mark of another place")
+            raise SegmentError(record.offset, "a sync mark for another position")
     if content_end <= end:
         return SegmentScan(header, records, end, end, None, None)
     return SegmentScan(

@@ -14,7 +14,7 @@ from typing import Any
 
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
 from cluster.codec import decode_raft_message, pack
-from cluster.identity import Stranger
+from cluster.identity import PeerMismatch
 from cluster.transport import Members
 from harness.simulation.world import Life, Violation, World
 
@@ -220,7 +220,7 @@ class Fabric:
         try:
             for end, peer in ((one, other), (other, one)):
                 end.members.check(peer.node_id, peer.members.introduction(end.node_id))
-        except Stranger as stranger:
+        except PeerMismatch as stranger:
             self._world.count("peers refused")
             self._world.note("nodes %d and %d: %s", one.node_id, other.node_id, stranger)
             return False

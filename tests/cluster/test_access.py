@@ -104,7 +104,7 @@ def test_a_command_of_an_operator_names_the_person_of_the_certificate():
     check_operator(certificate("alice"), alice, [by_alice])
     check_operator(certificate("alice"), alice, [SimpleNamespace(mark_id="of status")])
     for command in (SimpleNamespace(operator="bob"), HALT):
-        with pytest.raises(Denied, match="the certificate is that of alice"):
+        with pytest.raises(Denied, match="the certificate belongs to alice"):
             check_operator(certificate("alice"), alice, [command])
 
 

@@ -189,7 +189,7 @@ def test_an_event_before_the_first_is_refused_and_one_to_come_gives_nothing(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     store = EventStore(tmp_path, resume_at=100)
-    assert "the oldest item here is 100 now" in caplog.text
+    assert "the oldest item is now 100" in caplog.text
     assert store.first_event_seq == 100
     batches = filled(store, [2])
     with pytest.raises(ValueError, match="event 99 is not here; the first one is 100"):

@@ -168,7 +168,7 @@ def test_while_the_name_server_is_silent_a_host_is_where_it_was(names: NameServe
 
 def test_what_is_no_host_name_is_an_error_like_any_other() -> None:
     async def run() -> None:
-        with pytest.raises(OSError, match="is not the name of a host"):
+        with pytest.raises(OSError, match="is not a valid host name"):
             await Resolver().addresses("a" * 300)
 
     uvloop.run(run())
@@ -185,6 +185,8 @@ def test_a_bug_in_a_read_is_an_answer_and_stops_no_node(
     node.core = SimpleNamespace(  # type: ignore[assignment]
         service=SimpleNamespace(state=None)
     )
-    with pytest.raises(ValueError, match="cannot answer that: KeyError; its log has the trace"):
+    with pytest.raises(
+        ValueError, match="query failed: KeyError; the node's log has the traceback"
+    ):
         node.answer("itch", "AAPL")
     assert "Traceback" in caplog.text

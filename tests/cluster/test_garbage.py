@@ -4,7 +4,7 @@ from collections.abc import Iterator
 import pytest
 
 from cluster import garbage
-from cluster.garbage import YoungEvents, no_collection
+from cluster.garbage import IncrementalGc, no_collection
 
 
 @pytest.fixture
@@ -35,7 +35,7 @@ def test_what_events_leave_is_looked_at_once_and_soon(monkeypatch: pytest.Monkey
     looks: list[int] = []
     monkeypatch.setattr(garbage.gc, "collect", lambda generation: looks.append(generation) or 0)
     monkeypatch.setattr(garbage.gc, "freeze", lambda: looks.append(-1))
-    young = YoungEvents()
+    young = IncrementalGc()
     young.add(1_999)
     assert looks == []
     for _ in range(3):
@@ -47,7 +47,7 @@ def test_nothing_is_looked_at_during_a_replay() -> None:
     gc.disable()
     try:
         kept = [[number] for number in range(100)]
-        YoungEvents().add(10_000)
+        IncrementalGc().add(10_000)
         assert any(each is kept for each in gc.get_objects(generation=0))
     finally:
         gc.enable()
@@ -56,7 +56,7 @@ def test_nothing_is_looked_at_during_a_replay() -> None:
 def test_objects_that_are_kept_do_not_stay_young(as_in_a_node: None) -> None:
     """As many come as go, so the collector would not look by itself."""
     kept: list[tuple[int, str]] = [(number, "A") for number in range(10_000)]
-    young = YoungEvents()
+    young = IncrementalGc()
     for start in range(0, 100_000, 500):
         for number in range(start, start + 500):
             kept[number % len(kept)] = (number, "B")
@@ -67,7 +67,7 @@ def test_objects_that_are_kept_do_not_stay_young(as_in_a_node: None) -> None:
 def test_garbage_is_found_also_when_it_was_in_use_while_other_garbage_was_found(
     as_in_a_node: None,
 ) -> None:
-    young, in_use = YoungEvents(), Ring()
+    young, in_use = IncrementalGc(), Ring()
     Ring()
     young.add(2_000)
     assert Ring.alive == 1

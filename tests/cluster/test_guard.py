@@ -272,5 +272,5 @@ def test_a_snapshot_that_contradicts_a_committed_entry_stops_the_node():
 
 
 def test_a_gap_between_snapshot_and_log_stops_the_node():
-    with pytest.raises(ValueError, match=r"A9: the snapshot is of entry 50, .* entry 52"):
+    with pytest.raises(ValueError, match=r"A9: the snapshot ends with entry 50, .* entry 52"):
         fits(FakeLog(2, 2, first=52), 50, 2, commit=53)

@@ -144,7 +144,7 @@ def test_facts_that_cannot_be_collected_are_no_page_and_stop_no_node(
             assert "the node has not answered for 1 s" in answer
 
     uvloop.run(run())
-    assert "the HTTP pages lack facts" in caplog.text
+    assert "cannot collect the status for the HTTP pages" in caplog.text
 
 
 def test_a_process_that_was_killed_is_replaced():

@@ -8,7 +8,7 @@ from members import ShortLog, introduction, member
 from cluster.identity import (
     Identity,
     Introduction,
-    Stranger,
+    PeerMismatch,
     check_identity,
     new_cluster_id,
     read_introduction,
@@ -50,14 +50,14 @@ def test_a_member_that_knows_no_id_yet_is_let_in():
 )
 def test_who_does_not_belong_to_the_cluster_is_told_why(options, sentence):
     ours = member("prod", log=ShortLog(COMMON, commit_index=2))
-    with pytest.raises(Stranger, match=sentence):
+    with pytest.raises(PeerMismatch, match=sentence):
         ours.check(2, introduction(**options))
     assert 2 not in ours.met
 
 
 def test_a_program_with_other_rules_is_refused():
     other = introduction()._replace(rules=RULES_VERSION + 1)
-    with pytest.raises(Stranger, match="run the same release on all nodes"):
+    with pytest.raises(PeerMismatch, match="run the same release on all nodes"):
         member().check(2, other)
 
 
@@ -85,7 +85,7 @@ def test_an_introduction_is_read_as_it_was_said_and_nonsense_is_refused():
         tuple(said._replace(committed=(1, None, 0))),
     )
     for value in nonsense:
-        with pytest.raises(Stranger):
+        with pytest.raises(PeerMismatch):
             read_introduction(value)
 
 

@@ -294,7 +294,7 @@ def test_what_a_failed_sync_left_in_memory_is_on_the_disk_before_a_node_vouches_
     journal.add(b"two", 2, 1)
     journal.setCurrentTerm(7, "3")
     fail(disk, "sync")
-    with pytest.raises(JournalError, match="it writes anew what it finds"):
+    with pytest.raises(JournalError, match="it rewrites the end of its journal"):
         journal.flush_sync()
     journal._destroy()
     disk.heal()

@@ -134,7 +134,7 @@ def damage_segment(folder: Path) -> str:
     content = bytearray(path.read_bytes())
     content[len(content) // 3] ^= 1
     path.write_bytes(content)
-    return "Take another survivor"
+    return "Use another survivor"
 
 
 def damage_snapshot(folder: Path) -> str:
@@ -170,7 +170,7 @@ def test_a_folder_that_is_not_sound_is_not_copied(survivor: Path, spoil) -> None
 def test_a_folder_in_use_and_one_that_is_none_are_refused(survivor: Path) -> None:
     with stopped(survivor), pytest.raises(RescueError, match="is running; stop it first"):
         rescue(survivor, 2, survivor.with_name("node-2"))
-    with pytest.raises(RescueError, match="no folder of a node"):
+    with pytest.raises(RescueError, match="not a node's folder"):
         rescue(survivor / "wal", 2, survivor.with_name("node-2"))
 
 

@@ -217,7 +217,7 @@ def test_a_node_with_a_damaged_segment_refuses_and_is_replaced(cluster):
     ("fault", "sentence"),
     [
         ("full", "No space left on device"),
-        ("fail", "Input/output error); what was written last may not be on the disk"),
+        ("fail", "Input/output error); the last writes may not be on the disk"),
     ],
 )
 def test_a_disk_that_is_full_or_fails_stops_one_node_which_goes_on_where_it_was(
@@ -363,7 +363,7 @@ def test_the_node_whose_state_differs_is_named_stopped_and_replaced(cluster):
             await operator.types(f"exchange snapshot --node {odd}")
         assert await cluster.ended(odd) != 0
         assert quoted("ReplicaDiverged") in cluster.log(odd)
-        assert quoted("Nothing that it says can be trusted") in cluster.log(odd)
+        assert quoted("state cannot be trusted") in cluster.log(odd)
         await load.new_order_is_answered()
 
         move_away(cluster.data_dir / f"node-{odd}")

@@ -203,7 +203,7 @@ def test_one_under_the_name_of_another_entry_is_refused():
     disk = MemoryDisk()
     store = store_with(disk, 9)
     disk.rename(store.path(9), store.path(10))
-    with pytest.raises(SnapshotError, match=r"00010\.snapshot: damaged: it is of log entry 9"):
+    with pytest.raises(SnapshotError, match=r"00010\.snapshot: damaged: it belongs to log entry 9"):
         store.load(10)
 
 
@@ -237,7 +237,7 @@ def test_a_damaged_one_is_passed_over_for_the_one_before_it(caplog):
     assert newest.header == header_of(5)
     assert list(newest.parts) == parts_of(5)
     assert "00009.snapshot: damaged: sha256" in caplog.text
-    assert "the one before it is taken" in caplog.text
+    assert "using the previous snapshot" in caplog.text
 
 
 def test_when_all_are_damaged_none_is_taken():

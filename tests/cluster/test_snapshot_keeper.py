@@ -136,7 +136,7 @@ def test_one_at_a_time():
 
 def test_one_can_be_asked_for_at_any_time_but_not_of_nothing():
     lab = Lab()
-    with pytest.raises(ValueError, match="there is nothing yet"):
+    with pytest.raises(ValueError, match="there is no state"):
         lab.keeper.take()
     lab.grow(5)
     assert lab.keeper.take() == 5
@@ -179,7 +179,7 @@ def test_one_that_fails_is_tried_again_after_a_minute_and_the_journal_is_kept(ca
     lab.disk.fail_in = 0
     lab.runtime.run_job()
     lab.disk.fail_in = None
-    assert "no space; trading goes on, the journal is kept" in caplog.text
+    assert "no space; trading continues and the journal is kept" in caplog.text
     assert (lab.keeper.failed, lab.keeper.taken, lab.fatal) == (1, 0, [])
     assert lab.storage.journal.first_index == 1
     lab.runtime.advance(59.5)
@@ -237,7 +237,7 @@ def test_marks_that_differ_stop_the_node_before_the_journal_is_trimmed():
     assert isinstance(error, ReplicaDiverged)
     assert f"at entry {mark.log_index} (event {mark.event_seq})" in str(error)
     assert "this node's state was another, a replay of its journal gives" in str(error)
-    assert "keep its folder for an inquiry and follow the runbook" in str(error)
+    assert "keep its folder for analysis and follow the runbook" in str(error)
     assert lab.storage.journal.first_index == 1
     assert lab.keeper.last_index == first
 
@@ -278,7 +278,7 @@ def test_a_sync_of_day_files_that_fails_stops_the_node():
     (error,) = lab.fatal
     assert isinstance(error, UnsyncedDayFiles)
     assert f"{FOLDERS.events}: a sync failed ([Errno 5] bad disk)" in str(error)
-    assert "start this node again: it makes anew what came after its last snapshot" in str(error)
+    assert "start this node again: it rebuilds the data after its last snapshot" in str(error)
 
 
 def test_the_process_that_makes_snapshots_tells_of_day_files_that_are_not_synced(tmp_path: Path):

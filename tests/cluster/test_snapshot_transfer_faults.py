@@ -221,7 +221,7 @@ def test_a_damaged_marker_is_refused_with_what_to_do():
         lab.start_only()
     assert str(caught.value) == (
         f"{INCOMING / MARKER}: damaged; remove the folder {INCOMING} and start the node again: "
-        "what was being fetched is fetched once more"
+        "it fetches the snapshot again"
     )
 
 

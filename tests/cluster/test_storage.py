@@ -248,7 +248,7 @@ def test_a_gap_between_snapshot_and_journal_is_refused():
     write_journal(disk, 35, first=25, committed=35)
     write_snapshots(disk, 20)
     sentence = refused(disk)
-    assert "A9: the snapshot is of entry 20, the journal begins with entry 25" in sentence
+    assert "A9: the snapshot ends with entry 20, the journal starts with entry 25" in sentence
     assert f"move {NODE} away" in sentence
 
 
@@ -265,7 +265,7 @@ def test_a_journal_that_reaches_back_to_the_damaged_one_only_is_refused():
     write_journal(disk, 30, first=25, committed=30)
     write_snapshots(disk, 20, 25)
     damage(disk, 25)
-    assert "A9: the snapshot is of entry 20, the journal begins with entry 25" in refused(disk)
+    assert "A9: the snapshot ends with entry 20, the journal starts with entry 25" in refused(disk)
 
 
 def test_snapshots_that_are_all_damaged_are_refused():
@@ -427,7 +427,7 @@ def test_derivations_come_along_from_the_snapshot_or_from_the_beginning():
     rebuild(ExchangeService, disk, FOLDERS.wal, store, {"count": resumed}, upto_index=30)
     assert resumed.events == STORY.next_event_seqs[30] - 1
     assert [batch.log_index for batch in resumed.batches] == list(range(16, 31))
-    with pytest.raises(JournalError, match="holds nothing for 'book': made without it"):
+    with pytest.raises(JournalError, match="has no data for 'book': it was made without"):
         rebuild(ExchangeService, disk, FOLDERS.wal, store, {"book": Counting()}, upto_index=30)
 
 

@@ -122,7 +122,7 @@ def test_a_stranger_on_the_raft_port_gets_nothing_and_disturbs_nobody(
 
     caplog.set_level(logging.INFO)
     run(scenario())
-    said = [record for record in caplog.records if "gets nothing" in record.message]
+    said = [record for record in caplog.records if ": connection from " in record.message]
     assert len(said) == 1, "five strangers within a second are one line"
     assert not [r for r in caplog.records if r.exc_info or r.levelno > logging.WARNING]
 

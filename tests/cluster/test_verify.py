@@ -255,4 +255,4 @@ def test_a_snapshot_under_the_name_of_another_entry_is_found(tmp_path: Path):
     make_snapshot(ExchangeService, RealDisk(), tmp_path / "wal", snapshots, 15, {}, [])
     assert verify(ExchangeService, [tmp_path]).ok
     (snapshots / snapshot_name(15)).rename(snapshots / snapshot_name(16))
-    assert "it is of entry 15" in verify(ExchangeService, [tmp_path]).problems[0].what
+    assert "it belongs to entry 15" in verify(ExchangeService, [tmp_path]).problems[0].what

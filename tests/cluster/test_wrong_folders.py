@@ -215,7 +215,8 @@ def test_a_leader_that_had_to_step_down_remembers_as_much(tmp_path: Path) -> Non
             await load.new_order_is_answered()
             cluster.send_signal(node, signal.SIGSTOP)
             await until(
-                lambda: f"node {node} is silent: connection cut" in cluster.log(leader), "it is cut"
+                lambda: f"node {node} is silent: connection closed" in cluster.log(leader),
+                "it is cut",
             )
             assert "no longer the leader" in cluster.log(leader)
             cluster.send_signal(node, signal.SIGKILL)

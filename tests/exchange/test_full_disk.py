@@ -85,7 +85,7 @@ async def story(exchange: LocalExchange) -> None:
     await trade(ledger, 3_000)
     assert exchange.exited == []
     for node in NODES:
-        assert "No space left on device; trading goes on" in log_of(exchange, node)
+        assert "No space left on device; trading continues" in log_of(exchange, node)
 
     for filler in fillers:
         filler.unlink()
@@ -99,7 +99,7 @@ async def story(exchange: LocalExchange) -> None:
     same = await asyncio.to_thread(command, exchange, "hash")
     assert "equal" in same.stdout, same.stdout
     for node in NODES:  # no event and no message is missing in its files
-        assert "what cannot be used is removed" not in log_of(exchange, node)
+        assert "unusable files are removed" not in log_of(exchange, node)
 
     fillers = [fill(folders[2])]
     await exchange.terminate("node-3")

@@ -107,7 +107,7 @@ def test_a_node_with_other_settings_is_refused_or_shown(tmp_path: Path) -> None:
                 await exchange.wait_until_whole()
                 status = await asyncio.to_thread(verb, "status", "--config", str(config.source))
                 assert "durability: memory" in status.stdout
-                assert "promises no more than the weaker of the two" in status.stdout
+                assert "the weaker of the two applies to acknowledgements" in status.stdout
 
             # A copy of its folder runs beside it, as on a host that was cloned.
             await exchange.restart("node-3")

@@ -59,7 +59,7 @@ def test_each_certificate_opens_what_its_role_needs(tmp_path: Path) -> None:
             assert (await states(reader))["AAPL"] == "trading"
             seen = await verb("status", "--json", "--config", reader)
             assert seen.returncode == 0, seen.stderr
-            assert "not that of an operator" in json.loads(seen.stdout)["problem"]
+            assert "not an operator's" in json.loads(seen.stdout)["problem"]
 
             # One command adds a person, one takes everything from her.
             added = await verb(

@@ -73,7 +73,7 @@ async def a_person_comes_and_goes(config: Path) -> None:
         exchange_command, "market", "resume", "INTC", "--config", str(hers)
     )
     assert refused.returncode != 0
-    assert "not that of an operator" in refused.stderr
+    assert "not an operator's" in refused.stderr
     told = await answer("audit", "list", config=config)
     assert [(one["operator"], one["action"], one["reason"]) for one in told] == [
         ("kim", "access grant ann operator", "joins the desk"),
@@ -165,4 +165,4 @@ def test_an_exchange_with_tls_from_init_to_the_death_of_its_leader(tmp_path: Pat
     logs = [path.read_text() for path in (folder / "data" / "log").glob("*.log")]
     assert len(logs) == len(exchange.config.processes())
     assert not any("Traceback" in log or "ERROR" in log for log in logs)
-    assert sum("gets nothing" in log for log in logs) == 3
+    assert sum("port: connection from " in log for log in logs) == 3

@@ -150,7 +150,7 @@ async def test_a_certificate_is_good_for_its_own_session_only(tmp_path, lab, cap
     sessions = settings.sessions | {"CLIENT1": owned}
     async with running(tmp_path, lab.mutual, sessions=sessions) as gateway:
         assert await hears_nothing(gateway.address, lab.client("client-2"))
-        assert "CLIENT1: its certificate is not that of Client-1" in caplog.text
+        assert "CLIENT1: its certificate does not name Client-1" in caplog.text
         client = await Client.connect(gateway.address, lab.client("client-1"))
         await client.log_on()
         other = await Client.connect(gateway.address, lab.client("client-1"))
