@@ -205,7 +205,7 @@ class SnapshotStore:
                 # Piece by piece: the journal's syncs wait behind all that the disk has to write.
                 file.sync_data()
         except OSError:
-            # The disk is full: free the space for the journal.
+            # If the disk is full, the journal needs the space.
             with contextlib.suppress(OSError):
                 self._disk.remove(temporary)
             raise

@@ -28,7 +28,7 @@ def outcomes(seeds: range, jobs: int) -> Iterator[Outcome]:
 def run_campaign(seeds: range, jobs: int, say: Say) -> dict[str, Any]:
     """Run the seeds; returns what `exchange simulate --json` prints.
 
-    Progress goes to `say`, a line every ten seconds; of a failing seed its trace and the command
+    Progress goes to `say`, a line every ten seconds. A failing seed adds its trace and the command
     that repeats it."""
     started_s = told_s = time.monotonic()
     totals: dict[str, int] = {}
@@ -77,8 +77,8 @@ def run_campaign(seeds: range, jobs: int, say: Say) -> dict[str, Any]:
 def run_mutations(
     seeds: range, jobs: int, seconds_max: float | None, say: Say
 ) -> list[dict[str, Any]]:
-    """For each rule the first of the seeds that notices when it is missing, at most `seconds_max`
-    for one rule. One row of the table each."""
+    """Return one row per rule, with the first seed that detects its removal. Each rule gets at most
+    `seconds_max`."""
     rows: list[dict[str, Any]] = []
     with multiprocessing.get_context("spawn").Pool(jobs) as pool:
         for number, mutation in enumerate(MUTATIONS):
@@ -110,12 +110,12 @@ def run_mutations(
 
 
 def _notice(number: int, seed: int) -> str | None:
-    """In a process of the pool: what a seed says without one rule."""
+    """In a process of the pool: return a seed's violation without one rule."""
     return notice(MUTATIONS[number], seed)
 
 
 def describe(outcome: Outcome) -> str:
-    """What a failing seed showed, and how to see it again."""
+    """Return the violation and trace of a failing seed, and the command that repeats it."""
     return "\n".join(
         [
             f"seed {outcome.seed}: {outcome.violation}",

@@ -1,4 +1,4 @@
-"""What must hold at every step of a run, and at its end."""
+"""The invariants that are checked at every step of a run and at its end."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from harness.simulation.world import Violation, World
 from oms.events import EventKind
 
 _RECORDS_BYTES = 1_000
-"""What a message of entries takes in a journal besides them, and some votes."""
+"""Journal bytes of one message besides its entries, plus some votes."""
 
 
 class Checks(Watch):
@@ -32,7 +32,7 @@ class Checks(Watch):
         self._votes: dict[tuple[int, int], int] = {}
         """By node and term."""
         self._forgotten: set[tuple[int, int]] = set()
-        """Those of disks that are lost."""
+        """Votes of lost disks."""
         self._disks = {member: DiskLog() for member in members}
         self._unfinished: dict[int, FlushJob] = {}
         self._lost: dict[int, tuple[DiskLog, dict[int, int]]] = {}
@@ -46,7 +46,7 @@ class Checks(Watch):
         self.log: list[AppliedBatch] = []
         self.on_elected: Callable[[], None] = lambda: None
         self.clocks: WrongClock | None = None
-        """In runs that have one: it watches times."""
+        """Set in runs with a wrong clock; checks the time stamps."""
 
     @property
     def newest_committed(self) -> int:
@@ -55,7 +55,7 @@ class Checks(Watch):
 
     @property
     def leader_id(self) -> int:
-        """Who leads in the highest term, 0 before the first election."""
+        """The leader of the highest term; 0 before the first election."""
         return self._leaders[self.leader_term]
 
     @property
@@ -76,8 +76,9 @@ class Checks(Watch):
     # --- disks ---
 
     def started(self, member: Member, storage: NodeStorage, *, interrupted: bool) -> None:
-        """What was promised is there, and nothing that never was. `interrupted`: an earlier attempt
-        to start was cut short, and may have begun the journal anew with the entry of a snapshot."""
+        """Check that the disk has everything that was promised, and nothing that was never written.
+        `interrupted`: an earlier start was cut short, and may have restarted the journal at a
+        snapshot."""
         node = member.node_id
         if storage.events.first_event_seq > 1:
             raise Violation(f"node {node} has lost events before {storage.events.first_event_seq}")
@@ -91,8 +92,8 @@ class Checks(Watch):
         base = storage.base
         votes = [(each.term, each.voted_for) for each in possible]
         if base is not None and (found.term, found.voted_for) in votes:
-            # Of a flush that was cut short nothing may be there: then the log begins anew, though
-            # it would have gone on from the snapshot had the flush come to its end.
+            # An interrupted flush may have left nothing. Then the log restarts at the snapshot,
+            # although the complete flush would have continued it.
             must_go_on = all(each.holds(base.log_index, base.term) for each in possible)
             if found[:2] == (base.log_index, (base.term,)) and not must_go_on:
                 return
@@ -111,22 +112,22 @@ class Checks(Watch):
             self._unfinished[member.node_id] = unfinished
 
     def put_back(self, member: Member, log: DiskLog) -> None:
-        """The folder is one of before, and this is what its log holds."""
+        """The folder was replaced by an earlier copy with this log."""
         self.wiped(member)
         self._disks[member.node_id] = log
 
     def wiped(self, member: Member) -> None:
-        """Nothing is durable there any more. An acknowledgement that is on its way was true when
-        it left: where its connection still stands, it may count."""
+        """The disk is empty. An acknowledgement in transit was true when it left, so it may count
+        while its connection stands."""
         node = member.node_id
         self._lost[node] = self._disks[node], member.fabric.known_epochs(node)
-        # A vote for itself that nobody answered may be forgotten: others have not seen its term.
+        # An unanswered vote for itself may be forgotten: no other node has seen its term.
         self._votes = {
             vote: choice
             for vote, choice in self._votes.items()
             if vote[0] != node or choice != node
         }
-        # Nor have they seen a term that nobody won, and in which only disks that are lost voted.
+        # The same holds for a term without a winner in which only lost disks voted.
         self._forgotten |= {vote for vote in self._votes if vote[0] == node}
         known = {vote[1] for vote in self._votes if vote not in self._forgotten}
         known |= self._leaders.keys()
@@ -150,8 +151,8 @@ class Checks(Watch):
             self._commit_next(member)
 
     def _commit_next(self, member: Member) -> None:
-        """An entry counts for the first time: a majority has it on disk, and so has every leader of
-        a later term."""
+        """Check a newly committed entry: a majority has it on disk, and so has every leader of a
+        later term."""
         assert member.journal is not None
         index = len(self._committed)
         term = member.journal.term_at(index)
@@ -201,7 +202,8 @@ class Checks(Watch):
             raise Violation(f"entry {index} differs on node {node}")
 
     def _bound_apply(self, node: int, member: Member) -> None:
-        """C7: one turn of the loop applies no more than it should, but for the replay at start."""
+        """C7: one turn of the loop applies a limited number of entries, except in the replay at
+        start."""
         if member.is_starting:
             return
         step, number = self._applied_now.get(node, (0, 0))
@@ -264,7 +266,7 @@ class Checks(Watch):
 
     @staticmethod
     def _bound_waiting(member: Member) -> None:
-        """A follower whose disk hangs takes one more message, at most, than there is room for."""
+        """A follower whose disk hangs exceeds its limit by at most one message."""
         journal = member.journal
         assert journal is not None
         room = disk_gate._WAITING_BYTES_MAX + RaftCore.send_bytes + _RECORDS_BYTES
@@ -277,15 +279,15 @@ class Checks(Watch):
                 )
 
     def _bound_resets(self, member: Member, message: dict[str, Any]) -> None:
-        """C5: a leader finds where its log and a follower's part in one round trip for each term
-        that the follower has beyond what is committed, and one for what it does not have at all."""
+        """C5: a leader finds where a follower's log diverges in one round trip for each uncommitted
+        term of the follower, plus one for the entries that it lacks."""
         journal, core = member.journal, member.core
         if journal is None or core is None:
             return
         key = (member.node_id, member.lives, message["term"])
         next_index = message["next_node_idx"]
         if message["success"]:
-            self._sent_back.pop(key, None)  # they agree on something: from here it counts anew
+            self._sent_back.pop(key, None)  # the logs match here: the count restarts
         if not message["reset"] or next_index > journal.last_index:
             return
         if key not in self._sent_back:

@@ -1,8 +1,8 @@
-"""Clocks that are set by hours and days, and what must hold of the time in the log meanwhile.
+"""Clocks that jump by hours and days, and the invariants of log time meanwhile.
 
-The clock of one member is set again and again, ahead and back, so those of a majority are right. A
-node that was started again may know of two clocks only, of which the earlier one counts. So the log
-may fall behind by as long as nobody led, and never runs ahead.
+One member's clock is set repeatedly, ahead and back, so a majority of the clocks is right. A
+restarted node may know only two clocks, of which the earlier one counts. So log time may fall
+behind by the time without a leader, and never runs ahead.
 """
 
 from __future__ import annotations
@@ -25,18 +25,18 @@ _SPEED_MIN: Final = 0.9
 
 
 def has_wrong_clocks(seed: int) -> bool:
-    """Every sixth seed. The others are the runs that they were before there was this."""
+    """Whether a seed has a wrong clock: every sixth one."""
     return seed % 6 == 5
 
 
 def with_limit(options: Options) -> Options:
-    """Nodes that mind how far their clocks are apart."""
+    """Return options under which nodes limit the difference between their clocks."""
     nodes = replace(options.nodes, max_clock_difference_ms=MAX_DIFFERENCE_MS)
     return replace(options, nodes=nodes)
 
 
 class WrongClock:
-    """Sets the clock of one member until end(), after which it may stay wrong; and the checks."""
+    """Sets one member's clock until end(), after which it may stay wrong, and checks log time."""
 
     def __init__(self, world: World, members: list[Member]) -> None:
         self._world = world
@@ -48,7 +48,7 @@ class WrongClock:
         self._set()
 
     def end(self) -> None:
-        """Set it no more."""
+        """Stop setting the clock."""
         self._is_over = True
 
     def set_ahead(self, ahead_s: float) -> None:
@@ -92,7 +92,7 @@ class WrongClock:
             )
 
     def check_speed(self, before: tuple[float, float]) -> None:
-        """Since the `last_stamp` of then time has passed in the log."""
+        """Check that log time has advanced since an earlier `last_stamp`."""
         in_log_s, passed_s = (now - then for now, then in zip(self.last_stamp, before, strict=True))
         if in_log_s < _SPEED_MIN * passed_s:
             raise Violation(f"{in_log_s:.3f} s passed in the log, and {passed_s:.3f} s outside")

@@ -13,7 +13,7 @@ _births = itertools.count(1)
 
 
 class PowerLoss(Exception):
-    """The power went: no code of the node runs any more."""
+    """The power failed: no more code of the node runs."""
 
 
 class _File:
@@ -27,8 +27,7 @@ class _File:
     def __init__(self) -> None:
         self.birthmark = next(_births).to_bytes(8, "little")
         self.ends = (0, 0)
-        """How far it had been filled by the sync before the last one that added something, and by
-        that one."""
+        """Filled length before and after the last sync that added data."""
         self.seen = bytearray()
         self.sync_has_failed = False
         self.synced = bytearray()
@@ -58,7 +57,7 @@ class _File:
         self.unsynced.clear()
 
     def replace(self, content: bytes | bytearray) -> None:
-        """All of it is other bytes now, synced."""
+        """Replace the whole content, synced."""
         self.seen, self.synced = bytearray(content), bytearray(content)
         self.sync_has_failed = False
         self.unsynced.clear()
@@ -152,7 +151,7 @@ class _Lock:
 
 
 _Change = tuple[str, "_File | None"]
-"""A name, and what it is the name of from now on."""
+"""A name and the file that it now refers to."""
 
 
 class SimulatedDisk:
@@ -179,7 +178,7 @@ class SimulatedDisk:
     # --- the outside ------------------------------------------------------------------------------
 
     def lose_power(self) -> None:
-        """What is left on the disk afterwards becomes all there is."""
+        """Replace the content by what survives a power loss."""
         fates = {id(change): self.random.random() < 0.5 for change in self.unsynced_names}
         for new, old in self._rename_pairs:  # as a whole, or not at all if neither is synced
             fates[id(new)] = fates[id(old)] = id(old) not in fates or fates.get(id(new), True)
@@ -228,7 +227,7 @@ class SimulatedDisk:
         self.failure = PowerLoss()
 
     def begin(self, call: str) -> Exception | None:
-        """Note a call that is about to change something; with what it has to fail, if it has to."""
+        """Record a call that is about to change something; return its failure, if one is due."""
         self.calls.append(call)
         if self.fail_in is None or self.failing_call not in (None, call):
             return None
@@ -242,7 +241,7 @@ class SimulatedDisk:
         return failure
 
     def step(self, call: str, action: Callable[[], None]) -> None:
-        """Do something, unless it is time to fail."""
+        """Perform an operation, unless a failure is due."""
         failure = self.begin(call)
         # a sync that was cut short has not synced, a write may still be lost: both may be done
         if failure is None or (isinstance(failure, PowerLoss) and call != "sync"):

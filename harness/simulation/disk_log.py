@@ -1,4 +1,4 @@
-"""What a node has promised to keep: its log and its vote, as far as flushes have returned."""
+"""The log and vote that a node has promised to keep: those of its completed flushes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cluster.storage.journal import Journal
 from cluster.storage.segment import RecordKind, _records
 
 _read_records = _records
-"""The function as it is now: mutations.py replaces the one that the journal uses."""
+"""The original function: mutations.py replaces the one that the journal uses."""
 
 
 class DiskLog(NamedTuple):
@@ -22,7 +22,7 @@ class DiskLog(NamedTuple):
 
     @staticmethod
     def of(journal: Journal) -> DiskLog:
-        """What a journal holds that was just opened."""
+        """Return the content of a journal that was just opened."""
         indexes = range(journal.first_index, journal.last_index + 1)
         return DiskLog(
             journal.first_index,
@@ -37,19 +37,19 @@ class DiskLog(NamedTuple):
         return self.first_index + len(self.terms) - 1
 
     def holds(self, index: int, term: int) -> bool:
-        """Whether the entry is there, or in the snapshot that the log goes on from."""
+        """Whether the entry is in the log or in the snapshot that the log continues."""
         position = index - self.first_index
         if position < 0:
             return True
         return position < len(self.terms) and self.terms[position] == term
 
     def after(self, flushed: bytes) -> DiskLog:
-        """What it is once all records of a flush are on the disk."""
+        """Return the log after all records of a flush are on the disk."""
         *_, last = self.on_the_way(flushed)
         return last
 
     def on_the_way(self, flushed: bytes) -> Iterator[DiskLog]:
-        """What it may be when only some of the records are: these, and no others."""
+        """Return every log that can result when only some of the records are on the disk."""
         first, terms, term, voted_for = (
             self.first_index,
             list(self.terms),

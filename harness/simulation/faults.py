@@ -1,4 +1,4 @@
-"""What is done to a run: single faults by chance, and plots, in which several follow each other."""
+"""The faults of a run: single random ones, and plots, in which several follow each other."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from harness.simulation.world import World
 
 
 class Nemesis:
-    """Does faults. Every one of them ends by itself, or in heal()."""
+    """Injects faults. Each ends by itself or in heal()."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class Nemesis:
         self._kinds[kind](member)
 
     def heal(self) -> None:
-        """Every node up, every link whole, every disk quick; one disk may go on hanging."""
+        """Start every node and repair every link and disk; one disk may continue to hang."""
         self.fabric.faults.end()
         for member in self.members:
             self.let_clients_reach(member)
@@ -83,7 +83,7 @@ class Nemesis:
             member.core is not None and member.core.raft.elections.may_vote
             for member in self.members
         ):
-            for member in self.members:  # who lost a disk needs all the others
+            for member in self.members:  # a node that lost its disk needs all the others
                 member.disk_hangs = False
         self.fabric.heal()
 
@@ -91,7 +91,7 @@ class Nemesis:
 
     @property
     def leader(self) -> Member | None:
-        """The leader that takes orders; of two that both believe to, the later one."""
+        """The leader that takes orders; if two do, the one of the later term."""
         leaders = [member for member in self.members if member.is_leader]
         return max(leaders, key=lambda member: member.core.term if member.core else 0, default=None)
 
@@ -121,7 +121,7 @@ class Nemesis:
             self.crash(member, power_loss=True)
 
     def _power_loss_in_a_call(self, member: Member) -> None:
-        """Of the disk; by chance one that is made during the next start."""
+        """Cut the power in a disk call, possibly one of the next start."""
         rng = self.world.rng
         if member.is_up and rng.random() < 0.5:
             self.crash(member, power_loss=rng.random() < 0.5)
@@ -129,7 +129,7 @@ class Nemesis:
         member.disk.fail_in = rng.randrange(12)
 
     def _crash_twice(self, member: Member) -> None:
-        """What the first start found must not be lost by the second crash."""
+        """The second crash must not lose what the first restart recovered."""
         rng = self.world.rng
         if not member.is_up:
             return
@@ -142,15 +142,16 @@ class Nemesis:
             member.runtime.pause(self.world.rng.choice((0.01, 0.1, 0.3, 1.0)))
 
     def _jump_clock(self, member: Member) -> None:
-        """By some seconds, of all members. Where nodes mind that, clocks.py sets one clock."""
+        """Set any member's clock by some seconds. In runs with a clock limit, clocks.py sets one
+        clock."""
         offset_ns = self.world.rng.randrange(-(10**10), 10**10)
         if not has_wrong_clocks(self.world.seed):
             member.clock_offset_ns += offset_ns
 
     def transfer(self, to: Member | None) -> bool:
-        """Whoever leads hands over, if that is possible; whether it tries."""
+        """Make the leader hand over, if possible; return whether it tries."""
         if self.leader is not None and self.leader.core is not None:
-            with contextlib.suppress(ValueError):  # refused: nobody is connected, say
+            with contextlib.suppress(ValueError):  # refused, for example without a connected peer
                 self.leader.core.transfer(None if to is None else to.node_id)
                 self.world.count("transfers")
                 return True
@@ -162,7 +163,7 @@ class Nemesis:
     # --- links ---
 
     def cut(self, some: list[Member], others: list[Member], *, both: bool = True) -> None:
-        """Nothing passes from the ones to the others, nor back if `both`."""
+        """Block traffic from one group to the other, and back if `both`."""
         for one in some:
             for other in others:
                 self.fabric.block(one.node_id, other.node_id)
@@ -182,7 +183,7 @@ class Nemesis:
         self.fabric.pass_again(member.node_id)
 
     def let_clients_reach(self, member: Member) -> None:
-        """Connections of clients that stalled are given up and made anew."""
+        """Close stalled client connections and dial them again."""
         if member.node_id in Gateway.unreachable:
             del Gateway.unreachable[member.node_id]
             for gateway in self.gateways:
@@ -194,7 +195,7 @@ class Nemesis:
         self.world.after(rng.choice((0.02, 0.1, 0.5)), self.fabric.release, sender, receiver)
 
     def _bridge(self, member: Member) -> None:
-        """Two halves that only one node can reach both of."""
+        """Split the cluster into two halves that share one node."""
         others = self.others(member)
         half = len(others) // 2
         self.cut(others[:half], others[half:])
@@ -229,7 +230,7 @@ class Nemesis:
         self.world.after(self.world.rng.uniform(0.1, 0.4), restart_when_down)
 
     def _hang_disk(self, member: Member) -> None:
-        """One disk at a time; it may go on hanging while everything else is healed."""
+        """Hang one disk at a time; it may continue to hang after everything else is healed."""
         if any(each.disk_hangs for each in self.members):
             return
         member.disk_hangs = True
@@ -241,9 +242,9 @@ class Nemesis:
         member.disk_hangs = False
 
     def may_lose_disk(self, member: Member) -> bool:
-        """A minority of the nodes may be without what they promised: until they vote again. None,
-        while there is the folder of another exchange that an empty one could not tell from its own:
-        for that both must have an id."""
+        """Whether a disk may be lost: only a minority may be without the right to vote. None may
+        while a node has another exchange's folder, unless both exchanges have an id by which an
+        empty node can tell them apart."""
         if member.own_disk is not None:
             return False  # it is another exchange's
         if self.fabric.strangers and not member.settings.cluster_id:
@@ -258,7 +259,7 @@ class Nemesis:
         return len(replaced) + 1 <= (len(self.members) - 1) // 2
 
     def wipe(self, member: Member) -> bool:
-        """Take a disk away, if that leaves what is promised; whether it was done."""
+        """Remove a disk unless that could lose committed entries; return whether it was done."""
         if not self.may_lose_disk(member):
             return False
         member.wipe()

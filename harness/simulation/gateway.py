@@ -92,7 +92,7 @@ class Gateway:
         self.sent = 0
         self.answers: dict[str, int] = {}
         self.pause_s = world.rng.uniform(0.005, 0.05)
-        """Mean time between two moments at which it trades."""
+        """Mean time between two bursts of orders."""
         self._orders_max = orders_max
         self._members = members
         self._open_orders: list[str] = []
@@ -151,7 +151,7 @@ class Gateway:
     """Nodes that clients cannot reach at the moment; bytes to and from them are lost."""
 
     def reset_stalled(self, node_id: int) -> None:
-        """A stalled connection is given up (ping of cluster/client.py) and dialled anew."""
+        """Close stalled connections, as the ping of cluster/client.py does, and dial again."""
         pipe = self._pipes.get(node_id)
         if pipe is not None:
             pipe.abort()
@@ -180,7 +180,7 @@ class Gateway:
                 self.enter()
 
     def enter(self) -> str:
-        """Enter one order; its name is unique over all lives."""
+        """Enter one order; its name is unique across restarts."""
         rng = self.world.rng
         self.sent += 1
         cl_ord_id = f"{self.session}-{self._lives}-{self.sent}"

@@ -1,4 +1,4 @@
-"""One simulated node: its disk lives through crashes, all else is a life of the real code."""
+"""One simulated node: its disk survives crashes, and each start runs the real code on it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from harness.simulation.world import EPOCH_NS, Violation, World
 
 
 class Watch:
-    """Where a member reports what it does; the checks live there."""
+    """Receives a member's actions; the checks implement it."""
 
     def applied(self, member: Member, batch: AppliedBatch) -> None:
         """A batch was applied."""
@@ -40,7 +40,7 @@ class Watch:
         """The member is going to ask for votes."""
 
     def committed(self, member: Member, index: int) -> None:
-        """The member's commit index, again and again."""
+        """The member's commit index; reported repeatedly."""
 
     def sent(self, member: Member, peer_id: int, message: dict[str, Any]) -> None:
         """A raft message left."""
@@ -87,7 +87,7 @@ class Member:
         self.runtime: MemberRuntime | None = None
         self.lives = 0
         self.is_starting = False
-        """Applying what it knows to be committed, before it meets the others."""
+        """Whether it is replaying committed entries, before it connects to the others."""
         self.flipped = ""
         """A file in which a bit flipped while the node was down."""
         self.settings = settings_of(node_id, members, options)
@@ -96,9 +96,9 @@ class Member:
         self.backup: tuple[SimulatedDisk, DiskLog] | None = None
         """A copy of the folder as it was at the latest start, and what its log held."""
         self.own_disk: SimulatedDisk | None = None
-        """While the folder of another exchange is in its place."""
+        """Its own disk, while another exchange's folder is in its place."""
         self.own_settings: NodeSettings | None = None
-        """While it is started with other ones."""
+        """Its own settings, while it runs with others."""
         self._own_watch = watch
 
     @property
@@ -167,7 +167,7 @@ class Member:
         self.start_after(0.01)
 
     def start_after(self, delay_s: float) -> None:
-        """Start later, unless somebody else does before."""
+        """Start later, unless the node runs by then."""
         self.world.after(delay_s, lambda: None if self.is_up else self.start())
 
     def _open(self, runtime: MemberRuntime) -> None:
@@ -286,7 +286,7 @@ class Member:
         self.start_after(0.001)
 
     def crash(self, *, power_loss: bool) -> None:
-        """SIGKILL, or the power goes: then unsynced writes may be lost, torn or reordered."""
+        """Kill the process. With a power loss, unsynced writes may be lost, torn or reordered."""
         if self.core is None or self.journal is None or self.runtime is None:
             return
         job = None if self.runtime.disk_thread is None else self.runtime.disk_thread.running
@@ -320,12 +320,12 @@ class Member:
         return self.own_disk is not None or self.own_settings is not None
 
     def put_foreign_disk(self, disk: SimulatedDisk) -> None:
-        """The node finds the folder of another exchange, and nobody counts what it does with it."""
+        """Give the node another exchange's folder, and suspend its checks."""
         self.own_disk, self.disk = self.disk, disk
         self.watch = Watch()
 
     def take_back_what_is_its_own(self) -> None:
-        """The folder and the settings that it had before."""
+        """Restore the node's own folder and settings."""
         if self.own_disk is not None:
             self.disk, self.own_disk = self.own_disk, None
             self.watch = self._own_watch
@@ -333,9 +333,8 @@ class Member:
             self.settings, self.own_settings = self.own_settings, None
 
     def flip_bit(self) -> None:
-        """One bit of the journal is another one from now on: in front of the sync mark that the
-        last flush has taken along, since whatever is behind that cannot be told from a torn end
-        (cluster/storage/segment.py). Only while the node is down."""
+        """Flip one bit of the journal while the node is down. The bit lies before the last synced
+        mark, because later damage cannot be told from a torn end (cluster/storage/segment.py)."""
         assert not self.is_up
         vouched_for = {
             name: self.disk.filled_before(name) - MARK_BYTES
@@ -349,7 +348,7 @@ class Member:
             self.world.note("node %d: a bit flipped in %s", self.node_id, name)
 
     def damage_snapshot(self) -> None:
-        """One bit of the newer of two snapshots is another one from now on."""
+        """Flip one bit of the newer of two snapshots."""
         indexes = SnapshotStore(self.disk, FOLDERS.snapshots).indexes()
         if len(indexes) < 2:
             return
@@ -361,8 +360,7 @@ class Member:
         self.world.note("node %d: a bit flipped in %s", self.node_id, name)
 
     def _interrupt(self, work: Callable[[], object], calls: int) -> bool:
-        """Something with the disk was under way: any part of it may have happened. Whether it was
-        cut short."""
+        """Run any part of some disk work that was under way; return whether it was cut short."""
         self.disk.failure = PowerLoss()
         self.disk.fail_in = self.world.rng.randrange(calls)
         try:
@@ -370,7 +368,7 @@ class Member:
         except PowerLoss:
             return True
         except OSError:
-            pass  # it would have failed by itself, as reading a file does that is gone meanwhile
+            pass  # it would have failed anyway, such as a read of a removed file
         finally:
             self.disk.heal()
         return False
@@ -407,7 +405,7 @@ class Member:
         self.watch.sent(self, peer_id, message)
 
     def fatal(self, error: BaseException) -> None:
-        """The node stopped itself. A broken disk may do that; nothing else ever may."""
+        """The node stopped itself. Only a broken disk may cause that."""
         if isinstance(error, PowerLoss):
             self.power_lost()
             return
@@ -419,12 +417,11 @@ class Member:
         self._end()
         if self.world.rng.random() < 0.5:
             self.disk.lose_power()
-        else:  # the process is started again and not the machine: what no sync has saved is there
+        else:  # only the process restarts, so unsynced data is still readable
             self.world.count("starts after a failed sync")
             self.disk.heal()
             self.disk.locked = False
-        # Whoever operates it starts it again, also when a node that was paused for long finds out
-        # only after everything else was healed.
+        # The operator restarts it, even if a long pause delayed the failure until after healing.
         self.start_after(0.5)
 
     def power_lost(self) -> None:

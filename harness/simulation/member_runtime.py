@@ -23,7 +23,7 @@ class Job:
 
 
 class Machine(Protocol):
-    """What the node runs on, and who watches it; it outlives the node."""
+    """The machine of a node and its observers; it outlives the node."""
 
     world: World
     fabric: Fabric

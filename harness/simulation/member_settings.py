@@ -1,4 +1,4 @@
-"""What simulated nodes are set to, and what is traded on them."""
+"""The settings and reference data of simulated nodes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NOWHERE = Address("simulated", 0)
 
 @dataclass(frozen=True, slots=True)
 class MemberOptions:
-    """What the nodes of a run are set to; drawn per seed."""
+    """The node settings of a run; drawn per seed."""
 
     heartbeat_ms: int = 10
     suspect_after_ms: int = 60

@@ -1,7 +1,7 @@
-"""What happens to operators every year: the wrong folder, an old one, a copy, other settings.
+"""Operators' mistakes: the wrong folder, an old one, a copy, other settings.
 
-Each mistake is put right after a while. Whatever the nodes do meanwhile, nothing that was
-acknowledged may be lost: a node that starts so must take no part, or earn its vote again.
+Each mistake is corrected after a while. No acknowledged entry may be lost meanwhile: an affected
+node must take no part, or regain its right to vote first.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ FEWER_MEMBERS: Final = (1, 2, 3)
 
 
 class Operator:
-    """Makes mistakes, from time to time, until end(). Draws from dice of its own, so that all else
-    happens as it would without it."""
+    """Makes mistakes at random times until end(). Has its own random generator, so that it does not
+    change the rest of the run."""
 
     def __init__(self, nemesis: Nemesis, random: Random, *, keeps_logs: bool) -> None:
         """`keeps_logs`: no node shortens its log in this run. Without ids only logs can tell two
@@ -178,8 +178,8 @@ class Operator:
 
 
 def _knows_its_own(member: Member) -> bool:
-    """Whether a node knows entries to be committed by which it can tell another exchange: the first
-    ones are the same everywhere. One whose disk is damaged will begin with an empty one."""
+    """Whether a node has enough committed entries to recognise another exchange; the first ones are
+    the same everywhere. A node with a damaged disk will restart with an empty one."""
     if member.flipped or not member.is_voter or member.journal is None:
         return False
     return member.journal.commit_index > 6

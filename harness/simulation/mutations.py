@@ -38,11 +38,12 @@ Without = Callable[[Any], Any]
 
 
 class Mutation(NamedTuple):
-    """A rule, what goes wrong without it, where it lives, and what stands there then.
+    """A rule, the failure without it, the function that implements it, and its replacement.
 
-    `also` are more places to change: (owner, name, what stands there). `noticed_by` must be in the
-    violation: for rules that only stop a node once another rule is broken. `unneeded`: why nothing
-    has to notice."""
+    `also` lists further changes as (owner, name, replacement). `noticed_by` must occur in the
+    violation; it is for rules that stop a node only after another rule is broken. `unneeded` gives
+    the reason why no seed has to detect the removal.
+    """
 
     rule: str
     story: str
@@ -138,7 +139,7 @@ GUARD = (
     ),
     Mutation(
         "A1 cap",
-        "an answer vouches for all that the follower has, an old leader's entries included",
+        "an answer acknowledges all that the follower has, an old leader's entries included",
         guard,
         "check_append_entries",
         _without_next_index_cap,
@@ -194,21 +195,21 @@ GUARD = (
     ),
     Mutation(
         "A18, with A13 out",
-        "two leaders in a term meet; nobody watches but they themselves",
+        "two leaders in a term meet; only the nodes' own check is active",
         *_VOTES_ARE_COUNTED,
         also=(_BLIND_TO_TWO_LEADERS,),
         noticed_by="A18",
     ),
     Mutation(
         "A19, with disk first out",
-        "an entry that was committed is replaced; nobody watches but the node that has it",
+        "an entry that was committed is replaced; only the node's own check is active",
         *_NO_PROMISE_WAITS,
         also=_BLIND_TO_LOST_ENTRIES,
         noticed_by="A19",
     ),
     Mutation(
         "C2",
-        "a node that has reached a higher term alone follows nobody any more",
+        "a node that has reached a higher term alone follows no leader",
         guard,
         "check_append_entries",
         edited(
@@ -272,14 +273,14 @@ PROMISES = (
     ),
     Mutation(
         "disk first, vote",
-        "a node with an empty disk votes at once, and has forgotten what it vouched for",
+        "a node with an empty disk votes at once, and has forgotten its acknowledgements",
         core,
         "counts_as_voter",
         always(True),
     ),
     Mutation(
         "disk first, hear all",
-        "who lost a disk votes after hearing one member, which may know as little as itself",
+        "a node that lost its disk votes after hearing one member, which may know as little",
         Elections,
         "seek_vote",
         edited(
@@ -289,7 +290,7 @@ PROMISES = (
     ),
     Mutation(
         "disk first, abstain",
-        "who lost a disk votes again in a term in which it may have voted",
+        "a node that lost its disk votes again in a term in which it may have voted",
         Elections,
         "seek_vote",
         edited("self._core.abstain(self._highest_term())"),
@@ -297,7 +298,7 @@ PROMISES = (
     ),
     Mutation(
         "A20",
-        "who lost a disk acknowledges to an old leader what it has promised another one to refuse",
+        "a node that lost its disk acknowledges entries of a leader that it helped to depose",
         guard,
         "mask_non_voter",
         edited('if may_vote or not message["success"]:', "if True:"),
@@ -335,7 +336,7 @@ JOURNAL = (
     ),
     Mutation(
         "dirty end",
-        "a torn record is written anew with the rest, and hides what comes after it",
+        "a torn record is rewritten with the rest, and hides what comes after it",
         journal,
         "recover",
         edited("data[: scan.end]", "data[: scan.dirty_end]"),
@@ -454,7 +455,7 @@ CLOCKS = (
     ),
     Mutation(
         "clock: the time that counts, with hand over out",
-        "whoever has to lead with a wrong clock writes its time",
+        "a node that must lead with a wrong clock writes its own time",
         NodeClock,
         "_compare",
         edited("self._offset_ns = right.middle_ns"),
@@ -477,21 +478,21 @@ CLOCKS = (
     ),
     Mutation(
         "clock: others go first",
-        "who knows that its clock is wrong stands for election like everybody",
+        "a node with a wrong clock stands for election like the others",
         Elections,
         "_may_stand",
         edited(_MAY_STAND, "True"),
     ),
     Mutation(
         "clock: but not for ever",
-        "who knows that its clock is wrong never stands, though only it has the last entry",
+        "a node with a wrong clock never stands, though only it has the last entry",
         Elections,
         "_may_stand",
         edited(_MAY_STAND, "False"),
     ),
     Mutation(
         "clock: hand over",
-        "a leader whose clock is wrong goes on to lead",
+        "a leader whose clock is wrong continues to lead",
         *_NOBODY_HANDS_OVER,
     ),
 )
@@ -499,21 +500,21 @@ CLOCKS = (
 FOLDERS = (
     Mutation(
         "strangers",
-        "a node with the folder of another exchange is one of us",
+        "a node with the folder of another exchange is accepted as a member",
         Membership,
         "check",
         always(None),
     ),
     Mutation(
         "copies",
-        "last night's backup votes, and has forgotten what it vouched for",
+        "last night's backup votes, and has forgotten its acknowledgements",
         core,
         "counts_as_voter",
         edited("marker is not None and not marker.is_copy", "marker is not None"),
     ),
     Mutation(
         "copies of all folders",
-        "nobody may vote, and nobody leads any more",
+        "no node may vote, so no node leads",
         Elections,
         "_may_elect",
         edited("self._covers_all(_log_end(request))", "False"),
@@ -544,7 +545,7 @@ def without(mutation: Mutation) -> Iterator[None]:
 
 
 def notice(mutation: Mutation, seed: int) -> str | None:
-    """What this seed says when the rule is missing; None if it does not notice."""
+    """Return this seed's violation without the rule; None if it detects nothing."""
     with without(mutation):
         violation = run_seed(seed).violation
     return violation if violation is not None and mutation.noticed_by in violation else None

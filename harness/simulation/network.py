@@ -19,15 +19,16 @@ from cluster.transport import Members
 from harness.simulation.world import Life, Violation, World
 
 SILENCE_S = 1.0
-"""After this long without a word a live connection is given up (cluster/transport.py)."""
+"""A connection that is silent for this long is closed (cluster/transport.py)."""
 
 
 @dataclass(slots=True)
 class Faults:
-    """What the links of a run are like; drawn per seed.
+    """The link faults of a run; drawn per seed.
 
     `unruly` is the share of messages that are dropped, doubled or overtaken; of the kinds named
-    `dropped` and `doubled` a half are. A double comes up to `echo_s` after the message."""
+    `dropped` and `doubled` a half are. A double comes up to `echo_s` after the message.
+    """
 
     delay_s: float = 0.0003
     jitter_s: float = 0.0005
@@ -37,7 +38,7 @@ class Faults:
     echo_s: float = 0.02
 
     def end(self) -> None:
-        """From now on the links do what TCP promises."""
+        """From now on the links behave like TCP."""
         self.unruly = 0.0
         self.dropped = self.doubled = ""
 
@@ -79,7 +80,7 @@ class SimulatedNetwork:
 
     @property
     def refusals(self) -> dict[int, str]:
-        """None of them is kept."""
+        """Always empty."""
         return {}
 
     def epoch(self, peer_id: int) -> int | None:
@@ -127,7 +128,7 @@ class _Way:
     held: list[bytes] | None = None
     """Messages that wait for the end of a hold; None when there is none."""
     held_clocks: list[bytes] = field(default_factory=list)
-    """Likewise, of those about clocks."""
+    """The same for clock messages."""
 
 
 @dataclass(slots=True)
@@ -158,8 +159,8 @@ class Fabric:
         self.muted: dict[int, str] = {}
         """By sender: a kind of message that is lost, and nothing else."""
         self.strangers: dict[int, bool] = {}
-        """Nodes with the folder of another exchange, and whether it says of which one: nobody may
-        talk to them."""
+        """Nodes with another exchange's folder, and whether that folder has an id. No node may
+        accept them."""
         self.echoed: dict[int, str] = {}
         """By sender: a kind of message that arrives twice."""
 
@@ -216,7 +217,7 @@ class Fabric:
             self._world.after(delay_s, end.opened, peer, pair.epoch, life=end.life)
 
     def _introduce(self, one: SimulatedNetwork, other: SimulatedNetwork) -> bool:
-        """Whether both want to talk to each other (cluster/transport.py)."""
+        """Whether both nodes accept each other (cluster/transport.py)."""
         try:
             for end, peer in ((one, other), (other, one)):
                 end.members.check(peer.node_id, peer.members.introduction(end.node_id))
@@ -227,7 +228,7 @@ class Fabric:
         return True
 
     def break_link(self, a: int, b: int, delay_s: float = 0.0) -> None:
-        """Reset the connection: both ends learn of it, what is on its way is lost."""
+        """Reset the connection: both ends notice, and messages in transit are lost."""
         pair = self._pairs[a, b]
         epoch = pair.epoch
         if not epoch:
@@ -268,7 +269,7 @@ class Fabric:
         self._world.after(SILENCE_S, give_up)
 
     def release(self, sender: int, receiver: int) -> None:
-        """Let what was held arrive, in order, unless the connection broke meanwhile."""
+        """Deliver the held messages in order, unless the connection broke meanwhile."""
         pair = self._pairs[sender, receiver]
         way = pair.ways[sender]
         held, way.held = way.held, None
@@ -334,8 +335,8 @@ class Fabric:
         self._forward(sender, receiver, pair, body)
 
     def _send_clock(self, sender: int, receiver: int, pair: _Pair, body: bytes) -> None:
-        """Questions about clocks and their answers take the shortest time and draw no dice, so that
-        all else happens as if there were none. None is overtaken by what is sent after it."""
+        """Clock messages take the shortest time and draw no random numbers, so they do not change
+        the rest of the run. No later message overtakes them."""
         way = pair.ways[sender]
         if way.lossy or (sender, receiver) in self.blocked:
             return
@@ -346,7 +347,7 @@ class Fabric:
         self._world.after(delay_s, self._arrive_clock, sender, receiver, pair.epoch, body)
 
     def _arrive_clock(self, sender: int, receiver: int, epoch: int, body: bytes) -> None:
-        """What is sent at once waits until the other end knows of the connection."""
+        """A message sent at once waits until the other end knows of the connection."""
         end = self._ends.get(receiver)
         stands = self._pairs[sender, receiver].epoch == epoch
         if end is not None and stands and end.epochs.get(sender) != epoch:
@@ -364,7 +365,7 @@ class Fabric:
         self._world.after(arrival_s - now_s, self._arrive, sender, receiver, pair.epoch, body)
 
     def _is_unruly(self, sender: int, receiver: int, pair: _Pair, kind: str, body: bytes) -> bool:
-        """Do to a message what TCP would not; False if it is to go its ordinary way (too)."""
+        """Drop, double or reorder a message; return False if it also takes its ordinary way."""
         rng, faults = self._world.rng, self.faults
         drawn = rng.random()
         if kind == faults.dropped and drawn < 0.5:

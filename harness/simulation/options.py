@@ -1,4 +1,4 @@
-"""What a run is like, drawn from its seed: whole classes of runs differ in more than their dice."""
+"""The options of a run, drawn from its seed, so that runs differ in kind and not only in timing."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Options:
     pause_s: float
     """Mean time between two faults."""
     safety_s: float
-    """How long faults go on."""
+    """How long faults are injected."""
     slow_disks_s: float
     send_bytes: int
     apply_entries: int
@@ -105,7 +105,7 @@ def draw_options(rng: Random) -> Options:
 
 
 def calm_options() -> Options:
-    """Three nodes and one gateway that nothing happens to, with the limits of live ones."""
+    """Three nodes and one gateway without faults, with the limits of live ones."""
     return Options(
         members=(1, 2, 3),
         links=Faults(),

@@ -1,9 +1,9 @@
-"""Plots: faults that follow each other, in an order that chance alone meets once in a million runs.
+"""Plots: sequences of faults that chance alone produces once in a million runs.
 
-Each is a story about a rule of cluster/consensus/guard.py or election.py and does not know the
-rule: it brings the cluster to the place where the rule is all that helps. A plot is a generator: it
-yields virtual seconds to let pass, or a condition to wait for, and it is given up
-when that takes too long. It returns whether it came to its end. Whatever it did is undone after it.
+Each targets a rule of cluster/consensus/guard.py or election.py without knowing it: it brings the
+cluster into a state in which only that rule prevents a loss. A plot is a generator. It yields
+virtual seconds to wait, or a condition to wait for, and is abandoned when that takes too long. It
+returns whether it completed. Its faults are undone afterwards.
 """
 
 from __future__ import annotations
@@ -72,9 +72,9 @@ def _same_leader_again(nemesis: Nemesis) -> Steps:
 
 
 def _alone_with_a_stale_node(nemesis: Nemesis) -> Steps:
-    """A1. (1) A leader is cut off with an entry of its own; (2) the one that is elected after it
-    has words for it that wait on their way; (3) they arrive, and all others are cut off: what the
-    old leader's log has at the place of the new one's first entry must not count."""
+    """A1. (1) A leader is cut off with an entry of its own; (2) messages of its successor to it are
+    delayed; (3) they arrive, and all other nodes are cut off: the old leader's entry at the index
+    of the successor's first entry must not count."""
     fabric, stale = nemesis.fabric, nemesis.leader
     if stale is None or stale.core is None:
         return False
@@ -95,8 +95,9 @@ def _alone_with_a_stale_node(nemesis: Nemesis) -> Steps:
 
 
 def _disk_lost_leader_cut_off(nemesis: Nemesis) -> Steps:
-    """The right to vote. (1) An entry is on the leader and on nearly a majority besides; (2) one
-    of these loses its disk; (3) the leader is cut off. Who is left may not elect one without it."""
+    """The right to vote. (1) An entry is on the leader and on nearly a majority besides; (2) one of
+    these loses its disk; (3) the leader is cut off. The remaining nodes must not elect a leader
+    without that entry."""
     leader = nemesis.leader
     if leader is None or leader.core is None:
         return False
@@ -118,7 +119,7 @@ def _disk_lost_leader_cut_off(nemesis: Nemesis) -> Steps:
 
 
 def _disk_lost_after_an_acknowledgement(nemesis: Nemesis) -> Steps:
-    """What a lost disk acknowledged. (1) Only F has answered for an entry; (2) F loses its disk,
+    """Acknowledgements of a lost disk. (1) Only F has answered for an entry; (2) F loses its disk,
     and the leader knows that the connection is gone; (3) one more node answers: no majority."""
     fabric, leader = nemesis.fabric, nemesis.leader
     if leader is None or leader.core is None or len(nemesis.members) < 5:
@@ -222,9 +223,9 @@ def _left_behind(nemesis: Nemesis) -> Steps:
 
 
 def _disk_lost_between_two_leaders(nemesis: Nemesis) -> Steps:
-    """A20. (1) The leader of three is cut off; the others elect one, and it commits; (2) who
-    voted for it loses its disk; (3) now it hears the old leader only, who has entries that nobody
-    else had, and may lead for a moment yet."""
+    """A20. (1) The leader of three is cut off; the others elect a new one, which commits; (2) the
+    node that voted for it loses its disk; (3) that node now hears only the old leader, which has
+    entries of its own and may still lead for a moment."""
     old, fabric, checks = nemesis.leader, nemesis.fabric, nemesis.checks
     if old is None or old.core is None or len(nemesis.members) != 3:
         return False
@@ -245,9 +246,9 @@ def _disk_lost_between_two_leaders(nemesis: Nemesis) -> Steps:
 
 
 def _a_sync_that_fails(nemesis: Nemesis) -> Steps:
-    """(1) One sync of a node fails, of its log or of the day files for a snapshot, and all later
-    ones return; (2) the node is started again on what it can read, and goes on until the next
-    snapshot; (3) the power goes, and takes what was in memory only."""
+    """(1) One sync of a node's log or day files fails, and all later ones succeed; (2) the node
+    restarts on what it can read, and runs until the next snapshot; (3) the power fails, and data
+    that was only in memory is lost."""
     rng = nemesis.world.rng
     member = rng.choice(nemesis.members)
     if rng.random() < 0.5:
@@ -290,7 +291,8 @@ def _an_entry_that_takes_long(nemesis: Nemesis) -> Steps:
 def _two_clocks_are_left(nemesis: Nemesis) -> Steps:
     """(1) Only the leader and a member whose clock is wrong have an entry; (2) the leader is gone,
     and the others start again, so that they know of two clocks; (3) the one that is wrong has to
-    lead. If it is ahead it must write the time of the other one, and else go on from the log's."""
+    lead. If it is ahead it must write the time of the other one, and otherwise continue from the
+    log's."""
     leader, clocks, checks = nemesis.leader, nemesis.checks.clocks, nemesis.checks
     if clocks is None or leader is None or len(nemesis.members) != 3 or leader is clocks.member:
         return False
@@ -340,7 +342,7 @@ PLOTS[TWO_CLOCKS] = _two_clocks_are_left
 
 
 def _connect_anew(nemesis: Nemesis, some: list[Member], others: list[Member]) -> None:
-    """What is on its way between them is lost."""
+    """Reset their connections; messages in transit are lost."""
     for one in some:
         for other in others:
             nemesis.fabric.break_link(one.node_id, other.node_id)
@@ -375,14 +377,14 @@ class PlotRunner:
         return self._steps is not None
 
     def begin(self) -> bool:
-        """Begin one by chance; False if this run has none."""
+        """Start a random plot; False if this run has none."""
         if not self._weights or self._steps is not None:
             return False
         self.begin_with(self._nemesis.world.rng.choices(PLOT_NAMES, self._weights)[0])
         return True
 
     def begin_with(self, name: str) -> None:
-        """Begin this one, unless another is under way."""
+        """Start this plot, unless another is running."""
         if self._steps is not None:
             return
         world = self._nemesis.world
@@ -407,7 +409,7 @@ class PlotRunner:
             self._nemesis.world.after(0.0, self._glance, self._steps)
 
     def end(self) -> None:
-        """Undo what the plot did."""
+        """Undo the plot's faults."""
         if self._steps is None:
             return
         self._nemesis.world.note("plot over")
@@ -434,7 +436,7 @@ class PlotRunner:
         self._until_s = world.now_s + wait_s
 
     def _look(self, steps: Steps) -> None:
-        """Look now, and again until it is time."""
+        """Check the condition now, and repeatedly until the deadline."""
         if self._look_at(steps):
             self._nemesis.world.after(_LOOK_EVERY_S, self._look, steps)
 
@@ -442,7 +444,7 @@ class PlotRunner:
         self._look_at(steps)
 
     def _look_at(self, steps: Steps) -> bool:
-        """Go on if what is waited for is there; whether to wait on."""
+        """Continue the plot if its condition holds; return whether to keep waiting."""
         if self._steps is not steps:
             return False
         world, is_over = self._nemesis.world, self._nemesis.world.now_s >= self._until_s

@@ -1,5 +1,5 @@
-"""Limit orders traded by hand: a list per symbol, sorted for each order. Shares nothing with the
-engine but the events that it checks, which it reads by position (oms/events)."""
+"""A reference matcher for limit orders: one list per symbol, sorted for each order. It shares only
+the events with the engine, and reads them by position (oms/events)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class _Book:
         self.due: list[tuple[_Order, int, int]] = []
 
     def enter(self, order: _Order) -> None:
-        """Trade by price, then by time, at the price of who was there first."""
+        """Match by price, then time, at the resting order's price."""
         sign = 1 if order.side == _BUY else -1
         partners = sorted(
             (o for o in self.open if o.side != order.side and sign * (order.price - o.price) >= 0),
@@ -62,7 +62,7 @@ class _Book:
         return None
 
     def cancel(self, event: Any) -> str | None:
-        """Take out what was canceled."""
+        """Remove a canceled order."""
         found = [order for order in self.open if order.order_id == event[3]]
         if not found:
             return f"{event} was not open"
@@ -70,7 +70,7 @@ class _Book:
         return None
 
     def check_rest(self) -> str | None:
-        """What rests is neither crossed nor of an order that may not rest."""
+        """Check that the book is not crossed and holds only orders that may rest."""
         bids = [order.price for order in self.open if order.side == _BUY]
         offers = [order.price for order in self.open if order.side != _BUY]
         if bids and offers and max(bids) >= min(offers):
@@ -81,9 +81,10 @@ class _Book:
 
 
 def check_trades(events: Iterable[Any]) -> str | None:
-    """What is wrong with the executions among the events of a whole log; None if nothing is.
+    """Return the first wrong execution among the events of a whole log, or None.
 
-    Every trade is reported twice, in the same words for both sides, so cash and shares add up."""
+    Every trade is reported twice, with the same values for both sides, so cash and shares add
+    up."""
     books: dict[str, _Book] = {}
     for event in events:
         kind = event[0]

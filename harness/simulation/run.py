@@ -38,27 +38,27 @@ _SEND_BYTES = RaftCore.send_bytes
 _WAITING_BYTES_MAX = disk_gate._WAITING_BYTES_MAX
 _LITTLE_ROOM_BYTES = 500
 _LITTLE_ROOM_SHARE = 0.3
-"""Of the runs have no more room than this before a disk that hangs."""
+"""Share of the runs with a small limit for entries that wait for a disk."""
 _SNAPSHOT_RETRY_AFTER_S = 0.1
 """A live node waits longer than any run."""
 _WATCHED_S = 2.0
-"""For so long the speed of time is looked at, in runs with wrong clocks."""
+"""How long the speed of log time is measured in runs with wrong clocks."""
 _PLOT_SHARE = 0.5
 _LEFT_BEHIND_SHARE = 0.25
 _BETWEEN_TWO_LEADERS_SHARE = 0.35  # of chances from that one up
 _FAILED_SYNC_SHARE = 0.45  # likewise
 _SAME_LEADER_SHARE = 0.75  # likewise
-"""Of what is done to a run that has plots."""
+"""Shares of the plots in a run that has plots."""
 _NO_SNAPSHOTS_BYTES = 1 << 30
 _MISTAKES_SHARE = 0.25
-"""Of the runs have an operator who makes mistakes."""
+"""Share of the runs with an operator who makes mistakes."""
 _NAMED_SHARE = 0.5
-"""Of the runs have a configuration that names the exchange."""
+"""Share of the runs whose configuration names the exchange."""
 
 
 @dataclass(slots=True)
 class Outcome:
-    """What a seed showed. `violation` is None when all is well."""
+    """The result of a seed. `violation` is None on success."""
 
     seed: int
     violation: str | None
@@ -114,7 +114,7 @@ class Run:
         if self._faults_on and has_wrong_clocks(seed):
             self.checks.clocks = self._wrong_clock = WrongClock(self.world, self.members)
             self.world.after(0.12, self._plots.begin_with, TWO_CLOCKS)
-        # Drawn apart: all other seeds are the runs that they were before there was this.
+        # Drawn separately, so that it does not change the other random choices.
         apart = Random(seed * 2 + 1)
         chance = apart.random()
         if self._faults_on and apart.random() < _LITTLE_ROOM_SHARE:
@@ -146,7 +146,7 @@ class Run:
     # --- phases ---
 
     def go(self) -> Outcome:
-        """Safety, then liveness, then the account."""
+        """Run the safety phase, the liveness phase, and the final checks."""
         violation: str | None = None
         answered_s = 0.0
         try:
@@ -178,7 +178,7 @@ class Run:
             self._operator.end()
         self._healed_s = self.world.now_s
         self._plots.end()
-        # Narrow limits catch up in their own time only.
+        # With narrow limits, nodes would catch up too slowly.
         _bound_apply(_APPLY_ENTRIES)
         RaftCore.send_bytes = _SEND_BYTES
         disk_gate._WAITING_BYTES_MAX = _WAITING_BYTES_MAX  # type: ignore[misc]
@@ -201,12 +201,12 @@ class Run:
         raise Violation(f"not live {LIVENESS_S} s after everything was healed: {self._where()}")
 
     def _leader_is_on_time(self) -> bool:
-        """Whose clock is wrong hands over."""
+        """Check that a leader with a wrong clock hands over."""
         clock = self._wrong_clock
         return clock is None or clock.is_right(self.nemesis.leader)
 
     def _time_goes_on(self) -> None:
-        """At its usual speed, or nearly so."""
+        """Check that log time advances at nearly its usual speed."""
         clock = self._wrong_clock
         if clock is None:
             return
@@ -233,7 +233,7 @@ class Run:
 
 
 def _bound_apply(entries: int) -> None:
-    """A limit of a node that no run is long enough to reach otherwise."""
+    """Lower a limit that no run is long enough to reach."""
     raft._APPLY_ENTRIES = entries  # type: ignore[misc]
     guard.MAX_APPLY_AHEAD = entries
 
@@ -246,7 +246,7 @@ def run_seed(seed: int) -> Outcome:
 
 @contextlib.contextmanager
 def as_it_was() -> Iterator[None]:
-    """A Run sets a clock and limits for this whole process: take them back after it."""
+    """Restore the clock and limits that a Run sets for the whole process."""
     places = (
         (RaftCore, "send_bytes"),
         (raft, "_APPLY_ENTRIES"),
@@ -266,7 +266,7 @@ def as_it_was() -> Iterator[None]:
 
 @contextlib.contextmanager
 def _quiet() -> Iterator[None]:
-    """What nodes log about faults is no news here; the trace tells it."""
+    """Silence the nodes' logs; the trace records the faults."""
     loggers = [logging.getLogger(name) for name in ("cluster", "pysyncobj")]
     levels = [each.level for each in loggers]
     for each in loggers:
@@ -280,7 +280,7 @@ def _quiet() -> Iterator[None]:
 
 @contextlib.contextmanager
 def _little_garbage_collection() -> Iterator[None]:
-    """A run is short, and makes much that lives as long as it does."""
+    """Collect rarely: a run is short, and most of its objects live until its end."""
     before = gc.get_threshold()
     gc.set_threshold(100_000, 20, 20)
     try:

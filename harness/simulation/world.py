@@ -18,7 +18,7 @@ _TRACE_LINES = 2_000
 
 
 class Violation(BaseException):
-    """The system did what it must never do. No handler of the code under test may catch it."""
+    """An invariant was broken. No handler of the code under test may catch it."""
 
 
 class Call:
@@ -45,14 +45,14 @@ class Call:
 
 
 class World:
-    """The clock, and everything that is going to happen. One Random for everything."""
+    """The clock and all scheduled calls. One Random serves everything."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
         self.rng = random.Random(seed)
         self.now_s = 0.0
         self.busy_s = 0.0
-        """For how long the call that is being made has kept its process busy so far."""
+        """How long the current call has kept its process busy so far."""
         self.steps = 0
         self.statistics: dict[str, int] = {}
         self._trace: deque[tuple[float, str, tuple[Any, ...]]] = deque(maxlen=_TRACE_LINES)
@@ -112,13 +112,13 @@ class World:
         return [f"{at_s:9.4f} s  {text % values}" for at_s, text, values in self._trace]
 
     def count(self, what: str, number: int = 1) -> None:
-        """Statistics: a run in which nothing happened must be seen."""
+        """Count an event for the statistics, which reveal runs in which nothing happened."""
         self.statistics[what] = self.statistics.get(what, 0) + number
 
 
 class Life:
-    """One life of a process, from start to crash: what is due in it dies with it, and waits while
-    it is paused. Implements the time part of cluster.runtime.Runtime."""
+    """One run of a process, from start to crash. Its calls wait while it is paused and are dropped
+    when it ends. Implements the time part of cluster.runtime.Runtime."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -140,8 +140,8 @@ class Life:
             self._world.after(self._paused_until_s - self._world.now_s, self._resume)
 
     def be_busy(self, seconds: float) -> None:
-        """The call that is being made takes so long: nothing else runs meanwhile, and what it does
-        from here on it does later."""
+        """Make the current call take this long: nothing else of the process runs meanwhile, and its
+        further effects are delayed."""
         self.pause(self._world.busy_s + seconds)
         self._world.busy_s += seconds
 
@@ -205,12 +205,12 @@ class SimulatedFlusher:
         """A job of which any part may be on the disk: the running one, or one that failed."""
 
     def submit(self, job: FlushJob) -> None:
-        """Write and sync later, then tell."""
+        """Write and sync later, then report."""
         self.running = self.unfinished = job
         self._world.after(self._latency_s(), self._finish)
 
     def run(self, job: FlushJob) -> None:
-        """Write, sync and tell now. A node that a slow disk holds up is what a pause is, too."""
+        """Write, sync and report now. Pauses model a node that a slow disk blocks."""
         if self._hangs():
             self.submit(job)
             return
@@ -218,7 +218,7 @@ class SimulatedFlusher:
         self._done(job, self._write(job))
 
     def _finish(self) -> None:
-        # The disk goes on while the process is paused, and ends with its life.
+        # The disk continues while the process is paused, and stops when it ends.
         job = self.running
         if not self._life.alive or job is None:
             return
