@@ -22,8 +22,10 @@ ROOT = Path(__file__).parents[2]
 
 
 def free_offset() -> int:
-    """A port offset at which all ports of three nodes are free."""
-    for offset in range(20_000 + os.getpid() % 5_000, 50_000, 300):
+    """A port offset at which all ports of three nodes are free. Test processes with neighbouring
+    pids start at offsets whose ports do not overlap."""
+    block, place = divmod(os.getpid() % 400, 25)
+    for offset in range(20_000 + 300 * block + 4 * place, 50_000, 300):
         try:
             for base in (7000, 7100, 7200):
                 for node in NODES:
