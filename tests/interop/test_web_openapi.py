@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -41,6 +42,7 @@ def test_generated_requests_get_the_defined_answers(tmp_path: Path, version: str
             print(done.stdout[-1_500:])
             assert done.returncode == 0, done.stdout + done.stderr
             log = lab.exchange.config.data_dir / "log" / "gateway-web-1.log"
-            assert "Traceback" not in log.read_text()
+            # aiohttp logs invalid HTTP with a traceback, but none passes through the gateway's code.
+            assert not re.search(r'File ".*/gateway/', log.read_text())
 
     asyncio.run(run())
