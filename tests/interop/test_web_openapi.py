@@ -42,7 +42,7 @@ def test_generated_requests_get_the_defined_answers(tmp_path: Path, version: str
             print(done.stdout[-1_500:])
             assert done.returncode == 0, done.stdout + done.stderr
             log = lab.exchange.config.data_dir / "log" / "gateway-web-1.log"
-            # aiohttp logs invalid HTTP with a traceback, but none passes through the gateway's code.
+            # aiohttp logs invalid HTTP with a traceback; none may pass through our code.
             assert not re.search(r'File ".*/gateway/', log.read_text())
 
     asyncio.run(run())
