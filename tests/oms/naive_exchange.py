@@ -420,7 +420,8 @@ class NaiveExchange(
         if terms is not None:
             order["terms"] = as_terms(terms)
             self.begin_to_trail(order)
-        order["held"] = self.price_to_hold(order)
+        # A trailing stop counts at its stop price of this moment.
+        order["held"] = order["limit"] or max(self.price_to_hold(order), order["stop"])
         events = [(4, *self.fields(order), orig, *self.end(order, memo))]
         if dies:
             if old is not None:
