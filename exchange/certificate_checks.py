@@ -1,4 +1,4 @@
-"""The certificates that a process of the configuration shows: to nodes, and to its clients."""
+"""Checks the certificates that a process presents to nodes and to its clients."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
 
 def certificates_of(config: Config, process: str) -> list[Found]:
-    """Check what a process needs of files; none without TLS. Raises ConfigError, and KeyError for
-    a process that is not in the configuration."""
+    """Check the certificate files of a process; none without TLS. Raises ConfigError, or KeyError
+    for an unknown process."""
     name, settings = certificate_names(config)[process], tls_settings(config, process)
     kind = next((each.kind for each in config.processes() if each.name == process), None)
     listener = None if kind is None else listener_tls(config, kind)

@@ -1,7 +1,7 @@
-"""Certificates: a development authority for `exchange init --tls`, and checks of what is there.
+"""A development authority for `exchange init --tls`, and checks of certificate files.
 
-An exchange in earnest has its own authority; these are the files it has to provide (PEM), all in
-the folder tls.certificates of the configuration, each process needing its own two only:
+A production exchange uses its own authority, which provides these PEM files in the folder
+tls.certificates. Each process needs only its own pair:
 
     node-N.pem, node-N.key                        each node
     client-GATEWAY_ID.pem, client-GATEWAY_ID.key  each gateway (fix.gateway_id, fix.drop_copy_id,
@@ -10,8 +10,8 @@ the folder tls.certificates of the configuration, each process needing its own t
     client-NAME.pem, client-NAME.key              operator NAME (tls.operator), for the verbs of
                                                   `exchange`
 
-The name of the file is also the DNS name in the certificate (cluster/tls.py says what it opens).
-members.pem and members.key are what gateways and GLIMPSE show to the members of the exchange.
+The file name is also the DNS name in the certificate (cluster/tls.py defines what it permits).
+Gateways and GLIMPSE present members.pem and members.key to the members of the exchange.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from marketdata.settings import LOOPBACK
 
 VALID_FOR = timedelta(days=730)
 CLOCKS_DIFFER_BY = timedelta(hours=1)
-"""New certificates are valid from so long ago: clocks of machines are never quite the same."""
+"""New certificates are backdated by this much, because the clocks of machines differ."""
 
 NOTE = """\
 Certificates of a DEVELOPMENT authority, made by `exchange init --tls`, valid for two years.
@@ -44,7 +44,7 @@ Certificates of a DEVELOPMENT authority, made by `exchange init --tls`, valid fo
 Anyone who can read ca.key can sign certificates, and so impersonate any node. It is stored here
 unencrypted: use these files only for tests on your own machine. In production keep the key of the
 authority offline, and copy to each machine only ca.pem and the certificates and keys of its own
-processes. Members are shown members.pem, which is good for connections to localhost; gateways on
+processes. Members are shown members.pem, which is valid for connections to localhost; gateways on
 other machines need one with their own names, from an authority that the members trust. To replace
 certificates, put the new files here and restart one process after the other.
 """
@@ -107,7 +107,7 @@ def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def make_authority(now: datetime | None = None) -> Issued:
-    """A new authority: signs itself, and certificates of processes, but no further authority."""
+    """A new self-signed authority that can sign certificates but no further authority."""
     key = ec.generate_private_key(ec.SECP256R1())
     common_name = "development authority of an exchange"
     builder = _builder(common_name, _named(common_name), key.public_key(), now or datetime.now(UTC))
@@ -119,8 +119,9 @@ def make_authority(now: datetime | None = None) -> Issued:
 def issue(
     authority: Issued, name: str, now: datetime | None = None, *, serves_members: bool = False
 ) -> Issued:
-    """A new certificate for the DNS name `name`. Those of nodes (`node-...`) can serve, and with
-    `serves_members` one that also has the address of this machine; all others are for clients."""
+    """A new certificate for the DNS name `name`. Nodes (`node-...`) get a server and client
+    certificate, `serves_members` a server certificate with the loopback address, all others a
+    client certificate."""
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = authority.certificate.subject
     builder = _builder(name, issuer, key.public_key(), now or datetime.now(UTC))
@@ -128,7 +129,7 @@ def issue(
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH]
     if name.startswith("node-"):
         purposes.append(ExtendedKeyUsageOID.SERVER_AUTH)
-    if serves_members:  # it opens nothing at the nodes
+    if serves_members:  # not usable as a client of the nodes
         names.append(x509.IPAddress(IPv4Address(LOOPBACK)))
         purposes = [ExtendedKeyUsageOID.SERVER_AUTH]
     authority_key = x509.AuthorityKeyIdentifier.from_issuer_public_key(
@@ -157,7 +158,7 @@ def save(issued: Issued, folder: Path, name: str, key_mode: int = 0o600) -> None
 
 
 def _write(path: Path, content: bytes, mode: int) -> None:
-    """Make a file that never had a wider mode, not even for a moment."""
+    """Create a file whose mode is never wider than `mode`."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     with os.fdopen(descriptor, "wb") as file:
         os.fchmod(descriptor, mode)  # whatever the umask says
@@ -165,8 +166,8 @@ def _write(path: Path, content: bytes, mode: int) -> None:
 
 
 def make_certificates(folder: Path, names: list[str], *, for_members: bool = False) -> None:
-    """Fill a new folder with an authority and a certificate for each name; `for_members` adds the
-    one that members are shown. Raises OSError."""
+    """Create a folder with an authority and a certificate for each name; `for_members` adds the one
+    that is presented to members. Raises OSError."""
     folder.mkdir(mode=0o700, parents=True)
     authority = make_authority()
     save(authority, folder, Path(AUTHORITY).stem)
@@ -187,9 +188,8 @@ def load_authority(folder: Path) -> Issued:
 
 
 def add_certificate(folder: Path, name: str, into: Path | None = None) -> Path:
-    """Make a certificate for one name more with the authority that lies in `folder`; returns its
-    path, which is in `folder` or in `into`. Raises OSError, also when there is no authority or the
-    certificate exists."""
+    """Sign a certificate with the authority in `folder` and save it there or in `into`; returns its
+    path. Raises OSError, also if the authority is missing or the certificate exists."""
     into = into or folder
     save(issue(load_authority(folder), name), into, name)
     return into / f"{name}.pem"
@@ -199,17 +199,18 @@ def add_certificate(folder: Path, name: str, into: Path | None = None) -> Path:
 
 
 def check(settings: TlsSettings, name: str) -> Found:
-    """Check that a process called `name` can use its files: they exist, fit each other, are valid
-    today, carry the name, and only their owner reads the key.
+    """Check the files of the process `name`: they exist, match each other, are valid today and
+    carry the name, and only the owner can read the key.
 
-    Raises TlsError with the file, what is wrong with it, and what to do."""
+    Raises TlsError with the file, the problem and the remedy.
+    """
     check_private(settings.private_key)
     authorities = _read(settings.authority)
     certificate = _read(settings.certificate)[0]
     client_context(settings)  # the key belongs to the certificate
     signer = next((each for each in authorities if _has_signed(each, certificate)), None)
     if signer is None:
-        problem = f"was not signed by {settings.authority}: take both from one authority"
+        problem = f"was not signed by {settings.authority}: both must come from the same authority"
         raise TlsError(f"{settings.certificate} {problem}")
     _check_dates(settings.authority, signer)
     _check_dates(settings.certificate, certificate)
@@ -221,8 +222,8 @@ def check(settings: TlsSettings, name: str) -> Found:
 
 
 def check_listener(listener: ListenerTls) -> Found:
-    """Check what clients of a gateway are shown, as far as the files tell: who signed it, and for
-    which name, is a matter between it and its clients. Raises TlsError."""
+    """Check the certificate that a gateway presents to clients. Its issuer and names are for the
+    clients to verify. Raises TlsError."""
     listener_context(listener)  # the key is private, and belongs to the certificate
     certificate = _read(listener.certificate)[0]
     _check_dates(listener.certificate, certificate)
@@ -242,7 +243,7 @@ def _has_signed(authority: x509.Certificate, certificate: x509.Certificate) -> b
 
 
 def _read(path: Path) -> list[x509.Certificate]:
-    """All of a file, at least one."""
+    """All certificates in a file, at least one."""
     try:
         return x509.load_pem_x509_certificates(path.read_bytes())
     except (OSError, ValueError) as error:
@@ -253,10 +254,10 @@ def _check_dates(path: Path, certificate: x509.Certificate) -> None:
     now = datetime.now(UTC)
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now > end:
-        raise TlsError(f"{path} expired on {end:%Y-%m-%d %H:%M} UTC: put a new one there")
+        raise TlsError(f"{path} expired on {end:%Y-%m-%d %H:%M} UTC: replace it")
     if now < begin:
-        problem = f"is valid from {begin:%Y-%m-%d %H:%M} UTC on"
-        raise TlsError(f"{path} {problem}: look at the clock of this machine")
+        problem = f"is not valid before {begin:%Y-%m-%d %H:%M} UTC"
+        raise TlsError(f"{path} {problem}: check the clock of this machine")
 
 
 def _names(certificate: x509.Certificate) -> list[str]:

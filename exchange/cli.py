@@ -1,4 +1,4 @@
-"""The command `exchange`: its verbs live in exchange/commands, its exit codes here."""
+"""The `exchange` command and its exit codes. The verbs are in exchange/commands."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ from exchange.output import say
     message=f"%(prog)s, version %(version)s{', compiled' if is_compiled() else ''}",
 )
 def cli() -> None:
-    """A stock exchange as a cluster: FIX and OUCH in, a Raft-replicated matching engine, ITCH out.
+    """A replicated stock exchange: FIX, OUCH and REST in, a Raft cluster that matches, ITCH out.
 
     Exit codes: 0 ok; 1 a check found a problem; 2 wrong usage or configuration; 3 cannot reach
     the cluster; 4 no quorum; 70 a damaged disk, or a bug.
@@ -67,14 +67,14 @@ for part in PARTS:
     part.register(cli)
 
 TOOLS: Final = ("demo", "bench", "simulate")
-"""Verbs that test an exchange from outside. They are found by name: no module of the program
-imports one of the harness."""
+"""Verbs that test an exchange from outside. They are imported by name, because no module of the
+program may depend on the harness."""
 for tool in TOOLS:
     import_module(f"harness.verbs.{tool}").register(cli)
 
 
 def main() -> None:
-    """Run the command line and exit with the code that the verb means."""
+    """Run the command line and exit with the verb's code."""
     try:
         code = cli.main(prog_name="exchange", standalone_mode=False)
     except click.exceptions.Exit as error:
@@ -101,9 +101,9 @@ def main() -> None:
         sys.stderr.close()
         code = 0
     except PermissionError as error:
-        sentence = f"{error}. Run this as the user of the exchange, who owns its folders"
+        sentence = f"{error}. Run this command as the user who owns the exchange's folders"
         code = _say(sentence, EXIT_USAGE)
-    except Exception as error:  # the other place that stops a process (see wiring.py)
+    except Exception as error:  # the only other catch-all is in wiring.py
         traceback.print_exc()
         code = _say(f"this is a bug in `exchange`: {error!r}", EXIT_BUG)
     sys.exit(code if isinstance(code, int) else 0)

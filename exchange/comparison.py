@@ -1,4 +1,4 @@
-"""Compares exchange.toml with what the exchange holds when a process starts."""
+"""Compares exchange.toml with the replicated configuration when a process starts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from oms.state.replicated_configuration import ReplicatedConfiguration
 
 Read: TypeAlias = Callable[[], Awaitable[ReplicatedConfiguration | None]]
 
-DIFFERS: Final = f"{FILE_NAME} differs from what the exchange holds"
+DIFFERS: Final = f"{FILE_NAME} differs from the configuration in the cluster"
 _POLL_S: Final = 1.0
 _LONGEST_POLL_S: Final = 30.0
 
@@ -25,18 +25,24 @@ logger = logging.getLogger(__name__)
 
 
 class Service(Protocol):
-    """What a process consists of (exchange/wiring.py)."""
+    """The component that a process runs (exchange/wiring.py)."""
 
-    async def start(self) -> None: ...
-    async def run(self) -> None: ...
-    async def close(self) -> None: ...
+    async def start(self) -> None:
+        """Open everything. Raises OSError for an unavailable resource, such as a port."""
+
+    async def run(self) -> None:
+        """Serve. Returns if the service must be recreated; raises a fatal error."""
+
+    async def close(self) -> None:
+        """Close everything."""
 
 
 class ComparingService:
-    """A service that logs, once it has started, what its file says otherwise than the exchange.
+    """Wraps a service and, after its start, logs where the file differs from the cluster.
 
-    `read` returns None while there is nothing to compare with, or raises Unreachable; it is asked
-    again then, ever more rarely."""
+    `read` returns None or raises Unreachable while there is nothing to compare with; it is then
+    retried at growing intervals.
+    """
 
     def __init__(self, service: Service, config: Config, read: Read) -> None:
         self._service = service
@@ -69,14 +75,13 @@ class ComparingService:
             wait_s = min(2 * wait_s, _LONGEST_POLL_S)
             with contextlib.suppress(admin.Unreachable):
                 held = await self._read()
-        # Of thousands of instruments that takes longer than a node may be silent.
+        # With thousands of instruments this takes longer than a node may block its loop.
         for sentence in await asyncio.to_thread(differences, self._config, held):
             logger.warning("%s: %s", DIFFERS, sentence)
 
 
 def _report_failure(task: asyncio.Task[None]) -> None:
-    """Whatever goes wrong here must not stop a node: its loop takes an error that nobody has looked
-    at for a broken disk."""
+    """Retrieve and log the task's error: a node stops on an unhandled error in its loop."""
     if not task.cancelled() and (error := task.exception()) is not None:
         logger.error("%s cannot be compared with the exchange", FILE_NAME, exc_info=error)
 

@@ -1,11 +1,11 @@
-"""Certificates for containers: the folder of each process gets its own keys, and no other's.
+"""Certificates for containers: each process's folder gets only its own keys.
 
 python -m exchange.container_certificates FOLDER
 
-FOLDER has a folder for each process of exchange.toml that runs in a container (`node-1`,
-`gateway-fix` ...), which the container sees as tls.certificates, and the folder `authority` for the
-development authority that signs them. Nodes also get the operator's pair, since operators type
-their commands there. What exists already stays as it is: a second run changes nothing.
+FOLDER contains a folder for each process of exchange.toml that runs in a container (`node-1`,
+`gateway-fix` ...), mounted as tls.certificates, and `authority` for the development authority.
+Nodes also get the operator's pair, because operators run their commands there. Existing files are
+kept, so a second run changes nothing.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from exchange.config.settings import AUTHORITY, certificate_names
 
 AUTHORITY_FOLDER: Final = "authority"
 _KEY_MODE: Final = 0o640
-"""Root makes the keys and lends them to the group of the processes, which cannot change them."""
+"""Root owns the keys; the group of the processes can only read them."""
 
 
 def fill(config: Config, folder: Path) -> list[Path]:
@@ -40,7 +40,7 @@ def fill(config: Config, folder: Path) -> list[Path]:
         if own == authority_folder:
             continue
         if own.name not in names:
-            raise ValueError(f"{own} is named after no process: {', '.join(names)}")
+            raise ValueError(f"{own} is not the name of a process: {', '.join(names)}")
         shutil.copyfile(authority_folder / AUTHORITY, own / AUTHORITY)
         for name in (names[own.name], *((names[OPERATOR],) if own.name in nodes else ())):
             certificate = own / f"{name}.pem"

@@ -1,7 +1,7 @@
-"""Which exchange a configuration means, and which one is at its addresses.
+"""The id of the exchange in a configuration, in a gateway's folder and at the nodes' addresses.
 
-exchange.toml says it (cluster.id); a file of a release that had no such key means the exchange of
-its data folder. A gateway notes in its own folder to which exchange its stores belong.
+exchange.toml has it as cluster.id; a file without that key refers to the exchange in its data
+folder. A gateway records in its folder which exchange its stores belong to.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ logger = logging.getLogger(__name__)
 
 
 def configured_exchange(config: Config) -> str:
-    """Id of the exchange that a configuration means; "" when neither the file nor a node's folder
-    on this machine names one."""
+    """The exchange id of a configuration; "" if neither the file nor a local node's folder has
+    one."""
     if config.cluster.id:
         return config.cluster.id
     for node_id in config.node_ids:
         wal = config.data_dir / f"node-{node_id}" / "wal"
         try:
             marker = find_marker(RealDisk(), wal) if wal.is_dir() else None
-        except (JournalError, OSError):  # damaged, or for the user of the node only
+        except (JournalError, OSError):  # damaged, or readable only by the node's user
             continue
         if marker is not None and marker.identity.cluster_id:
             return marker.identity.cluster_id
@@ -51,7 +51,7 @@ def exchange_of_gateway(config: Config, name: str) -> str:
     if configured and noted and configured != noted:
         raise ConfigError(
             "cluster.id",
-            f"{folder} belongs to exchange {noted}, and this is exchange {configured}: put the "
+            f"{folder} belongs to exchange {noted}, but this is exchange {configured}: put the "
             "right folder there, or move this one away",
             f'"{noted}"',
         )
@@ -59,7 +59,7 @@ def exchange_of_gateway(config: Config, name: str) -> str:
 
 
 def note_exchange(folder: Path, cluster_id: str) -> None:
-    """The stores in a gateway's folder belong to this exchange from now on. Raises OSError."""
+    """Record the exchange that a gateway's folder belongs to. Raises OSError."""
     folder.mkdir(parents=True, exist_ok=True)
     temporary = folder / f"{FILE_NAME}.tmp"
     temporary.write_bytes(checked(pack((_VERSION, cluster_id))))
@@ -67,15 +67,15 @@ def note_exchange(folder: Path, cluster_id: str) -> None:
 
 
 def note_exchange_once(folder: Path, cluster_id: str) -> None:
-    """The same for a gateway that runs: a full disk does not stop it."""
+    """The same for a running gateway, which a full disk must not stop here."""
     if _read(folder / FILE_NAME) == cluster_id:
         return
     try:
         note_exchange(folder, cluster_id)
     except OSError as error:
         logger.warning(
-            "%s: cannot note that it belongs to exchange %s (%s). Free space: the gateway tries "
-            "again when it is started",
+            "%s: cannot record that it belongs to exchange %s (%s). Free disk space; the gateway "
+            "tries again at its next start",
             folder,
             cluster_id,
             error.strerror,
@@ -83,7 +83,7 @@ def note_exchange_once(folder: Path, cluster_id: str) -> None:
 
 
 def _read(path: Path) -> str:
-    """What was noted; "" when nothing was, or it cannot be read: it is noted again then."""
+    """The recorded id; "" if it is missing or unreadable, in which case it is recorded again."""
     try:
         data = path.read_bytes()
         version, cluster_id = unpack(data[4:]) if checked(data[4:]) == data else (0, "")
@@ -93,8 +93,8 @@ def _read(path: Path) -> str:
 
 
 async def running_exchanges(config: Config) -> dict[int, str]:
-    """Ids of the exchanges whose nodes answer at the addresses of a configuration, by node; "" for
-    one that says none. Raises Unreachable when none answers, ConfigError."""
+    """Node -> exchange id, for the nodes that answer at the configured addresses; "" for a node
+    without an id. Raises Unreachable if none answers, or ConfigError."""
     tls = client_tls(config)
     asked = node_addresses(config)
     answers = await asyncio.gather(

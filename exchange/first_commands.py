@@ -25,8 +25,8 @@ def first_commands(
 ) -> tuple[Command, ...]:
     """The first commands in the log. `reference_data`: (instruments, accounts, sessions).
     `protection`: (rules, instruments), () for none. `opening_state`: the TradingState of every
-    instrument; None: it stays CLOSED. `ledger`: None where nobody counts cash and positions.
-    `approvals`: how many operators a change takes that adds risk."""
+    instrument; None leaves them CLOSED. `ledger`: None if cash and positions are not tracked.
+    `approvals`: the number of operators that a change which adds risk requires."""
     commands: list[Command] = [LoadReferenceData(CommandKind.LOAD_REFERENCE_DATA, *reference_data)]
     if ledger is not None:
         commands.append(ledger)

@@ -1,4 +1,4 @@
-"""Is a process alive? For containers, which have no curl; starts in a moment.
+"""A health check that starts quickly, for containers without curl.
 
 python -m exchange.healthcheck                                  the processes of this container
 python -m exchange.healthcheck http://127.0.0.1:7201/healthz    one address
@@ -14,11 +14,10 @@ TIMEOUT_S = 2.0
 
 
 def check(url: str, timeout_s: float = TIMEOUT_S) -> str:
-    """The text of the answer, asked for without the proxy that the environment may name, whatever
-    the certificate. Raises OSError without an answer, or with a status other than 2xx, and
-    ValueError for what is not an http URL."""
+    """Fetch a URL without a proxy and without verifying its certificate. Raises OSError if there is
+    no 2xx answer, and ValueError if it is not an HTTP URL."""
     if not url.startswith(("http://", "https://")):
-        raise ValueError(f"{url!r} does not begin with http:// or https://")
+        raise ValueError(f"{url!r} does not start with http:// or https://")
     anybody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
     direct = urllib.request.build_opener(
@@ -30,8 +29,8 @@ def check(url: str, timeout_s: float = TIMEOUT_S) -> str:
 
 
 def own_urls() -> list[str]:
-    """/healthz of every process of ./exchange.toml that runs here. Raises ValueError without one,
-    ConfigError for a file that is wrong."""
+    """The /healthz URL of every process of ./exchange.toml that runs here. Raises ValueError if
+    there is none, or ConfigError."""
     from exchange.config.file import load
     from exchange.config.settings import has_https
     from exchange.processes import running_pid
@@ -39,7 +38,7 @@ def own_urls() -> list[str]:
     config = load(None)
     running = [each for each in config.processes() if running_pid(config, each.name) is not None]
     if not running:
-        raise ValueError(f"no process runs here; looked into {config.data_dir / 'run'}")
+        raise ValueError(f"no process is running here; checked {config.data_dir / 'run'}")
     found = []
     for process in running:
         host, port = config.bind(process.kind.http, process.http)

@@ -1,8 +1,10 @@
-"""The HTTP pages of our processes, read with a deadline, and what gateways can be told."""
+"""HTTP requests with a deadline to the exchange's own processes."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -14,37 +16,38 @@ CONNECT_ERRORS = (aiohttp.ClientError, TimeoutError, OSError)
 
 
 def _reachable(address: Address) -> Address:
-    """0.0.0.0 is where a server listens; a client on the same machine asks loopback."""
+    """A server bound to 0.0.0.0 is reached over loopback."""
     return Address("127.0.0.1", address.port) if address.host == "0.0.0.0" else address
 
 
-async def get_json(address: Address, path: str, timeout_s: float = 2.0) -> Any:
-    """The JSON at http://address/path. Raises one of CONNECT_ERRORS when nobody answers, or with
-    an error."""
-    timeout = aiohttp.ClientTimeout(total=timeout_s)
+@asynccontextmanager
+async def _get(url: str, timeout_s: float) -> AsyncIterator[aiohttp.ClientResponse]:
+    """The requests carry no secrets, so a server's certificate is not verified."""
     async with (
-        aiohttp.ClientSession(timeout=timeout) as session,
-        session.get(f"http://{_reachable(address)}{path}") as response,
+        aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=timeout_s)) as session,
+        session.get(url, ssl=False) as response,
     ):
+        yield response
+
+
+async def get_json(address: Address, path: str, timeout_s: float = 2.0) -> Any:
+    """The JSON at http://address/path. Raises one of CONNECT_ERRORS, also for an error status."""
+    async with _get(f"http://{_reachable(address)}{path}", timeout_s) as response:
         response.raise_for_status()
         return await response.json(content_type=None)
 
 
 async def get_text(address: Address, path: str, timeout_s: float = 2.0) -> str:
-    """The text at http://address/path. Raises as get_json."""
-    timeout = aiohttp.ClientTimeout(total=timeout_s)
-    async with (
-        aiohttp.ClientSession(timeout=timeout) as session,
-        session.get(f"http://{_reachable(address)}{path}") as response,
-    ):
+    """The text at http://address/path. Raises one of CONNECT_ERRORS if there is no answer."""
+    async with _get(f"http://{_reachable(address)}{path}", timeout_s) as response:
         return await response.text()
 
 
 async def tell_gateway(
     folder: Path, order: str, session: str, timeout_s: float = 10.0
 ) -> str | None:
-    """Have a gateway, whose data folder this is, carry out an order of gateway/control.py. Returns
-    None, or why it cannot be done. Raises one of CONNECT_ERRORS when nobody listens there."""
+    """Send a command of gateway/control.py to the gateway with this data folder. Returns None, or
+    the reason for a refusal. Raises one of CONNECT_ERRORS if the gateway is not listening."""
     timeout = aiohttp.ClientTimeout(total=timeout_s)
     with short_name(folder / FILE_NAME) as name:
         async with (
@@ -55,14 +58,10 @@ async def tell_gateway(
 
 
 async def is_ready(address: Address, timeout_s: float = 1.0, *, has_https: bool = False) -> bool:
-    """True when /readyz answers 200. Nothing secret is asked, so any certificate will do."""
-    timeout = aiohttp.ClientTimeout(total=timeout_s)
+    """Whether /readyz answers 200."""
     scheme = "https" if has_https else "http"
     try:
-        async with (
-            aiohttp.ClientSession(timeout=timeout) as session,
-            session.get(f"{scheme}://{_reachable(address)}/readyz", ssl=False) as response,
-        ):
+        async with _get(f"{scheme}://{_reachable(address)}/readyz", timeout_s) as response:
             return response.status == 200
     except CONNECT_ERRORS:
         return False
@@ -85,7 +84,7 @@ async def node_statuses(
 
 
 def leader_of(statuses: dict[int, dict[str, Any]]) -> int | None:
-    """The node that says it leads, in the highest term of those who say so; None without one."""
+    """The node that reports itself leader in the highest term; None if there is none."""
     leaders = [
         (int(status["term"]), node_id)
         for node_id, status in statuses.items()

@@ -1,8 +1,8 @@
-"""The log of a process: DATA/log/NAME.log, and stderr where nobody supervises it.
+"""The log of a process: DATA/log/NAME.log, and stderr if the process is not supervised.
 
-Each target has a bounded queue and a thread that writes. A log daemon that reads no more, a
-terminal that is paused and a disk that hangs cost lines, and never stop the event loop. Lines that
-found no room are counted, and a line in their place says how many they were.
+Each target has a bounded queue and a writer thread. A stalled log daemon, paused terminal or
+hanging disk loses lines but never blocks the event loop. A line in their place reports how many
+were dropped.
 """
 
 from __future__ import annotations
@@ -22,25 +22,25 @@ from cluster.plain_text import plain
 FILE_BYTES: Final = 64 << 20
 FILES_KEPT: Final = 3
 LINES_MAX: Final = 4_096
-"""How many may wait for a target."""
+"""Lines that may be queued for one target."""
 _LINE_CHARACTERS_MAX: Final = 16_384
 _FLUSH_S: Final = 2.0
-"""How long the end of the process waits for a target that takes nothing."""
+"""How long an ending process waits for a blocked target."""
 _STDERR: Final = 2
 
 
 class Target(Protocol):
-    """Where lines go. Called by one thread, and may block it."""
+    """A destination of log lines. One thread calls it and may be blocked."""
 
     def write(self, data: bytes) -> None:
         """Write whole lines. Raises OSError."""
 
     def reopen(self) -> None:
-        """Go on in the file that has our name now. Raises OSError."""
+        """Continue in the file that now has the log's name. Raises OSError."""
 
 
 class LogFile:
-    """NAME.log, with the ones before it as NAME.log.1 and so on. Raises OSError."""
+    """NAME.log, rotated to NAME.log.1 and so on. Raises OSError."""
 
     def __init__(
         self, path: Path, max_bytes: int = FILE_BYTES, files_kept: int = FILES_KEPT
@@ -63,7 +63,7 @@ class LogFile:
         _write_all(self._descriptor, data)
 
     def reopen(self) -> None:
-        """After somebody has renamed the file."""
+        """Reopen the file after an external rotation."""
         descriptor = self._open()
         os.close(self._descriptor)
         self._descriptor = descriptor
@@ -83,11 +83,11 @@ class Stderr:
         _write_all(_STDERR, data)
 
     def reopen(self) -> None:
-        """There is nothing to be opened."""
+        """Nothing to reopen."""
 
 
 class _Gap:
-    """Stands in a queue for lines that found no room."""
+    """Marks dropped lines in the queue."""
 
     def __init__(self) -> None:
         self.lines = 0
@@ -102,9 +102,9 @@ class BackgroundHandler(logging.Handler):
         self._target = target
         self._queue: queue.SimpleQueue[bytes | _Gap | threading.Event] = queue.SimpleQueue()
         self._gap: _Gap | None = None
-        """The last thing in the queue, while there is no room behind it."""
+        """The last item in the queue while the queue is full."""
         self._guard = threading.Lock()
-        """Of the gap."""
+        """Protects the gap."""
         self._reopen = False
         threading.Thread(target=self._write, name="log", daemon=True).start()
 
@@ -120,19 +120,18 @@ class BackgroundHandler(logging.Handler):
         self._gap = None
         try:
             text = self.format(record)
-        except Exception as error:  # a wrong call of the logger is not worth more than its line
+        except Exception as error:  # a wrong logger call loses only its own line
             text = f"a line that cannot be formatted: {record.msg!r}: {error}"
         self._queue.put(_encode(text))
 
     def flush(self) -> None:
-        """Wait until all that was logged so far is written, or the target has taken nothing for two
-        seconds."""
+        """Wait until all lines so far are written, for at most _FLUSH_S."""
         written = threading.Event()
         self._queue.put(written)
         written.wait(_FLUSH_S)
 
     def reopen(self) -> None:
-        """Go on in a new file, from the next line on."""
+        """Continue in a new file from the next line on."""
         self._reopen = True
 
     def _write(self) -> None:
@@ -159,13 +158,13 @@ class BackgroundHandler(logging.Handler):
                     self._target.write(b"".join(lines))
                 lost = 0
             except OSError:
-                pass  # the disk is full, or the terminal is gone: the next line says what is lost
+                pass  # full disk or closed terminal: the next line reports the loss
             for item in waiting:
                 if isinstance(item, threading.Event):
                     item.set()
 
     def _close(self, gap: _Gap) -> int:
-        """Count no more lines in a gap; returns how many there are."""
+        """Stop counting lines in a gap; returns their number."""
         with self._guard:
             if self._gap is gap:
                 self._gap = None
@@ -186,12 +185,12 @@ class UtcFormatter(logging.Formatter):
         )
 
     def formatTime(self, record: logging.LogRecord, datefmt: str | None = None) -> str:
-        """Override of logging's, in UTC."""
+        """Format the time in UTC."""
         return time.strftime(datefmt or "%H:%M:%S", time.gmtime(record.created))
 
     def formatMessage(self, record: logging.LogRecord) -> str:
-        """Override of logging's: a line is one line, whatever clients call themselves. (A trace
-        follows it as it is.)"""
+        """Escape control characters, so that a client's name cannot break a line. A traceback
+        follows unchanged."""
         record.message = plain(record.message)
         return super().formatMessage(record)
 
@@ -209,14 +208,14 @@ def set_up(path: Path, level: str, *, to_stderr: bool) -> None:
 
 
 def reopen() -> None:
-    """Go on in new files: somebody has renamed those that are open."""
+    """Reopen the log files after an external rotation."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler, BackgroundHandler):
             handler.reopen()
 
 
 def say(text: str) -> None:
-    """A last word on stderr. Whoever does not read it must not keep the process from ending."""
+    """Write a last line to stderr. A blocked stderr must not keep the process from ending."""
 
     def write() -> None:
         with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""What the nodes answer about the exchange that they replicate."""
+"""Queries to the nodes about the replicated exchange."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ from oms.state.replicated_configuration import ReplicatedConfiguration
 async def market_status(
     addresses: dict[int, Address], *, tls: ssl.SSLContext | None = None
 ) -> dict[str, Any]:
-    """How the market stands at the leader (oms.trading.market_status). Raises Unreachable,
-    NoQuorum."""
+    """The leader's market status (oms.trading.market_status). Raises Unreachable, NoQuorum."""
     facts: dict[str, Any] = await admin.ask_leader(addresses, "market", tls=tls)
     return facts
 
@@ -40,6 +39,6 @@ async def read_events(
 ) -> None:
     """Call `on_event(event_seq, event)` for all events that the leader still has, until now. Raises
     Unreachable, NoQuorum."""
-    # A query of nobody has no answer but its place in the log.
+    # A query without a session has no answer; it only marks a position in the log.
     nothing = QueryMarketStatus(CommandKind.QUERY_MARKET_STATUS, "", 0, "")
     await admin.read_events(addresses, on_event, nothing, timeout_s=timeout_s, tls=tls)

@@ -1,6 +1,6 @@
-"""People who run the market: their names, and the folder from which one of them types commands.
+"""The names of operators, and the folder from which each one runs commands.
 
-Slow to import, like all that makes certificates.
+This module is slow to import, because it creates certificates.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _NAME: Final = re.compile("[A-Za-z0-9_-]{1,20}")
 
 
 def login_name() -> str:
-    """The name of the user on this machine, where it can stand in a certificate."""
+    """The local user name, if it is valid in a certificate."""
     try:
         name = getpass.getuser()
     except (KeyError, OSError):  # a container's user has a number only
@@ -37,11 +37,11 @@ def login_name() -> str:
 
 
 def check_name(config: Config, name: str) -> None:
-    """Raise ValueError unless an operator can be called so."""
+    """Raise ValueError unless the name is valid for an operator."""
     if not _NAME.fullmatch(name):
         raise ValueError(
-            f"{name!r} cannot stand in a certificate; 1 to 20 letters, digits, '-' and '_' can, as "
-            "in ann"
+            f"{name!r} is not valid in a certificate; use 1 to 20 letters, digits, '-' and '_', "
+            "as in ann"
         )
     processes = {
         process
@@ -49,13 +49,13 @@ def check_name(config: Config, name: str) -> None:
         if owner == client_name(name)
     }
     if processes - {OPERATOR}:
-        raise ValueError(f"{name!r} is the name of {min(processes)}; a person needs another one")
+        raise ValueError(f"{name!r} is the name of {min(processes)}; choose another name")
 
 
 def make_operator_folder(config: Config, name: str, grant: Callable[[], None]) -> Path:
-    """Make the folder operators/NAME beside exchange.toml: the configuration without passwords, and
-    a certificate that the authority in tls.certificates signs. `grant` gives the role before the
-    folder is there. Raises OSError, also when there is no authority."""
+    """Create operators/NAME beside exchange.toml, with the configuration without passwords and a
+    certificate signed by the authority in tls.certificates. `grant` assigns the role before the
+    folder appears. Raises OSError, also if there is no authority."""
     assert config.source is not None, "an exchange with TLS has a file"
     folder = config.source.parent / "operators" / name
     if folder.exists():
@@ -81,10 +81,10 @@ def operator_text(config: Config, name: str) -> str:
     tls = dataclasses.replace(
         config.tls, authority=certificates / AUTHORITY, certificates=certificates, operator=name
     )
-    # The ports are shifted already. The data folder is none of hers.
+    # The ports are already shifted. An operator has no data folder.
     config = dataclasses.replace(config, base_port=0, data_dir=Config().data_dir, tls=tls)
     lines = [
-        f"# How operator {name} reaches the exchange. It has no password of any member.\n",
+        f"# Configuration of operator {name}. It contains no passwords of members.\n",
         "# `exchange check-config --process operator` checks it.\n",
     ]
     lines += _keys(config)
@@ -97,7 +97,7 @@ def operator_text(config: Config, name: str) -> str:
 
 
 def _keys(section: Any) -> list[str]:
-    """What is not a default and no secret."""
+    """The keys that are neither secret nor at their default."""
     return [
         f"{name} = {kind.write(value)}\n"
         for name, (kind, default, is_secret) in keys_of(type(section)).items()

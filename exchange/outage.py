@@ -1,10 +1,9 @@
-"""Auction calls after an outage: they go on until clients have had time to come back.
+"""Extends auction calls after an outage until clients have had time to reconnect.
 
-Orders that were collected before an outage must not trade before those who entered them can cancel.
-So the leader postpones the phases that end auction calls, in the log and before the tick that would
-begin them (PostponePhases). The new times are part of the replicated state: a leader that follows
-finds them there and has nothing to add. There is an outage when the cluster has no leader for
-OUTAGE_S, or the leader no gateway.
+Orders collected before an outage must not trade before their owners can cancel them. So the leader
+postpones the phases that end auction calls, with a PostponePhases in the log before the tick that
+would start them. The new times are replicated, so the next leader continues with them. An outage is
+OUTAGE_S without a leader, or without a gateway connected to the leader.
 """
 
 from __future__ import annotations
@@ -21,8 +20,8 @@ from oms.state.trading_day import TradingDay
 from oms.state.trading_state import AUCTIONS, COLLECTING
 
 OUTAGE_S: Final = 5
-"""An absence of this length is an outage. Failovers take less than a second, and gateways refuse
-orders that have waited for as long (gateway/outage.py)."""
+"""Failovers take less than a second. Gateways reject orders that have waited this long
+(gateway/outage.py)."""
 
 _CLOSED: Final = int(TradingState.CLOSED)
 
@@ -30,19 +29,18 @@ logger = logging.getLogger(__name__)
 
 
 class CallsAfterOutage:
-    """Decides on the leader which auction calls go on for longer, and until when."""
+    """Decides on the leader which auction calls are extended, and until when."""
 
     def __init__(self, call_ns: int, outage_ns: int, readers: Collection[str]) -> None:
-        """A call goes on for `call_ns` after an outage, 0: no longer than scheduled. What should
-        have happened `outage_ns` ago, and has not, shows that there was one. `readers` are clients
-        of the cluster through which nobody enters orders; others are gateways, unless they are
-        tools."""
+        """A call continues for `call_ns` after an outage; 0: it is not extended. An event that is
+        `outage_ns` overdue indicates an outage. `readers` are cluster clients that enter no orders;
+        all other clients except tools are gateways."""
         self._call_ns = call_ns
         self._outage_ns = outage_ns
         self._readers = frozenset(readers)
         self._asked_ns = 0
         self._served_ns = 0
-        """When a gateway was last connected, or this node began to lead."""
+        """When a gateway was last connected, or this node became leader."""
 
     def postpone(
         self, state: ExchangeState, day: TradingDay, now_ns: int, clients: Collection[str]
@@ -50,8 +48,9 @@ class CallsAfterOutage:
         """PostponePhases if the phases of `day` that are due at `now_ns` must wait, else nothing.
         `clients` are connected to the leader; `day` may be one that `state` does not have yet.
 
-        While gateways are away the call is prolonged each time that half of it has passed, so the
-        log stays quiet. It has its whole length once they are back."""
+        While gateways are disconnected, the call is extended only when half of it has passed, which
+        limits log entries. It has its full length once they reconnect.
+        """
         are_away = self._are_away(now_ns, clients)
         coming = day.next_phase
         if not self._call_ns or coming is None or day.last_date == 0:
@@ -70,16 +69,16 @@ class CallsAfterOutage:
         if begins_ns == day.begins_ns[number] and awaits_gateways == day.awaits_gateways:
             return []
         logger.warning(
-            "outage during an auction call: it goes on for %d s%s",
+            "outage during an auction call: the call continues for %d s%s",
             (begins_ns - now_ns) // 1_000_000_000,
-            ", and for longer until gateways are back" if awaits_gateways else "",
+            ", or longer until the gateways reconnect" if awaits_gateways else "",
         )
         kind = CommandKind.POSTPONE_PHASES
         return [PostponePhases(kind, day.date, tuple(phases), awaits_gateways)]
 
     def _missed_indications(self, state: ExchangeState, now_ns: int) -> bool:
-        """Whether an auction call was interrupted: everyone is told each second what the auction
-        would do, as long as anybody leads."""
+        """Whether an auction call was interrupted. A leader publishes an indication every
+        second."""
         return any(
             0 < listing.indicated_ns < now_ns - self._outage_ns
             for listing in state.listings.values()
@@ -93,26 +92,28 @@ class CallsAfterOutage:
         )
 
     def _are_away(self, now_ns: int, clients: Collection[str]) -> bool:
-        """Whether no gateway has been connected for as long as an outage takes. To be asked at each
-        tick: after a pause this node has not led, and does not know."""
+        """Whether no gateway has been connected for the length of an outage. Call it at each tick:
+        after a gap in the calls this node was not leader and cannot know."""
         if self._has_gateway(clients) or now_ns - self._asked_ns > self._outage_ns:
             self._served_ns = now_ns
         self._asked_ns = now_ns
         return now_ns - self._served_ns > self._outage_ns
 
     def _are_back(self, state: ExchangeState, clients: Collection[str]) -> bool:
-        """Whether clients can act again: a gateway is connected, and so is that of each open
-        session. Those of one that stays away are closed after cluster.gateway_grace_ms."""
+        """Whether clients can act again: some gateway is connected, and so is the gateway of each
+        open session. Sessions of a disconnected gateway are closed after cluster.gateway_grace_ms.
+        """
         sessions = state.sessions.values()
         return self._has_gateway(clients) and all(
             session.gateway_id in clients for session in sessions if session.is_open
         )
 
     def _ends_of_calls(self, day: TradingDay, now_ns: int) -> list[tuple[int, int]]:
-        """(number, new time) of the phases that end a call which was interrupted or begins late.
+        """(number, new time) of the phases that end an interrupted or late call.
 
-        Of calls that were missed as a whole the first one takes place, and the closing auction: one
-        in the middle of the day that follows upon another auction at once has nothing to trade."""
+        Of the calls that were missed entirely, only the first and the closing auction take place:
+        an intraday auction right after another has nothing to trade.
+        """
         found: list[tuple[int, int]] = []
         state_before, since_ns, is_late = day.phase, now_ns, True
         for number in range(day.begun, len(day.phases)):

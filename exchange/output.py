@@ -1,4 +1,4 @@
-"""What a verb prints: tables, JSON, and commands to be copied."""
+"""The output of verbs: tables, JSON, and commands to copy."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from exchange.config.file import FILE_NAME, Config
 from exchange.config.keys import keys_of, several
 
 LONGEST_LIST: Final = 20
-"""More than so many of a kind are not all shown to people; --json has them."""
+"""Longer lists are truncated in tables and sentences; --json is complete."""
 
 
 def print_json(facts: Any) -> None:
@@ -37,7 +37,7 @@ def say(sentence: str) -> None:
 
 
 def program() -> str:
-    """How this command was called, for a sentence that ends in a command to be copied."""
+    """How this program was invoked, for a command that the user can copy."""
     called = sys.argv[0]
     if Path(called).name != "exchange" or shutil.which("exchange") == called:
         return "exchange"
@@ -45,7 +45,7 @@ def program() -> str:
 
 
 def config_words(config: Config) -> str:
-    """` --config FILE` for a command to be copied; empty when it would find the same by itself."""
+    """` --config FILE` for a command to copy; empty if the file is found by default."""
     if config.source is None or config.source == Path(FILE_NAME).resolve():
         return ""
     path = config.source
@@ -55,8 +55,8 @@ def config_words(config: Config) -> str:
 
 
 def print_table(title: str, columns: list[str], rows: list[list[Any]]) -> None:
-    """A table on stdout. Long cells go on in the next line; nothing is cut off. What stands in them
-    may come from anybody, and is shown as it is. Without rows it is one line."""
+    """Print a table on stdout, or one line if it has no rows. Long cells wrap. Cells may hold
+    untrusted text, so markup in them is not interpreted."""
     if not rows:
         tell(f"{title}: none")
         return
@@ -67,23 +67,23 @@ def print_table(title: str, columns: list[str], rows: list[list[Any]]) -> None:
         assert len(row) == len(columns), f"{title}: {row} has not the columns {columns}"
         table.add_row(*(Text("" if cell is None else plain(str(cell))) for cell in row))
     tell(title)
-    # Whoever reads it from a pipe wants a line per row, however long.
+    # In a pipe, keep each row on one line.
     Console(highlight=False, width=None if sys.stdout.isatty() else 250).print(table)
 
 
 def tell(sentence: str) -> None:
-    """A line on stdout, which may name what others have called something."""
+    """Print a line that may contain untrusted text on stdout."""
     click.echo(plain(sentence))
 
 
 def listed(names: Sequence[str]) -> str:
-    """Names in a sentence for people: all of a few, the first of thousands."""
+    """Join names for a sentence; a long list is truncated."""
     return several(names, most=LONGEST_LIST if len(names) <= LONGEST_LIST else 3)
 
 
 def config_rows(config: Config, longest_list: int | None = None) -> list[list[Any]]:
-    """(dotted key, value as in TOML) of a resolved configuration. Of a list with more members than
-    `longest_list` there are the first ones, and how many more."""
+    """(dotted key, TOML value) of a resolved configuration. A list longer than `longest_list` shows
+    its first members and a count of the rest."""
     rows: list[list[Any]] = []
 
     def walk(prefix: str, section: Any) -> None:
@@ -103,7 +103,7 @@ def config_rows(config: Config, longest_list: int | None = None) -> list[list[An
                 for position, member in enumerate(shown, 1):
                     walk(f"{name}[{position}].", member)
                 if is_long:
-                    more = f"{len(value) - len(shown):,} more, which --json has"
+                    more = f"{len(value) - len(shown):,} more; see --json"
                     rows.append([f"{name}[{len(shown) + 1}..{len(value)}]", more])
 
     walk("", config)

@@ -1,4 +1,4 @@
-"""The processes that run on this machine: command lines, pid files, what they use."""
+"""The processes on this machine: command lines, pid files and resource usage."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ def find_process(config: Config, name: str) -> Process:
 
 
 def command_line(config: Config, process: Process, *, supervised: bool) -> list[str]:
-    """How to start `process` with this Python. A supervised process logs to its file only and
-    ends with the one who started it."""
+    """The command line that starts `process` with this Python. A supervised process logs only to
+    its file and ends with its parent."""
     line = [*run_module("exchange"), *process.verb]
     if config.source is not None:
         line += ["--config", str(config.source)]
@@ -37,16 +37,20 @@ def command_line(config: Config, process: Process, *, supervised: bool) -> list[
 
 
 def check_data_dir(config: Config) -> None:
-    """Raise ConfigError when the data folder cannot be written. For who starts many processes: each
-    of them would say so."""
+    """Raise ConfigError if the data folder is not writable, before many processes each report
+    it."""
     for folder in (config.data_dir / "log", config.data_dir / "run"):
         try:
             folder.mkdir(parents=True, exist_ok=True)
             with tempfile.TemporaryFile(dir=folder):
                 pass
         except OSError as error:
-            problem = f"{folder} cannot be written ({error.strerror})"
-            raise ConfigError("data_dir", problem, '"data"') from error
+            raise unwritable(folder, error) from error
+
+
+def unwritable(path: Path, error: OSError) -> ConfigError:
+    """The error for a path in the data folder that cannot be written."""
+    return ConfigError("data_dir", f"{path} cannot be written ({error.strerror})", '"data"')
 
 
 def pid_path(config: Config, name: str) -> Path:
@@ -55,8 +59,8 @@ def pid_path(config: Config, name: str) -> Path:
 
 
 def unfinished_restore(config: Config) -> Path:
-    """DATA/restore.partial: where `exchange restore` makes folders. While it exists some of them
-    may be missing, and no process starts."""
+    """DATA/restore.partial, where `exchange restore` builds folders. While it exists, some folders
+    may be missing and no process starts."""
     return config.data_dir / "restore.partial"
 
 
@@ -66,7 +70,7 @@ def started_mark_path(config: Config, name: str) -> Path:
 
 
 def write_started_mark(config: Config, name: str) -> None:
-    """Say that this process has opened everything that it needs."""
+    """Record that this process has started completely."""
     started_mark_path(config, name).write_text(f"{os.getpid()}\n")
 
 
@@ -93,7 +97,7 @@ def running_pid(config: Config, name: str) -> int | None:
 
 
 def _has_verb(arguments: list[str], verb: tuple[str, ...]) -> bool:
-    """Whether these are the arguments of that verb, wherever its --id stands, as --id=1 too."""
+    """Whether the arguments run that verb, with --id in any position or as --id=1."""
     words: list[str] = []
     for argument in arguments:
         words += argument.split("=", 1) if argument.startswith("--") else [argument]
@@ -128,7 +132,8 @@ def resident_bytes(pid: int) -> int:
 
 
 def end_with_parent(parent_pid: int) -> None:
-    """Ask the kernel for SIGTERM when the parent dies; so a killed `exchange up` leaves nothing."""
+    """Ask the kernel for SIGTERM when the parent dies, so a killed `exchange up` leaves no
+    process."""
     ctypes.CDLL(None, use_errno=True).prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
     if os.getppid() != parent_pid:  # it died before the call
         raise SystemExit(0)

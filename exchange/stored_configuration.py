@@ -1,20 +1,26 @@
-"""What the folder of a stopped node says of instruments, accounts, sessions and protection.
+"""Reads instruments, accounts, sessions and protection from a node's folder.
 
-Nothing is rebuilt for it that grows with trading: of the newest snapshot only the head is decoded,
-and of the journal only the commands are carried out that change the configuration. A node with a
-million orders is read in the time that its files take to read.
+It rebuilds nothing that grows with trading: it decodes only the head of the newest snapshot and
+applies only the journal's configuration commands.
 """
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from itertools import islice
 from pathlib import Path
 
+from cluster import admin
 from cluster.codec import CodecError, batch_payload, decode_batch, given_command, unpack_commands
 from cluster.snapshots.rebuild import read_journal
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
+from exchange.config.file import Config
+from exchange.config.settings import client_tls, node_addresses
+from exchange.node_queries import configuration
+from exchange.processes import running_pid
 from exchange.service import ExchangeService
 from oms.commands import CONFIGURATION_COMMANDS
 from oms.state.replicated_configuration import ReplicatedConfiguration, replicated_configuration
@@ -23,16 +29,17 @@ from oms.state_machine import ExchangeStateMachine
 
 
 def stored_configuration(folder: Path) -> ReplicatedConfiguration | None:
-    """What a node's folder holds; None when its log has no first entry yet. Changes nothing; the
+    """The configuration in a node's folder; None if its log is empty. It changes nothing, so the
     node may be running.
 
-    Raises JournalError for a folder that no node could start on, and OSError."""
+    Raises OSError, or JournalError for a folder on which no node could start.
+    """
     disk = RealDisk()
     machine, snapshot_index = ExchangeStateMachine(), 0
     snapshot = SnapshotStore(disk, folder / "snapshots").newest()
     try:
         if snapshot is not None:
-            _, head = islice(snapshot.parts, 2)  # that of the replica is before it
+            _, head = islice(snapshot.parts, 2)  # the replica's part comes first
             machine = ExchangeStateMachine(restore_without_orders(head))
             snapshot_index = snapshot.header.log_index
         entries, committed = read_journal(disk, folder / "wal")
@@ -44,10 +51,27 @@ def stored_configuration(folder: Path) -> ReplicatedConfiguration | None:
             for frame in batch.frames:
                 if frame.client_id and frame.first_number == 0:
                     continue  # it opens an incarnation
-                # A command that was sent again comes twice: it says the same.
+                # A resent command appears twice, which has the same effect.
                 commands = map(given_command, unpack_commands(frame.commands))
                 changes = [each for each in commands if each[0] in CONFIGURATION_COMMANDS]
                 machine.apply_all(changes, batch.time_ns)
     except (AssertionError, CodecError, ValueError) as error:
         raise JournalError(f"{folder}: {error}") from error
     return replicated_configuration(machine.state)
+
+
+def held_on_this_machine(config: Config) -> ReplicatedConfiguration | None:
+    """The configuration of the cluster on this machine; None if there is none or its log is empty.
+
+    A running node is asked; otherwise a node's folder is read. Nodes on other machines are not
+    asked, so a file can be checked without a network. Raises as stored_configuration().
+    """
+    names = [f"node-{node_id}" for node_id in config.node_ids]
+    if any(running_pid(config, name) is not None for name in names):
+        with contextlib.suppress(admin.Unreachable):
+            return asyncio.run(configuration(node_addresses(config), tls=client_tls(config)))
+    for name in names:
+        folder = config.data_dir / name
+        if (folder / "wal").is_dir() and (held := stored_configuration(folder)) is not None:
+            return held
+    return None

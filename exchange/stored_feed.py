@@ -9,8 +9,8 @@ from marketdata.message_store import stored_session
 
 
 def check_feed_session(config: Config, node_id: int) -> None:
-    """Raises ConfigError when a node's folder holds messages of another session. A folder that
-    cannot be read is for the node to complain of."""
+    """Raise ConfigError if a node's folder holds messages of another feed session. The node itself
+    reports an unreadable folder."""
     settings = feed_settings(config, node_id)
     try:
         stored = stored_session(settings.store_dir)
@@ -19,8 +19,8 @@ def check_feed_session(config: Config, node_id: int) -> None:
     if stored is not None and stored != settings.session:
         raise ConfigError(
             "marketdata.feed_session",
-            f"{settings.session!r} is not what this cluster began with, which is {stored!r}: "
-            f"{settings.store_dir} has its messages. Put that back, in the configuration of every "
-            "process; another session is for a new cluster, with empty data folders",
+            f"{settings.session!r} differs from this cluster's feed session {stored!r}, whose "
+            f"messages are in {settings.store_dir}. Restore that value in the configuration of "
+            "every process; another session requires a new cluster with empty data folders",
             f'"{stored}"',
         )

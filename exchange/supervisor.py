@@ -1,4 +1,4 @@
-"""`exchange up`: every process of the configuration as a child, none of them ever restarted."""
+"""`exchange up`: runs every configured process as a child and restarts none."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ from exchange.processes import command_line, has_started
 _PROGRESS_S = 10.0
 READY_POLL_S = 0.05
 LATE_POLL_S = 0.5
-"""Once orders are accepted, for who is not ready yet."""
+"""The poll interval for late processes once orders are accepted."""
 STOP_TIMEOUT_S = 10.0
 EXIT_UNREACHABLE = 3
 
 
 class Supervisor:
-    """Starts the processes, tells on stdout what happens to them, stops them in the right order."""
+    """Starts the processes, reports their events on stdout and stops them in order."""
 
     def __init__(self, config: Config) -> None:
         self._config = config
@@ -46,7 +46,7 @@ class Supervisor:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
             loop.add_signal_handler(number, self._stop.set)
-        # On a terminal SIGHUP says that it was closed, elsewhere that logs were renamed.
+        # On a terminal, SIGHUP means that it was closed; elsewhere, that logs were rotated.
         if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
             closed = self._stop.set if os.isatty(0) else self._reopen_logs
             loop.add_signal_handler(signal.SIGHUP, closed)
@@ -66,7 +66,7 @@ class Supervisor:
         child = await asyncio.create_subprocess_exec(
             *command_line(self._config, process, supervised=True),
             stdin=asyncio.subprocess.DEVNULL,
-            # Its own session: Ctrl-C reaches us alone, and we stop the children in order.
+            # In its own session a child does not get Ctrl-C, so children stop in order.
             start_new_session=True,
         )
         self._children[process.name] = child
@@ -84,9 +84,8 @@ class Supervisor:
             emit({"event": "exited", "process": name, "pid": child.pid, "code": code})
 
     async def _until_stopped(self) -> int:
-        """Say when orders are accepted, and of each process that is late when it is ready. That may
-        take as long as it takes: a node can have a long log to replay, and those that run are not
-        stopped for one that does not yet."""
+        """Report when orders are accepted and when each late process is ready. There is no time
+        limit: a node may have a long log to replay while the others already work."""
         started_s = told_s = time.monotonic()
         while True:
             waits = await self._not_ready()
@@ -122,7 +121,8 @@ class Supervisor:
         return self._stop.is_set()
 
     def _is_up(self, process: Process) -> bool:
-        """Whoever answers at our addresses might be another exchange: our children say so first."""
+        """Whether the child has started. Until then, another exchange might answer at its
+        address."""
         return has_started(self._config, process.name, self._children[process.name].pid)
 
     async def _not_ready(self) -> list[str]:
@@ -138,7 +138,7 @@ class Supervisor:
         return leader_of(await node_statuses({node.number: node.http for node in nodes}))
 
     async def _compare(self) -> None:
-        """Say what the file says otherwise than the exchange, which goes on with what it holds."""
+        """Report where the file differs from the cluster, which keeps its own configuration."""
         addresses, tls = node_addresses(self._config), client_tls(self._config)
         with contextlib.suppress(Unreachable):
             held = await configuration(addresses, tls=tls)
@@ -165,7 +165,7 @@ class Supervisor:
         )
 
     async def _stop_all(self) -> None:
-        """Edges first, so that clients are logged out while the cluster still answers."""
+        """Stop the nodes last, so that clients are logged out while the cluster still answers."""
         self._stop.set()
         kinds = {each.name: each.kind for each in self._processes}
         nodes = [name for name in self._children if kinds[name] is NODE]
@@ -181,7 +181,7 @@ class Supervisor:
             for name in group:
                 child = self._children[name]
                 if child.returncode is None:
-                    print(f"{name}: still there after SIGTERM, now SIGKILL", file=sys.stderr)
+                    print(f"{name}: still running after SIGTERM; sending SIGKILL", file=sys.stderr)
                     child.kill()
                     await child.wait()
         await asyncio.gather(*self._watchers, return_exceptions=True)

@@ -1,7 +1,7 @@
-"""The trades of a day and of the day before, out of the events of the log, so that they can be
-busted: the nodes remember the latest ones only.
+"""Finds trades of today and the previous day in the event history, so that they can be busted. The
+nodes keep only the latest trades in their state.
 
-A pure function of the events, whoever reads them.
+The result is a pure function of the events.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from oms.commands import BustTrades, CommandKind, ExecutedSide
 from oms.events import Event, EventKind, Liquidity, OrderExecuted, SystemEventCode
 
 TRADES_TOGETHER: Final = 100
-"""Trades that are busted by one command: others must not wait for 4,000 of them."""
+"""Trades per bust command, which bounds the delay for other commands."""
 
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 _AUCTION: Final = int(EventKind.AUCTION_EXECUTED)
@@ -29,8 +29,8 @@ _IN_AUCTIONS: Final = (
 class TradeHistory:
     """Takes all events in order and makes the commands that bust trades among them.
 
-    `wanted` are the match numbers of trades, `auctions` those of auctions as a whole. What it keeps
-    of other trades are the prices of the day.
+    `wanted` are match numbers of trades, `auctions` those of whole auctions. Of other trades only
+    the day's prices are kept.
     """
 
     def __init__(self, wanted: Container[int], auctions: Container[int] = ()) -> None:
@@ -41,7 +41,7 @@ class TradeHistory:
         self._last: dict[int, OrderExecuted] = {}
         """The last execution of each of their orders."""
         self._calls: dict[str, dict[int, list[tuple[int, OrderExecuted]]]] = {}
-        """By instrument the trades since its last auction, if they are of one."""
+        """By instrument, the trades of the auction in progress."""
         self._prices: dict[str, dict[int, int]] = {}
         self._last_match_number = 0
 
@@ -79,7 +79,7 @@ class TradeHistory:
         return sorted(self._sides)
 
     def commands(self, reason: str) -> Iterator[BustTrades]:
-        """What busts them, TRADES_TOGETHER at a time."""
+        """The commands that bust them, TRADES_TOGETHER at a time."""
         found = self.found
         for start in range(0, len(found), TRADES_TOGETHER):
             numbers = found[start : start + TRADES_TOGETHER]
@@ -114,7 +114,7 @@ class TradeHistory:
         )
 
     def _prices_of(self, symbol: str) -> tuple[str, int, int, int, int, int, int]:
-        """A row of BustTrades.prices: what is left of the day without the busted trades."""
+        """A row of BustTrades.prices: the day's prices without the busted trades."""
         left = list(self._prices.get(symbol, {}).values())
         ends = (left[0], max(left), min(left), left[-1]) if left else (0, 0, 0, 0)
         return (symbol, self._last_match_number, len(left), *ends)

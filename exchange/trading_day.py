@@ -1,8 +1,7 @@
-"""The trading days of a configuration: which there are, and when their phases begin.
+"""The trading days of a configuration and the start times of their phases.
 
-Local times become absolute ones here, in the process that leads, with the time zone database that
-this machine has: the log has the result, so all nodes agree. Times that a change of the clocks
-skips or repeats: gateway/fix/session_layer/schedule.py.
+The leader converts local times with its own time zone database and logs the result, so all nodes
+agree. For daylight saving, see gateway/fix/session_layer/schedule.py.
 """
 
 from __future__ import annotations
@@ -20,20 +19,19 @@ from oms.state.trading_day import TradingDay
 
 _DAY = timedelta(days=1)
 _DAYS_AHEAD_MAX = 366
-"""A calendar without a trading day for so long has none."""
+"""How far to search for the next trading day."""
 
 
 class Phase(NamedTuple):
-    """A part of the day: when it begins, local time, and the TradingState of what trades in it."""
+    """A part of the day: its local start time and its TradingState."""
 
     begins: time
     trading_state: TradingState
 
 
 class TradingDays:
-    """A calendar. `phases` in the order of the day, the last one CLOSED; `weekdays` as
-    date.weekday() counts them; `holidays` are no trading days; `others` are those that have phases
-    of their own; `calls` are those that go on after an outage."""
+    """A calendar. `phases` are in order and end with CLOSED; `weekdays` count as in date.weekday();
+    `others` are dates with their own phases; `calls` extends auction calls after an outage."""
 
     def __init__(
         self,
@@ -52,8 +50,8 @@ class TradingDays:
         self._calls = calls
 
     def schedule_at(self, now_ns: int, after: int = 0) -> ScheduleTradingDay | None:
-        """The day that is now, unless it is over, or else the next one; `after` is a date as
-        YYYYMMDD that it must be after. None when there is none."""
+        """The schedule of the current day, or of the next if it is over; None if there is none. The
+        day is later than `after` (YYYYMMDD)."""
         day = local_date(now_ns, self._zone)
         for _ in range(_DAYS_AHEAD_MAX):
             if day.weekday() in self._weekdays and day not in self._holidays:
@@ -81,17 +79,18 @@ class TradingDays:
     def due_commands(
         self, state: ExchangeState, now_ns: int, clients: Collection[str]
     ) -> list[Command]:
-        """The upkeep, and the ClockTick that begins what it decides (cluster.interface.Upkeep)."""
+        """The commands of upkeep(), followed by the ClockTick that starts their phases."""
         commands = self.upkeep(state, now_ns, clients)
         return [*commands, ClockTick(CommandKind.CLOCK_TICK)] if commands else []
 
     def upkeep(self, state: ExchangeState, now_ns: int, clients: Collection[str]) -> list[Command]:
-        """What the leader puts into the log before its next ClockTick: the schedule of the day that
-        is now or comes next, unless the exchange has it, or has to bring another one to its end;
-        and what an outage postpones.
+        """The commands that the leader logs before its next ClockTick: postponements after an
+        outage, and the schedule of the current or next day, unless the exchange has it or must
+        finish another.
 
-        A day that has not begun gives way at once, also when all of it was missed: nobody was there
-        for its auctions."""
+        A day that has not started is replaced at once, even if it was missed entirely: its auctions
+        have no orders.
+        """
         now_ns = max(now_ns, state.last_time_ns)
         known = state.trading_day
         if known.is_running:

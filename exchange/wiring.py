@@ -1,6 +1,6 @@
-"""Settings to running processes: what is plugged into what, logging, signals, exit codes.
+"""Runs a process from its settings: components, logging, signals and exit codes.
 
-Each process imports what it runs, when it runs it.
+Each process imports only its own components.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import resource
 import signal
 from collections.abc import Callable
 from pkgutil import resolve_name
-from typing import Any, Protocol
+from typing import Any
 
 import uvloop
 
@@ -25,7 +25,7 @@ from cluster.interface import Derivation, EventSink
 from cluster.storage.segment import JournalError
 from exchange import log
 from exchange.certificate_checks import certificates_of
-from exchange.comparison import ComparingService, read_from_nodes
+from exchange.comparison import ComparingService, Service, read_from_nodes
 from exchange.config.exposure import check_exposure
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
@@ -49,6 +49,7 @@ from exchange.processes import (
     pid_path,
     started_mark_path,
     unfinished_restore,
+    unwritable,
     write_started_mark,
 )
 from exchange.stored_feed import check_feed_session
@@ -59,31 +60,17 @@ EXIT_CONFIG = 2
 EXIT_BUG = 70
 
 WARN_DAYS = 30
-"""A certificate that expires sooner is worth a line in the log."""
+"""A certificate that expires sooner is logged as a warning."""
 
 _STOP = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 _REOPEN = (signal.SIGHUP, signal.SIGUSR1)
-"""What tools send that rotate logs. Without a handler each of them would end the process."""
+"""Signals of log rotation tools. Without a handler they would end the process."""
 
 logger = logging.getLogger(__name__)
 
 
 class CannotStart(Exception):
-    """The machine refuses what the process needs: a port, a folder, a multicast group."""
-
-
-class Service(Protocol):
-    """What a process consists of."""
-
-    async def start(self) -> None:
-        """Open everything. Raises OSError when the machine refuses (a port that is taken)."""
-
-    async def run(self) -> None:
-        """Serve. Returns when the service has to be made anew, raises what makes it impossible to
-        go on."""
-
-    async def close(self) -> None:
-        """Close it again."""
+    """A resource is unavailable: a port, a folder or a multicast group."""
 
 
 def run_process(config: Config, process: Process, supervised_by: int | None) -> int:
@@ -120,7 +107,7 @@ def node(config: Config, process: Process) -> Callable[[], Service]:
 
 
 def derivations() -> dict[str, Derivation]:
-    """What a snapshot must hold for each sink of a node, by the sink's name; new ones each time."""
+    """New derivations whose state a snapshot holds for each sink of a node, by the sink's name."""
     from marketdata.feed import ItchFeed
     from marketdata.publisher import SINK_NAME
 
@@ -187,14 +174,14 @@ def market_data(config: Config, process: Process) -> Callable[[], Service]:
 def _comparing(
     config: Config, process: Process, gateway: Callable[..., Service]
 ) -> Callable[[], Service]:
-    """A gateway that logs what its file says otherwise than the exchange."""
+    """A gateway that logs where its file differs from the cluster."""
     client = _cluster_client(config, process)
     read = read_from_nodes(config, process.name)
     return lambda: ComparingService(gateway(cluster=client), config, read)
 
 
 def _cluster_client(config: Config, process: Process) -> Callable[..., ClusterClient]:
-    """How a gateway connects to the nodes: as whom, and to which exchange only."""
+    """The cluster client of a gateway, with its certificate and its exchange id."""
     return functools.partial(
         ClusterClient,
         tls=client_tls(config, process.name),
@@ -204,8 +191,8 @@ def _cluster_client(config: Config, process: Process) -> Callable[..., ClusterCl
 
 
 def _check_access(config: Config, process: str) -> list[str]:
-    """What the log should say of the ports, files and certificates of a process. Raises ConfigError
-    when they are unsafe, or cannot be used."""
+    """Warnings about the ports, files and certificates of a process. Raises ConfigError if they are
+    unsafe or unusable."""
     return [
         *check_exposure(config, {process}),
         *(
@@ -217,10 +204,9 @@ def _check_access(config: Config, process: str) -> list[str]:
 
 
 async def _serve(make: Callable[[], Service], started: Callable[[], None]) -> None:
-    """Start a service, freeze what it made, and keep it until a signal or until it fails; make it
-    anew when it ends by itself.
+    """Run a service until a signal or a failure; recreate it when it returns.
 
-    Raises CannotStart for what the machine refuses, and whatever the service raises later.
+    Raises CannotStart for an unavailable resource, and whatever the service raises later.
     """
     loop = asyncio.get_running_loop()
     stop = asyncio.Event()
@@ -239,19 +225,19 @@ async def _serve(make: Callable[[], Service], started: Callable[[], None]) -> No
 async def _serve_once(
     service: Service, stopping: asyncio.Future[Any], started: Callable[[], None]
 ) -> bool:
-    """One life of a service; True when it ended by itself."""
-    # Starting may take as long as others need to come up: a signal ends that, too.
+    """Run a service once; returns True if it returned by itself."""
+    # The start may wait for other processes, so a signal must interrupt it too.
     try:
         if not await _finished_first(asyncio.ensure_future(service.start()), stopping):
             return False
     except OSError as error:
         hint = ""
         if error.errno == errno.EADDRINUSE:
-            hint = " (another exchange? base_port in exchange.toml moves all ports of this one)"
+            hint = "(is another exchange running? base_port in exchange.toml shifts all ports)"
         raise CannotStart(f"{error}{hint}") from error
     except ClientRefused as error:
-        raise CannotStart(f"the exchange refuses it: {error}") from error
-    # What exists now lives as long as the process: the collector need not look at it again.
+        raise CannotStart(f"the cluster refuses the connection: {error}") from error
+    # These objects live as long as the service, so the collector can skip them.
     gc.collect()
     gc.freeze()
     try:
@@ -263,7 +249,7 @@ async def _serve_once(
     finally:
         logger.info("stopping")
         await service.close()
-        gc.unfreeze()  # what a service held that is made anew must not stay
+        gc.unfreeze()  # so that a recreated service frees the old one
 
 
 async def _finished_first(work: asyncio.Future[None], stopping: asyncio.Future[Any]) -> bool:
@@ -278,20 +264,20 @@ async def _finished_first(work: asyncio.Future[None], stopping: asyncio.Future[A
 
 
 def _ignore_signals() -> None:
-    """Let nobody end this process who wants something else of it."""
+    """Ignore signals that would end the process by default but are not meant to."""
     for number in (*_REOPEN, signal.SIGUSR2):
         signal.signal(number, signal.SIG_IGN)
 
 
 def _reopen_log() -> None:
-    """Somebody has renamed the files of the log."""
+    """Reopen the log after an external rotation."""
     log.reopen()
-    logger.info("the log goes on in this file")
+    logger.info("log file reopened")
 
 
 def _allow_many_files() -> None:
-    """Connections and files: as many as the system lets a process have. The soft limit is 1,024 on
-    most, for the sake of programs that use select()."""
+    """Raise the limit on open files to the system's maximum. The usual soft limit of 1,024 exists
+    for programs that use select()."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
@@ -305,7 +291,7 @@ def _run_until_stopped(
 ) -> int:
     """Log, pid file, event loop and exit code of one process.
 
-    This is one of the two places that catch every exception: what arrives here stops the process.
+    Any exception that arrives here stops the process. The only other catch-all is in cli.py.
     """
     if supervised_by is not None:
         end_with_parent(supervised_by)
@@ -330,7 +316,7 @@ def _run_until_stopped(
             log.say(f"{name} stops: {error}")
         return EXIT_BUG
     except Exception as error:
-        logger.critical("%s stops on a bug", name, exc_info=True)
+        logger.critical("%s stops because of a bug", name, exc_info=True)
         log.say(f"{name} stops: {error}; the trace is in {config.data_dir}/log/{name}.log")
         return EXIT_BUG
     finally:
@@ -343,12 +329,12 @@ def _run_until_stopped(
 
 
 def _check_no_unfinished_restore(config: Config) -> None:
-    """Raises ConfigError while folders may be missing that belong together."""
+    """Raise ConfigError if an interrupted restore may have left folders missing."""
     path = unfinished_restore(config)
     if path.exists():
         problem = (
-            f"{path} was left by a restore that was interrupted. Move it away, and with it all "
-            f"node-* and gateway-* in {config.data_dir}, and restore again"
+            f"{path} was left by an interrupted restore. Move it away, together with all node-* "
+            f"and gateway-* in {config.data_dir}, and restore again"
         )
         raise ConfigError("data_dir", problem, "exchange restore my-backup")
 
@@ -364,8 +350,7 @@ def _lock_pid_file(config: Config, name: str) -> int:
             path.parent.mkdir(parents=True, exist_ok=True)
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
-            problem = f"{path} cannot be written ({error.strerror})"
-            raise ConfigError("data_dir", problem, '"data"') from error
+            raise unwritable(path, error) from error
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
@@ -374,7 +359,7 @@ def _lock_pid_file(config: Config, name: str) -> int:
             problem = f"{name} already runs on {config.data_dir} as pid {pid}"
             example = "exchange init other-folder --base-port 10000"
             raise ConfigError("data_dir", problem, example) from error
-        # The one before us removes its file as it ends: a lock on a removed file is worth nothing.
+        # The previous process removes its file at exit; a lock on a removed file excludes nobody.
         if path.exists() and path.stat().st_ino == os.fstat(descriptor).st_ino:
             break
         os.close(descriptor)
@@ -383,16 +368,14 @@ def _lock_pid_file(config: Config, name: str) -> int:
         os.write(descriptor, b"%d\n" % os.getpid())
     except OSError as error:
         os.close(descriptor)
-        problem = f"{path} cannot be written ({error.strerror})"
-        raise ConfigError("data_dir", problem, '"data"') from error
+        raise unwritable(path, error) from error
     return descriptor
 
 
 def _set_up_logging(config: Config, name: str, *, to_stderr: bool) -> None:
-    """Log to DATA/log/NAME.log and, when nobody supervises us, to stderr."""
+    """Log to DATA/log/NAME.log and, if the process is not supervised, to stderr."""
     path = config.data_dir / "log" / f"{name}.log"
     try:
         log.set_up(path, config.log_level, to_stderr=to_stderr)
     except OSError as error:
-        problem = f"{path} cannot be written ({error.strerror})"
-        raise ConfigError("data_dir", problem, '"data"') from error
+        raise unwritable(path, error) from error

@@ -1,10 +1,10 @@
 """`exchange backup`: a copy of a whole exchange while it trades.
 
-What makes it consistent is the order. The folders of the gateways come first, then the state of a
-node: a gateway reads on from where its stores end, and can be behind the nodes for any time, but
-never before them. Between the two a mark goes through the log, so that the node has all that was
-acknowledged until then; it must have the same state there as the others. Then the node takes a
-snapshot, and files that only grow are copied as far as the snapshot says.
+The order of the steps makes the copy consistent. The gateways' folders come first: a gateway
+continues from the end of its stores, so it may lag behind the nodes but must not be ahead. Next, a
+marker passes through the log. The node then has everything acknowledged so far, and its state hash
+must equal the others'. Finally the node takes a snapshot, and append-only files are copied up to
+it.
 """
 
 from __future__ import annotations
@@ -51,17 +51,18 @@ _DISK: Final = RealDisk()
 
 
 def make_backup(config: Config, target: Path, node_id: int | None) -> Manifest:
-    """Back up the exchange to a new folder, from this node, or from one on this machine that does
-    not lead. The folder appears as a whole or not at all.
+    """Back up the exchange to a new folder, from this node or from a local follower. The folder
+    appears atomically.
 
-    Raises BackupError, and Unreachable or NoQuorum when the exchange does not work."""
+    Raises BackupError, or Unreachable or NoQuorum if the exchange is unavailable.
+    """
     partial = target.with_name(target.name + PARTIAL_SUFFIX)
     if target.exists():
-        raise BackupError(f"{target}: exists already; nothing is ever overwritten. Name a new one")
+        raise BackupError(f"{target}: already exists and is not overwritten. Choose a new folder")
     if partial.exists():
         raise BackupError(
-            f"{partial}: another backup is being made, or was interrupted. If none "
-            "runs, remove this folder"
+            f"{partial}: another backup is running or was interrupted. If none is running, remove "
+            "this folder"
         )
     node_id, status = asyncio.run(_choose_node(config, node_id))
     try:
@@ -76,18 +77,18 @@ def make_backup(config: Config, target: Path, node_id: int | None) -> Manifest:
             shutil.rmtree(partial, ignore_errors=True)
             raise
     except (OSError, DayFileError, JournalError) as error:
-        raise BackupError(f"{target} was not made: {error}") from error
+        raise BackupError(f"{target} was not created: {error}") from error
     return manifest
 
 
 async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[str, Any]]:
-    """A node whose folder is here and that answers, and its status."""
+    """A local node that answers, and its status."""
     here = [node for node in config.node_ids if (_node_folder(config, node) / "wal").is_dir()]
     if wanted is not None and wanted not in here:
-        raise BackupError(f"{_node_folder(config, wanted)}: no folder of a node is there")
+        raise BackupError(f"{_node_folder(config, wanted)}: not a node folder")
     if not here:
         raise BackupError(
-            f"{config.data_dir}: no node has its folder there. Type this on the machine of a node"
+            f"{config.data_dir}: contains no node folder. Run this command on a node's machine"
         )
     addresses, tls = node_addresses(config), client_tls(config)
     found: dict[int, dict[str, Any]] = {}
@@ -98,10 +99,11 @@ async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[st
         except admin.Unreachable as error:
             problem = error
     if not found:
-        assert problem is not None, "somebody was asked"
+        assert problem is not None, "at least one node was asked"
         raise admin.Unreachable(
-            f"{problem}. A backup is taken from a running node, as only a majority knows what "
-            "counts: start the nodes, without gateways if nobody is to trade"
+            f"{problem}. A backup needs a running node, because only a majority knows which "
+            "entries are committed. Start the nodes, without gateways if there should be no "
+            "trading"
         )
     node = min(found, key=lambda each: (found[each]["ready"], -found[each]["applied_index"]))
     return node, found[node]
@@ -116,18 +118,19 @@ def _gateway_folders(config: Config) -> list[Path]:
 
 
 def make_sure_of_room(config: Config, target: Path, node_id: int, status: dict[str, Any]) -> None:
-    """Raises BackupError when the disk of the target cannot hold it all."""
+    """Raise BackupError if the target's disk is too small."""
     node = _node_folder(config, node_id)
     copied = [*_gateway_folders(config), node / EVENTS, node / SINK_NAME]
     needed = sum(_size(path) for folder in copied for path in folder.iterdir())
-    # At most, the state has grown by what the journal has got since the last snapshot.
+    # The state has grown by at most the journal's growth since the last snapshot.
     needed += SnapshotStore(_DISK, node / "snapshots").newest_size()
     needed += status["journal_bytes_since_snapshot"]
     existing = next(path for path in target.absolute().parents if path.exists())
     free = _DISK.free_bytes(existing)
     if free < needed:
         raise BackupError(
-            f"no room for a backup: {existing} has {free:,} bytes free, {needed:,} are needed"
+            f"not enough space for a backup: {existing} has {free:,} bytes free, {needed:,} are "
+            "needed"
         )
 
 
@@ -182,9 +185,8 @@ def _fill(config: Config, folder: Path, node_id: int) -> Manifest:
 
 
 def _gateway_files(folder: Path) -> list[Path]:
-    """Its sockets and half-written files are no part of it, nor is the id of its exchange, which a
-    restore writes. How far the gateway has read comes first: its stores may have more than that
-    says, never less."""
+    """The files to copy: no sockets, no temporary files, and not the exchange id, which a restore
+    writes. The progress file comes first, because the stores may be ahead of it but not behind."""
     found = [
         path
         for path in folder.iterdir()
@@ -207,7 +209,7 @@ def _feed_number(header: SnapshotHeader) -> int:
 
 
 async def _take_snapshot(config: Config, node_id: int) -> int:
-    """A snapshot that has all that was acknowledged until now; returns its log entry."""
+    """Take a snapshot with everything acknowledged so far; returns its log index."""
     addresses, tls = node_addresses(config), client_tls(config)
     hashes = await admin.state_hash(addresses, tls=tls)
     if hashes[node_id] is None:
@@ -227,7 +229,7 @@ async def _take_snapshot(config: Config, node_id: int) -> int:
                 made = await admin.take_snapshot(address, node_id, tls=tls)
             except ValueError as error:
                 facts = await admin.status(address, node_id=node_id, tls=tls)
-                if not facts["snapshot_running"]:  # else the node has just begun one by itself
+                if not facts["snapshot_running"]:  # else the node has just started its own
                     raise BackupError(f"node {node_id}: {error}") from error
             else:
                 if made["snapshot_index"] >= wanted:

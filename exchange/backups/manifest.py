@@ -1,11 +1,11 @@
-"""The folder of a backup, and whether it is whole.
+"""The layout of a backup folder, and its verification.
 
     manifest.json    what the backup holds, with size and sha256 of every other file
     exchange.toml    as it was, for reference; it may hold passwords
     node/            of one node: snapshots/ (one), and as far as that says events/ and itch/
     gateway-fix/     of each gateway on that machine: sent messages, sequence numbers
 
-The manifest has a checksum of its own. The folder gets its name when all of it is on the disk.
+The manifest has its own checksum. The folder gets its final name when everything is on disk.
 """
 
 from __future__ import annotations
@@ -35,15 +35,15 @@ _PIECE_BYTES: Final = 1 << 20
 
 
 class BackupError(Exception):
-    """Nothing was made: what is in the way, and what to do."""
+    """A backup or restore failed and created nothing. The text gives the cause and the remedy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """What a backup holds: the state of an exchange after log entry `log_index`.
+    """The content of a backup: the state of an exchange after log entry `log_index`.
 
-    `event_seq` is the last event, of `event_time`; `feed_message` the last message of the feed.
-    `restore_term` is the term of that log entry in what is restored from here (restore.py).
+    `event_seq` and `event_time` belong to the last event; `feed_message` is the last message of the
+    feed. `restore_term` is the term of that log entry after a restore (restore.py).
     """
 
     program: str
@@ -73,13 +73,13 @@ class Manifest:
         return sorted(folders - {NODE})
 
     def facts(self) -> dict[str, Any]:
-        """For JSON: all but the single files."""
+        """The manifest for JSON, without the list of files."""
         facts = dataclasses.asdict(self)
         del facts["files"]
         return facts | {"gateways": self.gateways, "size": self.size}
 
     def describe(self) -> str:
-        """For people, in a sentence."""
+        """A one-sentence description."""
         return (
             f"backup of exchange {self.exchange_id}, nodes "
             f"{', '.join(map(str, self.members))}, made at {self.made_at}: up to event "
@@ -88,7 +88,7 @@ class Manifest:
 
 
 def utc(seconds: float) -> str:
-    """A time as it stands in a manifest."""
+    """A time in the manifest's format."""
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
@@ -103,16 +103,16 @@ def _encode(facts: dict[str, Any]) -> bytes:
 
 
 def is_backup(folder: Path) -> bool:
-    """Whether a folder says that it is a backup."""
+    """Whether a folder has a manifest."""
     return (folder / FILE_NAME).is_file()
 
 
 def read_manifest(folder: Path) -> Manifest:
-    """What a backup says that it holds. Raises BackupError when that cannot be trusted."""
+    """Read the manifest of a backup. Raises BackupError if it is missing or damaged."""
     path = folder / FILE_NAME
     if not is_backup(folder):
-        raise BackupError(f"{folder}: no backup: there is no {FILE_NAME} in it")
-    damaged = BackupError(f"{path}: damaged. Take another backup")
+        raise BackupError(f"{folder}: not a backup: it has no {FILE_NAME}")
+    damaged = BackupError(f"{path}: damaged. Use another backup")
     try:
         data = path.read_bytes()
         facts = json.loads(data)["backup"]
@@ -132,12 +132,12 @@ def read_manifest(folder: Path) -> Manifest:
     facts["files"] = {name: Copied(*file) for name, file in facts["files"].items()}
     for name in map(Path, facts["files"]):
         if name.is_absolute() or ".." in name.parts:
-            raise BackupError(f"{path}: names a file outside of the backup, {name}")
+            raise BackupError(f"{path}: lists a file outside the backup, {name}")
     return Manifest(**facts)
 
 
 def damaged_files(folder: Path, manifest: Manifest) -> Iterator[tuple[Path, str]]:
-    """Every file that is not what it was, and what is wrong with it. Reads all of them."""
+    """Read all files and yield each damaged one with its defect."""
     for name, expected in manifest.files.items():
         path = folder / name
         digest = hashlib.sha256()
@@ -167,7 +167,7 @@ def load_state(folder: Path, manifest: Manifest) -> tuple[SnapshotHeader, Replic
 
 
 def check_backup(folder: Path, report: VerifyReport) -> None:
-    """Add to a report what a backup holds, and everything that is wrong with it."""
+    """Add a backup's description and problems to a report."""
     try:
         manifest = read_manifest(folder)
         damaged = [Problem(str(path), 0, what) for path, what in damaged_files(folder, manifest)]

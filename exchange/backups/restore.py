@@ -1,7 +1,7 @@
-"""`exchange restore`: the folders of nodes and gateways, made of a backup.
+"""`exchange restore`: creates the folders of nodes and gateways from a backup.
 
-Each node becomes a voter at once, though its folder is a copy: all nodes are made of the same
-state, and none knows of a promise that another one has forgotten. What keeps old and new apart:
+Each node is a voter at once, although its folder is a copy: all nodes start from the same state, so
+none has forgotten a promise that another relies on. Two rules separate old and new nodes:
 
 * In what is restored, the log entry of the backup has a term of its own, `restore_term`: the time
   of the backup in seconds, times 2**20. It is the same wherever this backup is restored, so nodes
@@ -54,8 +54,8 @@ _DISK: Final = RealDisk()
 
 
 def check_target(config: Config, node_ids: Iterable[int], *, with_gateways: bool) -> None:
-    """Raises BackupError when the exchange of a configuration runs, or when one of the folders to
-    be made exists. A gateway's folder that is not in the backup is of later, and does not fit."""
+    """Raise BackupError if the exchange is running or a target folder exists. A gateway's folder
+    that is not in the backup is newer and does not match it."""
     running = [each.name for each in config.processes() if running_pid(config, each.name)]
     running += [name for name in asyncio.run(_answering(config)) if name not in running]
     if running:
@@ -63,18 +63,18 @@ def check_target(config: Config, node_ids: Iterable[int], *, with_gateways: bool
     staging = unfinished_restore(config)
     if staging.exists():
         raise BackupError(
-            f"{staging}: left by a restore that was interrupted. Move it away, and with it all "
-            f"node-* and gateway-* in {config.data_dir}, and repeat"
+            f"{staging}: left by an interrupted restore. Move it away, together with all node-* "
+            f"and gateway-* in {config.data_dir}, and repeat"
         )
     folders = [config.data_dir / f"node-{node_id}" for node_id in node_ids]
     folders += sorted(config.data_dir.glob(GATEWAYS)) if with_gateways else []
     for path in folders:
         if path.exists() and (not path.is_dir() or any(path.iterdir())):
-            raise BackupError(f"{path}: exists already; nothing is ever overwritten. Move it away")
+            raise BackupError(f"{path}: already exists and is not overwritten. Move it away")
 
 
 async def _answering(config: Config) -> list[str]:
-    """Nodes that run, wherever they do."""
+    """The nodes that answer, on any machine."""
     tls = client_tls(config)
     nodes = node_addresses(config)
     answers = await asyncio.gather(
@@ -94,20 +94,20 @@ def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> I
     if not as_copy:
         if configured not in ("", manifest.exchange_id):
             raise BackupError(
-                f"the backup is of exchange {manifest.exchange_id}, and exchange.toml is of "
-                f"exchange {configured} (cluster.id). Name the right file with --config. To make "
-                "another exchange with the data of this one, a test system: --as-copy"
+                f"the backup is of exchange {manifest.exchange_id}, but exchange.toml is of "
+                f"exchange {configured} (cluster.id). Select the right file with --config, or use "
+                "--as-copy to create another exchange, such as a test system, from this data"
             )
         return Identity(manifest.exchange_id, config.node_ids)
     if configured in ("", manifest.exchange_id):
         raise BackupError(
-            "--as-copy: give the copy an id of its own, cluster.id in exchange.toml, so that it "
-            f"cannot be taken for exchange {manifest.exchange_id}"
+            "--as-copy: give the copy its own cluster.id in exchange.toml, so that it cannot be "
+            f"mistaken for exchange {manifest.exchange_id}"
         )
     if session == manifest.feed_session:
         raise BackupError(
-            "--as-copy: give the feed of the copy a name of its own, marketdata.feed_session in "
-            f"exchange.toml, so that it cannot be taken for {session}"
+            "--as-copy: give the copy its own marketdata.feed_session in exchange.toml, so that "
+            f"its feed cannot be mistaken for {session}"
         )
     return Identity(configured, config.node_ids)
 
@@ -116,7 +116,7 @@ def check_files(backup: Path, manifest: Manifest) -> None:
     """Raises BackupError with the names of damaged files."""
     damaged = [f"{path}: {what}" for path, what in damaged_files(backup, manifest)]
     if damaged:
-        raise BackupError("; ".join([*damaged, "take another backup"]))
+        raise BackupError("; ".join([*damaged, "use another backup"]))
 
 
 def restore(
@@ -127,10 +127,11 @@ def restore(
     node_ids: Sequence[int],
     gateways: Sequence[str],
 ) -> int:
-    """Make the folders of nodes and gateways out of a backup that was checked; returns the term in
-    which the nodes begin. They get their names when all of them are on the disk.
+    """Create the folders of nodes and gateways from a verified backup; returns the nodes' first
+    term. The folders get their final names when all are on disk.
 
-    Raises BackupError."""
+    Raises BackupError.
+    """
     header, replica = load_state(backup, manifest)
     replica.identity = identity
     header = header._replace(term=manifest.restore_term)
@@ -161,7 +162,7 @@ def restore(
         staging.rmdir()
         _DISK.sync_directory(config.data_dir)
     except (OSError, JournalError) as error:
-        raise BackupError(f"{', '.join(made)}: not made: {error}") from error
+        raise BackupError(f"{', '.join(made)}: not created: {error}") from error
     return term
 
 
@@ -173,7 +174,7 @@ def _write_snapshot(folder: Path, header: SnapshotHeader, replica: Replica) -> N
 def _copy(
     backup: Path, manifest: Manifest, folder: str, target: Path, label: bytes | None = None
 ) -> None:
-    """Copy the files of one folder of a backup. With a `label`, day files get that."""
+    """Copy the files of one folder of a backup. A `label` replaces that of the day files."""
     _DISK.make_directory(target)
     for name in manifest.files:
         source = backup / name

@@ -1,4 +1,4 @@
-"""access: who may do what on the nodes."""
+"""access: the roles of client certificates on the nodes."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ def register(cli: click.Group) -> None:
 
     @cli.group(epilog="Example: exchange access list")
     def access() -> None:
-        """Show or change what each client certificate opens.
+        """Show or change what each client certificate permits.
 
-        It counts where the nodes speak TLS and exchange.toml has tls.roles = true. A change holds
-        at once, on all nodes, and after every restart.
+        Roles apply if the nodes use TLS and exchange.toml has tls.roles = true. A change takes
+        effect at once on all nodes and survives restarts.
         """
 
     @verb(access, "list", "exchange access list")
@@ -57,10 +57,10 @@ def register(cli: click.Group) -> None:
     @acting_option
     @json_option
     def add(config: Config, as_json: bool, name: str) -> None:
-        """Make NAME an operator, with a certificate of her own.
+        """Make NAME an operator with a personal certificate.
 
-        The new folder operators/NAME, beside exchange.toml, has what she needs to type these verbs;
-        it holds no passwords of members. Give it to nobody else.
+        The new folder operators/NAME, beside exchange.toml, has everything needed to run these
+        commands and no passwords of members. Give it only to that person.
         """
         from exchange.operators import make_operator_folder
 
@@ -74,18 +74,17 @@ def register(cli: click.Group) -> None:
         if as_json:
             print_json({"name": name, "role": Role.OPERATOR, "folder": str(folder)})
             return
-        click.echo(f"{name} is operator. All that {name} needs is in {folder}; there:")
+        click.echo(f"{name} is now an operator. Give {name} the folder {folder}, and run there:")
         click.echo(f"{program()} market status")
 
     @verb(access, "grant", "exchange access grant fix-2 --role gateway --session CLIENT7")
     @click.argument("name")
-    @click.option("--role", type=click.Choice(ROLES), required=True, help="What NAME is for.")
+    @click.option("--role", type=click.Choice(ROLES), required=True, help="The role of NAME.")
     @click.option(
         "--session",
         "sessions",
         multiple=True,
-        help=f"FIX session or OUCH user of a gateway or reader, any number of times; "
-        f"{EVERYBODY} means all.",
+        help=f"FIX session or OUCH user of a gateway or reader; repeatable; {EVERYBODY} means all.",
     )
     @click.option(
         "--certificate",
@@ -102,10 +101,10 @@ def register(cli: click.Group) -> None:
         sessions: tuple[str, ...],
         certificate: bool,
     ) -> None:
-        """Give NAME a role, in place of the one that it has.
+        """Give NAME a role, replacing its current one.
 
-        A gateway enters orders for its sessions, a reader hears of theirs, an operator types these
-        verbs: tls.operator says as whom.
+        A gateway enters orders for its sessions, a reader receives their reports, and an operator
+        runs these commands under the name in tls.operator.
         """
         if role != Role.OPERATOR:
             _check_operator_left(asyncio.run(_grants(config)), name)
@@ -123,10 +122,10 @@ def register(cli: click.Group) -> None:
     @acting_option
     @json_option
     def revoke(config: Config, as_json: bool, name: str) -> None:
-        """Take everything from NAME, and end its connections."""
+        """Revoke the role of NAME and close its connections."""
         grants = asyncio.run(_grants(config))
         if name not in grants:
-            sentence = f"{name} has no role: `exchange access list` shows the names that have one"
+            sentence = f"{name} has no role: `exchange access list` shows all roles"
             raise ExitWith(EXIT_PROBLEM, sentence)
         _check_operator_left(grants, name)
         _set(config, name, Role.NOBODY, ())
@@ -137,12 +136,12 @@ def register(cli: click.Group) -> None:
 
 
 def _check_operator_left(grants: dict[str, dict[str, Any]], name: str) -> None:
-    """Raise ExitWith when `name` is the only operator, and so must stay one."""
+    """Raise ExitWith if `name` is the only operator."""
     operators = [each for each, one in grants.items() if one["role"] == Role.OPERATOR]
     if operators == [name]:
         raise ExitWith(
             EXIT_PROBLEM,
-            f"{name} is the only operator: nobody could grant anything any more. Make another "
+            f"{name} is the only operator, so no roles could be granted afterwards. Add another "
             "operator first: exchange access grant NAME --role operator",
         )
 
@@ -152,10 +151,12 @@ def _check_new(config: Config, name: str) -> None:
     from exchange.operators import check_name
 
     if config.tls.authority is None:
-        problem = "without tls.authority there are no certificates, and everybody is an operator"
-        raise ExitWith(EXIT_PROBLEM, f"{problem}: exchange init other-folder --tls has them")
+        problem = "without tls.authority there are no certificates, and every client is an operator"
+        raise ExitWith(
+            EXIT_PROBLEM, f"{problem}: exchange init other-folder --tls creates certificates"
+        )
     if not config.tls.roles:
-        problem = "tls.roles is false, so roles do not count, and none can be revoked"
+        problem = "tls.roles is false, so roles are not enforced and cannot be revoked"
         raise ExitWith(EXIT_PROBLEM, f"{problem}: set it to true on all nodes, and restart them")
     try:
         check_name(config, name)
@@ -165,12 +166,12 @@ def _check_new(config: Config, name: str) -> None:
     if role == Role.NOBODY:
         raise ExitWith(
             EXIT_PROBLEM,
-            f"the role of {name} was revoked, and the old certificate would open everything again: "
-            f"choose another name, such as {name}-2. If only {name} has that certificate: exchange "
-            f"access grant {name} --role operator",
+            f"the role of {name} was revoked, and this would make the old certificate valid "
+            f"again: choose another name, such as {name}-2. If only {name} has that certificate: "
+            f"exchange access grant {name} --role operator",
         )
     if role != Role.OPERATOR:
-        raise ExitWith(EXIT_PROBLEM, f"{name} is {role} already: choose another name")
+        raise ExitWith(EXIT_PROBLEM, f"{name} already has the role {role}: choose another name")
 
 
 def _make_certificate(config: Config, name: str) -> None:
@@ -184,11 +185,11 @@ def _make_certificate(config: Config, name: str) -> None:
 
 
 def _no_certificate(name: str, error: OSError) -> ExitWith:
-    problem = f"no certificate was made for {name}: {error.strerror} ({error.filename})"
+    problem = f"no certificate was created for {name}: {error.strerror} ({error.filename})"
     if isinstance(error, FileNotFoundError):
         problem += (
-            f". Where the key of the authority is kept, sign one for the DNS name "
-            f"{client_name(name)}; then: exchange access grant {name} --role operator"
+            f". Sign a certificate for the DNS name {client_name(name)} with the authority's key, "
+            f"then run: exchange access grant {name} --role operator"
         )
     return ExitWith(EXIT_PROBLEM, problem)
 

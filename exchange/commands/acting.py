@@ -1,4 +1,4 @@
-"""What operators do to the exchange: who does it, and why, goes into the log with it."""
+"""Submits operator commands, which enter the log with the operator's name and reason."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ Row = TypeVar("Row")
 
 
 def acting_option(function: Function) -> Function:
-    """--config FILE and --reason TEXT of a verb that acts by `act`, which has the reason."""
+    """--config FILE and --reason TEXT, for a verb that calls `act`."""
 
     def note(ctx: click.Context, param: click.Parameter, text: str) -> str:
         if len(text) > REASON_LENGTH:
-            problem = f"it has {len(text):,} characters; {REASON_LENGTH:,} are room for a reason"
+            problem = f"it has {len(text):,} characters; at most {REASON_LENGTH:,} are allowed"
             raise click.BadParameter(problem, ctx, param)
         ctx.meta[_REASON] = text
         return text
@@ -47,12 +47,12 @@ def acting_option(function: Function) -> Function:
         default="",
         callback=note,
         expose_value=False,
-        help="Why, for `exchange audit list`.",
+        help="Reason, shown by `exchange audit list`.",
     )(changing_config_option(function))
 
 
 def reason() -> str:
-    """What --reason of the present verb says."""
+    """The --reason of the current verb."""
     return str(click.get_current_context().meta[_REASON])
 
 
@@ -142,7 +142,7 @@ def act_in_parts(
 
 
 def report(as_json: bool, facts: dict[str, Any], sentence: str) -> None:
-    """Say what was done."""
+    """Print the result as JSON or as a sentence."""
     if as_json:
         print_json(facts)
     else:
@@ -150,11 +150,29 @@ def report(as_json: bool, facts: dict[str, Any], sentence: str) -> None:
 
 
 def operator_name(config: Config) -> str:
-    """Whose certificate is shown; without TLS the name of the user on this machine, which nobody
-    checks."""
+    """The name in the operator's certificate; without TLS, the unverified local user name."""
     if config.tls.authority is not None:
         return config.tls.operator
     try:
         return getpass.getuser()
     except (KeyError, OSError):  # a container's user has a number only
         return str(os.getuid())
+
+
+class Completion:
+    """Detects the end of a command whose work spans several log entries. The work is open from an
+    event that `begins` it until one that `ends` it."""
+
+    def __init__(self, begins: Callable[[Event], bool], ends: Callable[[Event], bool]) -> None:
+        self._begins = begins
+        self._ends = ends
+        self._goes_on = False
+
+    def is_done(self, events: list[Event]) -> bool:
+        """Call it with the events of each entry, in order."""
+        for event in events:
+            if self._ends(event):
+                self._goes_on = False
+            elif self._begins(event):
+                self._goes_on = True
+        return not self._goes_on

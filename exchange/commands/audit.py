@@ -28,12 +28,12 @@ def register(cli: click.Group) -> None:
         type=click.IntRange(1),
         default=50,
         show_default=True,
-        help="How many; the nodes have the latest 1,000 at hand.",
+        help="Number of commands to show; the nodes keep the latest 1,000.",
     )
     @config_option
     @json_option
     def list_command(config: Config, as_json: bool, last: int) -> None:
-        """Show what operators did, the latest last.
+        """Show the commands of operators, oldest first.
 
         Halts, openings and closes, busts, protection and access: each with the time, who gave the
         command and the --reason. With tls.roles the nodes have checked the name.

@@ -1,4 +1,4 @@
-"""backup, restore: a copy of a whole exchange, and an exchange out of it."""
+"""backup, restore: copy a whole exchange, and recreate it from the copy."""
 
 from __future__ import annotations
 
@@ -35,16 +35,16 @@ def _add_backup_verb(cli: click.Group) -> None:
         "--node",
         "node_id",
         type=int,
-        help="Copy this node's folder.  [default: one on this machine that does not lead]",
+        help="Copy this node's folder.  [default: a follower on this machine]",
     )
     @changing_config_option
     @json_option
     def backup(config: Config, as_json: bool, target: Path, node_id: int | None) -> None:
         """Back up the exchange while it trades.
 
-        DIR is made: the state of one node, its events and feed messages, and the folders of the
-        gateways on this machine. It has all that was acknowledged until the command was typed.
-        `exchange verify DIR` checks it, `exchange restore DIR` makes an exchange of it.
+        Creates DIR with the state, events and feed messages of one node, and the folders of the
+        gateways on this machine. It contains everything acknowledged before the command started.
+        `exchange verify DIR` checks it and `exchange restore DIR` restores it.
         """
         from exchange.backups.make import make_backup
         from exchange.backups.manifest import BackupError
@@ -77,21 +77,21 @@ def _add_restore_verb(cli: click.Group) -> None:
         "node_ids",
         type=int,
         multiple=True,
-        help="Make the folder of this node only; may be repeated.  [default: all nodes]",
+        help="Restore only this node; repeatable.  [default: all nodes]",
     )
     @click.option(
         "--gateways/--no-gateways",
         "with_gateways",
         default=True,
         show_default=True,
-        help="Make the folders of the gateways, too.",
+        help="Also restore the folders of the gateways.",
     )
     @click.option(
         "--as-copy",
         is_flag=True,
-        help="Make another exchange, with the cluster.id and feed_session of exchange.toml.",
+        help="Create another exchange, with the cluster.id and feed_session of exchange.toml.",
     )
-    @click.option("--yes", is_flag=True, help="Do not ask.")
+    @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
     @config_option
     @json_option
     def restore(
@@ -103,12 +103,12 @@ def _add_restore_verb(cli: click.Group) -> None:
         as_copy: bool,
         yes: bool,
     ) -> None:
-        """Make the folders of an exchange out of a backup.
+        """Restore an exchange from a backup.
 
-        DIR is a backup. Every process must be stopped, and the folders of nodes and gateways moved
-        away: nothing is overwritten. What came after the backup is lost. The number of nodes is
-        that of exchange.toml, and may be another one than before. Read "Back up and restore" in
-        docs/runbooks.md first.
+        DIR is a backup. Stop every process and move the folders of nodes and gateways away first:
+        nothing is overwritten. Everything after the backup is lost. exchange.toml sets the number
+        of nodes, which may differ from the backup's. Read "Back up and restore" in docs/runbooks.md
+        first.
         """
         if unknown := set(node_ids) - set(config.node_ids):
             raise click.UsageError(f"--node {min(unknown)}: {_nodes_of(config)}")
@@ -144,16 +144,16 @@ def _restore(
         click.echo(f"{folder}: {manifest.describe()}.", err=as_json)
         click.echo("LOST, even if acknowledged: everything after this event.", err=as_json)
         click.echo(
-            f"The feed goes on with message {manifest.feed_message + 1} of session {session}. "
-            "If receivers have seen later messages of it, answer no and set another "
+            f"The feed continues with message {manifest.feed_message + 1} of session {session}. "
+            "If receivers have seen later messages of that session, answer no and set another "
             "marketdata.feed_session first.",
             err=as_json,
         )
         question = (
-            f"Make {', '.join(names)} of exchange {identity.cluster_id} in {config.data_dir}?"
+            f"Create {', '.join(names)} of exchange {identity.cluster_id} in {config.data_dir}?"
         )
         if not yes and not click.confirm(question, err=True):
-            raise ExitWith(EXIT_PROBLEM, "nothing was made")
+            raise ExitWith(EXIT_PROBLEM, "nothing was created")
         term = restore(config, folder, manifest, identity, nodes, gateways)
     except BackupError as error:
         raise ExitWith(EXIT_PROBLEM, str(error)) from error
@@ -161,7 +161,7 @@ def _restore(
         made = {"made": names, "term": term, "exchange_id": identity.cluster_id}
         print_json({**manifest.facts(), **made})
     else:
-        click.echo(f"made {', '.join(names)}, which begin in term {term}")
+        click.echo(f"created {', '.join(names)}, starting in term {term}")
 
 
 def _nodes_of(config: Config) -> str:

@@ -1,8 +1,7 @@
-"""market: how trading stands, and what operators do to it."""
+"""market: show and change the trading state."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from datetime import datetime
 from typing import Any, Final
@@ -10,8 +9,7 @@ from typing import Any, Final
 import click
 
 from cluster import admin
-from exchange.commands.acting import act, acting_option
-from exchange.commands.completion import Completion
+from exchange.commands.acting import Completion, act, acting_option
 from exchange.commands.options import (
     EXIT_PROBLEM,
     ExitWith,
@@ -20,9 +18,8 @@ from exchange.commands.options import (
     json_option,
     verb,
 )
+from exchange.commands.reading import ask
 from exchange.config.file import Config
-from exchange.config.settings import client_tls, node_addresses
-from exchange.node_queries import market_status
 from exchange.output import listed, print_json, print_table
 from matching.types import TimeInForce
 from oms.commands import (
@@ -49,22 +46,22 @@ _TRADING: Final = TradingState.TRADING.name
 _SYSTEM_HOURS: Final = (EventKind.SYSTEM_EVENT, "", SystemEventCode.START_OF_SYSTEM_HOURS)
 _END_OF_SYSTEM_HOURS: Final = (EventKind.SYSTEM_EVENT, "", SystemEventCode.END_OF_SYSTEM_HOURS)
 CANCEL_TIMEOUT_S: Final = 60.0
-"""Within it hundreds of thousands of orders can be canceled."""
+"""Long enough to cancel hundreds of thousands of orders."""
 
 _STATES: Final = (
-    ("open", TradingState.TRADING, "", "Open continuous trading, whatever the schedule says."),
+    ("open", TradingState.TRADING, "", "Open continuous trading, regardless of the schedule."),
     (
         "halt",
         TradingState.HALTED,
         HALT_REASON,
-        "Halt trading: open orders stay, new ones are rejected. The schedule does not end a halt; "
-        "`resume` does.",
+        "Halt trading: open orders remain and new ones are rejected. Only `resume` ends a halt, "
+        "not the schedule.",
     ),
     (
         "close",
         TradingState.CLOSED,
         "",
-        "Close trading for the rest of the day. Orders stay until it ends.",
+        "Close trading for the rest of the day. Orders remain until the day ends.",
     ),
     ("pre-open", TradingState.PRE_OPEN, "", "Collect orders for an auction."),
     (
@@ -96,7 +93,7 @@ def register(cli: click.Group) -> None:
     def market() -> None:
         """Show, open, halt, resume or close trading.
 
-        Commands go through the log like orders: every node does them at the same place.
+        Commands pass through the log like orders, so every node applies them at the same position.
         """
 
     for name, state, reason, help_text in _STATES:
@@ -106,7 +103,7 @@ def register(cli: click.Group) -> None:
         market,
         "resume",
         ResumeTrading(CommandKind.RESUME_TRADING, "", ""),
-        "Resume trading in the phase that the schedule has now. Without a schedule that is "
+        "Resume trading in the current phase of the schedule, or without a schedule in "
         "continuous trading.",
     )
     _add_postpone_close(market)
@@ -117,7 +114,7 @@ def register(cli: click.Group) -> None:
 def _add_change(
     market: click.Group, name: str, command: SetTradingState | ResumeTrading, help_text: str
 ) -> None:
-    """A verb that puts instruments into another state; `command` for all of them."""
+    """Add a verb that changes the state of instruments; `command` addresses all of them."""
 
     def change(config: Config, symbol: str, as_json: bool) -> None:
         if symbol:
@@ -143,18 +140,18 @@ def _add_change(
         if symbol and not actions and symbol not in _listed(config):
             raise ExitWith(
                 EXIT_PROBLEM,
-                f"the exchange does not have {symbol}: it has the instruments that exchange.toml "
-                "had when the exchange was new",
+                f"the exchange does not list {symbol}: `exchange apply` adds new instruments from "
+                "exchange.toml",
             )
         what = listed(changed) if changed else "nothing changed"
         click.echo(f"{_words(state) if state else name}: {what}")
         if held:
             click.echo(
-                f"unchanged, since an operator halted or closed them by name: {listed(held)}; to "
-                f"change one, name it: exchange market {name} {held[0]}"
+                "unchanged, because an operator halted or closed them individually: "
+                f"{listed(held)}; to change one: exchange market {name} {held[0]}"
             )
 
-    change.__doc__ = f"{help_text} All instruments, or SYMBOL alone."
+    change.__doc__ = f"{help_text} Applies to all instruments, or to SYMBOL."
     decorated = acting_option(json_option(change))
     decorated = click.argument("symbol", default="", metavar="[SYMBOL]")(decorated)
     verb(market, name, f"exchange market {name} AAPL")(decorated)
@@ -166,16 +163,18 @@ def _add_postpone_close(market: click.Group) -> None:
     @acting_option
     @json_option
     def postpone_close(config: Config, as_json: bool, close: datetime) -> None:
-        """Let the trading day that is running close later.
+        """Postpone the close of the current trading day.
 
-        HH:MM is a time of the market's time zone, later today than the close is now. A closing
-        auction begins as much later, so its call is as long as it would have been. Orders for the
-        day live until then; the next day is as scheduled.
+        HH:MM is in the market's time zone and later than today's close. The closing auction is
+        postponed equally and keeps its length. Day orders stay valid until then; the next day is
+        unchanged.
         """
-        facts = asyncio.run(market_status(node_addresses(config), tls=client_tls(config)))
+        facts = ask(config, "market")
         zone = config.trading_day.time_zone
         if facts["phase"] is None:
-            raise ExitWith(EXIT_PROBLEM, "no trading day is running whose close could be postponed")
+            raise ExitWith(
+                EXIT_PROBLEM, "no trading day is running, so there is no close to postpone"
+            )
         phases = facts["to_come"]
         _, closes_ns, _ = phases[-1]
         is_now = datetime.fromtimestamp(closes_ns // _SECOND_NS, zone)
@@ -184,7 +183,7 @@ def _add_postpone_close(market: click.Group) -> None:
         if later_ns <= 0:
             problem = f"the close is at {is_now:%H:%M:%S} ({zone}); it can only be postponed"
             raise ExitWith(EXIT_PROBLEM, f"{problem}. To close sooner: exchange market end-day")
-        # What comes behind the last stretch of trading moves along.
+        # All phases after the last continuous trading move too.
         after = max((n for n, (_, _, name) in enumerate(phases, 1) if name == _TRADING), default=0)
         postponed = tuple((number, begins_ns + later_ns) for number, begins_ns, _ in phases[after:])
         kind = CommandKind.POSTPONE_PHASES
@@ -216,7 +215,7 @@ def _add_end_day(market: click.Group) -> None:
         if as_json:
             print_json({"closed": closed, "expired": expired})
         else:
-            what = f"closed {listed(closed)}" if closed else "every instrument was closed already"
+            what = f"closed {listed(closed)}" if closed else "every instrument was already closed"
             orders = "1 order" if expired == 1 else f"{expired} orders"
             click.echo(f"the trading day is over: {what}; {orders} expired")
 
@@ -235,8 +234,8 @@ def _is_end_of_day(event: Event) -> bool:
 
 
 def _held(config: Config) -> list[str]:
-    """The instruments that an operator holds; none when nobody answers. What was asked for is done
-    by then, and must not look like a failure."""
+    """The instruments that an operator holds; none if no node answers. The command has succeeded by
+    then and must not look like a failure."""
     with contextlib.suppress(admin.Unreachable, admin.NoQuorum):
         return [one["symbol"] for one in _instruments(config) if one["is_held"]]
     return []
@@ -248,13 +247,13 @@ def _listed(config: Config) -> list[str]:
 
 
 def _instruments(config: Config) -> list[dict[str, Any]]:
-    facts = asyncio.run(market_status(node_addresses(config), tls=client_tls(config)))
+    facts = ask(config, "market")
     instruments: list[dict[str, Any]] = facts["instruments"]
     return instruments
 
 
 def _words(state: str) -> str:
-    """A state as the verbs call it."""
+    """A state as it is spelled in the verbs."""
     return state.replace("_", "-")
 
 
@@ -273,7 +272,7 @@ def _add_status(market: click.Group) -> None:
         that of ITCH: T1 halted by an operator, T5 and LUDP paused for its price, MWC1 to MWC3
         halted with the whole market.
         """
-        facts = asyncio.run(market_status(node_addresses(config), tls=client_tls(config)))
+        facts = ask(config, "market")
         if symbols:
             by_symbol = {one["symbol"]: one for one in facts["instruments"]}
             for symbol in symbols:
@@ -287,7 +286,7 @@ def _add_status(market: click.Group) -> None:
 
 
 def _described(config: Config, facts: dict[str, Any]) -> dict[str, Any]:
-    """The facts with times, dates and prices as text; None for what there is not."""
+    """The facts with times, dates and prices as text; None for missing values."""
     zone = config.trading_day.time_zone
     coming = None
     if facts["next_phase"]:
@@ -341,7 +340,7 @@ def _print_status(facts: dict[str, Any]) -> None:
         if facts["is_over"]:
             title += "; the day is over, and `exchange market open` starts the next one"
     else:
-        stands = _words(phase) if phase else "over" if coming is None else "not begun"
+        stands = _words(phase) if phase else "over" if coming is None else "not started"
         title = f"trading day {day}: {stands}"
     if coming is not None:
         title += f"; {_words(coming['phase'])} at {coming['begins']}"

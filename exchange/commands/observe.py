@@ -1,4 +1,4 @@
-"""status, hash, verify, replay: looking at an exchange without touching it."""
+"""status, hash, verify, replay: read-only inspection of an exchange."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ def _register_live(cli: click.Group) -> None:
     def status(config: Config, as_json: bool) -> int:
         """Show the leader, and the role, log and state of each node.
 
-        The leader sends ITCH line A, the standby line B. commit, applied and lag count log
-        entries, event_seq events. Exit 3 when no node answers, 4 when those that do are no quorum.
+        The leader sends ITCH line A, the standby line B. commit, applied and lag count log entries,
+        event_seq events. Exit 3 when no node answers, 4 when the answering nodes have no quorum.
         """
         facts = asyncio.run(_status(config))
         if as_json:
@@ -63,7 +63,7 @@ def _register_live(cli: click.Group) -> None:
     @config_option
     @json_option
     def hash_command(config: Config, as_json: bool) -> int:
-        """Compare the state of all nodes at one place of the log.
+        """Compare the state of all nodes at one log position.
 
         The table has the first 16 digits of each hash, --json all 64. Exit 1 when a node differs
         or does not answer.
@@ -105,10 +105,9 @@ def _register_files(cli: click.Group) -> None:
     def verify_command(folders: tuple[Path, ...], as_json: bool) -> int:
         """Check the journals and snapshots of nodes, or a backup.
 
-        Each must be sound, and all of them must agree: checksums, no entry missing, the same entry
-        at the same index. DIR is the folder of a node, such as data/node-1; data means all of its
-        nodes. Of a backup every file is checked, and that its state can be restored. Exit 1 when
-        something is wrong.
+        Each must be intact and all must agree: checksums, no missing entry, the same entry at the
+        same index. DIR is a node's folder, such as data/node-1, or data for all nodes. For a
+        backup, every file is checked and its state is loaded. Exit 1 on any problem.
         """
         from cluster.verify import verify
         from exchange.backups.manifest import check_backup, is_backup
@@ -138,9 +137,9 @@ def _register_files(cli: click.Group) -> None:
     def replay(folder: Path, event_seq: int | None, as_json: bool) -> int:
         """Rebuild a state from the folder of a node.
 
-        From the newest snapshot that fits and the journal after it, as a restart would, up to the
-        log entry that brings event EVENT_SEQ. Prints where that is, the state hash and the open
-        orders. DIR is the folder of a node, such as data/node-1; nothing in it is changed.
+        Loads the newest suitable snapshot and replays the journal, as a restart would, up to the
+        log entry that contains event EVENT_SEQ. Prints the position, the state hash and the open
+        orders. DIR is a node's folder, such as data/node-1; it is not changed.
         """
         return _replay(folder, event_seq, as_json)
 
@@ -163,7 +162,7 @@ def _replay(folder: Path, event_seq: int | None, as_json: bool) -> int:
     if not (folder / "wal").is_dir():
         nodes = _nodes_in(folder)
         hint = f"; did you mean {nodes[0]}?" if nodes != [folder] else ""
-        raise click.UsageError(f"{folder}: no folder of a node: there is no wal/ in it{hint}")
+        raise click.UsageError(f"{folder}: not a node folder: it has no wal/{hint}")
     try:
         rebuilt = rebuild(
             ExchangeService,
@@ -212,14 +211,14 @@ async def _status(config: Config) -> dict[str, Any]:
         except NoQuorum:
             has_quorum = False
         except (Unreachable, ConfigError) as error:
-            # Only operators, whose certificate is not on every machine, may ask for hashes. All
-            # else is known over HTTP: a leader that is ready has heard a majority just now.
+            # Hashes need an operator's certificate, which not every machine has. A leader that
+            # reports ready over HTTP has just heard from a majority.
             has_quorum = bool(statuses[leader]["ready"])
             problem = f"no state hashes: {error}"
     for node_facts in nodes:
         mark = hashes.get(node_facts["node_id"])
         node_facts["event_seq_of_hash"], node_facts["state_hash"] = mark or (None, None)
-    # Members are in the order of their promises, the strongest first.
+    # Durability lists its modes from strongest to weakest; show the weakest.
     promises = [Durability(node["durability"]) for node in statuses.values()]
     return {
         "cluster_id": next((node.get("cluster_id") for node in statuses.values()), None),
@@ -262,7 +261,7 @@ def _print_status(facts: dict[str, Any]) -> None:
     )
     if facts["problem"] is not None:
         tell(facts["problem"])
-    # All nodes warn of the same things; the leader hears most of the others.
+    # All nodes have the same warnings; the leader knows most about the others.
     answering = sorted(
         (node for node in facts["nodes"] if node["reachable"]),
         key=lambda node: bool(node["node_id"] != facts["leader"]),

@@ -1,4 +1,4 @@
-"""kill leader, transfer, snapshot, rescue: what operators do to an exchange."""
+"""kill leader, transfer, snapshot, rescue: maintenance of the cluster."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def register(cli: click.Group) -> None:
 def _add_kill_verbs(cli: click.Group) -> None:
     @cli.group(epilog="Example: exchange kill leader")
     def kill() -> None:
-        """Break something on purpose."""
+        """Inject a fault."""
 
     @verb(kill, "leader", "exchange kill leader --config my-exchange/exchange.toml")
     @changing_config_option
@@ -62,11 +62,13 @@ def _add_kill_verbs(cli: click.Group) -> None:
         pid = running_pid(config, name)
         if pid is None:
             where = config.data_dir / "run"
-            raise ExitWith(EXIT_UNREACHABLE, f"{name} leads, but no pid file of it is in {where}")
+            raise ExitWith(
+                EXIT_UNREACHABLE, f"{name} is the leader, but its pid file is not in {where}"
+            )
         os.kill(pid, signal.SIGKILL)
         if not _has_ended(config, name):
             hint = "; from inside a container its process cannot be killed" if pid == 1 else ""
-            sentence = f"{name} (pid {pid}) is still there after SIGKILL{hint}"
+            sentence = f"{name} (pid {pid}) is still running after SIGKILL{hint}"
             raise ExitWith(EXIT_PROBLEM, sentence)
         if as_json:
             print_json({"killed": name, "pid": pid})
@@ -79,7 +81,7 @@ def _add_transfer_verb(cli: click.Group) -> None:
     @verb(cli, "transfer", "exchange transfer --to 2")
     @changing_config_option
     @json_option
-    @click.option("--to", type=int, help="Node that is to lead; default: the most caught-up one.")
+    @click.option("--to", type=int, help="The new leader; default: the most up-to-date follower.")
     def transfer_leadership(config: Config, as_json: bool, to: int | None) -> None:
         """Hand leadership over without an outage.
 
@@ -95,7 +97,9 @@ def _add_transfer_verb(cli: click.Group) -> None:
         if as_json:
             print_json({"from": old, "to": new, "ms": round(1000 * seconds, 1)})
         else:
-            click.echo(f"node {new} leads, node {old} has handed over ({1000 * seconds:.0f} ms)")
+            click.echo(
+                f"node {new} is the leader; node {old} has handed over ({1000 * seconds:.0f} ms)"
+            )
 
 
 def _add_snapshot_verb(cli: click.Group) -> None:
@@ -106,8 +110,8 @@ def _add_snapshot_verb(cli: click.Group) -> None:
     def snapshot(config: Config, as_json: bool, node_id: int | None) -> None:
         """Take a snapshot on all nodes or on one.
 
-        Nodes take them by themselves as the journal grows (cluster.snapshot_after_bytes); one taken
-        before a planned restart makes the restart quick. Trading goes on meanwhile.
+        Nodes take snapshots automatically as the journal grows (cluster.snapshot_after_bytes). A
+        snapshot before a planned restart shortens the restart. Trading continues meanwhile.
         """
         addresses = node_addresses(config)
         if node_id is not None and node_id not in addresses:
@@ -135,14 +139,16 @@ def _add_rescue_verb(cli: click.Group) -> None:
     @click.argument(
         "folder", metavar="DIR", type=click.Path(exists=True, file_okay=False, path_type=Path)
     )
-    @click.option("--as", "node_id", type=int, required=True, help="Node that the copy is to be.")
+    @click.option(
+        "--as", "node_id", type=int, required=True, help=("The node that the copy becomes.")
+    )
     @click.option(
         "--to",
         "target",
         type=click.Path(path_type=Path),
-        help="Folder to make.  [default: node-N in the data folder]",
+        help="Folder to create.  [default: node-N in the data folder]",
     )
-    @click.option("--yes", is_flag=True, help="Do not ask.")
+    @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
     @config_option
     @json_option
     def rescue(
@@ -153,12 +159,12 @@ def _add_rescue_verb(cli: click.Group) -> None:
         target: Path | None,
         yes: bool,
     ) -> None:
-        """Make another node of a survivor's folder.
+        """Create another node from a surviving node's folder.
 
-        For the day when a majority of the disks is destroyed. DIR is the folder of a surviving,
-        stopped node. It is checked, and copied as the folder of another node; nothing in it is
-        changed, and no folder is overwritten. What only destroyed disks had is lost. Read "Quorum
-        lost permanently" in docs/runbooks.md first.
+        Use it when a majority of the disks is destroyed. DIR is the folder of a surviving, stopped
+        node. It is checked and copied as the folder of another node; it is not changed, and no
+        folder is overwritten. Data that existed only on destroyed disks is lost. Read "Quorum lost
+        permanently" in docs/runbooks.md first.
         """
         if node_id not in config.node_ids:
             raise click.UsageError(f"--as {node_id}: the nodes are {_listed(config.node_ids)}")
@@ -181,52 +187,57 @@ def _rescue(
             facts = asdict(survivor) | {"gateway_event_seq": passed}
             for line in _what_may_be_lost(survivor, passed):
                 click.echo(line, err=as_json)
-            if not yes and not click.confirm(f"Make node {node_id} of it, in {target}?", err=True):
-                raise ExitWith(EXIT_PROBLEM, "nothing was made")
+            if not yes and not click.confirm(
+                f"Create node {node_id} from it in {target}?", err=True
+            ):
+                raise ExitWith(EXIT_PROBLEM, "nothing was created")
             term = make_member(ExchangeService, survivor, node_id, target)
     except RescueError as error:
         raise ExitWith(EXIT_PROBLEM, str(error)) from error
     if as_json:
         print_json(facts | {"made": str(target), "as": node_id, "made_term": term})
     else:
-        click.echo(f"made {target}: node {node_id}, which begins in term {term}")
+        click.echo(f"created {target}: node {node_id}, starting in term {term}")
 
 
 def _what_may_be_lost(survivor: Survivor, passed: int | None) -> list[str]:
-    """Sentences for whoever has to decide. `passed` is the last event that the FIX gateway knows,
-    None without one."""
+    """The facts that the operator needs to decide. `passed` is the FIX gateways' last event, None
+    without a gateway."""
     lines = [
-        f"{survivor.folder} is sound: its log ends with entry {survivor.last_index} of term "
+        f"{survivor.folder} is intact: its log ends with entry {survivor.last_index} of term "
         f"{survivor.last_term}, event {survivor.event_seq}, state {survivor.state_hash}.",
         f"Known to be committed: up to entry {survivor.committed_index}, "
         f"event {survivor.committed_event_seq}.",
-        "LOST, even if acknowledged: whatever is not in this folder.",
+        "LOST, even if acknowledged: everything that is not in this folder.",
     ]
     if not survivor.may_vote:
         lines.append(
-            "This node was still catching up: it lacks some of what it once had. Any other "
-            "survivor is better. It has no vote, so a majority needs one copy more."
+            "This node was still catching up and lacks entries that it once had. Prefer any "
+            "other survivor. This one cannot vote, so a majority needs one more copy."
         )
     if survivor.is_copy:
         lines.append(
-            "This folder is a copy: if its node ran on after it was made, that is missing, too."
+            "This folder is a copy: anything that its node did after the copy was made is "
+            "missing too."
         )
     if passed is None:
-        lines.append("There is no store of a FIX gateway here that would tell what clients know.")
+        lines.append(
+            "There is no FIX gateway store here that shows which reports clients have received."
+        )
     elif passed <= survivor.committed_event_seq:
         lines.append(
-            f"The FIX gateway has passed event {passed}: all that it told its clients is in the "
+            f"The FIX gateway has processed event {passed}: all reports that it sent are in the "
             "log. Keep its folder."
         )
     elif passed <= survivor.event_seq:
         lines.append(
-            f"The FIX gateway has passed event {passed}. The log has as many, but the last ones "
-            "are not known to be the same: move the gateway's folder away."
+            f"The FIX gateway has processed event {passed}. The log has as many events, but the "
+            "last ones may differ: move the gateway's folder away."
         )
     else:
         lines.append(
-            f"The FIX gateway has passed event {passed}: {passed - survivor.event_seq} events "
-            "that clients may have been told are LOST. Move the gateway's folder away."
+            f"The FIX gateway has processed event {passed}: {passed - survivor.event_seq} events "
+            "that may have been reported to clients are LOST. Move the gateway's folder away."
         )
     return lines
 
@@ -239,8 +250,8 @@ def _passed_by_gateways(config: Config) -> int | None:
 
 
 def _passed_by_gateway(folder: Path) -> int | None:
-    """The last event that a FIX gateway has put into its stores; None when it has none. Looks at
-    copies: opening a store cuts off what is torn."""
+    """The last event in a FIX gateway's stores; None if it has none. Reads copies, because opening
+    a store truncates a torn record."""
     from gateway.fix.session_layer.store import ProgressFile, SessionStore
 
     if not (folder / "progress").exists():
@@ -274,8 +285,8 @@ def _has_ended(config: Config, name: str) -> bool:
 
 
 async def _take_snapshots(config: Config, nodes: list[int]) -> list[dict[str, Any]]:
-    """One node after the other, so that no two are busy with it at the same time; those that cannot
-    say why, under "problem". That holds up the others only if they may fail in the same way."""
+    """Take snapshots one node at a time. A failure is reported under "problem", and stops the
+    remaining nodes only if they could fail in the same way."""
     found: list[dict[str, Any]] = []
     for place, node in enumerate(nodes):
         address, tls = node_addresses(config)[node], client_tls(config)
@@ -283,7 +294,7 @@ async def _take_snapshots(config: Config, nodes: list[int]) -> list[dict[str, An
             facts = await take_snapshot(address, node, tls=tls)
         except CommonCause as error:
             found.append({"node": node, "problem": str(error)})
-            text = f"not asked, because of node {node}; when that is repaired: exchange snapshot"
+            text = f"skipped because of node {node}; after the repair run: exchange snapshot"
             return found + [{"node": other, "problem": text} for other in nodes[place + 1 :]]
         except (ValueError, Unreachable) as error:
             facts = {"problem": str(error), "is_reached": isinstance(error, ValueError)}
@@ -298,5 +309,7 @@ async def _find_leader(config: Config) -> int:
         raise ExitWith(EXIT_UNREACHABLE, "no node answers: is `exchange up` running?")
     leader = leader_of(statuses)
     if leader is None:
-        raise ExitWith(EXIT_NO_QUORUM, f"no node leads; nodes that answer: {_listed(statuses)}")
+        raise ExitWith(
+            EXIT_NO_QUORUM, f"there is no leader; nodes that answer: {_listed(statuses)}"
+        )
     return leader

@@ -1,4 +1,4 @@
-"""Options that the verbs share, and the exit codes that they promise."""
+"""Shared options and exit codes of the verbs."""
 
 from __future__ import annotations
 
@@ -63,8 +63,8 @@ def config_option(function: Function) -> Function:
 
 
 def changing_config_option(function: Function) -> Function:
-    """The same for a verb that changes an exchange: without a file the verb names the exchange that
-    it acts on before it does anything."""
+    """--config FILE for a verb that changes an exchange: checks first which exchange it would
+    change."""
 
     @config_option
     @functools.wraps(function)
@@ -76,32 +76,32 @@ def changing_config_option(function: Function) -> Function:
 
 
 def name_exchange(config: Config) -> None:
-    """Raise ExitWith when the nodes at the configured addresses belong to another exchange than the
-    configuration. Without a file, name on stderr the exchange that is about to be changed."""
+    """Raise ExitWith if the nodes at the configured addresses belong to another exchange. Without a
+    configuration file, print on stderr which exchange will be changed."""
     from exchange.exchange_ids import configured_exchange, running_exchanges
 
     meant, found = configured_exchange(config), {}
-    with contextlib.suppress(Unreachable):  # the verb itself says what it cannot reach
+    with contextlib.suppress(Unreachable):  # the verb itself reports unreachable nodes
         found = asyncio.run(running_exchanges(config))
     for node, cluster_id in found.items():
         if meant and cluster_id not in ("", meant):
             raise ExitWith(
                 EXIT_USAGE,
                 f"node {node} at {node_addresses(config)[node]} belongs to exchange {cluster_id}, "
-                f"and {config.source or config.data_dir} is of exchange {meant}: nothing was "
-                "changed. Name the right file with --config",
+                f"but {config.source or config.data_dir} is of exchange {meant}: nothing was "
+                "changed. Select the right file with --config",
             )
     if config.source is None:
         nodes = ", ".join(map(str, config.addresses.node_client))
         named = " ".join(sorted({"", *found.values()}))
         say(
-            f"no ./{FILE_NAME}: this changes exchange{named}, whose nodes are at {nodes} (built-in "
-            "defaults); --config FILE names another one"
+            f"no ./{FILE_NAME}: this changes exchange{named}, whose nodes are at {nodes} "
+            "(built-in defaults); --config FILE selects another one"
         )
 
 
 def check_symbol(symbol: str, known: Sequence[str]) -> None:
-    """Raise UsageError for a symbol that is not known, with those that may be meant."""
+    """Raise UsageError for an unknown symbol, with suggestions."""
     if symbol in known:
         return
     if len(known) <= LONGEST_LIST:
@@ -109,7 +109,7 @@ def check_symbol(symbol: str, known: Sequence[str]) -> None:
     by_folded = {each.upper(): each for each in known}
     near = difflib.get_close_matches(symbol.upper(), by_folded, n=5)
     meant = ", ".join(by_folded[each] for each in near)
-    hint = f"did you mean {meant}?" if near else "none is like it"
+    hint = f"did you mean {meant}?" if near else "none is similar"
     raise click.UsageError(f"{symbol!r} is not one of the {len(known):,} instruments; {hint}")
 
 
@@ -119,5 +119,5 @@ def json_option(function: Function) -> Function:
 
 
 def supervised_option(function: Function) -> Function:
-    """--supervised PID: what `exchange up` tells its children."""
+    """--supervised PID, which `exchange up` passes to its children."""
     return click.option("--supervised", type=int, default=None, hidden=True)(function)

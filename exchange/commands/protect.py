@@ -1,4 +1,4 @@
-"""bust, market protect, emergency-close and split: what operators do to orders and prices."""
+"""bust, market protect, emergency-close and split: operator commands on orders and prices."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from typing import Any
 
 import click
 
-from exchange.commands.acting import act, acting_option, proposals_in, proposed, reason
-from exchange.commands.completion import Completion
+from exchange.commands.acting import Completion, act, acting_option, proposals_in, proposed, reason
 from exchange.commands.market import CANCEL_TIMEOUT_S
 from exchange.commands.options import (
     EXIT_PROBLEM,
@@ -42,8 +41,10 @@ from oms.handlers.corporate_actions import MOST_SHARES
 from oms.price import format_price
 
 _WHY_NOT = {
-    BustRefusal.UNKNOWN_TRADE: "is not known: there was none, or it was before yesterday",
-    BustRefusal.BUSTED_ALREADY: "is busted already",
+    BustRefusal.UNKNOWN_TRADE: (
+        "is unknown: it does not exist or is older than the previous trading day"
+    ),
+    BustRefusal.BUSTED_ALREADY: "is already busted",
 }
 
 
@@ -55,7 +56,7 @@ class _Trades(click.ParamType[range]):
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
     ) -> range:
-        """Whoever has no number at hand is told where it is."""
+        """Parse a number or range; the error says where to find match numbers."""
         if isinstance(value, range):
             return value
         first, dash, last = str(value).partition("-")
@@ -65,15 +66,15 @@ class _Trades(click.ParamType[range]):
             if found and found[0] > 0 and found[-1] < 2**63:
                 return found
         self.fail(
-            f"{value!r} is not the number of a trade, a whole number such as 4711, nor a range "
-            "like 4711-4720: FIX has it in TrdMatchID(880), OUCH and ITCH in Match Number",
+            f"{value!r} is not a match number, such as 4711, or a range, such as 4711-4720: FIX "
+            "has it in TrdMatchID(880), OUCH and ITCH in Match Number",
             param,
             ctx,
         )
 
 
 def register(cli: click.Group) -> None:
-    """Add the verbs of this file; the group `market` is there."""
+    """Add the verbs of this file; the group `market` must exist."""
     market = cli.commands["market"]
     assert isinstance(market, click.Group)
     _add_emergency_close(market)
@@ -85,15 +86,15 @@ def register(cli: click.Group) -> None:
 def _add_emergency_close(market: click.Group) -> None:
     @verb(market, "emergency-close", "exchange market emergency-close --yes")
     @click.argument("symbol", default="", metavar="[SYMBOL]")
-    @click.option("--yes", is_flag=True, help="Do not ask.")
+    @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
     @acting_option
     @json_option
     def emergency_close(config: Config, as_json: bool, symbol: str, yes: bool) -> None:
-        """Close at once, cancel every order.
+        """Close at once and cancel every order.
 
-        All instruments, or SYMBOL alone. An auction that is on trades nothing. New orders are
-        refused with a reason of their own, after restarts and on later days, too: only `market
-        open`, `resume` or another of these verbs ends it, no schedule.
+        Applies to all instruments, or to SYMBOL. An auction in progress does not trade. New orders
+        are rejected with a specific reason, also after restarts and on later days. Only `market
+        open`, `resume` or another market command ends this state; the schedule does not.
         """
         if symbol:
             check_symbol(symbol, [instrument.symbol for instrument in config.instruments])
@@ -114,7 +115,7 @@ def _add_emergency_close(market: click.Group) -> None:
         if as_json:
             print_json({"closed": closed, "canceled": canceled})
         else:
-            what = listed(closed) if closed else "nothing, all were closed already"
+            what = listed(closed) if closed else "nothing, all were already closed"
             click.echo(f"closed in an emergency: {what}; {canceled} orders canceled")
 
 
@@ -136,10 +137,10 @@ def _add_protect(market: click.Group) -> None:
     @acting_option
     @json_option
     def protect(config: Config, as_json: bool) -> None:
-        """Use the protection of the file from now on.
+        """Apply the price protection in the file.
 
-        [protection], and luld_bps, volatility_bps and index_weight of the instruments, take the
-        place of what held before. What rests beyond a band that changes by it is canceled.
+        [protection] and the instruments' luld_bps, volatility_bps and index_weight replace the
+        current values. Resting orders outside a changed band are canceled.
         """
         events = act(config, protection_command(config.protection, config.instruments))
         bands = [PriceBandSet(*e) for e in events if e[0] == EventKind.PRICE_BAND_SET]
@@ -156,7 +157,7 @@ def _add_protect(market: click.Group) -> None:
         for symbol, edges in list(rows.items())[:LONGEST_LIST]:
             click.echo(f"{symbol}: {'no band' if edges is None else ' to '.join(edges)}")
         if len(rows) > LONGEST_LIST:
-            click.echo(f"and {len(rows) - LONGEST_LIST:,} more, which --json has")
+            click.echo(f"and {len(rows) - LONGEST_LIST:,} more; see --json")
         click.echo(f"protected as configured; {canceled} orders canceled")
 
 
@@ -168,18 +169,18 @@ def _add_split(market: click.Group) -> None:
     @acting_option
     @json_option
     def split(config: Config, as_json: bool, symbol: str, new_shares: int, old_shares: int) -> None:
-        """Let NEW shares take the place of OLD ones.
+        """Split OLD shares into NEW shares.
 
-        SYMBOL must be closed, as it is after the trading day. Its open orders are canceled, and its
-        last price, previous close and reference price follow the split, so that neither collar nor
-        circuit breakers see a fall.
+        SYMBOL must be closed, as it is after the trading day. Its open orders are canceled. Its
+        last price, previous close and reference price are adjusted, so that the price band and the
+        circuit breakers see no decline.
         """
         canceling = Completion(_is_canceled_by_a_split, _is_answer_for_all)
         events = act(
             config,
             SplitShares(CommandKind.SPLIT_SHARES, symbol, new_shares, old_shares),
             timeout_s=CANCEL_TIMEOUT_S,
-            # The answer stands in front of the last orders that are canceled.
+            # The answer precedes the last cancellations.
             is_done=lambda events: canceling.is_done(sorted(events, key=_is_answer_for_all)),
         )
         if numbers := proposals_in(events):
@@ -205,9 +206,9 @@ def _add_bust(cli: click.Group) -> None:
 
         MATCH is a match number: TrdMatchID(880) or SecondaryExecID(527) in FIX, Match Number in
         OUCH and ITCH; a range of them, such as 4711-4720; or the number of an auction, in ITCH's
-        Cross Trade (Q), for all its trades. Both sides are told, their shares do not come back, and
-        the statistics of the day lose the trade. Trades of this day and of the day before can be
-        busted, each once.
+        Cross Trade (Q), for all its trades. Both sides get a report, their orders do not regain the
+        quantity, and the day's statistics exclude the trade. Trades of today and the previous
+        trading day can be busted, each once.
         """
         events: list[Any] = []
         is_one = len(trades) == 1 and len(trades[0]) == 1
@@ -239,13 +240,13 @@ def _add_bust(cli: click.Group) -> None:
             what = f"{row['quantity']} {row['symbol']} at {row['price']}"
             click.echo(f"busted {row['match_number']}: {what}")
         if len(rows) > LONGEST_LIST:
-            click.echo(f"and {len(rows) - LONGEST_LIST:,} more, which --json has")
+            click.echo(f"and {len(rows) - LONGEST_LIST:,} more; see --json")
         for each in refused[:LONGEST_LIST]:
             click.echo(f"trade {each.match_number} {_WHY_NOT[BustRefusal(each.refusal)]}")
 
 
 def _bust_out_of_history(config: Config, trades: tuple[range, ...]) -> list[Any]:
-    """Look trades up in the events that the nodes have on their disks, and bust them."""
+    """Find trades in the nodes' event history and bust them."""
     numbers = {number for each in trades for number in (each if len(each) == 1 else ())}
     history = TradeHistory(_AnyOf(trades), auctions=numbers)
     addresses, tls = node_addresses(config), client_tls(config)

@@ -1,4 +1,4 @@
-"""Questions to a node about the state of the exchange, beside the log."""
+"""Queries to the leader that do not pass through the log."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def ask(config: Config, question: str, *values: Any) -> Any:
 
 
 def pages(config: Config, question: str, rows: str, *values: Any) -> list[dict[str, Any]]:
-    """All `rows` of an answer that comes in pages, and says how many there are in `total`."""
+    """All `rows` of a paged answer that gives their number in `total`."""
     found: list[dict[str, Any]] = []
     while True:
         facts = ask(config, question, *values, len(found))

@@ -49,10 +49,10 @@ def _register_up(cli: click.Group) -> None:
     def up(config_path: Path | None, folder: Path | None, supervised: int | None) -> int:
         """Run a whole exchange on this machine, in the foreground.
 
-        Prints {"event":"ready",...} when orders are being accepted; its "not_ready" names the
-        processes that need longer, of which {"event":"process_ready",...} comes later. Prints
-        {"event":"exited",...} when a process ends; none is restarted. SIGTERM or Ctrl-C stops all
-        and waits; the last line is {"event":"stopped",...}.
+        Prints {"event":"ready",...} when orders are accepted. Its "not_ready" lists slower
+        processes; {"event":"process_ready",...} follows for each. Prints {"event":"exited",...}
+        when a process ends; none is restarted. SIGTERM or Ctrl-C stops all processes; the last line
+        is {"event":"stopped",...}.
         """
         from exchange.supervisor import Supervisor
 
@@ -67,7 +67,7 @@ def _register_up(cli: click.Group) -> None:
             if (pid := running_pid(config, process.name)) is not None
         ]
         if running:
-            problem = f"on {config.data_dir} there run already: {', '.join(running)}"
+            problem = f"already running on {config.data_dir}: {', '.join(running)}"
             remedy = "stop them, or: exchange init other-folder --base-port 10000"
             raise ExitWith(EXIT_USAGE, f"{problem}; {remedy}")
         check_data_dir(config)
@@ -80,8 +80,12 @@ def _register_up(cli: click.Group) -> None:
 
 
 def _without_a_file(config: Config) -> str:
-    """What `up` starts when nobody has written a configuration."""
-    begins = "goes on with" if any(config.data_dir.glob("node-*")) else "starts a NEW exchange in"
+    """Describe what `up` starts without a configuration file."""
+    begins = (
+        "continues the exchange in"
+        if any(config.data_dir.glob("node-*"))
+        else "starts a NEW exchange in"
+    )
     open_to_all = sum(not session.password for session in config.fix_sessions)
     return (
         f"no ./{FILE_NAME}: this {begins} {config.data_dir}, with built-in defaults: "
@@ -115,7 +119,7 @@ def _register_process(group: click.Group, name: str, kind: ProcessKind) -> None:
 
 
 def _register_processes(cli: click.Group) -> None:
-    """One process each: what compose runs."""
+    """The verbs that run one process each, as in a container."""
 
     @cli.group(epilog="Example: exchange gateway fix")
     def gateway() -> None:

@@ -1,4 +1,4 @@
-"""sessions: who is connected, and what an operator may do to a session."""
+"""sessions: show, disconnect and reset client sessions."""
 
 from __future__ import annotations
 
@@ -48,26 +48,25 @@ def register(cli: click.Group) -> None:
     @click.option(
         "--reset",
         metavar="NAME",
-        help="Let the numbers of this FIX session begin again at 1, in both directions.",
+        help="Restart both sequence numbers of this FIX session at 1.",
     )
     @config_option
     @json_option
     def sessions(config: Config, as_json: bool, disconnect: str | None, reset: str | None) -> None:
         """Show the FIX and OUCH sessions: state, next numbers.
 
-        in, out: number of the next message; waiting: requests without an answer. An OUCH session
-        that several gateways serve is shown as the one has it where it is open. "unknown" is a
-        session of the file that the exchange does not have: it cannot log on.
-        --disconnect and --reset must run on the machine of the gateway, as the user that it runs
-        as. A client that is disconnected may come back at once. --reset disconnects, too, and
-        forgets the messages that the client could ask for: agree on it with the client.
+        in, out: the next message numbers; waiting: unanswered requests. An OUCH session is shown
+        from the gateway where it is open. "unknown" is a session in the file that the exchange does
+        not have; it cannot log on. Run --disconnect and --reset on the gateway's machine, as its
+        user. A disconnected client may reconnect at once. --reset also disconnects and discards the
+        messages stored for resends: coordinate it with the client.
         """
         if disconnect is not None and reset is not None:
             raise click.UsageError("--disconnect and --reset exclude each other")
         if disconnect is not None:
             _tell(config, "disconnect", disconnect, "is disconnected", as_json)
         elif reset is not None:
-            _tell(config, "reset", reset, "begins again at 1, in both directions", as_json)
+            _tell(config, "reset", reset, "restarts at 1 in both directions", as_json)
         else:
             _show(config, as_json)
 
@@ -86,7 +85,7 @@ def _show(config: Config, as_json: bool) -> None:
 
 
 def _tell(config: Config, order: str, name: str, result: str, as_json: bool) -> None:
-    """Have an order carried out by the gateway that has the session."""
+    """Send a command to the gateway that has the session."""
     with contextlib.suppress(ConfigError):  # a gateway's machine may have no operator's certificate
         name_exchange(config)
     refusals = []
@@ -112,13 +111,13 @@ def _gateways_of(config: Config, name: str) -> list[str]:
     """The processes that may have a session: one for FIX, all for OUCH."""
     found = [each.name for each in config.processes() if name in clients_of(config, each)]
     if not found:
-        raise click.UsageError(f"{name!r} is none of the sessions of this configuration")
+        raise click.UsageError(f"{name!r} is not a session of this configuration")
     return found
 
 
 async def _unknown_sessions(config: Config) -> set[str]:
-    """Sessions of the file that the exchange does not have; none while no node answers, or without
-    the certificate of an operator, who alone may ask."""
+    """Sessions in the file that the exchange does not have; none if no node answers or there is no
+    operator's certificate."""
     with contextlib.suppress(Unreachable, ConfigError):
         held = await configuration(node_addresses(config), tls=client_tls(config))
         return set() if held is None else unknown_sessions(config, held)
@@ -126,7 +125,7 @@ async def _unknown_sessions(config: Config) -> set[str]:
 
 
 async def _sessions(config: Config) -> list[dict[str, Any]]:
-    """Rows of the same keys; what a protocol does not have is None."""
+    """Rows with the same keys for both protocols; a value that a protocol lacks is None."""
     fix_http, ouch_http = config.addresses.fix_http, config.addresses.ouch_http
     if config.drop_copy_sessions:
         fix_http = (*fix_http, config.addresses.drop_copy_http)
@@ -159,7 +158,7 @@ def _fix_row(session: dict[str, Any]) -> dict[str, Any]:
 
 
 def _ouch_row(session: dict[str, Any]) -> dict[str, Any]:
-    """A user name stands where FIX has a CompID; UserRefNums are for the client to count."""
+    """The user name takes the place of the CompID. OUCH has no inbound sequence number."""
     return {
         "comp_id": session["username"],
         "protocol": "ouch",

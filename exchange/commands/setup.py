@@ -56,13 +56,15 @@ def _register_init(cli: click.Group) -> None:
     @click.option(
         "--tls",
         is_flag=True,
-        help="Also make DIR/tls: a development authority, a certificate for each process. Members "
-        "need TLS and a password then: DIR/passwords.csv has them.",
+        help=(
+            "Also create DIR/tls with a development authority and a certificate for each "
+            "process. Members then need TLS and a password from DIR/passwords.csv."
+        ),
     )
     @click.option(
         "--operator",
         metavar="NAME",
-        help="With --tls: who may halt the market and add others.  [default: your user name]",
+        help="With --tls: the first operator, who can add others.  [default: your user name]",
     )
     @click.option(
         "--symbols",
@@ -79,7 +81,7 @@ def _register_init(cli: click.Group) -> None:
         symbols: Path | None,
         as_json: bool,
     ) -> None:
-        """Write exchange.toml, commented, and a data folder to DIR."""
+        """Create DIR with a commented exchange.toml and a data folder."""
         changes = dict(_WEB)
         if tls:
             from exchange.operators import check_name, login_name
@@ -103,16 +105,16 @@ def _register_init(cli: click.Group) -> None:
         addresses, scheme = load(path).addresses, "https" if tls else "http"
         for what, port, words in (
             ("trade", addresses.web[0].port, "ann --account ACC1"),
-            ("halt and resume", addresses.operations[0].port, "olga --role operator"),
+            ("operate", addresses.operations[0].port, "olga --role operator"),
         ):
             click.echo(
-                f"{what} at {scheme}://localhost:{port} as the user that this makes: {program()} "
-                f"users add {words} --config {shlex.quote(str(path))}"
+                f"{what} at {scheme}://localhost:{port} after adding a user: {program()} users "
+                f"add {words} --config {shlex.quote(str(path))}"
             )
         if tls:
             click.echo(
-                f"{folder / PASSWORDS} has the password of each client; clients speak TLS and "
-                f"trust {folder / 'tls' / AUTHORITY}."
+                f"{folder / PASSWORDS} has the password of each client; clients use TLS and trust "
+                f"{folder / 'tls' / AUTHORITY}."
             )
             click.echo(
                 f"Commands act as operator {operator}. To add another person: {program()} access "
@@ -131,22 +133,23 @@ def _register_check_config(cli: click.Group) -> None:
         "processes",
         multiple=True,
         metavar="NAME",
-        help="Check the ports, keys and certificates of these only, such as node-1, gateway-fix, "
-        "marketdata, operator.  [default: all]",
+        help=(
+            "Check the ports, keys and certificates of this process only, such as node-1, "
+            "gateway-fix, marketdata or operator; repeatable.  [default: all]"
+        ),
     )
     @config_option
     @json_option
     def check_config(config: Config, processes: tuple[str, ...], as_json: bool) -> None:
-        """Check a configuration and print what results from it.
+        """Check a configuration and print its resolved values.
 
-        With [tls] each certificate must be there, fit its key and the authority, be valid today.
-        What nodes on this machine have stored must be of the feed session that it names.
+        Ports are shifted, defaults are filled in and the data folder is absolute. With [tls], each
+        certificate must exist, match its key and the authority, and be valid today. Local node
+        folders must belong to the configured feed session.
 
-        Ports are shifted, defaults filled in, the data folder is absolute.
-        Exit 2 when something is wrong: the message names the key, the value and an example; or when
-        processes would not start, since others in the network could do what they should not.
-        What is allowed but unwise is said on stderr, and so is what an exchange on this machine
-        holds otherwise: it does not follow when its file is edited.
+        Exit 2 for an invalid value (the message gives the key, the value and an example) or for
+        settings that are unsafe on a network. Warnings go to stderr, including differences from the
+        configuration in a local cluster, which does not follow edits of the file.
         """
         _check_names(config, processes)
         unwise = warnings(config, processes)
@@ -167,14 +170,14 @@ def _register_check_config(cli: click.Group) -> None:
 
 
 def _differences(config: Config) -> list[str]:
-    """What the exchange on this machine holds otherwise than the file says."""
+    """The differences between the file and the cluster on this machine."""
     from cluster.storage.segment import JournalError
-    from exchange.held_configuration import held_on_this_machine
+    from exchange.stored_configuration import held_on_this_machine
 
     try:
         held = held_on_this_machine(config)
     except (JournalError, OSError) as error:
-        return [f"the file cannot be compared with what the exchange holds: {error}"]
+        return [f"the file cannot be compared with the configuration in the cluster: {error}"]
     if held is None:
         return []
     return [f"{DIFFERS}: {sentence}" for sentence in differences(config, held)]
@@ -195,15 +198,15 @@ def _register_hash_password(cli: click.Group) -> None:
     @click.option(
         "--ouch",
         is_flag=True,
-        help="For [[ouch_users]] and GLIMPSE: at most 10 characters, whose case does not count.",
+        help="For [[ouch_users]] and GLIMPSE: at most 10 characters, case-insensitive.",
     )
     def hash_password_command(ouch: bool) -> None:
         """Hash the password of a client.
 
-        What is printed is password_hash of [[fix_sessions]] and [[drop_copy_sessions]], or with
-        --ouch that of [[ouch_users]] and marketdata.glimpse_password_hash. Asks for the password,
-        twice and unseen; where stdin is no terminal, its first line is the password. The same
-        password gives another hash each time: each has a salt of its own.
+        Prints a password_hash for [[fix_sessions]] and [[drop_copy_sessions]], or with --ouch for
+        [[ouch_users]] and marketdata.glimpse_password_hash. On a terminal it prompts twice for the
+        password; otherwise it reads the first line of stdin. Each hash has a random salt, so
+        repeated runs differ.
         """
         if sys.stdin.isatty():
             password = click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True)
@@ -216,7 +219,7 @@ def _register_hash_password(cli: click.Group) -> None:
 
 
 def _trading_day_rows(config: Config) -> list[list[Any]]:
-    """The day that is now or comes next, as the log would have it; none without a schedule."""
+    """The schedule of the current or next day; no rows without a schedule."""
     days = trading_days(config)
     schedule = None if days is None else days.schedule_at(time.time_ns())
     if schedule is None:
@@ -242,6 +245,6 @@ def _certificate_rows(config: Config, processes: tuple[str, ...]) -> list[list[A
     for process in processes or certificate_names(config):
         for found in certificates_of(config, process):
             row = [f"{found.path.name} is valid until", f"{found.not_after:%Y-%m-%d}"]
-            if row not in rows:  # all FIX gateways show the same to their clients
+            if row not in rows:  # all FIX gateways present the same one
                 rows.append(row)
     return rows

@@ -40,15 +40,15 @@ def register(cli: click.Group) -> None:
     @click.argument(
         "source", metavar="[FILE]", required=False, type=click.Path(exists=True, path_type=Path)
     )
-    @click.option("--from-start", is_flag=True, help="Begin with the first message that is kept.")
-    @click.option("--validate", is_flag=True, help="Print what is wrong with the stream instead.")
+    @click.option("--from-start", is_flag=True, help="Start with the oldest stored message.")
+    @click.option("--validate", is_flag=True, help="Print errors in the stream instead.")
     @click.option(
         "--capture",
         metavar="NEW",
         type=click.Path(path_type=Path),
         help="Write all messages to this new BinaryFILE instead.",
     )
-    @click.option("--count", type=click.IntRange(1), help="End after so many messages.")
+    @click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
     @config_option
     @json_option
     def tape(
@@ -101,17 +101,17 @@ def register(cli: click.Group) -> None:
 
 
 def _nothing(sequence: int, message: bytes) -> None:
-    """What is captured need not be shown."""
+    """Captured messages are not printed."""
 
 
 @contextlib.contextmanager
 def _captured(path: Path | None, show: Show) -> Iterator[Show]:
-    """Show what comes, and write it to a file that does not exist yet, if there is to be one."""
+    """Wrap `show` so that it also writes each message to a new capture file, if there is a path."""
     if path is None:
         yield show
         return
     if path.exists():
-        raise click.UsageError(f"{path} is there already; a capture begins a new file")
+        raise click.UsageError(f"{path} already exists; a capture needs a new file")
     written = 0
     said_s = time.monotonic()
     with CaptureWriter(path) as writer:
@@ -143,7 +143,7 @@ class _Validation:
         self._print(self._validator.receive(sequence, message))
 
     def end(self) -> int:
-        """Check what the end decides, print the counts, return the exit code."""
+        """Run the final checks, print the counts and return the exit code."""
         self._print(self._validator.finish())
         summary = self._validator.summary()
         if self._as_json:
@@ -173,7 +173,7 @@ def _printer(as_json: bool) -> Show:
 
 
 async def _first_kept(config: Config) -> int:
-    """The number of the oldest message that can be had; 1 when market data does not answer."""
+    """The number of the oldest stored message; 1 if market data does not answer."""
     try:
         status = await get_json(config.addresses.marketdata_http, "/status")
         return int(status["first_kept"])
@@ -182,7 +182,7 @@ async def _first_kept(config: Config) -> int:
 
 
 def _not_kept(first: int) -> str:
-    return f"messages 1 to {first - 1} are not kept any more"
+    return f"messages 1 to {first - 1} are no longer stored"
 
 
 async def _show_live(config: Config, first: int | None, count: int | None, show: Show) -> None:

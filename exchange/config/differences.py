@@ -1,8 +1,8 @@
-"""What exchange.toml says otherwise than the exchange holds.
+"""Differences between exchange.toml and the replicated configuration.
 
-Instruments, accounts, sessions and protection are replicated: they came from a file once, and a
-node that starts with another one does not change them. There is one sentence for each key, however
-many instruments it concerns.
+Instruments, accounts, sessions and protection are replicated. They came from a file once, and a
+node that starts with another file does not change them. Each key yields one sentence, however many
+instruments it concerns.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from oms.state.protection_rules import SECOND_NS, InstrumentProtection, Protecti
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.users import web_session
 
-_NEW_CLUSTER: Final = "the file counts only for a new cluster, with empty data folders"
+_NEW_CLUSTER: Final = "this key applies only to a new cluster with empty data folders"
 _APPLY: Final = "`exchange apply` adds what is new in the file"
-_CHANGE: Final = "`exchange apply --changes` makes the exchange use the file"
-_PROTECT: Final = "`exchange market protect` makes the exchange use the file"
+_CHANGE: Final = "`exchange apply --changes` applies the file"
+_PROTECT: Final = "`exchange market protect` applies the file"
 _PRICES: Final = ("tick_size", "reference_price")
 INSTRUMENT_RULES: Final = ("tick_size", "lot_size", "price_band_bps", "max_quantity")
 ORDER_LIMITS: Final = ("max_order_quantity", "max_order_value")
@@ -30,7 +30,7 @@ ORDER_LIMITS: Final = ("max_order_quantity", "max_order_value")
 
 
 def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
-    """Sentences that name the key, both values and what to do; none when the file says the same."""
+    """Sentences with the key, both values and the remedy; none if there is no difference."""
     instruments, accounts, sessions = reference_data(config)
     fix = {item.comp_id for item in config.fix_sessions}
     found = [
@@ -38,9 +38,9 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
             "instruments",
             _by_name(instruments),
             _by_name(held.instruments),
-            "nobody can trade it",
+            "they cannot be traded",
         ),
-        *_compare("accounts", _by_name(accounts), _by_name(held.accounts), "nobody can use them"),
+        *_compare("accounts", _by_name(accounts), _by_name(held.accounts), "they cannot be used"),
     ]
     ours, theirs = _by_name(sessions), _by_name(held.sessions)
     for name, is_of in (("fix_sessions", True), ("ouch_users", False)):
@@ -70,8 +70,8 @@ def _by_name(rows: Iterable[Any]) -> dict[str, Any]:
 def _compare(
     section: str, ours: Mapping[str, Any], theirs: Mapping[str, Any], consequence: str
 ) -> list[str]:
-    """Sentences on rows of the same fields, those of the file and those of the exchange;
-    `consequence` is that for what the exchange does not have."""
+    """Compare rows of the file and of the exchange. `consequence` describes rows that the exchange
+    lacks."""
     found = []
     if missing := [who for who in ours if who not in theirs]:
         found.append(

@@ -1,8 +1,8 @@
-"""What others can read or do at the ports and files of an exchange.
+"""Finds ports and files that expose the exchange to others.
 
-There is one list of findings. A process does not start while one of them is unsafe, and writes the
-others into its log; `exchange up` and `exchange check-config` do the same for all processes. On
-loopback, or with allow_plaintext_on_network = true, no finding prevents a start.
+A process refuses to start while a finding is unsafe, and logs the other findings. `exchange up` and
+`exchange check-config` do the same for all processes. On loopback, or with
+allow_plaintext_on_network = true, no finding prevents a start.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from exchange.config.settings import clients_of, listener_tls, marketdata_settin
 
 _BETWEEN_PROCESSES: Final = ("node_raft", "node_client")
 _KNOWN_PASSWORD: Final = OuchUserSection().password
-"""What OUCH and GLIMPSE clients have where the file names none."""
+"""The default password of OUCH and GLIMPSE clients."""
 
 
 class Finding(NamedTuple):
-    """Something that others can read or do, in a sentence that says how to change it."""
+    """An exposure and its remedy, as a sentence."""
 
     text: str
     is_unsafe: bool = False
@@ -36,13 +36,13 @@ class Finding(NamedTuple):
 
 
 class Unsafe(ConfigError):
-    """The start is refused; `sentences` has all the reasons, and what to do about each."""
+    """The start is refused; `sentences` has all reasons and their remedies."""
 
     def __init__(self, reasons: list[str]) -> None:
         self.sentences = [
-            "nothing starts with settings that are unsafe on a network:",
+            "refusing to start with settings that are unsafe on a network:",
             *reasons,
-            "where only this exchange reaches the network, allow_plaintext_on_network = true "
+            "on a network that is private to this exchange, allow_plaintext_on_network = true "
             "permits plain connections, missing and default passwords, and an exchange.toml that "
             "others can read",
         ]
@@ -64,8 +64,8 @@ class _Server(NamedTuple):
 
 
 def check_exposure(config: Config, processes: Collection[str] = ()) -> list[str]:
-    """What should be said of the ports and files of these processes, () being all of them. Raises
-    Unsafe when one of them must not start."""
+    """Warnings about the ports and files of these processes; () means all. Raises Unsafe if one of
+    them must not start."""
     found = findings(config, processes)
     if reasons := [finding.text for finding in found if finding.is_unsafe]:
         raise Unsafe(reasons)
@@ -73,7 +73,7 @@ def check_exposure(config: Config, processes: Collection[str] = ()) -> list[str]
 
 
 def findings(config: Config, processes: Collection[str] = ()) -> list[Finding]:
-    """All that others can read or do at the ports and files of these processes; () means all."""
+    """All exposures of the ports and files of these processes; () means all."""
     everything = list(_servers(config))
     servers = [each for each in everything if not processes or each.process.name in processes]
     found = [
@@ -90,7 +90,7 @@ def findings(config: Config, processes: Collection[str] = ()) -> list[Finding]:
 
 
 def _servers(config: Config) -> Iterator[_Server]:
-    """Every TCP port, and who listens there."""
+    """Every TCP port and its process."""
     for process in config.processes():
         for key, address in process.addresses.items():
             yield _Server(process, key, config.bind(key, address))
@@ -108,26 +108,26 @@ def _named(servers: list[_Server]) -> str:
 def _between_processes(
     config: Config, everything: list[_Server], servers: list[_Server]
 ) -> Iterator[Finding]:
-    """Every process speaks over the ports of the nodes, so they concern all of them."""
+    """Every process uses the ports of the nodes, so these findings concern all processes."""
     between = [each for each in everything if each.key in _BETWEEN_PROCESSES]
     in_network = [each for each in between if each.is_in_network]
     has_nodes = any(each in between for each in servers)
     if config.tls.authority is None and in_network:
         yield Finding(
-            f"the nodes speak without TLS on {_named(in_network)}: whoever reaches these ports can "
-            "enter orders for everybody and halt the market. Set tls.authority (exchange init "
-            "--tls makes certificates)",
+            f"the nodes use no TLS on {_named(in_network)}: anyone who reaches these ports can "
+            "enter orders for any session and halt the market. Set tls.authority (exchange init "
+            "--tls creates certificates)",
             is_unsafe=True,
         )
     elif config.tls.authority is None and has_nodes:
         yield Finding(
-            "the nodes speak without TLS: every user of this machine can enter orders for "
-            "everybody and halt the market. exchange init --tls makes an exchange with certificates"
+            "the nodes use no TLS: any user of this machine can enter orders for any session and "
+            "halt the market. exchange init --tls creates an exchange with certificates"
         )
     elif has_nodes and not config.tls.roles:
         yield Finding(
-            "tls.roles is false: each client certificate, that of market data included, permits "
-            "to enter orders for all sessions and to halt the market; set it to true on all nodes"
+            "tls.roles is false: every client certificate, including that of market data, can "
+            "enter orders for all sessions and halt the market; set it to true on all nodes"
         )
 
 
@@ -145,7 +145,7 @@ def _at_client_ports(config: Config, servers: list[_Server]) -> Iterator[Finding
                 f"{kind.listener}certificate and {kind.listener}key",
                 is_unsafe=True,
             )
-        # Whoever can do everything at the ports of the nodes needs no password here.
+        # Without TLS at the nodes, local users need no password anyway.
         if kind.clients and (server.is_in_network or config.tls.authority is not None):
             yield from _who_can_be_whom(server, tls, clients_of(config, server.process))
 
@@ -159,26 +159,26 @@ def _who_can_be_whom(
     has_certificates = tls is not None and tls.client_authority is not None
     if open_to_all and not has_certificates:
         yield Finding(
-            f"whoever reaches {server} can be {several(open_to_all)}: there is no password, or the "
-            f"default one. Set {kind.clients}.password_hash ({hashed_by}) or "
+            f"anyone who reaches {server} can log on as {several(open_to_all)}: the password is "
+            f"missing or the default. Set {kind.clients}.password_hash ({hashed_by}) or "
             f"allowed_addresses, or {kind.listener}client_authority",
             is_unsafe=server.is_in_network,
         )
     elif open_to_all and len(clients) > 1:
         yield Finding(
-            f"every client with a certificate can be {several(open_to_all)} on {server}: set "
+            f"any client with a certificate can log on as {several(open_to_all)} on {server}: set "
             f"{kind.clients}.certificate_name"
         )
     in_clear = [name for name, client in clients.items() if _has_password_in_clear(client)]
     if in_clear and server.is_in_network:
         yield Finding(
-            f"{kind.clients}.password stands in clear for {several(in_clear)}: use password_hash "
-            f"({hashed_by})"
+            f"{kind.clients}.password is stored in clear for {several(in_clear)}: use "
+            f"password_hash ({hashed_by})"
         )
 
 
 def _has_proof(client: FixClientSection | OuchUserSection) -> bool:
-    """Whether a client has to show more than its name, and a certificate of anybody's."""
+    """Whether a client needs more than its name and any valid certificate."""
     return bool(
         _has_password_in_clear(client)
         or client.password_hash
@@ -192,13 +192,13 @@ def _has_password_in_clear(client: FixClientSection | OuchUserSection) -> bool:
 
 
 def _at_drop_copy(config: Config, servers: list[_Server]) -> Iterator[Finding]:
-    """A line that was forgotten shows a broker the orders of its competitors."""
+    """A forgotten `sessions` key shows a broker the orders of its competitors."""
     if any(server.key == "drop_copy" for server in servers):
         for reader in config.drop_copy_sessions:
             if not reader.sessions:
                 yield Finding(
                     f"drop_copy_sessions.{reader.comp_id}.sessions is empty, so it reads the "
-                    'reports of all firms; name the sessions, or write ["*"] if that is meant'
+                    'reports of all firms; list the sessions, or write ["*"] if that is intended'
                 )
 
 
@@ -210,7 +210,7 @@ def _at_glimpse(config: Config, servers: list[_Server]) -> Iterator[Finding]:
         is_known = settings.password_hash is None and settings.password == _KNOWN_PASSWORD
         if is_known and not settings.allowed_addresses:
             yield Finding(
-                f"whoever reaches {server} can read all books with the default password: set "
+                f"anyone who reaches {server} can read all books with the default password: set "
                 "marketdata.glimpse_password_hash (exchange hash-password --ouch)",
                 is_unsafe=True,
             )
@@ -220,8 +220,8 @@ def _at_pages(servers: list[_Server]) -> Iterator[Finding]:
     pages = [each for each in servers if each.key in OPERATORS_HTTP and each.is_in_network]
     if pages:
         yield Finding(
-            f"{_named(pages)} show the members' addresses and message counts to whoever reaches "
-            "them: let only operators do so, or set addresses.monitoring_bind_host"
+            f"{_named(pages)} show the members' addresses and message counts to anyone who "
+            "reaches them: restrict them to operators, or set addresses.monitoring_bind_host"
         )
 
 
@@ -229,13 +229,14 @@ def _at_pages(servers: list[_Server]) -> Iterator[Finding]:
 
 
 def _in_files(config: Config, servers: list[_Server]) -> Iterator[Finding]:
-    """A key that others read is refused wherever it is used; here it is named with the rest."""
+    """A key that others can read is refused wherever it is used; this lists it with the other
+    findings."""
     is_in_network = any(server.is_in_network for server in servers)
     secrets = [config.source] if config.source is not None and _has_secrets(config) else []
     if is_in_network and not config.allow_plaintext_on_network:
         secrets += _keys(config, [server.process for server in servers])
     for path in secrets:
-        with contextlib.suppress(OSError):  # it is missing, which others say
+        with contextlib.suppress(OSError):  # other checks report a missing file
             if is_open_to_others(path):
                 yield Finding(
                     f"other users of this machine can read {path}, which has secrets: chmod 600 it",

@@ -1,9 +1,8 @@
-"""exchange.toml: how it is read, and what is wrong with it.
+"""Reads and checks exchange.toml.
 
-A section is a frozen dataclass whose fields are the keys (sections.py, and members.py for what
-there may be several of). Reading is total: whatever is wrong is a ConfigError that names the key,
-the value found, what is allowed and an example. Nothing comes from the environment. settings.py
-turns a Config into the settings of each process.
+A section is a frozen dataclass whose fields are its keys (sections.py; members.py for lists). Every
+error is a ConfigError with the key, the value found, the allowed values and an example. The
+environment is never read. settings.py turns a Config into the settings of each process.
 """
 
 from __future__ import annotations
@@ -85,8 +84,8 @@ class Config:
     base_port: Annotated[int, Meta(ge=-HIGHEST_PORT, le=HIGHEST_PORT, examples=[10_000])] = 0
     """Added to every TCP and UDP port below, so that several exchanges share a machine."""
     allow_plaintext_on_network: bool = False
-    """true: processes start although others in the network could read orders and passwords, or log
-    on without any; each start warns of it. Only for a network that is private to the exchange."""
+    """true: processes start, with a warning, even if others in the network could read orders and
+    passwords or log on without one. Use it only on a network that is private to the exchange."""
     log_level: LogLevel = LogLevel.INFO
     """Lowest level of the lines in DATA/log: debug, info, warning or error."""
     addresses: Addresses = field(default_factory=Addresses)
@@ -124,7 +123,7 @@ class Config:
         ]
 
     def places(self, kind: ProcessKind) -> list[Process]:
-        """The processes that the addresses have room for, whether they run or not."""
+        """The processes that have addresses, whether they run or not."""
         ports = [as_tuple(getattr(self.addresses, key)) for key in kind.ports]
         client_id = attrgetter(kind.client_id)(self) if kind.client_id else ""
         return [
@@ -183,10 +182,10 @@ LISTS: dict[str, tuple[type[Any], str]] = {
     "drop_copy_sessions": (DropCopySessionSection, "comp_id"),
     "ouch_users": (OuchUserSection, "username"),
 }
-"""Arrays of tables, and the key that tells their members apart."""
+"""Arrays of tables, and the key that identifies each member."""
 _WITH_PATHS = {listener.partition(".")[0] for listener in LISTENERS}
 CSV_LISTS = ("instruments", "accounts")
-"""Those that may name a CSV file instead."""
+"""The lists that may name a CSV file instead."""
 
 
 def load(path: Path | None) -> Config:
@@ -209,13 +208,13 @@ def load(path: Path | None) -> Config:
 
 
 def resolved(document: dict[str, Any], folder: Path) -> Config:
-    """Return the Config that a TOML document in `folder` says: ports shifted, paths absolute."""
+    """The Config of a TOML document in `folder`, with ports shifted and paths absolute."""
     return _resolve(parse(document, folder), folder)
 
 
 def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
-    """Return the Config that a parsed TOML document says, ports and paths as written; CSV files
-    that it names are in `folder`."""
+    """The Config of a TOML document, with ports and paths as written. CSV files are relative to
+    `folder`."""
     values: dict[str, Any] = {}
     plain = {name: value for name, value in document.items() if name not in TABLES | LISTS}
     top = keys_of(Config)
@@ -241,11 +240,11 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
 def _unknown_key(name: str, known: list[str]) -> ConfigError:
     table, _, short = name.rpartition(".")
     if table and short in {*keys_of(Config), *TABLES, *LISTS}:
-        problem = f"{short} is a key of the whole file: it stands above the first [table]"
-        raise ConfigError(name, problem, "`exchange settings` has the table of each key")
+        problem = f"{short} is a top-level key: put it above the first [table]"
+        raise ConfigError(name, problem, "`exchange settings` shows the table of each key")
     nearest = difflib.get_close_matches(short, known, n=1, cutoff=0.5)
-    hint = f"did you mean {nearest[0]}?" if nearest else f"known here: {', '.join(sorted(known))}"
-    example = "`exchange settings` has every key"
+    hint = f"did you mean {nearest[0]}?" if nearest else f"valid keys: {', '.join(sorted(known))}"
+    example = "`exchange settings` lists every key"
     return ConfigError(name, f"there is no such key; {hint}", example)
 
 
@@ -296,18 +295,18 @@ def _read_list(
             raise ConfigError(f"{place}.{identity}", "is missing", example)
         if who in found:
             first, _ = members[list(found).index(who)]
-            problem = f"{who!r} stands there twice, first in {first}"
+            problem = f"{who!r} appears twice, first in {first}"
             raise ConfigError(f"{place}.{identity}", problem, example)
         found[who] = member
     return tuple(found.values())
 
 
 def _check_references(config: Config) -> None:
-    """What one key demands of another."""
+    """Check the constraints between keys."""
     addresses = config.addresses
     count = len(addresses.node_raft)
     if count not in (1, 3, 5):
-        problem = f"{count} nodes are not 1, 3 or 5"
+        problem = f"the number of nodes is {count}, not 1, 3 or 5"
         raise ConfigError("addresses.node_raft", problem, ADDRESSES.example)
     for kind in PROCESSES:
         first, *others = kind.ports
@@ -339,7 +338,7 @@ def _check_references(config: Config) -> None:
 
 
 def _check_client_ids(config: Config) -> None:
-    """Two processes of one name would take each other over without end."""
+    """Two processes with one name would keep displacing each other at the nodes."""
     named = [
         (kind.client_id, process.client_id)
         for kind in PROCESSES
@@ -349,13 +348,13 @@ def _check_client_ids(config: Config) -> None:
     seen: dict[str, str] = {}
     for where, client_id in named:
         if client_id in seen:
-            problem = f"{client_id!r} is the name of a process of {seen[client_id]}, too"
+            problem = f"{client_id!r} is also the name of a process of {seen[client_id]}"
             raise ConfigError(where, problem, '"fix-1", "ouch", "drop-copy", "marketdata"')
         seen[client_id] = where
 
 
 def _check_sessions(config: Config) -> None:
-    """Each session has an account, a gateway, and a name that is nobody else's."""
+    """Each session has an account, a gateway and a unique name."""
     accounts = {account.account for account in config.accounts}
     sessions = [
         *((f"fix_sessions.{one.comp_id}", one.comp_id, one.account) for one in config.fix_sessions),
@@ -368,7 +367,7 @@ def _check_sessions(config: Config) -> None:
             raise ConfigError(f"{where}.account", problem, min(accounts))
         folded = name.upper()  # user names are compared without regard to case
         if folded in named:
-            raise ConfigError(where, f"{named[folded]} has this name, too", "OUCH1")
+            raise ConfigError(where, f"{named[folded]} has the same name", "OUCH1")
         named[folded] = where
     for user in config.ouch_users:
         _check_one_password(f"ouch_users.{user.username}", user)
@@ -382,25 +381,25 @@ def _check_sessions(config: Config) -> None:
 
 
 def _check_drop_copy(config: Config) -> None:
-    """Whoever is copied exists, and no reader has the name of a session."""
+    """Every copied session exists, and no reader has the name of a trading session."""
     sessions = {item.comp_id for item in config.fix_sessions}
     sessions |= {item.username for item in config.ouch_users}
     for reader in config.drop_copy_sessions:
         where = f"drop_copy_sessions.{reader.comp_id}"
         if reader.comp_id in sessions:
-            raise ConfigError(where, "a session that trades has this name, too", "RISK1")
+            raise ConfigError(where, "a trading session has the same name", "RISK1")
         _check_one_password(where, reader)
         for name in reader.sessions:
             if name not in sessions and name != EVERYBODY:
-                problem = f"{name!r} is none of [[fix_sessions]] and [[ouch_users]]"
+                problem = f"{name!r} is not in [[fix_sessions]] or [[ouch_users]]"
                 raise ConfigError(f"{where}.sessions", problem, f'["{min(sessions)}"]')
 
 
 def _check_one_password(where: str, client: FixClientSection | OuchUserSection) -> None:
-    """A client has a password or its hash: of two, nobody could say which one counts."""
+    """A client has either a password or a hash, not both."""
     default = type(client)().password  # of OUCH users it is not empty
     if client.password != default and client.password_hash is not None:
-        raise ConfigError(f"{where}.password", "is set, and password_hash is set, too", '""')
+        raise ConfigError(f"{where}.password", "is set together with password_hash", '""')
 
 
 def tcp_addresses(addresses: Addresses) -> list[tuple[Address, str]]:
@@ -422,7 +421,7 @@ def _check_distinct(addresses: Addresses) -> None:
         seen: dict[Address, str] = {}
         for address, name in named:
             if address in seen:
-                problem = f"{address} is the address of addresses.{seen[address]}, too"
+                problem = f"{address} is also the address of addresses.{seen[address]}"
                 free = max(other.port for other in seen) % HIGHEST_PORT + 1
                 raise ConfigError(f"addresses.{name}", problem, f'"{address.host}:{free}"')
             seen[address] = name
@@ -446,8 +445,8 @@ def _check_monitoring(addresses: Addresses) -> None:
 
 
 def _check_client_tls(config: Config) -> None:
-    """A certificate needs its key, and the other way round; who wants to see those of clients must
-    say who signs them."""
+    """A certificate and its key require each other, and client certificates require an
+    authority."""
     for listener in LISTENERS:
         section, _, prefix = listener.partition(".")
         values, names = getattr(config, section), (f"{prefix}certificate", f"{prefix}key")
@@ -474,7 +473,10 @@ def _check_names_in_certificates(config: Config) -> None:
     for name in (kind.client_id for kind in PROCESSES if kind.client_id):
         client_id = attrgetter(name)(config)
         if not _NAME_IN_CERTIFICATE.fullmatch(client_id):
-            problem = f"{client_id!r} stands in a certificate: letters, digits, '-', '_' only"
+            problem = (
+                f"{client_id!r} is used in a certificate: only letters, digits, '-' and '_' are "
+                "allowed"
+            )
             raise ConfigError(name, problem, '"fix-1"')
 
 

@@ -1,9 +1,9 @@
-"""What the values in exchange.toml may be: one Kind per sort of value, one ConfigError for all.
+"""The kinds of values in exchange.toml, and ConfigError.
 
-Each key of the file is a field of a dataclass, declared once: its type, its default, and below it
-the text that docs/configuration.md has. The type says what is allowed, by itself or with
-`Annotated[int, Meta(ge=1, le=60)]` or `Annotated[int, PRICE]`. The reader, `exchange init`, the
-messages and the page all work from that declaration.
+Each key is declared once, as a dataclass field: its type, its default, and below it the text for
+docs/configuration.md. The type defines the allowed values, alone or as `Annotated[int, Meta(ge=1,
+le=60)]` or `Annotated[int, PRICE]`. The reader, `exchange init`, the error messages and the
+reference page all use that declaration.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ HIGHEST_PORT = 65_535
 
 
 class ConfigError(Exception):
-    """A key of the configuration has a value that it must not have.
+    """A configuration key has an invalid value.
 
     The text names the key, the value found, what is allowed, and an example.
     """
@@ -42,7 +42,7 @@ class ConfigError(Exception):
 
 
 class WrongItem(ValueError):
-    """One item of a list is not what it must be."""
+    """One item of a list is invalid."""
 
     def __init__(self, item: object) -> None:
         super().__init__(item)
@@ -50,18 +50,18 @@ class WrongItem(ValueError):
 
 
 def shown(value: object) -> str:
-    """A value that was found, as it stands in the file."""
+    """A value as it is written in the file."""
     return value.isoformat() if isinstance(value, date | time) else repr(value)
 
 
 def several(items: Sequence[str], separator: str = ", ", most: int = 3) -> str:
-    """The first of many, and how many more there are: for a sentence."""
+    """Join the first items for a sentence, and count the rest."""
     more = f" and {len(items) - most:,} more" if len(items) > most else ""
     return separator.join(items[:most]) + more
 
 
 class Kind(NamedTuple):
-    """A sort of value: how to read it, and how to say what is allowed.
+    """A kind of value: its reader, and a description of the allowed values.
 
     `read` takes what the TOML reader found and returns the value; it raises ValueError on anything
     else. `write` gives the TOML text of a value.
@@ -106,7 +106,7 @@ FLAG = Kind(_read_flag, "true or false", "true", toml_text)
 
 
 def text(longest: int, example: str, *, may_be_empty: bool = False) -> Kind:
-    """Printable ASCII without SOH and `=`, so that it can stand in any message."""
+    """Printable ASCII without SOH and `=`, which is valid in any message."""
 
     def read(value: Any) -> str:
         if not isinstance(value, str) or len(value) > longest or not (value or may_be_empty):
@@ -135,7 +135,7 @@ SYMBOL = Kind(
 
 
 def choice(members: type[Enum], names: dict[str, Enum] | None = None) -> Kind:
-    """One of the members of an enumeration, by the text that stands for it."""
+    """A member of an enumeration, by its name in the file."""
     by_name = names if names is not None else {str(member.value): member for member in members}
     name_of = {member: name for name, member in by_name.items()}
 
@@ -257,13 +257,13 @@ def _hash_text(value: PasswordHash | None) -> str:
 
 PASSWORD_HASH = Kind(
     _read_password_hash,
-    'what `exchange hash-password` prints, or ""',
+    'the output of `exchange hash-password`, or ""',
     '"scrypt$16384$8$1$2f...$9c..."',
     _hash_text,
 )
 CASELESS_HASH = Kind(
     _read_caseless_hash,
-    'what `exchange hash-password --ouch` prints, or ""',
+    'the output of `exchange hash-password --ouch`, or ""',
     '"scrypt-caseless$16384$8$1$2f...$9c..."',
     _hash_text,
 )
@@ -384,7 +384,7 @@ def _read_counted_session(value: Any) -> str:
 
 COUNTED_SESSION = Kind(
     _read_counted_session,
-    "1..10 ASCII letters and digits with a number at the end, of as many digits as days may need",
+    "1..10 ASCII letters and digits that end in a number with enough digits to count the days",
     '"EXCH000001"',
     toml_text,
 )
@@ -411,7 +411,7 @@ def _read_zone(value: Any) -> tzinfo:
     try:
         return ZoneInfo(value)
     except (ZoneInfoNotFoundError, OSError) as error:
-        raise ValueError(f"{value} is no time zone that this machine knows") from error
+        raise ValueError(f"{value} is not a time zone known to this machine") from error
 
 
 TIME = Kind(read_time, "a time of day HH:MM:SS", '"09:30:00"', toml_text)
@@ -426,7 +426,7 @@ ZONE = Kind(
 SECRET: Final = "secret"
 """Annotates a key whose value is never shown."""
 NO_KEY: Final = "no key"
-"""Annotates a field that is no key of the file."""
+"""Annotates a field that is not a key of the file."""
 
 _OF_TYPE: Final[dict[Any, Kind]] = {
     bool: FLAG,
@@ -439,11 +439,11 @@ _OF_TYPE: Final[dict[Any, Kind]] = {
     time: TIME,
     tzinfo: ZONE,
 }
-"""What a type allows that nothing else is said of."""
+"""The Kind of a type without annotations."""
 
 
 class Key(NamedTuple):
-    """A key of the file, as its declaration says it."""
+    """A declared key of the file."""
 
     kind: Kind
     default: Any
@@ -454,7 +454,7 @@ _DECLARED: Final[dict[type[Any], dict[str, Key]]] = {}
 
 
 def keys_of(section: type[Any]) -> dict[str, Key]:
-    """The keys of a section, by name. Tables and lists of tables are none."""
+    """The keys of a section by name, without tables and lists of tables."""
     if section in _DECLARED:  # there may be thousands of one section
         return _DECLARED[section]
     hints = get_type_hints(section, include_extras=True)

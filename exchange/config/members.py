@@ -1,4 +1,4 @@
-"""The declarations of exchange.toml, continued: what there may be several of, one table each."""
+"""The declarations of the lists in exchange.toml: instruments, accounts and clients."""
 
 from __future__ import annotations
 
@@ -60,13 +60,13 @@ class InstrumentSection:
     )
     """Largest quantity of one order."""
     luld_bps: Annotated[int, Meta(ge=0, le=9_999, examples=[500])] = 0
-    """Half the width of the limit-up-limit-down band, in 1/100 percent; 0: there is none, and
-    price_band_bps holds. See [protection]."""
+    """Half the width of the limit-up-limit-down band, in 1/100 percent; 0: no such band, and
+    price_band_bps applies. See [protection]."""
     volatility_bps: Annotated[int, Meta(ge=0, le=9_999, examples=[1_000])] = 0
     """A price move within protection.window_s that halts the instrument, in 1/100 percent; 0:
     none."""
     index_weight: Annotated[int, Meta(ge=0, le=1_000_000_000, examples=[1])] = 0
-    """Weight in the index that the circuit breakers watch; 0: it does not count."""
+    """Weight in the index that the circuit breakers watch; 0: not in the index."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,14 +86,15 @@ class AccountSection:
     type: Annotated[AccountType, choice(AccountType, {e.name.lower(): e for e in AccountType})] = (
         AccountType.HOUSE
     )
-    """How it pays where [risk] is enabled: cash, margin or house, which pays by itself."""
+    """Account type if [risk] is enabled: cash, margin, or house, which needs no cash at the
+    exchange."""
     cash: Annotated[int, Meta(ge=0, le=10**12, examples=[1_000_000])] = 0
     """Cash at the start of a new exchange, in whole units of the currency."""
 
 
 @dataclass(frozen=True, slots=True)
 class FixClientSection:
-    """What there is to say of every FIX client: who it is, and how it shows that."""
+    """The identity and credentials of a FIX client."""
 
     comp_id: Annotated[str, COMP_ID] = ""
     """CompID of the client: its SenderCompID(49)."""

@@ -1,4 +1,4 @@
-"""The table of processes: one entry for each kind, from which everything else follows.
+"""The table of processes, with one entry for each kind.
 
 The verbs, `exchange up`, certificates, roles, the checks of ports and passwords, health checks and
 messages read this table. To add a process, add an entry, the function that makes its service (see
@@ -22,7 +22,7 @@ class ProcessKind(NamedTuple):
     verb: str
     """The verb of `exchange` that runs one."""
     title: str
-    """In sentences, with its article."""
+    """Its name in sentences, with the article."""
     task: str
     """What it does, for the help of the verb."""
     service: str
@@ -32,11 +32,11 @@ class ProcessKind(NamedTuple):
     http: str
     """The one of these ports where /healthz and /readyz answer."""
     client_id: str = ""
-    """Key of the name under which it connects to the nodes. A node has none."""
+    """Key of its client ID at the nodes. A node has none."""
     role: Role = Role.GATEWAY
     """What its certificate permits at the nodes."""
     listener: str = ""
-    """Where the keys of the certificate that it presents to clients start: "fix.tls_"."""
+    """Prefix of the keys of the certificate that it presents to clients: "fix.tls_"."""
     clients: str = ""
     """The list of its clients, such as "fix_sessions"."""
     serves_everybody: bool = False
@@ -46,7 +46,7 @@ class ProcessKind(NamedTuple):
     takes_orders: bool = False
     """`exchange up` is ready when these are."""
     has_public_http: bool = False
-    """Its HTTP is for everybody, or asks for a login; otherwise operators keep others away."""
+    """Its HTTP is public or requires a login; otherwise operators must restrict access."""
     is_always_numbered: bool = False
     """The first process has -1 at the end of its names."""
 
@@ -64,7 +64,7 @@ class Process(NamedTuple):
     number: int
     """Which of its kind, from 1."""
     client_id: str
-    """Its name towards the nodes; "" for a node."""
+    """Its client ID at the nodes; "" for a node."""
     addresses: dict[str, Address]
     """Its TCP ports by their keys, as others reach them."""
 
@@ -173,7 +173,7 @@ OPERATIONS: Final = ProcessKind(
     name="operations",
     verb="operations",
     title="the operations page",
-    task="its state, halts, kill switch",
+    task="status, halts, kill switch",
     service="exchange.wiring:operations",
     ports=("operations",),
     http="operations",
@@ -187,6 +187,6 @@ PROCESSES: Final = (NODE, FIX, OUCH, WEB, DROP_COPY, MARKET_DATA, OPERATIONS)
 """In the order in which they are started."""
 
 LISTENERS: Final = tuple(dict.fromkeys(kind.listener for kind in PROCESSES if kind.listener))
-"""Where the keys of certificates for clients start."""
+"""Prefixes of the keys of certificates presented to clients."""
 OPERATORS_HTTP: Final = tuple(kind.http for kind in PROCESSES if not kind.has_public_http)
 """Keys of the ports whose pages are for operators."""

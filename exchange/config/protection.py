@@ -69,7 +69,7 @@ class Protection:
 def protection_command(
     section: Protection, instruments: Sequence[InstrumentSection]
 ) -> SetProtection:
-    """The command that says it to a running cluster."""
+    """The command that applies the section to a running cluster."""
     rules = ProtectionRules(
         window_ns=section.window_s * SECOND_NS,
         limit_state_ns=section.limit_state_s * SECOND_NS,
@@ -103,7 +103,7 @@ def protection_values(
 
 
 def check_protection(section: Protection, instruments: Sequence[InstrumentSection]) -> None:
-    """Refuse circuit breakers that are not levels, or have no index to watch."""
+    """Refuse circuit breakers whose levels do not rise or that have no index."""
     levels = (
         section.breaker_level_1_bps,
         section.breaker_level_2_bps,
@@ -114,7 +114,7 @@ def check_protection(section: Protection, instruments: Sequence[InstrumentSectio
         return
     if not 0 < levels[0] < levels[1] < levels[2]:
         words = ", ".join(map(str, levels))
-        raise ConfigError(name, f"the levels {words} do not rise from above 0", example)
+        raise ConfigError(name, f"the levels {words} must be above 0 and increasing", example)
     if not any(item.index_weight for item in instruments):
-        problem = "no instrument has an index_weight, so that there is no index to watch"
+        problem = "no instrument has an index_weight, so the circuit breakers have no index"
         raise ConfigError(name, problem, "index_weight = 1 in each of [[instruments]]")

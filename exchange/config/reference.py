@@ -1,4 +1,4 @@
-"""docs/configuration.md, made of the declarations: each key, its default, text and range."""
+"""Generates docs/configuration.md from the declarations: each key, its default, text and range."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ all keys, each with its default. Add a key to its table to change it; `exchange 
 the file and prints each value. `exchange settings` prints this page, and `exchange settings fix`
 the part on `[fix]`.
 """
-_MANY: Final = "There may be several, each with a `{identity}` of its own."
+_MANY: Final = "There may be several, each with a unique `{identity}`."
 _CSV: Final = (
     " They can also be in a CSV file that has these keys as columns: `{name} = "
     '"{name}.csv"` above the first table.'
@@ -60,7 +60,7 @@ def _paragraph(text: str) -> str:
 
 
 def _default(key: Key) -> str:
-    """What the file would say; nothing for a key that needs a value."""
+    """The default as TOML; nothing for a required key."""
     text = key.kind.write(key.default)
     try:
         key.kind.read(tomllib.loads(f"value = {text}")["value"])

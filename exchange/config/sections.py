@@ -1,7 +1,7 @@
 """The declarations of exchange.toml: one frozen dataclass per section, one field per key.
 
-What there may be several of ([[instruments]] and the like) is in members.py, [protection] in
-protection.py, [trading_day] in trading_day.py, the keys above all sections in file.py.
+Lists such as [[instruments]] are in members.py, [protection] in protection.py, [trading_day] in
+trading_day.py, and the top-level keys in file.py.
 """
 
 from __future__ import annotations
@@ -81,11 +81,11 @@ class Addresses:
     "0.0.0.0"."""
     monitoring_bind_host: Annotated[str, text(255, "127.0.0.1", may_be_empty=True)] = ""
     """Host that the pages for operators (node_http, fix_http, drop_copy_http, ouch_http, web_http)
-    are bound to; "" means as all other ports. The pages show the addresses and message counts of
-    members."""
+    are bound to; "" means the same as other ports. The pages show the addresses and message counts
+    of members."""
     monitoring_hosts: Annotated[tuple[str, ...], HOST_NAMES] = ()
-    """Further host names under which HTTP is asked, such as that of a proxy. IP addresses, names
-    without a dot and the hosts in this table need no entry; other names are refused, which protects
+    """Further host names that the HTTP servers accept, such as that of a proxy. IP addresses, names
+    without a dot and the hosts in this table need no entry. Other names are refused, which protects
     the pages from foreign web sites."""
     node_raft: tuple[Address, ...] = _node_addresses(7000)
     """Raft, node to node; the first is node 1."""
@@ -106,13 +106,13 @@ class Addresses:
     ouch_http: Annotated[tuple[Address, ...], GATEWAYS] = (Address(LOOPBACK, 9202),)
     """HTTP of the OUCH gateways."""
     web: Annotated[tuple[Address, ...], GATEWAYS_OR_NONE] = ()
-    """REST, WebSocket and the page, an address per gateway; [] starts none. `exchange users` says
-    who may use them."""
+    """REST, WebSocket and the trading page, an address per gateway; [] starts none. `exchange
+    users` manages their users."""
     web_http: Annotated[tuple[Address, ...], GATEWAYS_OR_NONE] = ()
     """HTTP of the web gateways for operators."""
     operations: Annotated[tuple[Address, ...], GATEWAYS_OR_NONE] = ()
-    """The operations page; [] starts none. `exchange users add NAME --role operator` says who may
-    use it."""
+    """The operations page; [] starts none. `exchange users add NAME --role operator` adds its
+    users."""
     line_a: Annotated[Address, GROUP] = LINE_A
     """ITCH over MoldUDP64, line A (sent by the leader)."""
     line_b: Annotated[Address, GROUP] = LINE_B
@@ -137,14 +137,15 @@ class Cluster(ReplicationSettings):
     opening_state: Annotated[TradingState, choice(TradingState, {**OPENING_STATES})] = (
         TradingState.TRADING
     )
-    """State of every instrument of a new cluster: open, halted or closed. Closed instruments wait
-    for `exchange market open`. With [trading_day] open means: as the schedule says."""
+    """Initial state of every instrument of a new cluster: open, halted or closed. Closed
+    instruments wait for `exchange market open`. With [trading_day], open means that the schedule
+    applies."""
 
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """Mutual TLS on the ports of the nodes. The keys for clients are in `[fix]`, `[ouch]` and
-    `[marketdata]`. HTTP has no TLS."""
+    """Mutual TLS on the ports of the nodes. TLS for clients is set in `[fix]`, `[ouch]`, `[web]`,
+    `[operations]` and `[marketdata]`. The HTTP ports for monitoring and market data have no TLS."""
 
     authority: Path | None = None
     """PEM certificate of the authority that signs the certificates of this exchange's nodes and
@@ -155,8 +156,8 @@ class Tls:
     operator: Annotated[str, text(20, "alice")] = OPERATOR
     """The operator commands of `exchange` use the certificate client-NAME.pem; this is NAME."""
     roles: bool = False
-    """true: a client certificate permits what its role needs, and without a role nothing (`exchange
-    access list`). false: each client certificate permits everything."""
+    """true: a client certificate permits only what its role needs, and nothing without a role
+    (`exchange access list`). false: every client certificate permits everything."""
 
 
 @dataclass(frozen=True)
@@ -242,8 +243,8 @@ class MarketData(ServerSettings):
     """ITCH 5.0 over MoldUDP64, and the market-data process."""
 
     feed_session: Annotated[str, SESSION] = DEFAULT_SESSION
-    """MoldUDP64 session: names the message numbers of the feed, which start with the cluster and
-    never start again. Change it only where docs/runbooks.md says so."""
+    """MoldUDP64 session. It identifies the feed's message numbers, which start with the cluster and
+    never restart. Change it only when docs/runbooks.md says so."""
     receive_buffer_bytes: Annotated[int, Meta(ge=1 << 16, le=1 << 30)] = (
         LineSettings.receive_buffer_bytes
     )

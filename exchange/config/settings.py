@@ -47,7 +47,7 @@ from oms.events import TradingState
 
 
 def http_names(config: Config) -> tuple[str, ...]:
-    """The host names under which HTTP servers of this exchange are asked."""
+    """The host names that the HTTP servers of this exchange accept."""
     hosts = {address.host for address, _ in tcp_addresses(config.addresses)}
     return (*sorted(hosts), *config.addresses.monitoring_hosts)
 
@@ -55,11 +55,11 @@ def http_names(config: Config) -> tuple[str, ...]:
 AUTHORITY = "ca.pem"
 """File name of the development authority's certificate."""
 MEMBERS = "members"
-"""Its files for the certificate that members are shown are called so."""
+"""Base name of the certificate and key that are presented to members."""
 
 
 def certificate_names(config: Config) -> dict[str, str]:
-    """Process ("operator" are the verbs) -> name in its certificate."""
+    """Process -> name in its certificate; "operator" stands for the verbs."""
     names = {process.name: process.name_in_certificate for process in config.processes()}
     return {**names, OPERATOR: client_name(config.tls.operator)}
 
@@ -74,7 +74,7 @@ def tls_settings(config: Config, process: str) -> TlsSettings | None:
 
 
 def first_grants(config: Config) -> dict[str, Grant]:
-    """What the processes of a configuration need, by their names towards the cluster."""
+    """The roles that the configured processes need, by client ID."""
     grants = {config.tls.operator: Grant(Role.OPERATOR)}
     for process in config.processes():
         if process.client_id:
@@ -101,7 +101,7 @@ def clients_of(config: Config, process: Process) -> dict[str, Any]:
 
 
 def client_tls(config: Config, process: str = OPERATOR) -> ssl.SSLContext | None:
-    """With what a process connects to nodes; None without TLS. Raises ConfigError."""
+    """The TLS context of a process towards the nodes; None without TLS. Raises ConfigError."""
     settings = tls_settings(config, process)
     try:
         return None if settings is None else client_context(settings)
@@ -110,7 +110,7 @@ def client_tls(config: Config, process: str = OPERATOR) -> ssl.SSLContext | None
 
 
 def tls_problem(error: TlsError) -> ConfigError:
-    """What is wrong with a certificate, as a problem of the configuration."""
+    """A certificate problem as a ConfigError."""
     return ConfigError("tls.certificates", str(error), "exchange init other-folder --tls")
 
 
@@ -152,7 +152,7 @@ def node_settings(config: Config, node_id: int) -> NodeSettings:
 
 
 def _opening_state(config: Config) -> int | None:
-    """What a new cluster is opened with; nothing when the schedule opens it."""
+    """The initial state of a new cluster; None if the schedule opens it."""
     state = config.cluster.opening_state
     if config.trading_day.enabled and state is TradingState.TRADING:
         return None
@@ -166,7 +166,7 @@ def trading_days(config: Config) -> TradingDays | None:
         return None
     short = phases(early_closing(day))
     readers = (config.marketdata.client_id, config.fix.drop_copy_id)
-    # What is due waits for the next tick.
+    # A due phase waits for the next tick.
     outage_ms = OUTAGE_S * 1_000 + config.cluster.clock_tick_ms
     return TradingDays(
         phases(day),
@@ -179,7 +179,7 @@ def trading_days(config: Config) -> TradingDays | None:
 
 
 def listener_tls(config: Config, kind: ProcessKind) -> ListenerTls | None:
-    """The files with which a process meets its clients; None: plain TCP."""
+    """The TLS files that a process uses towards its clients; None: plain TCP."""
     section, _, prefix = kind.listener.partition(".")
     if not section:
         return None
@@ -191,13 +191,13 @@ def listener_tls(config: Config, kind: ProcessKind) -> ListenerTls | None:
 
 
 def has_https(config: Config, process: Process) -> bool:
-    """Whether /readyz of a process speaks TLS: that of one whose clients are browsers."""
+    """Whether /readyz of a process uses TLS, because it shares the port for browsers."""
     kind = process.kind
     return kind.http == kind.ports[0] and listener_tls(config, kind) is not None
 
 
 def _fix_client(section: FixClientSection) -> FixSessionSettings:
-    """Who a FIX client is, and how it shows that; what it may do is added."""
+    """The identity and credentials of a FIX client; the caller adds its permissions."""
     return FixSessionSettings(
         comp_id=section.comp_id,
         account="",
@@ -219,7 +219,7 @@ def _same(settings: Any, section: Any, prefix: str = "") -> dict[str, Any]:
 
 
 def _gateway(settings: Any, config: Config, process: Process, section: Any) -> dict[str, Any]:
-    """What every gateway must be told, and the values of its section."""
+    """The settings common to all gateways, and the values of the gateway's section."""
     door, http = process.kind.ports[0], process.kind.http
     return {
         **_same(settings, section),
@@ -284,7 +284,7 @@ def _copied(config: Config, reader: DropCopySessionSection) -> tuple[str, ...]:
 
 
 def drop_copy_settings(config: Config) -> FixGatewaySettings:
-    """Settings of the drop copy gateway. Raises ConfigError when nobody is to read."""
+    """Settings of the drop copy gateway. Raises ConfigError if it has no sessions."""
     readers = {
         item.comp_id: dataclasses.replace(_fix_client(item), copies_of=_copied(config, item))
         for item in config.drop_copy_sessions

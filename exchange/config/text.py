@@ -16,17 +16,17 @@ _HEADER: Final = """\
 # Configuration of one exchange: what an operator decides. `exchange settings` and
 # docs/configuration.md describe every other key; a key that is not here has its default.
 # `exchange check-config` checks the file and prints each value. Processes read it when they start.
-# Ports on other addresses than loopback need certificates and passwords: exchange init --tls.
+# Ports on addresses other than loopback need certificates and passwords: exchange init --tls.
 
 """
 _SHOWN: Final[dict[str, dict[str, str]]] = {
     "": {
         "data_dir": "journals, sessions and logs, relative to this file",
-        "base_port": "is added to each port below",
+        "base_port": "added to each port below",
     },
     "addresses": {
         "node_raft": "node to node",
-        "node_client": "others to nodes",
+        "node_client": "gateways and tools to nodes",
         "node_http": "status of the nodes",
         "fix": "order entry, one address per gateway",
         "ouch": "",
@@ -38,22 +38,22 @@ _SHOWN: Final[dict[str, dict[str, str]]] = {
         "multicast_interface": "network interface of the feed",
     },
     "cluster": {
-        "id": "of this exchange only",
+        "id": "unique to this exchange",
         "durability": "or leader-disk, memory",
     },
     "fix": {"time_zone": "of session_start and session_end"},
     "marketdata": {"feed_session": "numbering of the feed"},
     "trading_day": {
-        "enabled": "false: trading starts at once, and operators do the rest",
+        "enabled": "false: trading starts at once and operators control it",
         "time_zone": "",
         "pre_open": "orders are collected",
         "continuous": "opening auction, then continuous trading",
-        "closing_auction": "orders are collected for it",
+        "closing_auction": "orders are collected for the auction",
         "close": "",
         "holidays": 'such as "2026-12-25"',
     },
 }
-"""The keys that the file has, by table, and what it says of them."""
+"""The keys in the file and their comments, by table."""
 _SHOWN_OF_FIRST: Final[dict[str, dict[str, str]]] = {
     "instruments": {
         "symbol": "",
@@ -74,10 +74,10 @@ _SHOWN_OF_FIRST: Final[dict[str, dict[str, str]]] = {
 }
 """The same for the first member of each list."""
 _NEW_EXCHANGE: Final = """
-# A new exchange starts with these; later `exchange apply` adds what is new here.
+# A new exchange starts with these; `exchange apply` adds later entries.
 """
 _OTHERS: Final = """
-# The other instruments, accounts and clients. What is not said of them has its default.
+# The other instruments, accounts and clients. Omitted keys have their defaults.
 """
 
 

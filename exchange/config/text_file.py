@@ -1,8 +1,8 @@
-"""Text files as editors and spreadsheets save them, turned into text.
+"""Decodes text files as editors and spreadsheets save them.
 
-UTF-8 is what the files should be in. UTF-16 (PowerShell, "Unicode" of older editors) is read, too:
-its zero bytes cannot be anything else. The 8-bit encodings of Windows differ from each other in
-every letter that is not ASCII, so a file in one of them is refused, with the line.
+Files should be UTF-8. UTF-16 (PowerShell, "Unicode" in older editors) is accepted too, because its
+zero bytes identify it. The 8-bit encodings of Windows are ambiguous, so such a file is refused with
+the line number.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ _DECLARED_TWICE = re.compile(r"Cannot declare \((.*)\) twice")
 _LINE = re.compile(r"at line (\d+)")
 _SLIPS: Final = (
     (re.compile("[\u201c\u201d\u201e\u2018\u2019]"), 'the quotes are typographic: type " instead'),
-    (re.compile("[\u00a0\u2007\u202f\u200b]"), "it has a blank that is not an ordinary one"),
-    (re.compile(r"=\s*\d?\d:\d\d"), 'a time of day stands in quotes, such as "09:30:00"'),
+    (re.compile("[\u00a0\u2007\u202f\u200b]"), "the line contains a non-standard space character"),
+    (re.compile(r"=\s*\d?\d:\d\d"), 'a time of day needs quotes, such as "09:30:00"'),
 )
 
 
@@ -49,8 +49,8 @@ def read_text_file(path: Path, example: str) -> str:
     encoding, text_bytes = _encoding_of(content)
     if not text_bytes.strip(b"\0 \t\r\n"):
         problem = (
-            f"is empty ({len(content)} bytes, no text), as after a save that failed: restore it "
-            "from a copy, or make another one"
+            f"is empty ({len(content)} bytes, no text), as after a failed save: restore it from a "
+            "copy, or create a new one"
         )
         raise ConfigError(str(path), problem, example)
     try:
@@ -66,7 +66,7 @@ def read_text_file(path: Path, example: str) -> str:
 
 
 def toml_problem(text: str, error: str) -> str:
-    """What a message of the TOML reader means, for those who have not read its specification."""
+    """Explain an error of the TOML reader in plain words."""
     lines = text.splitlines()
     table, place = _DECLARED_TWICE.search(error), _LINE.search(error)
     if table is not None and place is not None:
@@ -75,8 +75,8 @@ def toml_problem(text: str, error: str) -> str:
         first = next((n for n, line in enumerate(lines, 1) if heading.match(line)), 0)
         if 0 < first < int(place[1]):
             return (
-                f"line {place[1]}: there is a table [{name}] already, in line {first}: "
-                "change the keys there, and remove this one"
+                f"line {place[1]}: the table [{name}] already exists in line {first}: change the "
+                "keys there and remove this one"
             )
     line = lines[int(place[1]) - 1] if place is not None and int(place[1]) <= len(lines) else ""
     hint = next((f"; {words}" for pattern, words in _SLIPS if pattern.search(line)), "")

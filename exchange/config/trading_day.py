@@ -1,4 +1,4 @@
-"""The declarations of exchange.toml, continued: the schedule of the trading day."""
+"""The declaration of [trading_day] in exchange.toml."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def _read_weekdays(value: Any) -> tuple[int, ...]:
 
 _WEEKDAY_NAMES = Kind(
     _read_weekdays,
-    f"{', '.join(_WEEKDAYS)}, in a list with one at least",
+    f"{', '.join(_WEEKDAYS)}, in a list of at least one",
     '["Mon", "Fri"]',
     lambda value: toml_text([_WEEKDAYS[place] for place in value]),
 )
@@ -99,8 +99,8 @@ class TradingDaySection:
     """Schedule of the trading day. Without it operators open and close the market."""
 
     enabled: bool = False
-    """true: the exchange follows this schedule. false: trading opens at the start, and operators do
-    the rest (`exchange market --help`)."""
+    """true: the exchange follows this schedule. false: trading opens at the start, and operators
+    control it (`exchange market --help`)."""
     time_zone: tzinfo = ZoneInfo("America/New_York")
     """Time zone of all times in this section."""
     weekdays: Annotated[tuple[int, ...], _WEEKDAY_NAMES] = (0, 1, 2, 3, 4)
@@ -144,7 +144,7 @@ def early_closing(day: TradingDaySection) -> TradingDaySection:
 
 
 def _named_phases(day: TradingDaySection) -> list[tuple[str, Phase]]:
-    """The phases of a day with the keys that say them, in the order in which they must come."""
+    """The phases of a day with their keys, in the required order."""
     named: list[tuple[str, time | None, TradingState]] = [
         ("pre_open", day.pre_open, TradingState.PRE_OPEN),
         ("opening_auction", day.opening_auction, TradingState.OPENING_AUCTION),
@@ -164,7 +164,7 @@ def phases(day: TradingDaySection) -> list[Phase]:
 
 
 def check_trading_day(day: TradingDaySection, clock_tick_ms: int) -> None:
-    """The phases come one after the other, and there is a clock. Raises ConfigError."""
+    """Check that the phases are in order and the clock ticks. Raises ConfigError."""
     example = '"09:30:00", in the order of the keys'
     for (before, first), (name, second) in pairwise(_named_phases(day)):
         if second.begins <= first.begins:
@@ -176,5 +176,5 @@ def check_trading_day(day: TradingDaySection, clock_tick_ms: int) -> None:
         problem = f"{day.early_close} leaves no time for continuous trading and the closing auction"
         raise ConfigError("trading_day.early_close", problem, '"13:00:00"')
     if day.enabled and clock_tick_ms == 0:
-        problem = "is 0, but with trading_day.enabled there must be a clock"
+        problem = "is 0, but trading_day.enabled requires clock ticks"
         raise ConfigError("cluster.clock_tick_ms", problem, "1_000")

@@ -1,4 +1,4 @@
-"""What a configuration may say but should not, in sentences for the operator."""
+"""Warnings about configurations that are valid but unwise."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ _PLACES: Final = {
 
 
 def warnings(config: Config, processes: Collection[str] = ()) -> list[str]:
-    """Sentences on what is allowed and unwise; each names the keys to change. Raises Unsafe when
-    what others could do at the ports of these processes, () being all, is not allowed."""
+    """All warnings, each with the keys to change. Raises Unsafe if the ports of these processes are
+    unsafe; () means all."""
     return [*check_exposure(config, processes), *exchange_warnings(config)]
 
 
 def exchange_warnings(config: Config) -> list[str]:
-    """Those that concern instruments, names and the calendar."""
+    """Warnings about instruments, names and the calendar."""
     names = [
         *(("fix_sessions.comp_id", item.comp_id) for item in config.fix_sessions),
         *(("ouch_users.username", item.username) for item in config.ouch_users),
@@ -45,7 +45,7 @@ def exchange_warnings(config: Config) -> list[str]:
 
 
 def port_warnings(config: Config) -> list[str]:
-    """A shift of all ports may move some onto those of the exchange that has none."""
+    """Warn if base_port shifts ports onto those of an unshifted exchange."""
     theirs = dict(tcp_addresses(Config().addresses))
     shared = [
         f"{name} ({address}) with its {theirs[address]}"
@@ -61,7 +61,7 @@ def port_warnings(config: Config) -> list[str]:
 
 
 def time_zone_warnings(config: Config) -> list[str]:
-    """Zones without daylight saving time where there is some."""
+    """Warn of zones without daylight saving time for places that have it."""
     day, fix = config.trading_day, config.fix
     used = {"fix.time_zone": str(fix.time_zone)}
     if day.enabled:

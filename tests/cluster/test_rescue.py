@@ -214,8 +214,11 @@ def gateway(data: Path, *, progress: int, reported: int) -> None:
     ("passed", "sentence"),
     [
         (STORY.next_event_seqs[COMMITTED] - 1, "Keep its folder"),
-        (STORY.next_event_seqs[ENTRIES] - 1, "not known to be the same: move the gateway's folder"),
-        (STORY.next_event_seqs[ENTRIES] + 6, "7 events that clients may have been told are LOST"),
+        (STORY.next_event_seqs[ENTRIES] - 1, "may differ: move the gateway's folder"),
+        (
+            STORY.next_event_seqs[ENTRIES] + 6,
+            "7 events that may have been reported to clients are LOST",
+        ),
     ],
 )
 def test_the_verb_says_what_the_gateway_knows_and_asks(
@@ -226,7 +229,7 @@ def test_the_verb_says_what_the_gateway_knows_and_asks(
     declined = CliRunner().invoke(cli, ["rescue", "data/node-1", "--as", "2"], input="n\n")
     assert sentence in declined.output
     assert isinstance(declined.exception, ExitWith)
-    assert str(declined.exception) == "nothing was made"
+    assert str(declined.exception) == "nothing was created"
     assert not survivor.with_name("node-2").exists()
     made = CliRunner().invoke(cli, ["rescue", "data/node-1", "--as", "2"], input="y\n")
     assert made.exit_code == 0

@@ -556,7 +556,7 @@ def test_an_exchange_is_rescued_with_its_gateway_and_then_begun_anew(tmp_path: P
             move_away(data / f"node-{node}")
         made = await exchange_command(tmp_path, "exchange rescue data/node-1 --as 2 --yes")
         assert made.code == 0, made
-        assert quoted("all that it told its clients is in the log. Keep its folder.") in made.out
+        assert quoted("all reports that it sent are in the log. Keep its folder.") in made.out
         await a_day(config, trade)
         await exchange_says(tmp_path, "exchange status", 3)
 

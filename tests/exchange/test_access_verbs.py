@@ -101,8 +101,8 @@ def test_a_person_is_added_with_all_that_is_needed(submitted: list[Any], tmp_pat
         ("../ann", "cannot stand in a certificate"),
         ("fix-1", "is the name of gateway-fix"),
         ("alice", "alice is reader already"),
-        ("bob", "the role of bob was revoked, and the old certificate would open everything again"),
-        ("ann", "sign one for the DNS name client-ann"),
+        ("bob", "the role of bob was revoked, and this would make the old certificate valid again"),
+        ("ann", "Sign a certificate for the DNS name client-ann"),
     ],
 )
 def test_whoever_cannot_be_added_changes_nothing(

@@ -319,8 +319,8 @@ def test_a_restore_that_is_killed_leaves_nothing_that_starts(
             check=False,
         )  # fmt: skip
         assert started.returncode == 2, started
-        assert "was left by a restore that was interrupted" in started.stderr
-    assert "left by a restore that was interrupted" in refusal(target, production.backup)
+        assert "was left by an interrupted restore" in started.stderr
+    assert "left by an interrupted restore" in refusal(target, production.backup)
     shutil.rmtree(data / "restore.partial")
     restore(target, production.backup)
     assert (data / "node-3").exists()
@@ -418,5 +418,5 @@ def test_it_says_what_is_lost_and_asks(production: Production, target: Path) -> 
     manifest = production.manifest
     assert f"up to event {manifest.event_seq} of {manifest.event_time}" in declined.output
     assert "LOST, even if acknowledged" in declined.output
-    assert str(declined.exception) == "nothing was made"
+    assert str(declined.exception) == "nothing was created"
     assert made_in(target) == []

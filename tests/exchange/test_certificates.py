@@ -87,7 +87,7 @@ def test_a_new_certificate_is_valid_for_two_years(made: Path) -> None:
 
 def test_init_does_not_overwrite_certificates(folder: Path) -> None:
     (folder / "exchange.toml").unlink()
-    with pytest.raises(ConfigError, match="tls: is there already"):
+    with pytest.raises(ConfigError, match="tls: already exists"):
         write_exchange_folder(folder, tls=True)
     assert not (folder / "exchange.toml").exists()
 

@@ -252,7 +252,7 @@ def test_the_check_of_a_container_without_a_process_fails(tmp_path: Path) -> Non
         check=False,
     )
     assert done.returncode == 1
-    assert "no process runs here" in done.stderr
+    assert "no process is running here" in done.stderr
 
 
 @pytest.mark.parametrize("words", [(), ("bench",), ("kill",), ("market",)], ids=" ".join)
@@ -364,7 +364,7 @@ def test_replay_of_what_is_not_there_any_more_ends_with_1_and_what_to_do(tmp_pat
 def test_replay_of_a_folder_that_is_no_nodes_ends_with_2(tmp_path: Path) -> None:
     result = run("replay", str(tmp_path))
     assert result.returncode == 2
-    assert "there is no wal/ in it" in result.stderr
+    assert "it has no wal/" in result.stderr
 
 
 def test_snapshots_of_a_running_exchange(tmp_path: Path) -> None:
@@ -419,7 +419,7 @@ def test_a_tape_from_the_start_begins_with_what_is_kept_and_says_so(
     monkeypatch.setattr(tape, "node_statuses", no_nodes)
     shown = CliRunner().invoke(cli, ["tape", "--from-start", "--count", "1"])
     assert shown.stdout.startswith("5001 ")
-    assert shown.stderr == "messages 1 to 5000 are not kept any more\n"
+    assert shown.stderr == "messages 1 to 5000 are no longer stored\n"
     refused = CliRunner().invoke(cli, ["tape", "--validate"])
     assert isinstance(refused.exception, ExitWith)
     assert "cannot be validated" in str(refused.exception)
@@ -439,8 +439,8 @@ def test_a_feed_session_that_is_not_the_clusters_own_is_refused(tmp_path: Path) 
     for words in (("check-config",), ("node", "--id", "2")):
         refused = run(*words, "--config", str(path))
         assert refused.returncode == 2
-        assert "'MONDAY' is not what this cluster began with" in refused.stderr
-        assert "Put that back" in refused.stderr
+        assert "'MONDAY' differs from this cluster's feed session" in refused.stderr
+        assert "Restore that value" in refused.stderr
     assert stored.read_bytes() == before
 
 
@@ -457,5 +457,5 @@ def test_bust_says_where_the_number_of_a_trade_is(nobody: str) -> None:
     for number in ("abc", "0", "9" * 30):
         refused = run("bust", number, "--config", nobody)
         assert refused.returncode == 2
-        assert f"'{number}' is not the number of a trade" in refused.stderr
+        assert f"'{number}' is not a match number" in refused.stderr
         assert "TrdMatchID(880)" in refused.stderr

@@ -88,7 +88,7 @@ MISTAKES = [
     (
         f"[[fix_sessions]]\ncomp_id = 'X'\naccount = 'ACC1'\npassword = 'x'\n"
         f"password_hash = '{HASH}'",
-        ["fix_sessions.X.password", "password_hash is set, too"],
+        ["fix_sessions.X.password", "is set together with password_hash"],
     ),
     (
         "[[fix_sessions]]\ncomp_id = 'X'\naccount = 'ACC1'\nallowed_addresses = ['10.0.0.1/8']",
@@ -171,7 +171,7 @@ def test_init_writes_a_file_that_loads_and_an_empty_data_folder(tmp_path: Path) 
 
 def test_init_does_not_overwrite(tmp_path: Path) -> None:
     write_exchange_folder(tmp_path)
-    with pytest.raises(ConfigError, match="is there already"):
+    with pytest.raises(ConfigError, match="already exists"):
         write_exchange_folder(tmp_path)
 
 
@@ -376,7 +376,7 @@ def test_the_file_of_the_containers_is_right() -> None:
     ],
 )
 def test_an_address_belongs_to_one_listener(text: str, key: str) -> None:
-    with pytest.raises(ConfigError, match=rf"{key}: .* is the address of addresses\."):
+    with pytest.raises(ConfigError, match=rf"{key}: .* is also the address of addresses\."):
         parse_text(f"[addresses]\n{text}\n")
 
 

@@ -29,7 +29,7 @@ def read(text: str) -> Config:
         (f'{USER}password_hash = "{PLAIN}"', ["ouch_users[1].password_hash", "--ouch"]),
         (
             f'{USER}password = "mine"\npassword_hash = "{CASELESS}"',
-            ["ouch_users.OUCH1.password", "password_hash is set, too"],
+            ["ouch_users.OUCH1.password", "is set together with password_hash"],
         ),
         (f'{USER}certificate_name = "a.example"', ["OUCH1.certificate_name", "ouch.tls_client"]),
         (f'{USER}allowed_addresses = ["10.0.0.1/8"]', ["allowed_addresses", "10.0.0.1/8"]),

@@ -67,5 +67,5 @@ def test_a_second_run_adds_only_what_is_missing(folder: Path) -> None:
 
 def test_a_folder_of_no_process_is_refused(folder: Path) -> None:
     (folder / "gateway-ouch").mkdir()
-    with pytest.raises(ValueError, match="gateway-ouch is named after no process: node-1, "):
+    with pytest.raises(ValueError, match="gateway-ouch is not the name of a process: node-1, "):
         fill(Config(), folder)

@@ -59,7 +59,7 @@ def held_by(config: Config, *later: Command) -> ReplicatedConfiguration:
 
 
 SAID = [
-    "instruments of the file that the exchange does not have: NEWCO: nobody can trade it; "
+    "instruments of the file that the exchange does not have: NEWCO: they cannot be traded; "
     "`exchange apply` adds what is new in the file",
     "instruments.max_quantity: AAPL 40 in the file, 999999 on the exchange; `exchange apply "
     "--changes` makes the exchange use the file",
@@ -152,7 +152,7 @@ def test_an_exchange_that_runs_and_one_that_is_stopped_are_compared(tmp_path: Pa
             capture_output=True, text=True, timeout=60, check=True,
         )  # fmt: skip
         plain, *others = done.stderr.splitlines()
-        assert plain.startswith("warning: the nodes speak without TLS")
+        assert plain.startswith("warning: the nodes use no TLS")
         return others
 
     async def verb(exchange: LocalExchange, *words: str) -> Any:

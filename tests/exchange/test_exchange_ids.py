@@ -66,7 +66,7 @@ def test_a_full_disk_stops_no_gateway_that_notes_its_exchange(
     with monkeypatch.context() as patched:
         patched.setattr(exchange_ids, "note_exchange", full)
         note_exchange_once(tmp_path, "prod")
-    assert "cannot note that it belongs to exchange prod (No space left" in caplog.text
+    assert "cannot record that it belongs to exchange prod (No space left" in caplog.text
     note_exchange_once(tmp_path, "prod")
     assert (tmp_path / exchange_ids.FILE_NAME).exists()
 

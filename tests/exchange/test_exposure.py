@@ -129,7 +129,7 @@ def test_every_command_that_starts_something_lists_the_reasons(
         main()
     assert ended.value.code == 2
     summary, *reasons, way_out = capsys.readouterr().err.splitlines()
-    assert summary.endswith("nothing starts with settings that are unsafe on a network:")
+    assert summary.endswith("refusing to start with settings that are unsafe on a network:")
     assert any("Set tls.authority" in reason for reason in reasons)
     assert all(reason.startswith("- ") for reason in reasons)
     assert "allow_plaintext_on_network = true" in way_out
@@ -150,7 +150,7 @@ def test_on_loopback_everything_starts_and_the_nodes_warn_of_plain_connections()
     config = config_of("base_port = 100")
     assert not any(finding.is_unsafe for finding in findings(config))
     (warning,) = check_exposure(config, ["node-1"])
-    assert "every user of this machine can enter orders for everybody and halt" in warning
+    assert "any user of this machine can enter orders for any session and halt" in warning
     assert check_exposure(config) == [warning]
     assert check_exposure(config, ["gateway-fix"]) == []
 
@@ -167,7 +167,7 @@ def test_on_loopback_everything_starts_and_the_nodes_warn_of_plain_connections()
         (WITH_CERTIFICATES + TLS + TWO, "can be A, B on addresses.fix (127.0.0.1:9001): set fix_"),
         (
             f"[addresses]\nfix = '10.0.0.1:9001'\n{FIX}{ONE}password = 'secret'\n",
-            "fix_sessions.password stands in clear for A",
+            "fix_sessions.password is stored in clear for A",
         ),
         ("[addresses]\nfix_http = '10.0.0.1:9201'\n", "addresses.fix_http (10.0.0.1:9201) show"),
         ("[[drop_copy_sessions]]\ncomp_id = 'RISK1'\n", "RISK1.sessions is empty"),

@@ -81,7 +81,7 @@ async def story(exchange: LocalExchange) -> None:
     assert refused.returncode == 1, refused.stderr
     first, *others = json.loads(refused.stdout)
     assert re.search(r"no room for a snapshot: .* has 0.0 MiB free", first["problem"])
-    assert ["not asked, because of node 1" in other["problem"] for other in others] == [True, True]
+    assert ["skipped because of node 1" in other["problem"] for other in others] == [True, True]
     await trade(ledger, 3_000)
     assert exchange.exited == []
     for node in NODES:

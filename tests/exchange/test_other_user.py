@@ -42,5 +42,5 @@ def test_the_user_is_told_whose_folder_it_is(
     assert ended.value.code == 2
     said = capsys.readouterr().err
     assert "Permission denied: 'data" in said or f"Permission denied: '{tmp_path}" in said
-    assert "Run this as the user of the exchange" in said
+    assert "Run this command as the user who owns" in said
     assert "Traceback" not in said

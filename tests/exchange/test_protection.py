@@ -138,8 +138,8 @@ async def story(exchange: LocalExchange) -> None:
     assert (await verb(exchange, "bust", str(trade.match_number)))["quantity"] == 40
     code, said = await refused_verb(exchange, "bust", str(trade.match_number))
     again = await refused_verb(exchange, "bust", f"1-{trade.match_number}", "777")
-    assert "is busted already" in again[1], "it is found in the events on the disks, too"
-    assert (code, "is busted already" in said) == (1, True)
+    assert "is already busted" in again[1], "it is found in the events on the disks, too"
+    assert (code, "is already busted" in said) == (1, True)
     closed = await verb(exchange, "market", "emergency-close", "--yes")
     assert "AAPL" in closed["closed"]
     assert closed["canceled"] == 1

@@ -25,8 +25,8 @@ from exchange.config.differences import differences
 from exchange.config.file import load
 from exchange.config.settings import node_addresses
 from exchange.exchange_ids import configured_exchange, running_exchanges
-from exchange.held_configuration import held_on_this_machine
 from exchange.http_client import get_json
+from exchange.stored_configuration import held_on_this_machine
 from harness.local import LocalExchange, free_base_port, wait_for
 from harness.trading.fix_client import FixClient
 from protocols.fix import FixMessage

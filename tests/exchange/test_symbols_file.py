@@ -78,7 +78,7 @@ def test_a_list_means_the_same_however_it_is_saved(tmp_path: Path, content: byte
         ("symbol,tick\nA,1", ["line 1: there is no column 'tick'", "tick_size"]),
         ("symbol,lot_size,lot_size\nA,1,1", ["'lot_size' is there twice"]),
         ("ticker,tick_size\nA,1", ["has no column 'symbol'"]),
-        ("symbol\n", ["has a header and nothing below it"]),
+        ("symbol\n", ["has a header but no rows"]),
         ("symbol,lot_size\nA,1\nB,2\nA,3", ["line 4.symbol: 'A' stands there twice", "line 2"]),
         ("symbol,lot_size\n,7", ["line 2.symbol: is missing"]),
         ("symbol,lot_size\nA,1,7", ["line 2: has 3 values, and the header 2 columns"]),
@@ -144,7 +144,7 @@ def test_check_config_shows_the_first_ones_and_json_has_all(large: Path) -> None
     assert shown.exit_code == 0, shown.output
     assert len(shown.stdout.splitlines()) < 500
     assert "instruments[4..8000]" in shown.stdout
-    assert "7,997 more, which --json has" in shown.stdout
+    assert "7,997 more; see --json" in shown.stdout
     facts = json.loads(run("check-config", "--json", "--config", large).stdout)
     assert facts["instruments[8000].symbol"] == "S7998"
 

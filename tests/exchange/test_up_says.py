@@ -42,7 +42,7 @@ def test_what_is_unwise_or_has_no_effect_is_said_and_the_end(tmp_path: Path) -> 
     stdout, stderr = child.communicate(timeout=60)
     assert json.loads(stdout.splitlines()[-1])["event"] == "stopped"
     assert child.returncode == 0
-    plain = "the nodes speak without TLS: every user of this machine can enter orders"
+    plain = "the nodes use no TLS: any user of this machine can enter orders"
     unwise = 'trading_day.time_zone = "EST" has no daylight saving time'
     log = (tmp_path / "data" / "log" / "node-1.log").read_text()
     for sentence in (plain, unwise):

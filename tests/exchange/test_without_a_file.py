@@ -87,7 +87,7 @@ def test_up_says_that_it_starts_a_new_exchange(
     assert f"starts a NEW exchange in {tmp_path / 'data'}" in first.stderr
     assert "8 instruments, 9 FIX sessions without a password" in first.stderr
     (tmp_path / "data" / "node-1").mkdir(parents=True)
-    assert f"goes on with {tmp_path / 'data'}" in run("up").stderr
+    assert f"continues the exchange in {tmp_path / 'data'}" in run("up").stderr
     write_exchange_folder(tmp_path)
     (warning,) = run("up").stderr.splitlines()
-    assert warning.startswith("warning: the nodes speak without TLS")
+    assert warning.startswith("warning: the nodes use no TLS")

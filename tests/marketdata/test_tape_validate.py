@@ -103,7 +103,7 @@ def test_a_capture_writes_over_nothing(tmp_path: Path, messages: list[bytes]) ->
     path = written(tmp_path / "day.itch", messages)
     code, _, error = tape("--capture", path, path)
     assert code == 2
-    assert "is there already" in error
+    assert "already exists" in error
     assert len(list(read_capture(Path(path)))) == len(messages)
 
 
