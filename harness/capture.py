@@ -1,4 +1,4 @@
-"""A receiver of the multicast feed as a firm runs one: both lines, re-requests, own books."""
+"""A receiver of the multicast feed as a member runs one: both lines, re-requests, its own books."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class FeedCapture:
         return found
 
     def findings(self) -> list[str]:
-        """What the stream itself contradicts, by a judge with books of its own."""
+        """The errors that an independent validator finds in the stream."""
         validator = StreamValidator()
         found = [
             finding
@@ -78,7 +78,7 @@ def capture_of(config: Config) -> FeedCapture:
 
 
 def levels(book: InstrumentBook) -> dict[str, Any]:
-    """Both sides of a book as /book/SYMBOL says them, best first."""
+    """Both sides of a book in the format of /book/SYMBOL, best first."""
 
     def side(found: list[PriceLevel]) -> list[dict[str, Any]]:
         return [

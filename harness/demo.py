@@ -1,4 +1,4 @@
-"""`make demo`: a real exchange, its leader killed under load, and a proof that nothing was lost."""
+"""`make demo`: a real exchange, its leader killed under load, and a check that nothing was lost."""
 
 from __future__ import annotations
 
@@ -93,7 +93,9 @@ class Demo:
     async def run(self, stack: AsyncExitStack) -> None:
         """Start, trade, kill, recover, reconcile what can be reconciled while it runs."""
         stack.push_async_callback(self.exchange.stop)
-        self.say("starting 3 nodes, FIX and OUCH gateway and market data as processes of their own")
+        self.say(
+            "starting 3 nodes, the FIX and OUCH gateways and market data as separate processes"
+        )
         ready = await self.exchange.start()
         self.say(
             f"ready after {ready['seconds']:.1f} s: node {ready['leader']} leads, FIX at "
@@ -123,13 +125,13 @@ class Demo:
         self.problems |= await check_running(self.exchange, self.ledgers, self.capture)
         self.facts["feed_messages"] = len(self.capture.messages)
         others = [e["process"] for e in self.exchange.exited if e["process"] != f"node-{killed}"]
-        self.problems["processes"] = [f"{name} ended by itself" for name in others]
+        self.problems["processes"] = [f"{name} ended unexpectedly" for name in others]
         config = self.exchange.config
         hashes = await state_hash(node_addresses(config), tls=client_tls(config))
         self.facts["hashes"] = {f"node-{node}": mark for node, mark in hashes.items()}
 
     async def go_on(self, stack: AsyncExitStack) -> None:
-        """Leave a market that moves to people who look at it, and tell them where."""
+        """Keep a market moving for visitors, and print how to reach it."""
         for trader in self.traders:
             trader.cancel_all()
         await settle(self.ledgers)
@@ -146,7 +148,7 @@ class Demo:
         kill = f"{program()} kill leader --config {config.source}"
         for line in (
             "",
-            "The market goes on until Ctrl-C. Trade in it:",
+            "The market continues until Ctrl-C. Trade in it:",
             f"  page             http://{config.addresses.web[0]}, user {GUEST}, "
             f"password {guest.password}",
             f"  operations       http://{config.addresses.operations[0]}, user {OPERATOR}, "
@@ -191,7 +193,7 @@ class Demo:
         return leader
 
     def finish(self) -> bool:
-        """After everything has stopped: the journals. True when nothing contradicts."""
+        """Check the journals after the stop. Returns True if there is no problem."""
         self.problems |= check_stopped(self.exchange, self.ledgers)
         self.facts["seconds"] = round(time.monotonic() - self._started_s, 1)
         self.facts["problems"] = {
@@ -240,7 +242,7 @@ async def run_demo(folder: Path | None, seed: int, keep: bool, say: Say) -> dict
 
 
 def print_summary(facts: dict[str, Any]) -> None:
-    """The facts of a run for people, on stdout."""
+    """Print the summary of a run on stdout."""
     rows: list[list[Any]] = [
         ["sessions", f"{SESSIONS} FIX, {OUCH_USERS} OUCH"],
         [
@@ -253,7 +255,7 @@ def print_summary(facts: dict[str, Any]) -> None:
         ],
         ["trades", facts["trades"]],
         ["ITCH messages captured from multicast", facts["feed_messages"]],
-        ["leader killed, then leading", f"node {facts['killed']}, node {facts['new_leader']}"],
+        ["killed leader, new leader", f"node {facts['killed']}, node {facts['new_leader']}"],
         ["gap: SIGKILL to first new acknowledgement", f"{facts['gap_ms']} ms"],
         *(
             [f"state of {node}", f"event_seq {mark[0]}, {mark[1][:16]}" if mark else "no answer"]
@@ -263,7 +265,7 @@ def print_summary(facts: dict[str, Any]) -> None:
             [f"contradictions in {name}", "\n".join(found)]
             for name, found in facts["problems"].items()
         ),
-        ["lost, doubled, unequal", "nothing" if facts["ok"] else "see above"],
+        ["lost, duplicated, unequal", "nothing" if facts["ok"] else "see above"],
         ["duration", f"{facts['seconds']} s"],
     ]
     print_table("demo: " + ("PASSED" if facts["ok"] else "FAILED"), ["what", "result"], rows)

@@ -31,13 +31,12 @@ GAP_TIMEOUT_S = 15.0
 GAP_POLL_S = 0.005
 REPORTS_TIMEOUT_S = 30.0
 REPORTS_BEFORE = 100
-"""Reports that come before the story begins: each fault meets a market at work."""
+"""Reports before the story starts, so that each fault hits a busy market."""
 
 
 class Drill:
-    """Seeded traders on an exchange, and what happens to them. `faults` are counted so far, and
-    `gaps_ns` measured; `elections` are the terms that began during the story, `problems` what the
-    reconciliation found.
+    """Seeded traders on an exchange. `faults` and `gaps_ns` record the faults so far; `elections`
+    counts the terms that started during the story; `problems` is the result of the reconciliation.
 
     `capture`: a receiver of the feed, whose trades and books are reconciled as well.
     """
@@ -70,7 +69,7 @@ class Drill:
         self.problems: list[str] = []
 
     async def __aenter__(self) -> Drill:
-        """Log on and begin to trade."""
+        """Log on and start trading."""
         if self.capture is not None:
             await self.capture.start()
         for trader in self.traders:
@@ -91,7 +90,7 @@ class Drill:
 
     @property
     def ledgers(self) -> list[Ledger]:
-        """What each trader sent and was told."""
+        """The ledger of each trader."""
         return [trader.ledger for trader in self.traders]
 
     @property
@@ -105,19 +104,19 @@ class Drill:
         return sum(len(ledger.reports) for ledger in self.ledgers)
 
     async def more_reports(self, count: int, *, since: int | None = None) -> None:
-        """Let trade go on until `count` reports have come since there were `since` (None: now)."""
+        """Wait for `count` more reports than `since` (None: than now)."""
         target = (self.reports if since is None else since) + count
         await wait_for(lambda: self.reports >= target, "trading goes on", REPORTS_TIMEOUT_S)
 
     def fault(self, do: Callable[[], None]) -> int:
-        """Do what breaks something; returns when, as time.perf_counter_ns()."""
+        """Inject a fault; returns its time.perf_counter_ns()."""
         self.faults += 1
         fault_ns = time.perf_counter_ns()
         do()
         return fault_ns
 
     async def strike(self, do: Callable[[], None], timeout_s: float = GAP_TIMEOUT_S) -> int:
-        """The fault, and the gap after it in ns: for faults that the exchange gets over alone."""
+        """Inject a fault that the exchange recovers from by itself; returns the gap in ns."""
         return await self.gap_after(self.fault(do), timeout_s)
 
     async def gap_after(self, fault_ns: int, timeout_s: float = GAP_TIMEOUT_S) -> int:
@@ -158,8 +157,8 @@ Story = Callable[[Drill], Awaitable[None]]
 
 
 async def run_drill(drill: Drill, story: Story) -> None:
-    """Start the exchange, trade, let the story happen meanwhile, reconcile everything; whatever
-    happens, the exchange is stopped. Raises LocalExchangeError, and what the story raises."""
+    """Start the exchange, run the story while trading, reconcile, and always stop the exchange.
+    Raises LocalExchangeError and the story's errors."""
     try:
         await drill.exchange.start()
         async with drill:

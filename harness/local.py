@@ -1,4 +1,4 @@
-"""A whole exchange in a folder of its own, started and broken on purpose: demo, bench and tests."""
+"""A whole exchange in its own folder, with fault injection, for the demo, benchmarks and tests."""
 
 from __future__ import annotations
 
@@ -48,12 +48,12 @@ CLOSE_BEHIND = 50
 
 
 class LocalExchangeError(Exception):
-    """The exchange did not do what it must; the text says where its log is."""
+    """The exchange failed or timed out; the text has the details."""
 
 
 def free_base_port() -> int:
-    """A shift at which every port of the default configuration is free at this moment, and no other
-    process that asked here has been given one of them."""
+    """A base_port at which every port of the default configuration is free now and not reserved by
+    another process."""
     chooser = random.SystemRandom()
     for _ in range(200):
         base_port = chooser.randrange(LOWEST_SHIFT, HIGHEST_SHIFT)
@@ -65,8 +65,8 @@ def free_base_port() -> int:
 
 @functools.cache
 def _reservations() -> int:
-    """A file of which each process locks the bytes with the numbers of its ports until it ends.
-    -1: there is none, since another user has made it."""
+    """A shared file in which each process locks the bytes at its port numbers until it ends.
+    -1 if the file belongs to another user."""
     path = Path(tempfile.gettempdir()) / "exchange-ports"
     try:
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
@@ -75,7 +75,7 @@ def _reservations() -> int:
 
 
 def _is_ours(port: int) -> bool:
-    """Whether no other process has reserved the port; it is reserved for this one then."""
+    """Reserve a port; False if another process has reserved it."""
     if _reservations() < 0:
         return True
     try:
@@ -128,7 +128,7 @@ async def wait_for(
 
 
 class LocalExchange:
-    """An `exchange up` as a child, and the faults that can be done to it."""
+    """An `exchange up` as a child, with fault injection."""
 
     def __init__(self, config: Config) -> None:
         self.config = config
@@ -154,7 +154,7 @@ class LocalExchange:
         LocalExchangeError."""
         assert self.config.source is not None, "a local exchange needs its own exchange.toml"
         line = [*run_module("exchange"), "up", "--config", str(self.config.source)]
-        line += ["--supervised", str(os.getpid())]  # whoever kills us leaves nothing behind
+        line += ["--supervised", str(os.getpid())]  # ends when this process is killed
         self._up = await asyncio.create_subprocess_exec(
             *line,
             stdin=asyncio.subprocess.DEVNULL,
@@ -226,7 +226,7 @@ class LocalExchange:
         await self.gone(name)
 
     async def gone(self, name: str) -> None:
-        """Wait until a process that was told to end has done so."""
+        """Wait until a process has ended."""
         await wait_for(lambda: self.pid(name) is None, f"{name} is gone", 10.0, poll_s=0.002)
 
     def command_line(self, name: str) -> list[str]:
@@ -234,7 +234,7 @@ class LocalExchange:
         return command_line(self.config, find_process(self.config, name), supervised=True)
 
     async def spawn(self, name: str) -> asyncio.subprocess.Process:
-        """Start a process, as an operator would by hand, whether it lives or not."""
+        """Start a process, as an operator would, without waiting for it."""
         child = await asyncio.create_subprocess_exec(
             *self.command_line(name), stdin=asyncio.subprocess.DEVNULL, start_new_session=True
         )
@@ -322,7 +322,7 @@ class LocalExchange:
         """Stop everything; returns the exit code of `exchange up`."""
         for process in self.config.processes():
             pid = self.pid(process.name)
-            if pid is not None:  # one that a fault has stopped would not hear of its end
+            if pid is not None:  # a stopped process would not handle SIGTERM
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGCONT)
         nodes = [name for name in self._children if name.startswith("node-")]
@@ -360,11 +360,11 @@ async def _wait_or_kill(child: asyncio.subprocess.Process) -> int:
 
 
 class SeparateExchange(LocalExchange):
-    """The same without `exchange up`: each process is started by itself, as on machines of their
-    own. Whoever derives from it says how in command_line()."""
+    """The same without `exchange up`: each process is started separately, as on separate
+    machines. Subclasses override command_line()."""
 
     async def start(self) -> dict[str, Any]:
-        """Start every process; returns what `exchange up` would say of it. Raises
+        """Start every process; returns a ready line like that of `exchange up`. Raises
         LocalExchangeError."""
         processes = self.config.processes()
         children = {process.name: await self.spawn(process.name) for process in processes}

@@ -1,4 +1,4 @@
-"""Machines of their own for the nodes of an exchange, whose cables can be pulled.
+"""Separate virtual machines for the nodes of an exchange, with cables that can be pulled.
 
 A machine is a Linux network namespace. One of them, the edge, holds gateway, market data, clients
 and this very process. All are plugged into a switch, a bridge in a namespace without addresses:
@@ -9,9 +9,9 @@ and this very process. All are plugged into a switch, a bridge in a namespace wi
 Nothing of the host's own network is touched, and nothing has to be cleaned up: the namespaces have
 no names, and the kernel removes them with the last process in them, however it ended.
 
-Two faults, and both look to a process like a silent network, without any error: a shut port of the
-switch (`unplug`), and packets of one machine for another that go astray (`block`: the sender
-believes that the other one has an Ethernet address which in truth nobody has).
+Both faults look like a silent network, without any error: a closed switch port (`unplug`), and
+misdirected packets from one machine to another (`block`: the sender gets a wrong Ethernet address
+for the target).
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from exchange.new_folder import write_exchange_folder
 from harness.local import SeparateExchange, wait_for
 
 EDGE = 0
-"""The machine on which everything runs that is no node."""
+"""The machine of all processes except the nodes."""
 NETWORK = "10.77.0"
 EDGE_HOST_NUMBER = 100
 SWITCH = -1
@@ -46,15 +46,15 @@ CLONE_NEWNET = 0x4000_0000
 
 
 class NoMachines(Exception):
-    """Machines cannot be made here; the text says what is missing."""
+    """Network namespaces cannot be created; the text says what is missing."""
 
 
 def missing() -> str | None:
-    """What it would take to make machines here; None if nothing is missing."""
+    """Why machines cannot be created here; None if they can."""
     if sys.platform != "linux":
         return "network namespaces exist on Linux only"
     if os.geteuid() != 0:
-        return "only root may make network namespaces"
+        return "only root may create network namespaces"
     absent = [tool for tool in TOOLS if shutil.which(tool) is None]
     if absent:
         return f"{' and '.join(absent)} cannot be found (packages iproute2, util-linux)"
@@ -148,7 +148,7 @@ class Machines:
         self._waiting = None
 
     def separate(self, one: int, other: int) -> None:
-        """The two hear nothing of each other any more; everybody else hears both."""
+        """Block both directions between two machines; all others still reach both."""
         self.block(one, other)
         self.block(other, one)
 
@@ -160,9 +160,8 @@ class Machines:
             self.unblock(source, target)
 
     def is_flowing(self) -> bool:
-        """True once every connection that stands has been seen without unacknowledged data since
-        the latest repair. TCP sends again after pauses that double, so a healed network is as good
-        as before only after a while."""
+        """Whether every connection has been seen without unacknowledged data since the latest
+        repair. TCP's retransmission backoff delays recovery after a repair."""
         waiting = set()
         for machine in (EDGE, *self.nodes):
             lines = self._run_on(machine, "ss", "-HtinO", "state", "established").splitlines()
@@ -176,7 +175,7 @@ class Machines:
 
 
 RESENT_TIMEOUT_S = 120.0
-"""After a cut TCP may stay silent for as long as that lasted, and a busy machine makes it long."""
+"""After a cut, TCP may stay silent for as long as the cut lasted."""
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
@@ -195,7 +194,8 @@ def _namespace_of_this_thread() -> int:
 def machines(count: int = 3) -> Iterator[Machines]:
     """Make the edge and `count` machines; the calling thread is on the edge until the end.
 
-    Whatever it starts meanwhile, threads and processes, is there, too. Raises NoMachines."""
+    Threads and processes that it starts meanwhile are on the edge too. Raises NoMachines.
+    """
     problem = missing()
     if problem is not None:
         raise NoMachines(problem)
@@ -224,9 +224,9 @@ class SpreadExchange(SeparateExchange):
         return self.net.line(machine, super().command_line(name))
 
     async def wait_until_whole(self, timeout_s: float = 30.0) -> None:
-        """As for any exchange, and the network is as good as before."""
+        """Also wait until TCP has recovered."""
         await super().wait_until_whole(timeout_s)
-        what = "what a cut has swallowed is sent again"
+        what = "TCP has retransmitted the lost data"
         await wait_for(self.net.is_flowing, what, RESENT_TIMEOUT_S)
 
 

@@ -28,7 +28,7 @@ SETTLE_TIMEOUT_S = 30.0
 
 
 async def settle(ledgers: Sequence[Ledger], timeout_s: float = SETTLE_TIMEOUT_S) -> None:
-    """Wait until every request has been answered; what stays open is for check_sessions to tell."""
+    """Wait until every request is answered; check_sessions reports any that are not."""
     with contextlib.suppress(LocalExchangeError):
         await wait_for(
             lambda: not any(ledger.unanswered for ledger in ledgers), "all is answered", timeout_s
@@ -55,7 +55,7 @@ async def check_running(
 
 
 async def _wait_for_feed(exchange: LocalExchange, capture: FeedCapture) -> int:
-    """Wait until the market-data process and the capture stand at the same message."""
+    """Wait until the market-data process and the capture have reached the same message."""
     http = exchange.config.addresses.marketdata_http
 
     async def level() -> int:
@@ -84,7 +84,7 @@ async def _check_books(
 
 
 def check_stopped(exchange: LocalExchange, ledgers: Sequence[Ledger]) -> dict[str, list[str]]:
-    """What can only be read after the nodes have stopped: their journals."""
+    """Check the journals, which can be read only after the nodes have stopped."""
     config = exchange.config
     folders = [config.data_dir / f"node-{node_id}" for node_id in config.node_ids]
     journals = read_journals(folders)

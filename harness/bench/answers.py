@@ -1,4 +1,4 @@
-"""All that a session was told, read by the real decoders, as answers to numbered requests."""
+"""Decodes a session's recording into answers to numbered requests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from protocols.soupbintcp import SEQUENCED_DATA, Direction, PacketReader
 
 
 class Told(Enum):
-    """What a message says."""
+    """The kind of an answer."""
 
     ACCEPTED = "accepted"
     REPLACED = "replaced"
@@ -26,9 +26,9 @@ class Told(Enum):
 
 
 class Answer(NamedTuple):
-    """`number` is that of the request that is answered; of an execution, of the request that gave
-    the order its name; None when no request of the flow fits. `quantity` and `price` of an
-    execution are its own, of an order the order's; `match_number` is 0 but in executions."""
+    """`number` is the answered request, or for an execution the request that named the order; None
+    if no request matches. `quantity` and `price` are those of the execution or of the order.
+    `match_number` is 0 except in executions."""
 
     told: Told
     number: int | None
@@ -47,8 +47,8 @@ _FIX_TOLD: Final = {
 
 
 def read_answers(session: LoadSession, entry: str) -> Iterator[tuple[int, Answer]]:
-    """(when it came, answer) in the order of coming; entry is "fix" or "ouch". Raises the
-    decoders' errors for bytes that are no messages."""
+    """(arrival time, answer) in order; `entry` is "fix" or "ouch". Raises the decoders' errors for
+    invalid bytes."""
     return _read_ouch(session) if entry == "ouch" else _read_fix(session)
 
 

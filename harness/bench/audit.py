@@ -1,4 +1,5 @@
-"""After a load: every request was answered once, and as it must be; every trade has two sides."""
+"""Checks after a load that every request got exactly one correct answer and every trade two
+sides."""
 
 from __future__ import annotations
 
@@ -22,13 +23,13 @@ _ANSWERED_OFTEN: Final = 255
 
 
 class Audit:
-    """What a load got, and what is wrong with it. Times are of time.perf_counter_ns.
+    """The results and problems of a load. Times are from time.perf_counter_ns.
 
     Memory: 24 bytes per request, and a few dozen per trade of which one side was not read yet.
     """
 
     def __init__(self, begun_ns: int, ended_ns: int) -> None:
-        """Figures are of what was sent, or answered, in [begun_ns, ended_ns)."""
+        """The figures cover requests sent, or answered, in [begun_ns, ended_ns)."""
         self.latencies_ns = array("q")
         """Of the requests that were sent in that time."""
         self.sent_offsets_ns = array("q")
@@ -45,15 +46,16 @@ class Audit:
         self._begun_ns = begun_ns
         self._ended_ns = ended_ns
         self._trades: dict[int, tuple[str, str, int, int] | None] = {}
-        """By match number: side, symbol, quantity and price that one side told; None: both did."""
+        """By match number: side, symbol, quantity and price of the first report; None after
+        both."""
 
     def read(self, sessions: Iterable[LoadSession], entry: str) -> None:
-        """Read what all sessions were told; `entry` is "fix" or "ouch"."""
+        """Read the answers of all sessions; `entry` is "fix" or "ouch"."""
         for session in sessions:
             self._read_session(session, entry)
         for match_number, one_side in self._trades.items():
             if one_side is not None:
-                self._problem(f"match {match_number}: only one side was told: {one_side}")
+                self._problem(f"match {match_number}: only one side was reported: {one_side}")
 
     def _read_session(self, session: LoadSession, entry: str) -> None:
         answers = bytearray(session.sent)
@@ -61,7 +63,7 @@ class Audit:
         for time_ns, answer in read_answers(session, entry):
             number = answer.number
             if number is None or not 0 <= number < session.sent:
-                self._problem(f"{session.name}: {answer} fits no request")
+                self._problem(f"{session.name}: {answer} matches no request")
             elif answer.told is Told.EXECUTED:
                 self._execution(session, answer, number, filled)
             else:
@@ -107,7 +109,7 @@ class Audit:
         other = self._trades[match_number]
         if other is None:
             self.duplicated += 1
-            self._problem(f"match {match_number} was told to more than two sides")
+            self._problem(f"match {match_number} was reported to more than two sides")
         elif other[0] == told[0] or other[1:] != told[1:]:
             self._problem(f"match {match_number}: the sides differ: {other}, {told}")
         self._trades[match_number] = None

@@ -1,4 +1,4 @@
-"""What the machine itself can do, so that figures of two machines can be compared as ratios."""
+"""Measures the machine itself, so that figures of two machines can be compared as ratios."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from statistics import median
 from typing import Final
 
 MESSAGE: Final = b"x" * 180
-"""About what an order and its report have on the wire."""
+"""About the size of an order or its report on the wire."""
 ROUNDS: Final = 400
 _WARM_UP_ROUNDS: Final = 50
 _LOOP: Final = 100_000
@@ -23,11 +23,13 @@ _READS: Final = 100_000
 
 
 def calibrate(folder: Path) -> dict[str, float]:
-    """`loopback_hop_us`: a message of 180 bytes from one process to another over TCP on loopback,
-    half of a round trip, median. `fdatasync_us`: write and fdatasync of as much in a file with
-    reserved space in `folder`, median. `python_loop_ms`: CPU time of a fixed loop of this Python,
-    the best of five. `memory_read_ns`: by how much a read from anywhere in 64 MiB takes longer than
-    from 4 KiB, the best of five: old orders are in no cache. About a second."""
+    """Measure for about a second.
+
+    `loopback_hop_us`: median half round trip of 180 bytes between two processes over loopback TCP.
+    `fdatasync_us`: median write and fdatasync of 180 bytes to a preallocated file in `folder`.
+    `python_loop_ms`: CPU time of a fixed loop, best of five. `memory_read_ns`: extra time of a
+    random read in 64 MiB over one in 4 KiB, best of five; old orders are in no cache.
+    """
     memory = bytes(range(256)) * (_MEMORY_BYTES // 256)
     far_s = min(_reads_s(memory, _MEMORY_BYTES) for _ in range(_LOOPS))
     near_s = min(_reads_s(memory, _CACHED_BYTES) for _ in range(_LOOPS))
@@ -89,7 +91,7 @@ def _syncs_s(folder: Path) -> list[float]:
 
 
 def _loop_s() -> float:
-    """Integers, a dictionary, a list, calls: what this program is made of."""
+    """A typical mix of integer, dictionary, list and call operations."""
     begun_s = time.process_time()
     counts: dict[int, int] = {}
     latest: list[tuple[int, int]] = []
@@ -103,8 +105,8 @@ def _loop_s() -> float:
 
 
 def _reads_s(memory: bytes, size: int) -> float:
-    """Read bytes here and there among the first `size`, a power of two. Where the next one is
-    depends on the one before, so none can be fetched ahead of time."""
+    """Read scattered bytes among the first `size`, a power of two. Each position depends on the
+    previous byte, which defeats prefetching."""
     begun_s = time.process_time()
     place = 0
     for number in range(_READS):

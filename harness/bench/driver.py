@@ -1,7 +1,6 @@
-"""Drives the sessions of a load: a window of unanswered requests each, or a rate whatever comes.
+"""Drives the sessions of a load in a closed loop (a window) or an open loop (a rate).
 
-No event loop: sockets and select(), whose time-out is exact to a microsecond, where that of an
-event loop is a millisecond.
+It uses select(), whose timeout is exact to a microsecond; an event loop's is a millisecond.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ class Schedule:
 
 
 class Driver:
-    """Sends and receives for several sessions, in the thread that calls."""
+    """Sends and receives for several sessions in the calling thread."""
 
     def __init__(self, sessions: Sequence[LoadSession]) -> None:
         self.sessions = sessions
@@ -73,9 +72,11 @@ class Driver:
         session.sent_ns.extend([now_ns] * session.send(count))
 
     def opened(self, per_s: int, until_ns: int) -> None:
-        """Send `per_s` requests a second, whatever is answered, until then. `sent_ns` becomes when
-        they were due, so a request that could not leave in time has waited; it is there once
-        settle() has ended, or this has failed. Raises LoadError."""
+        """Send `per_s` requests a second until `until_ns`, regardless of answers. Raises LoadError.
+
+        `sent_ns` holds the due times, so a request that left late counts as having waited. It is
+        filled when settle() ends or this call fails.
+        """
         schedule = Schedule(per_s, len(self.sessions), time.perf_counter_ns() + TICK_NS)
         self._schedule = schedule
         try:
@@ -102,14 +103,14 @@ class Driver:
             self.lags_ns.append(now_ns - schedule.due_ns(first_unsent))
 
     def _fill_in_due_times(self) -> None:
-        """After the last answer: it takes 0.1 s for a million requests, and answers that come
-        meanwhile would seem to be as late."""
+        """Call it after the last answer: it takes 0.1 s per million requests, which would delay
+        answers."""
         if self._schedule is not None:
             for number, session in enumerate(self.sessions):
                 session.sent_ns = self._schedule.times_ns(number, session.sent)
 
     def settle(self, timeout_s: float) -> bool:
-        """Send nothing more, and wait until everybody has heard all; False when that took too long.
+        """Stop sending and wait until every session has all its messages; False on a timeout.
         Raises LoadError."""
         try:
             return self._hear_all(timeout_s)
@@ -122,7 +123,7 @@ class Driver:
             self._exchange(_LONGEST_WAIT_NS)
             if time.perf_counter_ns() > deadline_ns:
                 return False
-        # Twice: what a session's last request did to the orders of another is told there.
+        # Twice, because one session's last request may cause a report to another session.
         return all(self._ask_all() for _ in range(2))
 
     def _ask_all(self) -> bool:
@@ -136,8 +137,7 @@ class Driver:
         return True
 
     def _exchange(self, wait_ns: int) -> list[tuple[LoadSession, int]]:
-        """Wait for sockets that have or take something, so long at most; returns who got how many
-        answers."""
+        """Wait at most `wait_ns` for sockets; returns the number of new answers of each session."""
         full = [session for session in self.sessions if session.wants_to_write]
         wait_s = max(0, min(wait_ns, _LONGEST_WAIT_NS)) / NS_PER_S
         readable, writable, _ = select.select(self.sessions, full, (), wait_s)

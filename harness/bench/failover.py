@@ -1,4 +1,4 @@
-"""`exchange bench failover`: the leader is broken again and again while clients keep trading."""
+"""`exchange bench failover`: breaks the leader repeatedly while clients keep trading."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ GAP_TIMEOUT_S = 10.0
 
 
 class Fault(Protocol):
-    """What is done to the leader, and undone after each trial."""
+    """A fault of the leader that is repaired after each trial."""
 
     def strike(self, exchange: LocalExchange, node_id: int) -> None:
         """Do it, at once."""
@@ -45,7 +45,7 @@ class Kill:
 
 
 class Stop:
-    """SIGSTOP: the process is there, its connections stand, nothing moves."""
+    """SIGSTOP: the process and its connections exist but are silent."""
 
     def strike(self, exchange: LocalExchange, node_id: int) -> None:
         """Stop it."""
@@ -57,8 +57,8 @@ class Stop:
 
 
 class Partition:
-    """A pulled cable: the node runs, and takes itself for the leader, but no packet gets to it or
-    away from it, be it from its peers or from the gateway."""
+    """A pulled cable: the node runs and considers itself leader, but exchanges no packets with
+    peers or gateways."""
 
     def __init__(self, net: Machines) -> None:
         self._net = net
@@ -79,8 +79,8 @@ FAULTS = ("kill", "stop", "partition")
 def broken_by(
     fault: str, folder: Path, changes: dict[str, str]
 ) -> Iterator[tuple[Fault, LocalExchange]]:
-    """A fault, and an exchange (not started yet) that it can be done to. For a partition the
-    exchange is on machines of its own: raises NoMachines where they cannot be made."""
+    """A fault and an exchange, not yet started, to inject it into. A partition needs network
+    namespaces and raises NoMachines without them."""
     if fault == "partition":
         with machines() as net:
             config = configuration.load(write_spread_folder(folder, net, changes))
@@ -149,6 +149,6 @@ async def _trial(drill: Drill, fault: Fault) -> int:
     gap_ns = await drill.strike(lambda: fault.strike(exchange, leader), GAP_TIMEOUT_S)
     await fault.repair(exchange, leader)
     await exchange.wait_until_whole()
-    # The next fault meets a market at work, too.
+    # The next fault must also hit a busy market.
     await drill.more_reports(REPORTS_BETWEEN_FAULTS, since=reports_before)
     return gap_ns

@@ -1,5 +1,4 @@
-"""`exchange bench fanout`: from the commit of an order to the socket of somebody who listens to the
-feed, on both lines, at a rate."""
+"""`exchange bench fanout`: the time from an order's commit to a feed subscriber's socket."""
 
 from __future__ import annotations
 
@@ -53,11 +52,11 @@ class Fanout(NamedTuple):
     symbols: int
     durability: str
     readers: int = 0
-    """Of the market-data process's pages, meanwhile; see readers.py."""
+    """Concurrent slow readers of the market-data pages; see readers.py."""
 
 
 class Heard(NamedTuple):
-    """What a subscriber heard, one item per datagram. Times are of time.perf_counter_ns."""
+    """The datagrams that a subscriber received. Times are from time.perf_counter_ns."""
 
     lines: bytes
     """Index in LINES."""
@@ -89,7 +88,7 @@ async def run_fanout(fanout: Fanout, say: Callable[[str], None]) -> dict[str, An
 
 
 def _requests(fanout: Fanout) -> int:
-    """Of one client, a few more than are due."""
+    """The requests of one client, slightly more than will be due."""
     return int(fanout.rate * (fanout.seconds + fanout.warm_up_s + 1) / fanout.clients) + 1
 
 
@@ -119,7 +118,7 @@ async def _measure(
         if readers is not None:
             readers.kill()
     if pages.failed:
-        problems.append(f"{pages.failed} times a reader of pages had no answer")
+        problems.append(f"readers of pages got no answer {pages.failed} times")
     audit = Audit(begun_ns, ended_ns)
     await asyncio.to_thread(audit.read, sessions, market.entry)
     figures = delays(heard, commits, begun_ns, ended_ns)
@@ -158,8 +157,8 @@ def _drive(driver: Driver, rate: int, ended_ns: int) -> str:
 
 
 async def _commits(exchange: LocalExchange, until: asyncio.Task[str]) -> dict[int, int]:
-    """Time stamp of each batch (ns since midnight) -> when the leader had it committed
-    (time.perf_counter_ns). The leader keeps the latest ones, so it is asked again and again."""
+    """Timestamp of each batch (ns since midnight) -> its commit time on the leader
+    (time.perf_counter_ns). The leader keeps only the latest, so it is polled."""
     leader = await exchange.leader()
     address, tls = node_addresses(exchange.config)[leader], client_tls(exchange.config)
     found: dict[int, int] = {}
@@ -174,8 +173,7 @@ async def _commits(exchange: LocalExchange, until: asyncio.Task[str]) -> dict[in
 
 
 def delays(heard: Heard, commits: dict[int, int], begun_ns: int, ended_ns: int) -> dict[str, Any]:
-    """The figures: percentiles in us of each line, of what was committed in [begun_ns, ended_ns),
-    by time.perf_counter_ns as the times of `commits` are."""
+    """Percentiles in us for each line, of the batches committed in [begun_ns, ended_ns)."""
     socket_ns = {line: array("q") for line in LINES}
     read_ns = {line: array("q") for line in LINES}
     for number, stamp_ns in enumerate(heard.stamps_ns):
@@ -224,7 +222,7 @@ class Subscriber:
 
 
 def _listen(lines: LineSettings, pipe: Connection) -> None:
-    """The subscriber: wait for a datagram, note when it came."""
+    """The subscriber's process: records the arrival of each datagram."""
     sockets = [
         open_line(line, lines.interface, lines.receive_buffer_bytes)
         for line in (lines.line_a, lines.line_b)
@@ -241,7 +239,7 @@ def _listen(lines: LineSettings, pipe: Connection) -> None:
             if line in readable:
                 data, ancillary, _, _ = line.recvmsg(_DATAGRAM_BYTES, 64)
                 read_ns = time.perf_counter_ns()
-                # The wall clock may be corrected at any time: its difference is good for a moment.
+                # The wall clock may be adjusted at any time, so its offset is taken each time.
                 wall_ns = time.time_ns() - read_ns
                 if len(data) > moldudp64.HEADER_LENGTH:  # no heartbeat
                     numbers.append(number)
@@ -266,4 +264,4 @@ def _kernel_time_ns(ancillary: list[tuple[int, int, bytes]]) -> int:
             half = len(data) // 2
             seconds = int.from_bytes(data[:half], sys.byteorder)
             return seconds * NS_PER_S + int.from_bytes(data[half:], sys.byteorder)
-    raise OSError("the kernel does not say when datagrams came: SO_TIMESTAMPNS")
+    raise OSError("the kernel provides no receive times: SO_TIMESTAMPNS")

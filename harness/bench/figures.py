@@ -1,4 +1,4 @@
-"""Percentiles, and the facts of the machine without which a figure means nothing."""
+"""Percentiles, and a description of the machine."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ NS_PER_US = 1_000
 NS_PER_MS = 1_000_000
 QUANTILES = {"p50": 0.50, "p90": 0.90, "p99": 0.99, "p999": 0.999, "p9999": 0.9999}
 PIECES = 50
-"""Into so many equal ones the time of a measurement is cut for over_time()."""
+"""over_time() cuts a measurement into this many equal intervals."""
 
 
 def percentiles(values_ns: Sequence[int], ns_per_unit: int) -> dict[str, float | None]:
     """p50, p90, p99, p99.9, p99.99 (nearest rank) and max of times in ns, in the unit asked for.
 
-    All None when there is nothing to tell.
+    All values are None if there are no samples.
     """
     ordered = sorted(values_ns)
     if not ordered:
@@ -37,8 +37,8 @@ def percentiles(values_ns: Sequence[int], ns_per_unit: int) -> dict[str, float |
 def over_time(
     offsets_ns: Sequence[int], values_ns: Sequence[int], seconds: float
 ) -> list[dict[str, float | None]]:
-    """A measurement of so many seconds in PIECES: `at_s`, how many values there are a second, and
-    their p50, p99 and max in us. `offsets_ns` are from its begin, one per value."""
+    """For each of PIECES intervals: `at_s`, values per second, and their p50, p99 and max in us.
+    `offsets_ns` has each value's time since the start."""
     pieces: list[array[int]] = [array("q") for _ in range(PIECES)]
     piece_ns = seconds * 1e9 / PIECES
     for offset_ns, value_ns in zip(offsets_ns, values_ns, strict=True):
@@ -56,7 +56,7 @@ def over_time(
 
 
 def host_facts() -> dict[str, Any]:
-    """What the figures were measured on."""
+    """The machine and build of a measurement."""
     model = ""
     for line in Path("/proc/cpuinfo").read_text().splitlines():
         if line.startswith("model name"):

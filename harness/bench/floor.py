@@ -1,12 +1,12 @@
-"""What the machine alone needs for one order: the same messages and syncs, and nothing else.
+"""The machine's floor for one order: the same messages and syncs, and no other work.
 
 An order goes client -> gateway -> leader -> follower and its acknowledgement all the way back: six
 messages over loopback TCP. The floor of one follower has one fdatasync, that of the follower. In a
 group of three the leader sends to two followers and syncs as well, as the exchange does: three
 nodes share the disk, and the first follower's answer counts.
 
-The processes do nothing but that, on the event loop that gateways and nodes have; the client is a
-socket, as the clients of every measurement are.
+The processes use the same event loop as gateways and nodes; the client is a plain socket, as in
+every measurement.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from typing import Any, Final, cast
 
 import uvloop
 
-MESSAGE: Final = b"x" * 180  # about what an order and its report have on the wire
+MESSAGE: Final = b"x" * 180  # about the size of an order or its report
 ROUNDS: Final = 500
 WARM_UP_ROUNDS: Final = 50
 
@@ -44,8 +44,8 @@ class _Onward(asyncio.Protocol):
 
 
 class _Hop(asyncio.Protocol):
-    """Passes each message on, syncs it to its own file if it has one, and answers when the first of
-    those behind it has answered; at once when there are none."""
+    """Forwards each message, syncs it to its file if it has one, and answers after the first answer
+    from the next hops, or at once if there are none."""
 
     def __init__(self, descriptor: int | None) -> None:
         self.onward: list[_Onward] = []
@@ -72,7 +72,7 @@ class _Hop(asyncio.Protocol):
             self.answered(self._answered + 1)
 
     def answered(self, count: int) -> None:
-        """Somebody has `count` messages."""
+        """A next hop has answered `count` messages."""
         if count > self._answered:
             self._answered = count
             assert self._transport is not None
@@ -80,7 +80,7 @@ class _Hop(asyncio.Protocol):
 
 
 def _serve(next_ports: list[int], journal: Path | None, told: Connection) -> None:
-    """A hop, in a process of its own until it is killed; tells its port."""
+    """Run a hop until it is killed; sends its port first."""
     uvloop.run(_relay(next_ports, journal, told))
 
 

@@ -1,11 +1,10 @@
-"""What the clients of a load ask for: a cycle of requests that leaves the books as it found them.
+"""The requests of a load: a cycle that leaves the books as it found them.
 
-Of 100 requests 50 are new orders that rest, 35 cancel one of those, 10 replace one, and 5 are
-orders that cross the market. 15 of the 50 rest one tick beside the middle, where each crossing
-order takes three of them; the others stand deeper and are canceled in the end. A session sends a
-crossing order only after three that it can take, so, whatever the sessions' requests are mixed
-with, near orders suffice, no crossing order reaches a deep one, and every request is answered
-exactly once: what has no answer is lost.
+Of 100 requests, 50 are new resting orders, 35 cancel one, 10 replace one, and 5 cross the market.
+15 of the 50 rest one tick from the middle, and each crossing order takes three of them; the others
+rest deeper and are canceled. A session sends a crossing order only after three that it can take. So
+in any interleaving of sessions no crossing order reaches a deep one, and every request is answered
+exactly once: a request without an answer is lost.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ QUANTITY: Final = 100
 
 MIX: Final = {"new": 0.50, "cancel": 0.35, "replace": 0.10, "cross": 0.05}
 CYCLE: Final = 5_000
-"""Requests after which a session has no order left, and begins again with the same ones."""
+"""After this many requests a session has no open order and repeats them."""
 TAKEN_BY_A_CROSSING_ORDER: Final = 3
 _OPEN_ORDERS: Final = 40
 """Deep orders of a session before it cancels one; all are gone at the end of a cycle."""
@@ -29,7 +28,7 @@ _DEEPEST_TICKS: Final = 20
 
 
 class Kind(Enum):
-    """What a request asks for."""
+    """The kind of a request."""
 
     NEW = "new"
     CANCEL = "cancel"
@@ -88,7 +87,7 @@ class _Maker:
         return self._random.choice(self._symbols), self._random.choice("12")
 
     def make(self) -> list[Step]:
-        """All of them."""
+        """Draw all steps of the cycle."""
         make = {
             "near": self._near_step,
             "deep": self._deep_step,
@@ -150,9 +149,10 @@ class _Maker:
 
 
 class Flow:
-    """The requests of one session, numbered from 0 without end: those of its cycle again and again.
+    """The endless requests of one session, numbered from 0: its cycle, repeated.
 
-    The same seed and symbols make the same flow."""
+    The same seed and symbols make the same flow.
+    """
 
     def __init__(self, seed: str, symbols: Sequence[str]) -> None:
         self.steps = _Maker(seed, symbols).make()
@@ -161,17 +161,16 @@ class Flow:
         }
 
     def step(self, number: int) -> Step:
-        """What request `number` asks for."""
+        """The step of request `number`."""
         return self.steps[number % CYCLE]
 
     def target(self, number: int) -> int:
-        """Number of the request whose name request `number` gives to the order that it means."""
+        """The number of the request that named the order which request `number` refers to."""
         place = number % CYCLE
         return number - place + self.steps[place].target
 
     def cancel_of(self, number: int) -> int | None:
-        """Number of the request that cancels the order named by request `number`; None: nobody
-        does."""
+        """The number of the request that cancels the order named by request `number`, or None."""
         place = number % CYCLE
         canceled_by = self._canceled_by.get(place)
         return None if canceled_by is None else number - place + canceled_by

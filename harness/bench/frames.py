@@ -1,4 +1,4 @@
-"""The bytes of a flow, made before the clock runs, so that a load costs its sender next to nothing.
+"""The encoded requests of a flow, prepared before the measurement so that sending costs little.
 
 Request n of a session is called n + 1 over OUCH (its UserRefNum), COMP-n over FIX (its ClOrdID).
 """
@@ -29,7 +29,7 @@ from protocols.soupbintcp import encode_unsequenced_data
 _SIDES: Final = {"1": "B", "2": "S"}
 _WRITTEN_AT_ONCE: Final = 1_000
 _CL_ORD_ID: Final = "BENCH"
-"""Of every OUCH order: no rule looks at it."""
+"""The same in every OUCH order; no rule uses it."""
 
 
 OUCH_REQUESTS_MAX: Final = (1 << 32) // CYCLE * CYCLE - 1
@@ -46,7 +46,7 @@ class Frames(Protocol):
         """Requests `first`, `first` + 1, ..., `count` of them."""
 
     def close(self) -> None:
-        """Give back what they are kept in."""
+        """Release the storage."""
 
 
 class OuchFrames:
@@ -107,7 +107,8 @@ def _ouch_message(flow: Flow, number: int) -> ouch.InboundMessage:
 class FixFrames:
     """FIX requests with MsgSeqNums from 2 on (1 is the Logon), in a file without a name.
 
-    Every message is another one (number, ClOrdID, checksum), so they are all encoded beforehand."""
+    Each message differs in number, ClOrdID and checksum, so all are encoded in advance.
+    """
 
     def __init__(self, flow: Flow, comp_id: str, count: int, folder: Path) -> None:
         """`folder` has room for about 200 bytes per request. Raises OSError."""
@@ -131,7 +132,7 @@ class FixFrames:
         return os.pread(self._file.fileno(), self._ends[first + count] - start, start)
 
     def close(self) -> None:
-        """Give the space back."""
+        """Release the file."""
         self._file.close()
 
 

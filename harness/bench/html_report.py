@@ -1,7 +1,7 @@
-"""One line of the history as one HTML page with plots: nothing is loaded from anywhere.
+"""One line of the history as a self-contained HTML page with plots.
 
-matplotlib draws the plots as SVG, which goes into the page as it is. It is asked for only here:
-pip install 'replicated-exchange[bench]'.
+matplotlib draws the plots as inline SVG. Only this module needs it: pip install
+'replicated-exchange[bench]'.
 """
 
 from __future__ import annotations
@@ -166,7 +166,7 @@ def _stacked(costs: dict[str, dict[str, float]], label: str) -> str:
     parts = dict.fromkeys(part for cost in costs.values() for part in cost)
     left = [0.0] * len(names)
     for part in parts:
-        # A stage that is the difference of two clocks may be a little below nothing.
+        # A stage that is the difference of two clocks may be slightly negative.
         values = [max(0.0, costs[name].get(part, 0.0)) for name in names]
         axes.barh(names, values, left=left, label=part)
         left = [before + value for before, value in zip(left, values, strict=True)]

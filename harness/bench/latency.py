@@ -1,4 +1,4 @@
-"""`exchange bench latency`: one order in flight, and the machine's own floor for the same way."""
+"""`exchange bench latency`: one order in flight, and the machine's floor for the same path."""
 
 from __future__ import annotations
 
@@ -103,8 +103,8 @@ def _drive(driver: Driver, count: int) -> bool:
 
 
 def _way_us(stages: dict[str, Any], client_mean_ns: float) -> dict[str, float]:
-    """Means of the stages of one order; they add up to what the client sees. The clocks of gateway
-    and leader know no warm-up, so the stages are those of all orders."""
+    """Mean times of an order's stages; they add up to the client's latency. The clocks of gateway
+    and leader include the warm-up."""
     names = ("gateway_in", "wire", *LEADER_STAGES, "gateway_out")
     way = {name: stages[name]["mean_us"] for name in names}
     total = client_mean_ns / NS_PER_US

@@ -1,4 +1,4 @@
-"""The exchange that a load is put on: so many instruments, clients and gateways."""
+"""The configuration of an exchange under load: its instruments, clients and gateways."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ _SENDING_TIME_TOLERANCE_S: Final = 3_600
 
 
 class Market(NamedTuple):
-    """What exchange.toml must say: `changes` and `more` are those of new_local_exchange. `clients`
-    are the names of the sessions; the n-th connects to gateway n modulo `gateways`."""
+    """`changes` and `more` are the arguments of new_local_exchange. `clients` are the session
+    names; the n-th connects to gateway n modulo `gateways`."""
 
     entry: str
     clients: tuple[str, ...]
@@ -39,7 +39,7 @@ class Market(NamedTuple):
         return gateways[client % self.gateways]
 
     def tls(self, exchange: LocalExchange) -> ssl.SSLContext | None:
-        """With what clients connect; None without TLS."""
+        """The TLS context of clients; None without TLS."""
         authority = exchange.config.tls.authority
         return None if authority is None else ssl.create_default_context(cafile=authority)
 

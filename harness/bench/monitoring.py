@@ -1,7 +1,7 @@
 """`exchange bench monitoring`: what requests for /metrics and /status cost the leader's event loop.
 
-The leader adds up the CPU time that it spends for its HTTP pages, and a page shows the sum. Without
-requests it grows by what the leader tells once a second; with requests by their cost, too.
+The leader adds up the CPU time of its HTTP pages and shows the sum in /status. Without requests the
+sum grows only by the leader's update once a second.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from harness.bench.figures import host_facts
 from harness.local import local_exchange
 
 READERS: Final = 20
-"""Of the crowd that asks without a pause."""
+"""Readers that poll without a pause."""
 
 
 class Used(NamedTuple):
-    """What the pages have cost so far: at this time, for so many answers, in CPU time."""
+    """The cost of the pages so far: time of the sample, number of answers, CPU time."""
 
     at_s: float
     answers: int
@@ -34,11 +34,11 @@ class Used(NamedTuple):
 async def run_monitoring(
     requests: int, seconds: float, say: Callable[[str], None]
 ) -> dict[str, Any]:
-    """With nobody, with one reader who pauses between requests, and with many who do not."""
+    """Measure with no reader, with one reader that pauses, and with many that do not."""
     with tempfile.TemporaryDirectory(prefix="exchange-bench-") as folder:
         async with local_exchange(Path(folder)) as exchange:
             leader = exchange.node_http[await exchange.leader()]
-            say(f"nobody asks for {seconds:g} s")
+            say(f"no reader for {seconds:g} s")
             begin = await _used(leader)
             await asyncio.sleep(seconds)
             alone = await _used(leader)
@@ -73,7 +73,7 @@ async def _used(leader: Address) -> Used:
 
 
 async def _read_on(leader: Address, seconds: float) -> int:
-    """Ask for one page after the other; how many came."""
+    """Request pages without a pause; returns their number."""
     end_s, pages = time.monotonic() + seconds, 0
     while time.monotonic() < end_s:
         await get_text(leader, "/metrics", timeout_s=10)

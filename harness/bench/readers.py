@@ -1,4 +1,4 @@
-"""Readers of the market-data process's pages, slow ones and without end: they must not be felt."""
+"""Slow, endless readers of the market-data pages, which must not affect the feed."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ _PIECE_BYTES: Final = 256
 _PAUSE_S: Final = 0.06
 """Between two pieces: 4 KiB a second."""
 _RECEIVE_BUFFER_BYTES: Final = 4_096
-"""The kernel keeps no more for a reader, so that the rest of a long page waits in the process."""
+"""A small kernel buffer makes the rest of a long page wait in the server."""
 _HEAD_BYTES: Final = 1_024
 _READY_TIMEOUT_S: Final = 20.0
 
 
 @dataclass(slots=True)
 class Pages:
-    """What all readers together have had."""
+    """Totals of all readers."""
 
     answered: int = 0
     refused: int = 0  # 503: too many were waiting
@@ -88,7 +88,7 @@ async def _reader(http: Address, symbol: str, pages: Pages) -> None:
 
 
 async def _one_connection(http: Address, request: bytes, pages: Pages) -> None:
-    """Ask for the page again and again. Raises what `_reader` catches when that cannot go on."""
+    """Request the page repeatedly until an error, which `_reader` catches."""
     connection = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     connection.setblocking(False)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _RECEIVE_BUFFER_BYTES)
@@ -117,7 +117,7 @@ async def _one_connection(http: Address, request: bytes, pages: Pages) -> None:
 
 
 def _content_length(head: bytes) -> int:
-    """Raises ValueError when the head of an answer does not say it."""
+    """Raises ValueError if the header has no Content-Length."""
     for line in head.lower().split(b"\r\n"):
         name, _, value = line.partition(b":")
         if name == b"content-length":

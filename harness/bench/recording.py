@@ -1,4 +1,4 @@
-"""What a session received, byte for byte, and when each piece of it came: to be read afterwards."""
+"""Records the bytes that a session receives, with their arrival times."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Final
 from cluster.storage.disk import RealDiskFile
 
 _BUFFER_BYTES: Final = 1 << 20
-"""The disk gets so much at a time, as it comes: what gathers would hold up the exchange's syncs."""
+"""Written back in pieces of this size; a large backlog would delay the exchange's syncs."""
 
 
 class Recording:
@@ -29,7 +29,7 @@ class Recording:
         self._times_ns = array("q")
 
     def add(self, data: bytes) -> None:
-        """Keep what has come just now. Raises OSError for a full disk."""
+        """Record data that has just arrived. Raises OSError for a full disk."""
         self._times_ns.append(time.perf_counter_ns())
         self._sizes.append(len(data))
         self._file.write(data)
@@ -46,5 +46,5 @@ class Recording:
             yield time_ns, self._file.read(size)
 
     def close(self) -> None:
-        """Give the space back."""
+        """Release the file."""
         self._file.close()

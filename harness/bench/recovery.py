@@ -1,5 +1,5 @@
-"""`exchange bench recovery`: how long a node with many open orders takes to come back, and whether
-matching pauses while a snapshot of them is taken."""
+"""`exchange bench recovery`: the restart time of a node with many open orders, and the pause of
+matching during a snapshot."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ ANSWER_TIMEOUT_S: Final = 10.0
 
 
 class Loaded(NamedTuple):
-    """What it takes to load a snapshot. `memory_bytes` is what stays in RAM."""
+    """The cost of loading a snapshot. `memory_bytes` stays in RAM afterwards."""
 
     read_s: float
     restore_s: float
@@ -83,7 +83,7 @@ async def run_recovery(
 
 
 async def _in_new_process(work: Callable[..., Any], *arguments: Any) -> Any:
-    """Memory and garbage of such work must not be those of who measures."""
+    """Keep the memory and garbage of this work out of the measuring process."""
     with ProcessPoolExecutor(max_workers=1, mp_context=get_context("spawn")) as pool:
         return await asyncio.get_running_loop().run_in_executor(pool, work, *arguments)
 
@@ -105,8 +105,8 @@ def measure_load(snapshots: Path) -> Loaded:
 
 
 async def _measure_restart(exchange: LocalExchange, say: Callable[[str], None]) -> dict[str, Any]:
-    """Start node 1 alone: it loads, and replays what it knows to be committed, before it meets
-    anybody."""
+    """Start node 1 alone: it loads the snapshot and replays committed entries before it connects to
+    peers."""
     say("starting a node on it")
     begun_s = time.perf_counter()
     child = await exchange.spawn("node-1")
@@ -163,7 +163,7 @@ class OneByOne:
         await asyncio.wait_for(self._client.start(), START_TIMEOUT_S)
 
     async def close(self) -> None:
-        """Leave."""
+        """Disconnect."""
         await self._client.close()
 
     async def run(self, until: Callable[[], bool]) -> list[int]:
@@ -207,7 +207,7 @@ class OneByOne:
             answer.set_result(None)
 
     def problems(self) -> list[str]:
-        """What is missing or doubled among the answers."""
+        """Missing or duplicate answers."""
         expected = [
             (int(EventKind.ORDER_ACCEPTED if n % 2 else EventKind.ORDER_CANCELED), f"P{n}")
             for n in range(1, self.sent + 1)
@@ -218,8 +218,7 @@ class OneByOne:
 
 
 async def _pauses(exchange: LocalExchange, leader: int) -> dict[str, int]:
-    """How many pauses of the leader's event loop were longer than so many ms, so far. It tells them
-    once a second."""
+    """The leader's event loop pauses so far, by length. It updates them once a second."""
     await asyncio.sleep(CONDITION_S)
     found: dict[str, int] = (await exchange.statuses())[leader]["pauses_longer_than_ms"]
     return {f"over_{limit_ms}_ms": count for limit_ms, count in found.items()}
@@ -228,9 +227,9 @@ async def _pauses(exchange: LocalExchange, leader: int) -> dict[str, int]:
 async def _measure_pause(
     exchange: LocalExchange, seconds: float, say: Callable[[str], None]
 ) -> dict[str, Any]:
-    """Let all nodes trade, and take a snapshot on the leader meanwhile. The pause is the longest
-    time to an answer that a client with one command in flight has seen; `leader_pauses` are those
-    of the leader's event loop alone, however busy the machine makes all others."""
+    """Trade on all nodes and take a snapshot on the leader meanwhile. The pause is the longest
+    latency of a client with one command in flight; `leader_pauses` covers only the leader's event
+    loop."""
     for node_id in exchange.config.node_ids[1:]:
         await exchange.spawn(f"node-{node_id}")
     await exchange.wait_until_whole(START_TIMEOUT_S)

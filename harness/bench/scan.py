@@ -1,6 +1,6 @@
-"""How a client under load looks at what comes in: it counts answers, and reads nothing else.
+"""Scanners that only count answers, so that clients under load stay cheap.
 
-Everything that came is read by the real decoders when the load is over (harness/bench/audit.py).
+The real decoders read all received data after the load (harness/bench/audit.py).
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from protocols.soupbintcp import (
 
 PASSWORD: Final = "password"
 FIX_HEARTBEAT_S: Final = 3_600
-"""The longest there is: a load says nothing of itself."""
+"""The maximum, so that a load needs no heartbeats."""
 
 # New, rejected, canceled, replaced, cancel rejected: no time in force of these loads ends an order
 # by itself, so each of them answers a request.
@@ -35,27 +35,27 @@ _FIX_END: Final = re.compile(rb"\x0110=[0-9]{3}\x01")
 _FIX_QUESTION: Final = "IS-THAT-ALL"
 
 _OUCH_ANSWERS: Final = b"AUJC"
-"""Accepted, Replaced, Rejected, Canceled: nobody but its client cancels an order of these loads."""
+"""Accepted, Replaced, Rejected, Canceled: in these loads only the client cancels its orders."""
 _OUCH_QUESTION_ANSWERED: Final = ord("Q")
 
 
 class Scanner(Protocol):
-    """One connection as far as a load looks at it."""
+    """The protocol state of one connection under load."""
 
     logged_on: bool
     settled: bool
     """True once the latest question was answered."""
     heartbeat: bytes
-    """What a client that has nothing to say sends every second; empty for nothing."""
+    """The heartbeat of an idle client; empty for none."""
 
     def login(self) -> bytes:
-        """What is sent first."""
+        """The first message."""
 
     def question(self, sent: int) -> bytes:
-        """What the gateway answers after everything that it has to say to the `sent` requests."""
+        """A request that the gateway answers after all reports of the `sent` requests."""
 
     def feed(self, data: bytes) -> int:
-        """Take what came; returns how many requests it answers."""
+        """Scan received data; returns how many requests it answers."""
 
 
 class FixScanner:

@@ -1,4 +1,4 @@
-"""One client of a load: a socket, what it has to say, and a record of what it is told."""
+"""One client of a load: its socket, its requests and a recording of its answers."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ from harness.bench.scan import FixScanner, OuchScanner, Scanner
 
 LOGIN_TIMEOUT_S: Final = 10.0
 SERVER_NAME: Final = node_name(1)
-"""Certificates of nodes can serve, and every exchange with TLS has this one."""
+"""Every exchange with TLS has this certificate, and it is valid for a server."""
 _READ_BYTES: Final = 1 << 18
 _UNSENT_BYTES_MAX: Final = 1 << 20
-"""An exchange that does not read makes its clients wait, and not their memory grow."""
+"""Bounds the client's memory when the exchange does not read."""
 
 
 class LoadError(Exception):
-    """A session could not begin, or was ended by the exchange."""
+    """A session could not start, or the exchange ended it."""
 
 
 class LoadSession:
-    """Sends the requests of a flow when it is told to, and keeps every byte that comes.
+    """Sends the requests of a flow on demand and records every received byte.
 
-    `sent_ns[n]` is when request n was sent, or meant to be: whoever drives the session says so.
-    Time is time.perf_counter_ns."""
+    The driver sets `sent_ns[n]`, the time.perf_counter_ns at which request n was sent or due.
+    """
 
     def __init__(
         self, name: str, flow: Flow, frames: Frames, scanner: Scanner, recording: Recording
@@ -70,7 +70,7 @@ class LoadSession:
         return self._socket.fileno()
 
     def close(self) -> None:
-        """Break the connection, and give back what is kept."""
+        """Close the connection and release the files."""
         if self._socket is not None:
             self._socket.close()
         self._frames.close()
@@ -79,12 +79,12 @@ class LoadSession:
     # ---- in ----
 
     def receive(self) -> int:
-        """Take what has come; returns how many requests it answers. Raises LoadError when the
-        exchange has ended the connection."""
+        """Read available data; returns how many requests it answers. Raises LoadError if the
+        exchange has closed the connection."""
         assert self._socket is not None, "connect() comes first"
         try:
             data = self._socket.recv(_READ_BYTES)
-            # Of TLS that is one record; select() does not know of the next ones.
+            # With TLS that is one record; select() does not see further buffered ones.
             while isinstance(self._socket, ssl.SSLSocket) and self._socket.pending():
                 data += self._socket.recv(_READ_BYTES)
         except (BlockingIOError, ssl.SSLWantReadError):
@@ -102,7 +102,7 @@ class LoadSession:
 
     @property
     def left(self) -> int:
-        """Requests that there are still."""
+        """The number of requests not yet sent."""
         return self._frames.count - self.sent
 
     @property
@@ -133,12 +133,12 @@ class LoadSession:
         return self._scanner.settled
 
     def stay_alive(self, now_ns: int, idle_ns: int) -> None:
-        """Say that we are there, after so long without a word."""
+        """Send a heartbeat after `idle_ns` of silence."""
         if now_ns - self._written_ns > idle_ns and self._scanner.heartbeat:
             self._write(self._scanner.heartbeat)
 
     def flush(self) -> None:
-        """The socket takes more."""
+        """Write unsent data when the socket is writable."""
         unsent, self._unsent = self._unsent, b""
         self._write(unsent)
 

@@ -1,8 +1,8 @@
-"""`exchange bench soak`: full load for long without any fault: no election may happen.
+"""`exchange bench soak`: full load for a long time without faults; no election may happen.
 
-Unlike throughput it can go on for hours: requests are made as they are sent, answers are counted
-and sampled, nothing is kept. Every order is canceled again, so that the books stay as they are and
-what grows is what would grow for ever.
+Unlike throughput it can run for hours: requests are encoded as they are sent, and answers are only
+counted and sampled. Every order is canceled, so the books stay constant and any growth is unbounded
+growth.
 """
 
 from __future__ import annotations
@@ -40,14 +40,14 @@ SYMBOLS = ("AAPL", "MSFT", "NVDA", "TSLA")
 OPEN_ORDERS = 100
 """Orders of a session that may be open before it cancels the oldest."""
 REPLACES = 0.2
-"""Part of the messages that are not cancels."""
+"""Share of replaces among the messages that are not cancels."""
 SAMPLE_S = 10.0
 LATENCIES_KEPT = 50_000
 BLOCKS_UNREAD = 20
-"""One block of answers in so many is decoded, and compared with what was asked."""
+"""One in this many blocks of answers is decoded and compared with the requests."""
 ANSWER_TIMEOUT_S = 30.0
 HASH_TIMEOUT_S = 120.0
-"""Of millions of names."""
+"""Long enough for millions of ClOrdIDs."""
 
 
 class Load(NamedTuple):
@@ -60,9 +60,9 @@ class Load(NamedTuple):
 
 
 def requests(comp_id: str, seed: int) -> Iterator[tuple[str, bytes]]:
-    """(ClOrdID, frame) without end: orders around the middle, some of them replaced, each canceled
-    when OPEN_ORDERS newer ones are there. About half have traded by then: that cancel is refused,
-    which is an answer, too."""
+    """Endless (ClOrdID, frame): orders around the middle, some replaced, each canceled after
+    OPEN_ORDERS newer ones. About half have traded by then; the rejected cancel counts as an answer.
+    """
     chooser = random.Random(f"{seed}/{comp_id}")
     encoder = FixEncoder(BEGIN_STRING, comp_id, "EXCH")
     orders: deque[tuple[str, str, str, str]] = deque()  # ClOrdID, symbol, side, price
@@ -180,7 +180,7 @@ async def _soak(
     )
     problems = [problem for session in sessions for problem in session.problems]
     problems += [f"{s.name} lost its connection" for s in sessions if s.lost_connection]
-    problems += [f"{event['process']} ended by itself" for event in exchange.exited]
+    problems += [f"{event['process']} ended unexpectedly" for event in exchange.exited]
     elections = end["term"] - begin["term"]
     if elections:
         problems.append(f"{elections} elections without any fault")
@@ -233,7 +233,7 @@ async def _rates(
 
 
 async def _look(exchange: LocalExchange) -> dict[str, Any]:
-    """What may grow, and whether anybody stood for election."""
+    """Sample the leader, the term, and all sizes that might grow."""
     statuses = await exchange.statuses()
     pids = {p.name: exchange.pid(p.name) for p in exchange.config.processes()}
     return {

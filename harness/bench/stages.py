@@ -1,8 +1,7 @@
-"""Where the time of an order goes, from clocks that run in gateways and leader all the time.
+"""The stages of an order, from clocks that always run in the gateways and the leader.
 
-Every stage is timed once per batch (of a gateway: once per frame), so timing costs nothing that an
-order would notice. A load reads the clocks before it begins and when it is over. The stages between
-two clocks are the difference of what they show.
+Each stage is timed once per batch (in a gateway, per frame), so the cost per order is negligible. A
+load reads the clocks before and after. A stage between two clocks is their difference.
 """
 
 from __future__ import annotations
@@ -24,13 +23,13 @@ _OUT: Final = "exchange_gateway_out_seconds"
 
 
 class Sum(NamedTuple):
-    """What a clock has added up."""
+    """The total of one clock."""
 
     times: float
     total_us: float
 
     def since(self, earlier: Sum) -> Sum:
-        """What came later than `earlier`; all of it when the clock has begun anew."""
+        """The increase since `earlier`; the whole value if the clock has restarted."""
         if self.times < earlier.times:
             return self
         return Sum(self.times - earlier.times, self.total_us - earlier.total_us)
@@ -49,7 +48,7 @@ class Clocks(NamedTuple):
 
 
 async def read_clocks(exchange: LocalExchange, market: Market) -> Clocks:
-    """As they are now. The nodes tell their clocks once a second."""
+    """Read all clocks. The nodes update theirs once a second."""
     await asyncio.sleep(CONDITION_S)
     gateways: dict[str, Sum] = {}
     names = (f"exchange_{market.entry}_answer_seconds", _CLUSTER, _OUT)
@@ -71,11 +70,12 @@ async def read_clocks(exchange: LocalExchange, market: Market) -> Clocks:
 
 async def stages_us(exchange: LocalExchange, market: Market, before: Clocks) -> dict[str, Any]:
     """Microseconds of each stage since the clocks showed `before`, by the leader's and all
-    gateways' clocks; after a change of leaders, since the new one began to lead.
+    gateways' clocks; after a change of leaders, since the election.
 
     `gateway_in` is from the bytes of the oldest message of a batch to the frame that takes it on,
     `wire` the way to the leader and back, `gateway_out` from events to the sockets; `fsync` (write
-    and fdatasync of the leader's journal) is a part of `replicate`."""
+    and fdatasync of the leader's journal) is a part of `replicate`.
+    """
     after = await read_clocks(exchange, market)
     leader = await exchange.leader()
     nothing = Sum(0, 0)

@@ -1,4 +1,4 @@
-"""The exchange itself after a load: are the replicas equal, and was the feed whole?"""
+"""Checks of the exchange after a load: equal replicas and a complete feed."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ async def hashes_equal(exchange: LocalExchange) -> bool:
 
 
 async def feed_facts(exchange: LocalExchange) -> dict[str, Any]:
-    """What the market-data process has received on both multicast lines, once it has the last
-    message of the leader. `problems`: messages that it never got. Raises LocalExchangeError."""
+    """What the market-data process received on both lines, once it has the leader's last message.
+    `problems` lists missing messages. Raises LocalExchangeError."""
     await exchange.wait_until_level()
     leader = await exchange.leader()
     address = node_addresses(exchange.config)[leader]

@@ -75,8 +75,8 @@ async def run_all(extent: Extent, say: Say) -> Facts:
 
 
 async def run_smoke(say: Say) -> Facts:
-    """A short run over either protocol: is anything lost, doubled or unequal? Its figures mean
-    little."""
+    """A short run over each protocol that checks for lost or duplicate answers and unequal states.
+    Its figures are not meaningful."""
     facts = _begin()
     for entry in ("ouch", "fix"):
         await _add(facts, f"{entry} window 100", _throughput(SMOKE, say, entry), say)
@@ -122,8 +122,8 @@ async def _throughput(
 
 
 async def _add(facts: Facts, name: str, measurement: Awaitable[Facts], say: Say) -> None:
-    """Measure, and keep what was found. An exchange that does not even start is a problem of this
-    measurement; the others go on."""
+    """Run a measurement and store its result. If its exchange does not start, that is a problem of
+    this measurement only."""
     say(f"--- {name}")
     begun_s = time.monotonic()
     try:
@@ -136,7 +136,7 @@ async def _add(facts: Facts, name: str, measurement: Awaitable[Facts], say: Say)
 
 
 def problems(facts: Facts) -> list[str]:
-    """What is wrong in any of the measurements."""
+    """The problems of all measurements."""
     found = []
     for name, result in facts["results"].items():
         found += [f"{name}: {problem}" for problem in result.get("problems", [])]
@@ -149,14 +149,14 @@ def problems(facts: Facts) -> list[str]:
 
 
 def append_to_history(path: Path, facts: Facts) -> None:
-    """One line more. Raises OSError."""
+    """Append a line. Raises OSError."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("a") as file:
         file.write(json.dumps(facts, separators=(",", ":")) + "\n")
 
 
 def read_history(path: Path) -> list[Facts]:
-    """All lines, oldest first. Raises OSError, and ValueError for what is no such line."""
+    """All lines, oldest first. Raises OSError, or ValueError for an invalid line."""
     lines: list[Facts] = []
     for number, text in enumerate(path.read_text().splitlines(), 1):
         facts = json.loads(text)
@@ -175,7 +175,7 @@ def figure(facts: Facts, name: str, *keys: str) -> Any:
 
 
 def summary(facts: Facts) -> list[list[str]]:
-    """Rows for people: measurement, figure, and its ratio to the machine's own."""
+    """Table rows: measurement, figure, and its ratio to the machine's calibration."""
     calibration = facts["calibration"]
     rows = [[f"machine: {name}", f"{value:g}", ""] for name, value in calibration.items()]
     loop_us = 1e3 * calibration["python_loop_ms"]

@@ -1,5 +1,5 @@
-"""`exchange bench throughput`: how many requests per second several sessions get answered, or how
-long answers take at a rate."""
+"""`exchange bench throughput`: answered requests per second of several sessions, or their latency
+at a fixed rate."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from harness.local import LocalExchange, local_exchange
 SEED = 1
 ANSWER_TIMEOUT_S = 30.0
 FIX_PER_S_PLANNED = 40_000
-"""What is made for FIX sessions in a closed loop: more than any of them has got answered so far."""
+"""FIX requests prepared per second of a closed loop; well above the measured throughput."""
 
 
 class Load(NamedTuple):
@@ -49,7 +49,7 @@ class Load(NamedTuple):
 
 
 class _Clock(NamedTuple):
-    """What of the load is measured, by time.perf_counter_ns."""
+    """The measured interval, in time.perf_counter_ns."""
 
     begun_ns: int
     ended_ns: int
@@ -150,8 +150,8 @@ def _drive(driver: Driver, load: Load, clock: _Clock) -> bool:
 async def _watch(
     exchange: LocalExchange, load: Load, clock: _Clock
 ) -> tuple[dict[str, float], dict[str, float], int | None]:
-    """CPU seconds of all processes at the begin and at the end of the measurement, and when the
-    leader was killed."""
+    """CPU seconds of all processes at the start and end of the measurement, and when the leader was
+    killed."""
     leader = await exchange.leader()
     await _sleep_until(clock.begun_ns)
     before = _cpu_seconds(exchange)
@@ -160,7 +160,7 @@ async def _watch(
         await _sleep_until((clock.begun_ns + clock.ended_ns) // 2)
         exchange.signal(f"node-{leader}", signal.SIGKILL)
         killed_ns = time.perf_counter_ns()
-        before[f"node-{leader}"] = 0.0  # its successor begins at nothing
+        before[f"node-{leader}"] = 0.0  # the restarted process starts at zero
         await exchange.gone(f"node-{leader}")
         await exchange.restart(f"node-{leader}")
     await _sleep_until(clock.ended_ns)

@@ -1,4 +1,4 @@
-"""A FIX 4.4 client as a real engine is one: used by the demo, the bench and the tests.
+"""A complete FIX 4.4 client for the demo, the benchmarks and the tests.
 
 The session of the gateway, from the other end: it numbers and keeps what it sent, answers
 ResendRequest(2), asks for what it missed, and after a lost connection comes back with the numbers
@@ -33,7 +33,7 @@ from protocols.fix import MAX_MESSAGE_BYTES, FixMessage, encode_body, format_utc
 BEGIN_STRING = "FIX.4.4"
 RECONNECT_DELAY_S = 0.05
 TURNS_PER_HEARTBEAT = 20
-"""How often the session looks at the time."""
+"""Timer checks per heartbeat interval."""
 
 MessageCallback = Callable[[FixMessage, int], None]
 """(message, receive time from time.perf_counter_ns)."""
@@ -44,7 +44,7 @@ class FixClientError(Exception):
 
 
 class SentMessages:
-    """What a client has sent, in memory."""
+    """The sent messages of a client, in memory."""
 
     def __init__(self) -> None:
         self.next_out = 1
@@ -62,8 +62,8 @@ class SentMessages:
         return iter(self._messages[first_seq - 1 : last_seq])
 
     def restart(self, next_out: int = 1) -> None:
-        """Go on with this number. What had those before it is not known: a gap fill stands for
-        it."""
+        """Continue with this number. Earlier messages are unknown, so a resend fills that
+        gap."""
         self._messages = [StoredMessage(seq, True, b"") for seq in range(1, next_out)]
         self.next_out = next_out
 
@@ -72,7 +72,7 @@ class FixClient:
     """One session with the acceptor `target_comp_id` at `address`.
 
     `on_message` gets every application message and every Reject(3), in order and once.
-    `disconnects`, `traffic` and the numbers are there to be read.
+    `disconnects`, `traffic` and the numbers are public.
     """
 
     max_message_bytes = MAX_MESSAGE_BYTES
@@ -172,7 +172,7 @@ class FixClient:
         return seq
 
     def drop_connection(self) -> None:
-        """Break the connection without a Logout; the client comes back by itself."""
+        """Break the connection without a Logout; the client reconnects."""
         if self._connection is not None:
             self._connection.abort()
 
@@ -227,7 +227,7 @@ class FixClient:
             raise failure
 
     def call_soon(self, callback: Callable[[], None]) -> None:
-        """Go on in the next turn of the loop."""
+        """Run a callback in the next turn of the loop."""
         asyncio.get_running_loop().call_soon(callback)
 
     def connection_opened(self, connection: Connection) -> None:

@@ -1,4 +1,4 @@
-"""What one FIX client sent and what it was told: the basis of every reconciliation."""
+"""The requests and reports of one FIX client, which every reconciliation is based on."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from protocols.fix import FixMessage
 
 NEWS: Final = "B"
 NOT_AVAILABLE: Final = "4"
-"""BusinessRejectReason(380): the exchange was away, and nothing was entered."""
+"""BusinessRejectReason(380): the exchange was unavailable and the request was not entered."""
 
 
 class Request(NamedTuple):
@@ -112,9 +112,9 @@ def answered_request(report: Report) -> str | None:
 
 
 class Ledger:
-    """Sends through a FixClient and writes down both directions.
+    """Sends through a FixClient and records both directions.
 
-    `on_report`, when given, is called with every report after it was written down.
+    `on_report` is called with every report after it is recorded.
     """
 
     def __init__(self, comp_id: str, on_report: Callable[[Report], None] | None = None) -> None:
@@ -131,8 +131,8 @@ class Ledger:
         self._client = client
 
     def receive(self, message: FixMessage, received_ns: int) -> None:
-        """The `on_message` of the FixClient. News answers nothing, and what was refused while the
-        exchange was away is as if it had never been sent: whoever hears of it again finds that."""
+        """The `on_message` of the FixClient. News is ignored. A request that was rejected during an
+        outage is forgotten, so any later report of it is a problem."""
         if message.get(380) == NOT_AVAILABLE:
             self.refused_while_away += 1
             cl_ord_id = message.get(379) or ""
@@ -142,7 +142,7 @@ class Ledger:
             self.record(read_report(message, received_ns))
 
     def record(self, report: Report) -> None:
-        """Write down what came."""
+        """Record a report."""
         self.reports.append(report)
         answered = answered_request(report)
         if answered is not None:
@@ -237,8 +237,9 @@ class Ledger:
 
 
 def first_answer_after(ledgers: Iterable[Ledger], fault_ns: int) -> int | None:
-    """When anybody first got an answer to a request that was sent after `fault_ns`; None: not yet.
+    """The time of the first answer to any request sent after `fault_ns`; None if there is none yet.
 
-    What was on its way when the fault struck does not count: it may have been decided before."""
+    Earlier requests do not count, because they may have been decided before the fault.
+    """
     times = (ledger.first_answer_after(fault_ns) for ledger in ledgers)
     return min((answered_ns for answered_ns in times if answered_ns is not None), default=None)

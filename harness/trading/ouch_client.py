@@ -1,8 +1,8 @@
 """An OUCH client: SoupBinTCP login, heartbeats, replay. For the demo, the bench and tests.
 
-It moves to the next address when a connection ends, asks for what it has not read, and sends again
-what it has not seen answered: UserRefNum makes that safe. When a trading day is over it begins the
-next one with message 1, and sends nothing of the day before again.
+When a connection ends it moves to the next address, requests the messages that it missed and
+resends unanswered requests, which UserRefNum makes safe. A new trading day starts with message 1
+and resends nothing.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _PAUSE_S = 0.02
 
 
 class LoginRejected(Exception):
-    """The gateway refuses: the reason, and what it said."""
+    """The gateway rejected the login; the text has its reason."""
 
 
 class OuchClient:
@@ -64,7 +64,7 @@ class OuchClient:
         self.days_ended = 0
         self._asks_for_any = False
         self.last_debug = ""
-        """What the gateway said last in words."""
+        """The gateway's latest Debug packet."""
         self._addresses = list(addresses)
         self._at = 0
         self._password = password
@@ -190,7 +190,7 @@ class OuchClient:
                 self._sent_s = now_s
 
     def _begin_day(self) -> None:
-        """All there was is read, or gone."""
+        """Start a new session; the previous one is read completely or no longer available."""
         self.session, self.next_number = "", 1
         self._unanswered.clear()
         self.days_ended += 1
@@ -204,11 +204,12 @@ class OuchClient:
             accepted = soupbintcp.decode_login_accepted(payload)
             if self.session not in ("", accepted.session):
                 self._begin_day()
-                raise SoupBinTCPError(f"another day has begun: {accepted.session}")
+                raise SoupBinTCPError(f"a new day has started: {accepted.session}")
             self.session = accepted.session
             if self.next_number not in (0, accepted.sequence_number):
                 raise SoupBinTCPError(
-                    f"message {self.next_number} was asked for, {accepted.sequence_number} comes"
+                    f"requested message {self.next_number}, but the gateway starts at "
+                    f"{accepted.sequence_number}"
                 )
             self.next_number = accepted.sequence_number
             self.logins += 1
@@ -220,7 +221,7 @@ class OuchClient:
             if reason is soupbintcp.LoginRejectReason.NOT_AUTHORIZED:
                 raise LoginRejected(f"{self.username}: reason {reason}; {self.last_debug}")
             self.rejections += 1
-            self._asks_for_any = not self._asks_for_any  # ours may be of long ago
+            self._asks_for_any = not self._asks_for_any  # the own session may have expired
             raise SoupBinTCPError("the session is not available here at the moment")
         elif kind == END_OF_SESSION:
             self._begin_day()

@@ -1,8 +1,9 @@
-"""What one OUCH client sent and what it was told, in the words of the FIX one.
+"""The requests and reports of one OUCH client, in FIX terms, so that all reconciliations serve
+both.
 
-So all reconciliations serve both. OUCH answers a new order always, a cancel or replace of an order
-that is dead by then never: of those only what was answered counts as a request. Names are
-UserRefNums. An ExecID is the number of the message in its session.
+OUCH always answers a new order, but never a cancel or replace of a dead order, so these count as
+requests only if they are answered. Names are UserRefNums. An ExecID is the message's number in its
+session.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ _BARRIER: Final = "query"
 
 
 class _Order:
-    """What the messages have told of an order. `quantity` is its total, with executed shares."""
+    """The known state of an order. `quantity` is its total, including executed shares."""
 
     __slots__ = ("cum_qty", "order_id", "quantity", "side", "symbol")
 
@@ -131,7 +132,7 @@ def _rejected(number: int, message: ouch.Rejected, received_ns: int) -> Report:
 
 
 class OuchLedger(Ledger):
-    """Sends through an OuchClient and writes down both directions."""
+    """Sends through an OuchClient and records both directions."""
 
     def __init__(self, username: str, on_report: Callable[[Report], None] | None = None) -> None:
         super().__init__(username, on_report)
@@ -211,7 +212,7 @@ class OuchLedger(Ledger):
         self._send_ouch(message)
 
     def ask_for_the_end(self) -> None:
-        """Something that is answered once everything before it was worked off."""
+        """Send a query that is answered after all earlier requests."""
         self.unanswered[_BARRIER] = self._request("Q", _BARRIER, "", "", "", 0, None)
         self._send_ouch(ouch.AccountQuery(), until=_BARRIER)
 

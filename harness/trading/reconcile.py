@@ -1,8 +1,7 @@
-"""Reconciliation: what clients sent, what they were told, the feed and the journals must agree.
+"""Reconciliation: the clients' requests and reports, the feed and the journals must agree.
 
-Each check returns a list of sentences, one per contradiction; an empty list means agreement. They
-know nothing of who made the trades, so the demo, the bench, the chaos tests and the container tests
-use the same ones.
+Each check returns one sentence per contradiction. The demo, the benchmarks, the chaos tests and the
+container tests share them.
 """
 
 from __future__ import annotations
@@ -86,7 +85,7 @@ def fills(ledgers: Iterable[Ledger]) -> dict[int, list[Report]]:
 def check_trades(ledgers: Sequence[Ledger]) -> list[str]:
     """Every match number has a buyer and a seller with equal symbol, price and quantity.
 
-    All who traded must be among `ledgers`.
+    `ledgers` must include every session that traded.
     """
     problems = []
     for match_number, sides in fills(ledgers).items():
@@ -142,12 +141,12 @@ def check_log(ledgers: Sequence[Ledger], accepted: Counter[tuple[str, str]]) -> 
     ours = {ledger.comp_id for ledger in ledgers}
     for session, cl_ord_id in sorted(accepted.keys() - told):
         if session in ours:
-            problems.append(f"{session}: {cl_ord_id} is live in the log, but nobody was told")
+            problems.append(f"{session}: {cl_ord_id} is live in the log, but was never reported")
     return problems
 
 
 def lost_and_duplicated(ledgers: Sequence[Ledger]) -> tuple[int, int]:
-    """Requests without an answer, and answers or ExecIDs too many."""
+    """The number of unanswered requests, and of duplicate answers or ExecIDs."""
     lost = duplicated = 0
     exec_ids: Counter[str] = Counter()
     for ledger in ledgers:

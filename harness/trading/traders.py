@@ -21,7 +21,7 @@ WORKING = frozenset("01")
 
 
 class Client(Protocol):
-    """A session that is kept up."""
+    """A session that reconnects by itself."""
 
     async def start(self) -> None:
         """Log on."""
@@ -31,7 +31,7 @@ class Client(Protocol):
 
 
 class Trader:
-    """One FIX client of the exchange with a mind of its own (a seeded random one).
+    """One FIX client that sends seeded random requests.
 
     Of its messages about 60 % are new limit orders on both sides of a slowly moving middle, 10 %
     immediate-or-cancel or market orders, 15 % cancels and 15 % replaces of its open orders.
@@ -71,12 +71,12 @@ class Trader:
         self.client = client
 
     async def start(self) -> None:
-        """Log on and begin to trade."""
+        """Log on and start trading."""
         await self.client.start()
         self._task = asyncio.create_task(self._trade(), name=f"trader-{self.comp_id}")
 
     async def stop_trading(self) -> None:
-        """Send nothing more; the session stays. Raises what went wrong while trading."""
+        """Stop sending but stay logged on. Raises any error of the trading task."""
         if self._task is not None:
             self._task.cancel()
             result = (await asyncio.gather(self._task, return_exceptions=True))[0]
@@ -85,7 +85,7 @@ class Trader:
                 raise result
 
     def cancel_all(self) -> None:
-        """Cancel what it has in the books; trading must have stopped."""
+        """Cancel all open orders; trading must have stopped."""
         for cl_ord_id, order in self._open.items():
             self.ledger.cancel(self._next_name(), cl_ord_id, order.symbol, order.side)
         self._open.clear()
@@ -193,7 +193,7 @@ class OuchTrader(Trader):
         return str(self._count)
 
     async def stop_trading(self) -> None:
-        """Send nothing more but a question that is answered last."""
+        """Stop sending, except for a final query that is answered last."""
         was_trading = self._task is not None
         await super().stop_trading()
         if was_trading:

@@ -1,4 +1,4 @@
-"""bench: measurements of an exchange that is started for them. Their modules load when they run."""
+"""bench: measurements, each on its own exchange. Their modules are imported when they run."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ durability_option = click.option(
     default=str(Durability.MAJORITY_DISK),
     show_default=True,
 )
-tls_option = click.option("--tls", is_flag=True, help="Nodes, gateways and clients speak TLS.")
+tls_option = click.option("--tls", is_flag=True, help="Nodes, gateways and clients use TLS.")
 entry_option = click.option(
     "--entry", type=click.Choice(["fix", "ouch"]), default="fix", show_default=True
 )
@@ -29,7 +29,7 @@ window_option = click.option(
     type=click.IntRange(1, 5_000),
     default=100,
     show_default=True,
-    help="Requests that each client has unanswered.",
+    help="Unanswered requests per client.",
 )
 
 
@@ -38,7 +38,7 @@ def register(cli: click.Group) -> None:
 
     @cli.group(epilog="Example: exchange bench throughput --json")
     def bench() -> None:
-        """Measure an exchange that is started for it."""
+        """Start an exchange and measure it."""
 
     _register_engine(bench)
     _register_throughput(bench)
@@ -89,12 +89,12 @@ def _register_throughput(bench: click.Group) -> None:
     @click.option(
         "--rate",
         type=click.IntRange(1, 1_000_000),
-        help="Requests per second of all clients together, whatever is answered: an open loop.",
+        help="Requests per second of all clients together, regardless of answers: an open loop.",
     )
     @click.option("--seconds", type=click.FloatRange(0.1, 3_600), default=8.0, show_default=True)
     @click.option("--warm-up", type=click.FloatRange(0, 60), default=2.0, show_default=True)
     @click.option("--gateways", type=click.IntRange(1, 4), default=1, show_default=True)
-    @click.option("--kill-leader", is_flag=True, help="SIGKILL to the leader in the middle of it.")
+    @click.option("--kill-leader", is_flag=True, help="Send SIGKILL to the leader halfway through.")
     @entry_option
     @durability_option
     @tls_option
@@ -113,7 +113,7 @@ def _register_throughput(bench: click.Group) -> None:
         tls: bool,
         as_json: bool,
     ) -> int:
-        """Requests answered per second, or how fast at a rate.
+        """Requests answered per second, or latency at a rate.
 
         Each session keeps a window of unanswered requests full, unless there is a --rate: then
         requests go out when they are due, and times count from there.
@@ -201,9 +201,9 @@ def _register_faults(bench: click.Group) -> None:
     def failover(trials: int, fault: str, durability: str, as_json: bool) -> int:
         """From the leader's failure to the next acknowledged order.
 
-        kill is SIGKILL; stop is SIGSTOP: the process is there but silent; partition
-        pulls its cable: it runs, but no packet gets to it or away from it. For that
-        each node gets a network namespace of its own, which takes root and iproute2.
+        kill is SIGKILL; stop is SIGSTOP, which leaves the process silent; partition drops all its
+        packets. For a partition each node gets its own network namespace, which requires root and
+        iproute2.
         """
         from harness.bench.failover import run_failover
 
@@ -224,14 +224,14 @@ def _register_faults(bench: click.Group) -> None:
         type=click.FloatRange(0.1, 600),
         default=5.0,
         show_default=True,
-        help="Of trading without a snapshot, to compare with.",
+        help="Seconds of trading without a snapshot, for comparison.",
     )
     @durability_option
     @json_option
     def recovery(
         orders: int, commands: int, per_entry: int, seconds: float, durability: str, as_json: bool
     ) -> int:
-        """How a node comes back with many open orders.
+        """Restart time of a node with many open orders.
 
         Loads a snapshot of --orders open orders, replays --commands of the journal after
         it, and watches whether matching pauses while the next snapshot is taken.
@@ -248,10 +248,10 @@ def _register_monitoring(bench: click.Group) -> None:
     @click.option("--seconds", type=click.FloatRange(0.1, 3_600), default=8.0, show_default=True)
     @json_option
     def monitoring(requests: int, seconds: float, as_json: bool) -> int:
-        """What HTTP costs the leader's event loop.
+        """The cost of HTTP requests for the leader.
 
-        CPU time for one request of /metrics or /status, and per second when nobody
-        asks and when 20 readers do without a pause.
+        CPU time for one request of /metrics or /status, and per second with no reader and with 20
+        readers that never pause.
         """
         from harness.bench.monitoring import run_monitoring
 
@@ -336,9 +336,9 @@ def _register_soak(bench: click.Group) -> None:
     ) -> int:
         """Full load without any fault: no election may happen.
 
-        Tells the memory of each process and the size of its files at the begin and at
-        the end; each order is canceled again, so the books do not grow.
-        Exit 1 after an election, or when anything was lost, doubled or unequal.
+        Reports the memory and file sizes of each process at the start and the end. Each order is
+        canceled, so the books do not grow. Exit 1 after an election, or if anything was lost,
+        duplicated or unequal.
         """
         from harness.bench.soak import Load, run_soak
 
@@ -348,7 +348,7 @@ def _register_soak(bench: click.Group) -> None:
 
 def _register_suite(bench: click.Group) -> None:
     @verb(bench, "all", "exchange bench all --history bench/history.jsonl --json")
-    @click.option("--smoke", is_flag=True, help="Only a second over each protocol.")
+    @click.option("--smoke", is_flag=True, help="Run only one second over each protocol.")
     @click.option("--seconds", type=click.FloatRange(0.1, 3_600), default=8.0, show_default=True)
     @click.option("--warm-up", type=click.FloatRange(0, 60), default=2.0, show_default=True)
     @click.option("--orders", type=click.IntRange(10, 100_000), default=2_000, show_default=True)
@@ -356,7 +356,7 @@ def _register_suite(bench: click.Group) -> None:
     @click.option(
         "--history",
         type=click.Path(path_type=Path, dir_okay=False),
-        help="A file of JSON lines that this run becomes the last one of.",
+        help="Append this run to a file of JSON lines.",
     )
     @durability_option
     @json_option
@@ -372,9 +372,8 @@ def _register_suite(bench: click.Group) -> None:
     ) -> int:
         """Every measurement once, and a line of history.
 
-        Throughput at several windows and rates and across a kill of the leader, latency,
-        fanout, failover; the machine's own speed beside them. Exit 1 when anything was
-        lost, doubled or unequal.
+        Throughput at several windows and rates and across a kill of the leader, latency, fanout,
+        failover, and the machine's own speed. Exit 1 if anything was lost, duplicated or unequal.
         """
         from harness.bench import suite
 
@@ -426,11 +425,13 @@ def _run(run: Coroutine[Any, Any, dict[str, Any]], title: str) -> dict[str, Any]
     except LocalExchangeError as error:
         raise ExitWith(EXIT_PROBLEM, f"bench {title}: {error}") from error
     except NoMachines as error:
-        raise ExitWith(EXIT_USAGE, f"bench {title}: no machines to part: {error}") from error
+        raise ExitWith(
+            EXIT_USAGE, f"bench {title}: cannot partition the network: {error}"
+        ) from error
 
 
 def _finish(run: Coroutine[Any, Any, dict[str, Any]], title: str, as_json: bool) -> int:
-    """Run a measurement and print it; exit code 1 when something was lost, doubled or unequal."""
+    """Run a measurement and print it; exit code 1 if anything was lost, duplicated or unequal."""
     facts = _run(run, title)
     _print(facts, title, as_json)
     sound = not facts["problems"] and facts["lost"] == facts["duplicated"] == 0

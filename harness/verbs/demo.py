@@ -27,8 +27,8 @@ def register(cli: click.Group) -> None:
     def demo(folder: Path | None, seed: int | None, keep: bool, as_json: bool) -> int:
         """Trade on a new exchange, kill its leader, reconcile.
 
-        It listens on free ports, in a folder of its own, and takes about 20 s.
-        Exit 0 when no acknowledged order was lost or doubled and all nodes agree, else 1.
+        It uses free ports and its own folder, and takes about 20 s. Exit 0 if no acknowledged order
+        was lost or duplicated and all nodes agree, else 1.
         """
         from harness.demo import SEED, print_summary, run_demo
         from harness.local import LocalExchangeError

@@ -16,15 +16,21 @@ def register(cli: click.Group) -> None:
 
     @verb(cli, "simulate", "exchange simulate --seed 1 --seeds 200")
     @click.option("--seed", type=click.IntRange(0), default=1, help="First seed.  [default: 1]")
-    @click.option("--seeds", type=click.IntRange(1), default=100, help="How many.  [default: 100]")
     @click.option(
-        "--jobs", type=click.IntRange(1), default=os.cpu_count() or 1, help="Processes at a time."
+        "--seeds", type=click.IntRange(1), default=100, help=("Number of seeds.  [default: 100]")
     )
-    @click.option("--mutations", is_flag=True, help="Take each safety rule out: is it noticed?")
+    @click.option(
+        "--jobs", type=click.IntRange(1), default=os.cpu_count() or 1, help="Parallel processes."
+    )
+    @click.option(
+        "--mutations",
+        is_flag=True,
+        help=("Remove each safety rule and check that this is detected."),
+    )
     @click.option(
         "--seconds",
         type=click.FloatRange(1),
-        help="With --mutations: at most so long for one rule.",
+        help="With --mutations: time limit for each rule.",
     )
     @json_option
     def simulate(
@@ -74,6 +80,6 @@ def _show_mutations(rows: list[dict[str, Any]], as_json: bool) -> int:
         for row, cells in zip(rows, table, strict=True):
             if row["noticed at seed"] is None and row["unneeded"]:
                 cells[-1] = f"unneeded: {row['unneeded']}"
-        print_table("rules taken out", columns, table)
+        print_table("rules removed", columns, table)
     missed = [row for row in rows if row["noticed at seed"] is None and not row["unneeded"]]
     return EXIT_PROBLEM if missed else EXIT_OK

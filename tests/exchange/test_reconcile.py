@@ -143,4 +143,4 @@ def test_an_acknowledged_order_must_be_in_the_log_exactly_once() -> None:
     untold = Counter({("A", "a1"): 1, ("B", "b1"): 1, ("B", "b7"): 1})
     assert check_log(ledgers, twice) == ["A: a1 was acknowledged; it is in the log 2 x"]
     assert check_log(ledgers, missing) == ["B: b1 was acknowledged; it is in the log 0 x"]
-    assert check_log(ledgers, untold) == ["B: b7 is live in the log, but nobody was told"]
+    assert check_log(ledgers, untold) == ["B: b7 is live in the log, but was never reported"]
