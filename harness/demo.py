@@ -12,8 +12,6 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
-from cluster.admin import state_hash
-from exchange.config.settings import client_tls, node_addresses
 from exchange.output import print_table, program
 from harness.capture import FeedCapture, capture_of
 from harness.local import WITH_WEB, LocalExchange, new_local_exchange, wait_for
@@ -126,8 +124,7 @@ class Demo:
         self.facts["feed_messages"] = len(self.capture.messages)
         others = [e["process"] for e in self.exchange.exited if e["process"] != f"node-{killed}"]
         self.problems["processes"] = [f"{name} ended unexpectedly" for name in others]
-        config = self.exchange.config
-        hashes = await state_hash(node_addresses(config), tls=client_tls(config))
+        hashes = await self.exchange.state_hashes()
         self.facts["hashes"] = {f"node-{node}": mark for node, mark in hashes.items()}
 
     async def go_on(self, stack: AsyncExitStack) -> None:

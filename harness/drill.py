@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable
-from types import TracebackType
 
 from harness.capture import FeedCapture, capture_of
 from harness.local import LocalExchange, wait_for
@@ -76,12 +75,7 @@ class Drill:
             await trader.start()
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         """Log out."""
         if self.capture is not None:
             await self.capture.close()
@@ -131,11 +125,6 @@ class Drill:
         self.gaps_ns.append(answered_ns - fault_ns)
         return answered_ns - fault_ns
 
-    async def term(self) -> int:
-        """The highest term of all nodes that answer."""
-        statuses = await self.exchange.statuses()
-        return max((int(status["term"]) for status in statuses.values()), default=0)
-
     async def reconcile(self) -> None:
         """Stop trading and compare everything that can be compared while the exchange runs."""
         for trader in self.traders:
@@ -163,9 +152,9 @@ async def run_drill(drill: Drill, story: Story) -> None:
         await drill.exchange.start()
         async with drill:
             await drill.more_reports(REPORTS_BEFORE)
-            first_term = await drill.term()
+            first_term = await drill.exchange.term()
             await story(drill)
-            drill.elections = await drill.term() - first_term
+            drill.elections = await drill.exchange.term() - first_term
             await drill.reconcile()
     finally:
         await drill.exchange.stop()

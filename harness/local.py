@@ -18,12 +18,13 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from cluster.admin import state_hash
 from cluster.build import run_module
 from cluster.settings import Address
 from exchange.config import file as configuration
 from exchange.config.file import Config
 from exchange.config.sections import Addresses
-from exchange.config.settings import has_https
+from exchange.config.settings import client_tls, has_https, node_addresses
 from exchange.http_client import is_ready, leader_of, node_statuses
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import (
@@ -268,6 +269,17 @@ class LocalExchange:
 
         found: int = await wait_for(find, "a node leads", timeout_s)
         return found
+
+    async def term(self) -> int:
+        """The highest term of all nodes that answer."""
+        statuses = await self.statuses()
+        return max((int(status["term"]) for status in statuses.values()), default=0)
+
+    async def state_hashes(self, timeout_s: float = 5.0) -> dict[int, tuple[int, str] | None]:
+        """(event_seq, state hash) of each node, once all are level; None for a silent one."""
+        await self.wait_until_level()
+        addresses, tls = node_addresses(self.config), client_tls(self.config)
+        return await state_hash(addresses, timeout_s=timeout_s, tls=tls)
 
     async def wait_until_level(self, timeout_s: float = 30.0) -> dict[int, dict[str, Any]]:
         """Return the statuses once every node has applied all that any node has in its log.

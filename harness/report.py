@@ -7,8 +7,6 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
-from cluster.admin import state_hash
-from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import get_json
 from exchange.journals import read_journals
 from harness.capture import FeedCapture, levels
@@ -40,8 +38,7 @@ async def check_running(
 ) -> dict[str, list[str]]:
     """Everything that can be checked while the exchange is still up and nobody trades."""
     problems = {"sessions": check_sessions(ledgers), "trades": check_trades(ledgers)}
-    await exchange.wait_until_level()
-    hashes = await state_hash(node_addresses(exchange.config), tls=client_tls(exchange.config))
+    hashes = await exchange.state_hashes()
     differ = len(set(hashes.values())) != 1 or None in hashes.values()
     problems["state hash"] = [f"nodes differ: {hashes}"] if differ else []
     if capture is not None:

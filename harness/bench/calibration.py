@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import multiprocessing
 import os
 import socket
 import time
@@ -11,10 +10,10 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-MESSAGE: Final = b"x" * 180
-"""About the size of an order or its report on the wire."""
+from harness.bench.child import child
+from harness.bench.floor import MESSAGE, round_trips_ns
+
 ROUNDS: Final = 400
-_WARM_UP_ROUNDS: Final = 50
 _LOOP: Final = 100_000
 _LOOPS: Final = 5
 _CACHED_BYTES: Final = 1 << 12
@@ -33,8 +32,10 @@ def calibrate(folder: Path) -> dict[str, float]:
     memory = bytes(range(256)) * (_MEMORY_BYTES // 256)
     far_s = min(_reads_s(memory, _MEMORY_BYTES) for _ in range(_LOOPS))
     near_s = min(_reads_s(memory, _CACHED_BYTES) for _ in range(_LOOPS))
+    with child(_echo) as echo:
+        round_trip_ns = median(round_trips_ns(echo.greeting, ROUNDS))
     return {
-        "loopback_hop_us": round(median(_round_trips_s()) / 2 * 1e6, 2),
+        "loopback_hop_us": round(round_trip_ns / 2e3, 2),
         "fdatasync_us": round(median(_syncs_s(folder)) * 1e6, 1),
         "python_loop_ms": round(min(_loop_s() for _ in range(_LOOPS)) * 1e3, 3),
         "memory_read_ns": round((far_s - near_s) / _READS * 1e9, 1),
@@ -50,26 +51,6 @@ def _echo(told: Connection) -> None:
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while message := client.recv(len(MESSAGE), socket.MSG_WAITALL):
             client.sendall(message)
-
-
-def _round_trips_s() -> list[float]:
-    context = multiprocessing.get_context("spawn")
-    told, tell = context.Pipe(duplex=False)
-    process = context.Process(target=_echo, args=(tell,), daemon=True)
-    process.start()
-    try:
-        with socket.create_connection(("127.0.0.1", told.recv())) as peer:
-            peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            times_s = []
-            for _ in range(_WARM_UP_ROUNDS + ROUNDS):
-                begun_s = time.perf_counter()
-                peer.sendall(MESSAGE)
-                peer.recv(len(MESSAGE), socket.MSG_WAITALL)
-                times_s.append(time.perf_counter() - begun_s)
-            return times_s[_WARM_UP_ROUNDS:]
-    finally:
-        process.kill()
-        process.join()
 
 
 def _syncs_s(folder: Path) -> list[float]:

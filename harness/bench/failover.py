@@ -25,7 +25,7 @@ class Fault(Protocol):
     """A fault of the leader that is repaired after each trial."""
 
     def strike(self, exchange: LocalExchange, node_id: int) -> None:
-        """Do it, at once."""
+        """Inject the fault at once."""
 
     async def repair(self, exchange: LocalExchange, node_id: int) -> None:
         """Undo it."""
@@ -35,11 +35,9 @@ class Kill:
     """SIGKILL: its connections break."""
 
     def strike(self, exchange: LocalExchange, node_id: int) -> None:
-        """Kill it."""
         exchange.signal(f"node-{node_id}", signal.SIGKILL)
 
     async def repair(self, exchange: LocalExchange, node_id: int) -> None:
-        """Start it again."""
         await exchange.gone(f"node-{node_id}")
         await exchange.restart(f"node-{node_id}")
 
@@ -48,11 +46,9 @@ class Stop:
     """SIGSTOP: the process and its connections exist but are silent."""
 
     def strike(self, exchange: LocalExchange, node_id: int) -> None:
-        """Stop it."""
         exchange.signal(f"node-{node_id}", signal.SIGSTOP)
 
     async def repair(self, exchange: LocalExchange, node_id: int) -> None:
-        """Let it go on."""
         exchange.signal(f"node-{node_id}", signal.SIGCONT)
 
 
@@ -64,15 +60,10 @@ class Partition:
         self._net = net
 
     def strike(self, exchange: LocalExchange, node_id: int) -> None:
-        """Pull it."""
         self._net.unplug(node_id)
 
     async def repair(self, exchange: LocalExchange, node_id: int) -> None:
-        """Plug it in."""
         self._net.plug_in(node_id)
-
-
-FAULTS = ("kill", "stop", "partition")
 
 
 @contextmanager

@@ -3,42 +3,36 @@
 from __future__ import annotations
 
 import asyncio
-import multiprocessing
 import select
 import socket
 import sys
-import tempfile
 import time
 from array import array
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import asdict
 from multiprocessing.connection import Connection
-from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from cluster.admin import query
 from exchange.config.settings import client_tls, line_settings, node_addresses
-from harness.bench.audit import Audit, all_problems
-from harness.bench.driver import NS_PER_S, Driver
-from harness.bench.figures import NS_PER_US, host_facts, percentiles
-from harness.bench.market import Market, make_market
-from harness.bench.readers import Pages, SlowReaders
-from harness.bench.session import LoadError, LoadSession
-from harness.bench.state import feed_facts, hashes_equal
-from harness.bench.throughput import prepare_sessions
-from harness.local import LocalExchange, local_exchange
+from harness.bench.child import child
+from harness.bench.driver import NS_PER_S
+from harness.bench.figures import NS_PER_US, percentiles
+from harness.bench.load import Setup, drive, set_up
+from harness.bench.market import make_market
+from harness.bench.readers import Pages, read_slowly
+from harness.bench.state import feed_facts
+from harness.local import LocalExchange
 from marketdata.lines import open_line
 from marketdata.settings import LineSettings
-from protocols import moldudp64
+from protocols import itch50, moldudp64
 
 LINES: Final = ("A", "B")
 _POLL_S: Final = 0.5
-_ANSWER_TIMEOUT_S: Final = 30.0
-_READY_TIMEOUT_S: Final = 20.0
 _SO_TIMESTAMPNS: Final = 35
 """Of <asm-generic/socket.h>; Python's socket has no name for it."""
 _DATAGRAM_BYTES: Final = 65_536
-_ITCH_TIMESTAMP: Final = slice(5, 11)
 _NS_PER_DAY: Final = 86_400 * NS_PER_S
 
 
@@ -72,91 +66,50 @@ async def run_fanout(fanout: Fanout, say: Callable[[str], None]) -> dict[str, An
     """Start an exchange and a subscriber, load it at a rate; returns the JSON of
     docs/performance.md. Raises LocalExchangeError."""
     market = make_market("ouch", fanout.clients, fanout.symbols, durability=fanout.durability)
-    with tempfile.TemporaryDirectory(prefix="exchange-bench-") as name:
-        folder = Path(name)
-        async with local_exchange(
-            folder / "exchange", market.changes, more=market.more
-        ) as exchange:
-            sessions = prepare_sessions(market, _requests(fanout), folder)
-            readers = f", {fanout.readers} slow readers of pages" if fanout.readers else ""
-            say(f"ready: {fanout.rate} requests/s for {fanout.seconds:g} s, a subscriber{readers}")
-            try:
-                return await _measure(exchange, market, sessions, fanout)
-            finally:
-                for session in sessions:
-                    session.close()
+    # Slightly more requests than will be due.
+    requests = int(fanout.rate * (fanout.seconds + fanout.warm_up_s + 1) / fanout.clients) + 1
+    async with set_up(market, requests) as setup:
+        readers = f", {fanout.readers} slow readers of pages" if fanout.readers else ""
+        say(f"ready: {fanout.rate} requests/s for {fanout.seconds:g} s, a subscriber{readers}")
+        return await _measure(setup, fanout)
 
 
-def _requests(fanout: Fanout) -> int:
-    """The requests of one client, slightly more than will be due."""
-    return int(fanout.rate * (fanout.seconds + fanout.warm_up_s + 1) / fanout.clients) + 1
-
-
-async def _measure(
-    exchange: LocalExchange, market: Market, sessions: list[LoadSession], fanout: Fanout
-) -> dict[str, Any]:
-    subscriber = await asyncio.to_thread(Subscriber, line_settings(exchange.config))
-    readers: SlowReaders | None = None
-    pages = Pages()
-    try:
+async def _measure(setup: Setup, fanout: Fanout) -> dict[str, Any]:
+    config = setup.exchange.config
+    with ExitStack() as stack:
+        subscriber = stack.enter_context(child(_listen, line_settings(config)))
+        readers = None
         if fanout.readers:
-            http = exchange.config.addresses.marketdata_http
-            readers = await asyncio.to_thread(SlowReaders, fanout.readers, http, market.symbols)
-        for number, session in enumerate(sessions):
-            await asyncio.to_thread(session.connect, market.address(exchange, number))
+            work = (fanout.readers, config.addresses.marketdata_http, setup.market.symbols)
+            readers = stack.enter_context(child(read_slowly, *work))
+        driver = await setup.connect()
         begun_ns = time.perf_counter_ns() + int(fanout.warm_up_s * NS_PER_S)
         ended_ns = begun_ns + int(fanout.seconds * NS_PER_S)
-        driver = Driver(sessions)
-        driving = asyncio.create_task(asyncio.to_thread(_drive, driver, fanout.rate, ended_ns))
-        commits = await _commits(exchange, driving)
-        problems = [driving.result()] if driving.result() else []
-        heard = await asyncio.to_thread(subscriber.end)
-        if readers is not None:
-            pages = await asyncio.to_thread(readers.end)
-    finally:
-        subscriber.kill()
-        if readers is not None:
-            readers.kill()
+        driving = asyncio.create_task(drive(driver, lambda: driver.opened(fanout.rate, ended_ns)))
+        commits = await _commits(setup.exchange, driving)
+        problems = driving.result()
+        heard: Heard = subscriber.result()
+        pages: Pages = Pages() if readers is None else readers.result()
     if pages.failed:
         problems.append(f"readers of pages got no answer {pages.failed} times")
-    audit = Audit(begun_ns, ended_ns)
-    await asyncio.to_thread(audit.read, sessions, market.entry)
-    figures = delays(heard, commits, begun_ns, ended_ns)
-    feed = await feed_facts(exchange)
+    audit = await setup.audit(begun_ns, ended_ns)
+    feed = await feed_facts(setup.exchange)
     return {
-        **figures,
+        **delays(heard, commits, begun_ns, ended_ns),
         "rate": fanout.rate,
         "orders_per_s": round(audit.answered / fanout.seconds),
-        "acked": audit.all_answered,
-        "lost": audit.lost,
-        "duplicated": audit.duplicated,
-        "ack_us": percentiles(audit.latencies_ns, NS_PER_US),
         "feed": feed,
         "pages": asdict(pages),
-        "hash_equal": await hashes_equal(exchange),
-        "problems": [*problems, *all_problems(audit), *feed.pop("problems")],
-        "entry": market.entry,
-        "nodes": 3,
         "clients": fanout.clients,
         "symbols": fanout.symbols,
-        "durability": fanout.durability,
         "seconds": fanout.seconds,
         "warm_up_s": fanout.warm_up_s,
         "readers": fanout.readers,
-        "host": host_facts(),
+        **await setup.facts(audit, problems + feed.pop("problems")),
     }
 
 
-def _drive(driver: Driver, rate: int, ended_ns: int) -> str:
-    """The whole load; what went wrong, or ""."""
-    try:
-        driver.opened(rate, ended_ns)
-        return "" if driver.settle(_ANSWER_TIMEOUT_S) else "not everything was answered in time"
-    except LoadError as error:
-        return str(error)
-
-
-async def _commits(exchange: LocalExchange, until: asyncio.Task[str]) -> dict[int, int]:
+async def _commits(exchange: LocalExchange, until: asyncio.Task[list[str]]) -> dict[int, int]:
     """Timestamp of each batch (ns since midnight) -> its commit time on the leader
     (time.perf_counter_ns). The leader keeps only the latest, so it is polled."""
     leader = await exchange.leader()
@@ -194,33 +147,6 @@ def delays(heard: Heard, commits: dict[int, int], begun_ns: int, ended_ns: int) 
     }
 
 
-class Subscriber:
-    """A process of its own that listens to both lines, as a member's would."""
-
-    def __init__(self, lines: LineSettings) -> None:
-        """Returns when it listens. Raises OSError when it cannot."""
-        context = multiprocessing.get_context("spawn")
-        self._pipe, other = context.Pipe()
-        self._process = context.Process(target=_listen, args=(lines, other), daemon=True)
-        self._process.start()
-        other.close()
-        if not self._pipe.poll(_READY_TIMEOUT_S) or self._pipe.recv() != "ready":
-            self.kill()
-            raise OSError("the subscriber cannot listen to the lines")
-
-    def end(self) -> Heard:
-        """Stop listening; what was heard. Raises EOFError when it has died."""
-        self._pipe.send("end")
-        heard: Heard = self._pipe.recv()
-        return heard
-
-    def kill(self) -> None:
-        """Make sure that it is gone."""
-        self._process.kill()
-        self._process.join()
-        self._pipe.close()
-
-
 def _listen(lines: LineSettings, pipe: Connection) -> None:
     """The subscriber's process: records the arrival of each datagram."""
     sockets = [
@@ -243,18 +169,12 @@ def _listen(lines: LineSettings, pipe: Connection) -> None:
                 wall_ns = time.time_ns() - read_ns
                 if len(data) > moldudp64.HEADER_LENGTH:  # no heartbeat
                     numbers.append(number)
-                    heard.stamps_ns.append(_first_timestamp(data))
+                    heard.stamps_ns.append(itch50.timestamp_of(data[moldudp64.HEADER_LENGTH + 2 :]))
                     heard.in_socket_ns.append(_kernel_time_ns(ancillary) - wall_ns)
                     heard.read_ns.append(read_ns)
         if pipe in readable:
             break
     pipe.send(heard._replace(lines=bytes(numbers)))
-
-
-def _first_timestamp(datagram: bytes) -> int:
-    """Time stamp of the first ITCH message of a datagram, ns since midnight."""
-    message = datagram[moldudp64.HEADER_LENGTH + 2 :]
-    return int.from_bytes(message[_ITCH_TIMESTAMP], "big")
 
 
 def _kernel_time_ns(ancillary: list[tuple[int, int, bytes]]) -> int:

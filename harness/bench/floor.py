@@ -12,15 +12,18 @@ every measurement.
 from __future__ import annotations
 
 import asyncio
-import multiprocessing
 import os
 import socket
+import tempfile
 import time
+from contextlib import ExitStack
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Final, cast
 
 import uvloop
+
+from harness.bench.child import child
 
 MESSAGE: Final = b"x" * 180  # about the size of an order or its report
 ROUNDS: Final = 500
@@ -79,16 +82,17 @@ class _Hop(asyncio.Protocol):
             self._transport.write(MESSAGE)
 
 
-def _serve(next_ports: list[int], journal: Path | None, told: Connection) -> None:
-    """Run a hop until it is killed; sends its port first."""
-    uvloop.run(_relay(next_ports, journal, told))
+def _serve(next_ports: list[int], folder: Path | None, told: Connection) -> None:
+    """Run a hop until it is killed; sends its port first. With a `folder` it syncs there."""
+    uvloop.run(_relay(next_ports, folder, told))
 
 
-async def _relay(next_ports: list[int], journal: Path | None, told: Connection) -> None:
+async def _relay(next_ports: list[int], folder: Path | None, told: Connection) -> None:
     loop = asyncio.get_running_loop()
     descriptor = None
-    if journal is not None:
-        descriptor = os.open(journal, os.O_WRONLY | os.O_CREAT, 0o600)
+    if folder is not None:
+        descriptor, journal = tempfile.mkstemp(dir=folder)
+        os.unlink(journal)
         # Space is reserved first, as the journal does: the sync then writes data and no metadata.
         os.posix_fallocate(descriptor, 0, len(MESSAGE) * (ROUNDS + WARM_UP_ROUNDS))
         os.fsync(descriptor)
@@ -101,59 +105,33 @@ async def _relay(next_ports: list[int], journal: Path | None, told: Connection) 
     await server.serve_forever()
 
 
-class _Hops:
-    """Processes in a row; those started last stand in front."""
-
-    def __init__(self, folder: Path) -> None:
-        self._context: Any = multiprocessing.get_context("spawn")
-        self._folder = folder
-        self._processes: list[Any] = []
-
-    def add(self, *next_ports: int, syncs: bool) -> int:
-        """Start one; returns its port."""
-        told, tell = self._context.Pipe(duplex=False)
-        journal = self._folder / f"floor-{len(self._processes)}" if syncs else None
-        process = self._context.Process(
-            target=_serve, args=(list(next_ports), journal, tell), daemon=True
-        )
-        process.start()
-        self._processes.append(process)
-        port: int = told.recv()
-        return port
-
-    def close(self) -> None:
-        """Kill all, and remove their files."""
-        for number, process in enumerate(self._processes):
-            process.kill()
-            process.join()
-            (self._folder / f"floor-{number}").unlink(missing_ok=True)
+def _start(stack: ExitStack, *next_ports: int, syncs_in: Path | None = None) -> int:
+    """Start a hop in front of others; returns its port."""
+    port: int = stack.enter_context(child(_serve, list(next_ports), syncs_in)).greeting
+    return port
 
 
 def measure_floor_ns(folder: Path) -> list[int]:
-    """Round-trip times in ns of ROUNDS messages by way of one follower; `folder` is on the disk
-    that journals are on."""
-    hops = _Hops(folder)
-    try:
-        follower = hops.add(syncs=True)
-        return _round_trips(hops.add(hops.add(follower, syncs=False), syncs=False))
-    finally:
-        hops.close()
+    """Round-trip times in ns through one follower; `folder` is on the disk of the journals."""
+    with ExitStack() as stack:
+        follower = _start(stack, syncs_in=folder)
+        leader = _start(stack, follower)
+        return round_trips_ns(_start(stack, leader))
 
 
 def measure_group_ns(folder: Path) -> list[int]:
     """The same in a group of three, all of which sync."""
-    hops = _Hops(folder)
-    try:
-        followers = hops.add(syncs=True), hops.add(syncs=True)
-        return _round_trips(hops.add(hops.add(*followers, syncs=True), syncs=False))
-    finally:
-        hops.close()
+    with ExitStack() as stack:
+        followers = [_start(stack, syncs_in=folder) for _ in range(2)]
+        leader = _start(stack, *followers, syncs_in=folder)
+        return round_trips_ns(_start(stack, leader))
 
 
-def _round_trips(port: int) -> list[int]:
+def round_trips_ns(port: int, rounds: int = ROUNDS) -> list[int]:
+    """Send MESSAGE to a local port and wait for the answer, `rounds` times after a warm-up."""
     with socket.create_connection(("127.0.0.1", port)) as client:
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return [_round_trip(client) for _ in range(WARM_UP_ROUNDS + ROUNDS)][WARM_UP_ROUNDS:]
+        return [_round_trip(client) for _ in range(WARM_UP_ROUNDS + rounds)][WARM_UP_ROUNDS:]
 
 
 def _round_trip(client: socket.socket) -> int:

@@ -13,7 +13,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Final, Protocol
 
-from harness.bench.flow import CYCLE, Flow, Kind, Step
+from harness.bench.flow import CYCLE, Flow, Kind
 from harness.trading.fix_client import (
     BEGIN_STRING,
     new_order_single,
@@ -147,10 +147,6 @@ def _fix_body(flow: Flow, comp_id: str, number: int) -> tuple[str, str]:
     name, target = fix_name(comp_id, number), fix_name(comp_id, flow.target(number))
     if step.kind is Kind.CANCEL:
         return "F", encode_body(order_cancel_request(name, target, step.symbol, step.side))
-    return _fix_order(step, name, target)
-
-
-def _fix_order(step: Step, name: str, target: str) -> tuple[str, str]:
     price = format_price(step.price)
     if step.kind is Kind.REPLACE:
         fields = order_cancel_replace_request(

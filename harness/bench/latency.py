@@ -3,22 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import tempfile
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
-from harness.bench.audit import Audit, all_problems
-from harness.bench.driver import NS_PER_S, Driver
-from harness.bench.figures import NS_PER_US, host_facts, percentiles
+from harness.bench.driver import NS_PER_S
+from harness.bench.figures import NS_PER_US, percentiles
 from harness.bench.floor import measure_floor_ns, measure_group_ns
-from harness.bench.flow import Flow
-from harness.bench.market import Market, make_market
-from harness.bench.session import LoadError, LoadSession, make_session
+from harness.bench.load import Setup, drive, set_up
+from harness.bench.market import make_market
 from harness.bench.stages import LEADER_STAGES, read_clocks, stages_us
-from harness.bench.state import hashes_equal
-from harness.local import LocalExchange, local_exchange
 
 SEED = 2
 WARM_UP_ORDERS = 300
@@ -36,24 +30,15 @@ async def run_latency(
     """Start an exchange and send `orders` one after the other; returns the JSON of
     docs/performance.md. Raises LocalExchangeError."""
     market = make_market(entry, clients=1, symbols=1, durability=durability, tls=tls)
-    with tempfile.TemporaryDirectory(prefix="exchange-bench-") as name:
-        folder = Path(name)
-        async with local_exchange(
-            folder / "exchange", market.changes, tls=tls, more=market.more
-        ) as exchange:
-            say(f"ready: node {exchange.ready['leader']} leads; {orders} orders, one in flight")
-            flow = Flow(f"{SEED}/{market.clients[0]}", market.symbols)
-            count = WARM_UP_ORDERS + orders
-            session = make_session(entry, market.clients[0], flow, folder, count)
-            try:
-                facts = await _measure(exchange, market, session, count)
-            finally:
-                session.close()
-            say("measuring the machine's floor")
-            data_dir = exchange.config.data_dir
-            floor_ns = await asyncio.to_thread(measure_floor_ns, data_dir)
-            group_ns = await asyncio.to_thread(measure_group_ns, data_dir)
-    facts |= {"durability": durability, "tls": tls}
+    count = WARM_UP_ORDERS + orders
+    async with set_up(market, count, seed=SEED, tls=tls) as setup:
+        say(f"ready: node {setup.exchange.ready['leader']} leads; {orders} orders, one in flight")
+        facts = await _measure(setup, count)
+        facts["tls"] = tls
+        say("measuring the machine's floor")
+        data_dir = setup.exchange.config.data_dir
+        floor_ns = await asyncio.to_thread(measure_floor_ns, data_dir)
+        group_ns = await asyncio.to_thread(measure_group_ns, data_dir)
     for name, times_ns in (("limit", floor_ns), ("group", group_ns)):
         found = percentiles(times_ns, NS_PER_US)
         facts |= {f"{name}_us": found["p50"], f"{name}_detail_us": found}
@@ -62,44 +47,26 @@ async def run_latency(
     return facts
 
 
-async def _measure(
-    exchange: LocalExchange, market: Market, session: LoadSession, count: int
-) -> dict[str, Any]:
-    await asyncio.to_thread(session.connect, market.address(exchange, 0), market.tls(exchange))
+async def _measure(setup: Setup, count: int) -> dict[str, Any]:
+    exchange, market, (session,) = setup
+    driver = await setup.connect()
     clocks = await read_clocks(exchange, market)
-    problems = []
-    try:
-        if not await asyncio.to_thread(_drive, Driver([session]), count):
-            problems.append("not everything was answered in time")
-    except LoadError as error:
-        problems.append(str(error))
+    deadline_ns = time.perf_counter_ns() + int(TIMEOUT_S * NS_PER_S)
+
+    def is_done() -> bool:
+        return session.answered >= count or time.perf_counter_ns() > deadline_ns
+
+    problems = await drive(driver, lambda: driver.closed(1, is_done), TIMEOUT_S)
     begun_ns = session.sent_ns[min(WARM_UP_ORDERS, len(session.sent_ns) - 1)]
-    audit = Audit(begun_ns, time.perf_counter_ns())
-    await asyncio.to_thread(audit.read, [session], market.entry)
+    audit = await setup.audit(begun_ns, time.perf_counter_ns())
     stages = await stages_us(exchange, market, clocks)
     return {
         "orders": len(audit.latencies_ns),
-        "acked": audit.all_answered,
-        "lost": audit.lost,
-        "duplicated": audit.duplicated,
-        "ack_us": percentiles(audit.latencies_ns, NS_PER_US),
-        "entry": market.entry,
         "in_flight": 1,
-        "nodes": 3,
         "stages_us": _way_us(stages, sum(audit.latencies_ns) / len(audit.latencies_ns)),
         "leader_stages_us": stages,
-        "hash_equal": await hashes_equal(exchange),
-        "problems": [*problems, *all_problems(audit)],
-        "host": host_facts(),
+        **await setup.facts(audit, problems),
     }
-
-
-def _drive(driver: Driver, count: int) -> bool:
-    """One request after the other; False when the last answer did not come in time."""
-    (session,) = driver.sessions
-    deadline_ns = time.perf_counter_ns() + int(TIMEOUT_S * NS_PER_S)
-    driver.closed(1, lambda: session.answered >= count or time.perf_counter_ns() > deadline_ns)
-    return driver.settle(TIMEOUT_S)
 
 
 def _way_us(stages: dict[str, Any], client_mean_ns: float) -> dict[str, float]:

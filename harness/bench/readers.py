@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import multiprocessing
 import socket
 from dataclasses import dataclass
 from multiprocessing.connection import Connection
@@ -17,7 +16,6 @@ _PAUSE_S: Final = 0.06
 _RECEIVE_BUFFER_BYTES: Final = 4_096
 """A small kernel buffer makes the rest of a long page wait in the server."""
 _HEAD_BYTES: Final = 1_024
-_READY_TIMEOUT_S: Final = 20.0
 
 
 @dataclass(slots=True)
@@ -30,36 +28,8 @@ class Pages:
     bytes: int = 0
 
 
-class SlowReaders:
-    """A process of its own with so many readers, each of which asks for a whole book, reads it
-    slowly and asks again."""
-
-    def __init__(self, count: int, http: Address, symbols: tuple[str, ...]) -> None:
-        """Returns when they have begun. Raises OSError when they cannot."""
-        context = multiprocessing.get_context("spawn")
-        self._pipe, other = context.Pipe()
-        work = (count, http, symbols, other)
-        self._process = context.Process(target=_read, args=work, daemon=True)
-        self._process.start()
-        other.close()
-        if not self._pipe.poll(_READY_TIMEOUT_S) or self._pipe.recv() != "ready":
-            self.kill()
-            raise OSError("the readers of pages cannot begin")
-
-    def end(self) -> Pages:
-        """Stop; what they have had. Raises EOFError when the process has died."""
-        self._pipe.send("end")
-        pages: Pages = self._pipe.recv()
-        return pages
-
-    def kill(self) -> None:
-        """Make sure that they are gone."""
-        self._process.kill()
-        self._process.join()
-        self._pipe.close()
-
-
-def _read(count: int, http: Address, symbols: tuple[str, ...], pipe: Connection) -> None:
+def read_slowly(count: int, http: Address, symbols: tuple[str, ...], pipe: Connection) -> None:
+    """A helper process whose readers each request a whole book, read it slowly and repeat."""
     asyncio.run(_read_all(count, http, symbols, pipe))
 
 

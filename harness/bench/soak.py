@@ -15,15 +15,16 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
-from cluster.admin import state_hash
-from exchange.config.settings import client_tls, node_addresses
+from cluster.settings import Address
 from exchange.http_client import leader_of
 from exchange.processes import resident_bytes
 from harness.bench.figures import NS_PER_US, host_facts, percentiles
 from harness.bench.flow import MIDDLE_PRICE, QUANTITY, TICK
-from harness.bench.window import FixWindowSession
+from harness.bench.scan import FixScanner
+from harness.bench.session import LOGIN_TIMEOUT_S
+from harness.bench.state import hashes_equal
 from harness.local import LocalExchange, local_exchange
 from harness.trading.fix_client import (
     BEGIN_STRING,
@@ -89,11 +90,23 @@ def requests(comp_id: str, seed: int) -> Iterator[tuple[str, bytes]]:
         yield name, encoder.encode(msg_type, encode_body(fields), number + 1, now)
 
 
-class SoakSession(FixWindowSession):
-    """Never runs out of requests. `problems` are contradictions in the answers that were read."""
+class SoakSession(asyncio.Protocol):
+    """A FIX session that keeps `window` requests unanswered and never runs out of them.
+
+    `problems` are contradictions in the sampled answers.
+    """
 
     def __init__(self, comp_id: str, window: int) -> None:
-        super().__init__(comp_id, window)
+        self.name = comp_id
+        self.logged_on = asyncio.Event()
+        self.all_answered = asyncio.Event()
+        self.sent = 0
+        self.answered = 0
+        self.lost_connection = False
+        self._scanner = FixScanner(comp_id)
+        self._window = window
+        self._transport: asyncio.Transport | None = None
+        self._running = False
         self.times_ns: list[int] = []
         self.answers_read = 0
         self.problems: list[str] = []
@@ -101,15 +114,64 @@ class SoakSession(FixWindowSession):
         self._unanswered: deque[tuple[str, int]] = deque()
         self._random = random.Random(comp_id)
 
+    async def connect(self, address: Address) -> None:
+        """Connect and log on."""
+        loop = asyncio.get_running_loop()
+        await loop.create_connection(lambda: self, address.host, address.port)
+        await asyncio.wait_for(self.logged_on.wait(), LOGIN_TIMEOUT_S)
+
+    def start(self) -> None:
+        """Send the first window."""
+        self._running = True
+        self._send(self._window)
+
+    def stop(self) -> None:
+        """Send nothing more; answers still come in."""
+        self._running = False
+        if self.answered >= self.sent:
+            self.all_answered.set()
+
+    def close(self) -> None:
+        """Break the connection."""
+        if self._transport is not None:
+            self._transport.abort()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        self._transport.write(self._scanner.login())
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.lost_connection = self._running
+        self._running = False
+        self.all_answered.set()
+
+    def data_received(self, data: bytes) -> None:
+        count = self._scanner.feed(data)
+        if self._scanner.logged_on:
+            self.logged_on.set()
+        if not count:
+            return
+        self.answers(self._scanner.messages, count)
+        self.answered += count
+        if self._running:
+            self._send(count)
+        elif self.answered >= self.sent:
+            self.all_answered.set()
+
+    def _send(self, count: int) -> None:
+        assert self._transport is not None
+        self._transport.write(b"".join(self.next_frames(count)))
+        self.sent += count
+
     def next_frames(self, count: int) -> list[bytes]:
-        """Make them."""
+        """Encode the next `count` requests, which are sent now."""
         made = list(islice(self._requests, count))
         now_ns = time.perf_counter_ns()
         self._unanswered.extend((name, now_ns) for name, _ in made)
         return [frame for _, frame in made]
 
     def answers(self, messages: bytes, count: int) -> None:
-        """Note how long one of them took; now and then read them all."""
+        """Sample the latency of `count` answers in `messages`; occasionally decode them all."""
         if count > len(self._unanswered):
             self.problems.append(f"{self.name}: more answers than requests")
             return
@@ -175,9 +237,6 @@ async def _soak(
     await asyncio.wait(waits, timeout=ANSWER_TIMEOUT_S)
     await exchange.wait_until_level()
     end = await _look(exchange)
-    hashes = await state_hash(
-        node_addresses(exchange.config), timeout_s=HASH_TIMEOUT_S, tls=client_tls(exchange.config)
-    )
     problems = [problem for session in sessions for problem in session.problems]
     problems += [f"{s.name} lost its connection" for s in sessions if s.lost_connection]
     problems += [f"{event['process']} ended unexpectedly" for event in exchange.exited]
@@ -194,7 +253,7 @@ async def _soak(
         "duplicated": sum(max(0, session.answered - session.sent) for session in sessions),
         "elections": elections,
         "leader": [begin["leader"], end["leader"]],
-        "hash_equal": len(set(hashes.values())) == 1 and None not in hashes.values(),
+        "hash_equal": await hashes_equal(exchange, HASH_TIMEOUT_S),
         "ack_us": percentiles([t for s in sessions for t in s.times_ns], NS_PER_US),
         "memory_bytes": _begin_and_end(begin, end, "memory_bytes"),
         "journal_bytes": _begin_and_end(begin, end, "journal_bytes"),

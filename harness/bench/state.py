@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from cluster.admin import query, state_hash
+from cluster.admin import query
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import get_json
 from harness.local import LocalExchange, LocalExchangeError, wait_for
@@ -12,11 +12,10 @@ from harness.local import LocalExchange, LocalExchangeError, wait_for
 FEED_TIMEOUT_S = 10.0
 
 
-async def hashes_equal(exchange: LocalExchange) -> bool:
+async def hashes_equal(exchange: LocalExchange, timeout_s: float = 5.0) -> bool:
     """Whether all nodes have the same state after the same log entry. Raises LocalExchangeError
     when they do not become level."""
-    await exchange.wait_until_level()
-    hashes = await state_hash(node_addresses(exchange.config), tls=client_tls(exchange.config))
+    hashes = await exchange.state_hashes(timeout_s)
     return len(set(hashes.values())) == 1 and None not in hashes.values()
 
 

@@ -6,26 +6,23 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import tempfile
 import time
-from collections.abc import Callable, Sequence
-from pathlib import Path
+from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from exchange.processes import cpu_seconds
-from harness.bench.audit import Audit, all_problems
+from harness.bench.audit import Audit
 from harness.bench.driver import NS_PER_S, Driver
-from harness.bench.figures import NS_PER_US, host_facts, over_time, percentiles
-from harness.bench.flow import MIX, Flow
+from harness.bench.figures import NS_PER_US, over_time, percentiles
+from harness.bench.flow import MIX
 from harness.bench.frames import OUCH_REQUESTS_MAX
-from harness.bench.market import Market, make_market
-from harness.bench.session import LoadError, LoadSession, make_session
+from harness.bench.load import Setup, drive, set_up
+from harness.bench.market import make_market
 from harness.bench.stages import read_clocks, stages_us
-from harness.bench.state import feed_facts, hashes_equal
-from harness.local import LocalExchange, local_exchange
+from harness.bench.state import feed_facts
+from harness.local import LocalExchange
 
-SEED = 1
-ANSWER_TIMEOUT_S = 30.0
 FIX_PER_S_PLANNED = 40_000
 """FIX requests prepared per second of a closed loop; well above the measured throughput."""
 
@@ -66,18 +63,9 @@ async def run_throughput(load: Load, say: Callable[[str], None]) -> dict[str, An
         durability=load.durability,
         tls=load.tls,
     )
-    with tempfile.TemporaryDirectory(prefix="exchange-bench-") as name:
-        folder = Path(name)
-        async with local_exchange(
-            folder / "exchange", market.changes, tls=load.tls, more=market.more
-        ) as exchange:
-            say(f"ready: node {exchange.ready['leader']} leads; preparing the requests")
-            sessions = prepare_sessions(market, _requests_planned(load), folder)
-            try:
-                return await _measure(exchange, market, sessions, load, say)
-            finally:
-                for session in sessions:
-                    session.close()
+    async with set_up(market, _requests_planned(load), tls=load.tls) as setup:
+        say(f"ready: node {setup.exchange.ready['leader']} leads")
+        return await _measure(setup, load, say)
 
 
 def _requests_planned(load: Load) -> int:
@@ -88,63 +76,34 @@ def _requests_planned(load: Load) -> int:
     return int(per_s * (load.seconds + load.warm_up_s) / load.clients) + load.window
 
 
-def prepare_sessions(market: Market, count: int, folder: Path) -> list[LoadSession]:
-    """The clients of a market, each with `count` requests or more; files are made in `folder`."""
-    return [
-        make_session(market.entry, name, Flow(f"{SEED}/{name}", market.symbols), folder, count)
-        for name in market.clients
-    ]
-
-
-async def _measure(
-    exchange: LocalExchange,
-    market: Market,
-    sessions: Sequence[LoadSession],
-    load: Load,
-    say: Callable[[str], None],
-) -> dict[str, Any]:
-    tls = market.tls(exchange)
-    for number, session in enumerate(sessions):
-        await asyncio.to_thread(session.connect, market.address(exchange, number), tls)
+async def _measure(setup: Setup, load: Load, say: Callable[[str], None]) -> dict[str, Any]:
+    exchange, market, sessions = setup
+    driver = await setup.connect()
     how = f"window {load.window}" if load.rate is None else f"{load.rate} requests/s"
     say(f"{load.clients} sessions, {how}: {load.seconds:g} s after a warm-up")
     clocks = await read_clocks(exchange, market)
     begun_ns = time.perf_counter_ns() + int(load.warm_up_s * NS_PER_S)
     clock = _Clock(begun_ns, begun_ns + int(load.seconds * NS_PER_S))
-    driver = Driver(sessions)
-    driving = asyncio.create_task(asyncio.to_thread(_drive, driver, load, clock))
+    if load.rate is None:
+        send = partial(driver.closed, load.window, lambda: time.perf_counter_ns() >= clock.ended_ns)
+    else:
+        send = partial(driver.opened, load.rate, clock.ended_ns)
+    driving = asyncio.create_task(drive(driver, send))
     before, after, killed_ns = await _watch(exchange, load, clock)
-    problems = []
-    try:
-        if not await driving:
-            problems.append("not everything was answered in time")
-    except LoadError as error:
-        problems.append(str(error))
+    problems = await driving
     if load.kill_leader:
         await exchange.wait_until_whole()
     exhausted = [session.name for session in sessions if not session.left]
     if exhausted:
         problems.append(f"{', '.join(exhausted)} ran out of requests")
     say("reconciling")
-    audit = Audit(clock.begun_ns, clock.ended_ns)
-    await asyncio.to_thread(audit.read, sessions, load.entry)
+    audit = await setup.audit(*clock)
     facts = _figures(load, audit, driver)
     facts |= _cpu_figures(before, after, audit.answered)
     facts["stages_us"] = await stages_us(exchange, market, clocks)
     facts["feed"] = await feed_facts(exchange)
-    facts["hash_equal"] = await hashes_equal(exchange)
     facts["killed_after_s"] = killed_ns and round((killed_ns - clock.begun_ns) / NS_PER_S, 3)
-    facts["problems"] = [*problems, *all_problems(audit), *facts["feed"].pop("problems")]
-    return facts
-
-
-def _drive(driver: Driver, load: Load, clock: _Clock) -> bool:
-    """The load, from its start to the last answer; False when that did not come in time."""
-    if load.rate is None:
-        driver.closed(load.window, lambda: time.perf_counter_ns() >= clock.ended_ns)
-    else:
-        driver.opened(load.rate, clock.ended_ns)
-    return driver.settle(ANSWER_TIMEOUT_S)
+    return facts | await setup.facts(audit, problems + facts["feed"].pop("problems"))
 
 
 async def _watch(
@@ -175,27 +134,19 @@ def _figures(load: Load, audit: Audit, driver: Driver) -> dict[str, Any]:
     sent = audit.mix.total()
     return {
         "orders_per_s": round(audit.answered / load.seconds),
-        "acked": audit.all_answered,
-        "lost": audit.lost,
-        "duplicated": audit.duplicated,
         "executions": audit.executions,
-        "ack_us": percentiles(audit.latencies_ns, NS_PER_US),
         "over_time": over_time(audit.sent_offsets_ns, audit.latencies_ns, load.seconds),
-        "entry": load.entry,
         "loop": "closed" if load.rate is None else "open",
         "rate": load.rate,
         "window": load.window if load.rate is None else None,
         "send_lag_us": percentiles(driver.lags_ns, NS_PER_US) if load.rate else None,
-        "nodes": 3,
         "gateways": load.gateways,
-        "durability": load.durability,
         "tls": load.tls,
         "clients": load.clients,
         "symbols": load.symbols,
         "mix": {kind: round(audit.mix[kind] / max(1, sent), 3) for kind in MIX},
         "seconds": load.seconds,
         "warm_up_s": load.warm_up_s,
-        "host": host_facts(),
     }
 
 

@@ -35,6 +35,14 @@ class Request(NamedTuple):
     sent_ns: int
 
 
+def sent_now(
+    msg_type: str, name: str, orig: str, symbol: str, side: str, quantity: int, price: str | None
+) -> Request:
+    """The Request of a message that is being sent."""
+    limit = None if price is None else parse_price(price)
+    return Request(msg_type, name, orig, symbol, side, quantity, limit, time.perf_counter_ns())
+
+
 class Report(NamedTuple):
     """The fields of an ExecutionReport(8), OrderCancelReject(9) or reject (j, 3) that are checked.
 
@@ -42,22 +50,22 @@ class Report(NamedTuple):
     """
 
     msg_type: str
-    exec_id: str
-    exec_type: str
-    ord_status: str
-    cl_ord_id: str
-    orig_cl_ord_id: str
-    order_id: str
-    symbol: str
-    side: str
-    quantity: int
-    last_qty: int
-    last_price: int
-    cum_qty: int
-    leaves_qty: int
-    match_number: int
-    text: str
-    received_ns: int
+    exec_id: str = ""
+    exec_type: str = ""
+    ord_status: str = ""
+    cl_ord_id: str = ""
+    orig_cl_ord_id: str = ""
+    order_id: str = ""
+    symbol: str = ""
+    side: str = ""
+    quantity: int = 0
+    last_qty: int = 0
+    last_price: int = 0
+    cum_qty: int = 0
+    leaves_qty: int = 0
+    match_number: int = 0
+    text: str = ""
+    received_ns: int = 0
 
 
 REQUEST_ANSWERS = {
@@ -160,7 +168,7 @@ class Ledger:
         time_in_force: str = "0",
     ) -> None:
         """Send a NewOrderSingle(D)."""
-        self._note("D", cl_ord_id, "", symbol, side, quantity, price)
+        self._note(sent_now("D", cl_ord_id, "", symbol, side, quantity, price))
         fields = new_order_single(
             cl_ord_id, symbol, side, quantity, price, time_in_force=time_in_force
         )
@@ -168,7 +176,7 @@ class Ledger:
 
     def cancel(self, cl_ord_id: str, orig_cl_ord_id: str, symbol: str, side: str) -> None:
         """Send an OrderCancelRequest(F)."""
-        self._note("F", cl_ord_id, orig_cl_ord_id, symbol, side, 0, None)
+        self._note(sent_now("F", cl_ord_id, orig_cl_ord_id, symbol, side, 0, None))
         self._send("F", order_cancel_request(cl_ord_id, orig_cl_ord_id, symbol, side))
 
     def replace(
@@ -181,7 +189,7 @@ class Ledger:
         price: str,
     ) -> None:
         """Send an OrderCancelReplaceRequest(G)."""
-        self._note("G", cl_ord_id, orig_cl_ord_id, symbol, side, quantity, price)
+        self._note(sent_now("G", cl_ord_id, orig_cl_ord_id, symbol, side, quantity, price))
         fields = order_cancel_replace_request(
             cl_ord_id, orig_cl_ord_id, symbol, side, quantity, price
         )
@@ -196,40 +204,10 @@ class Ledger:
                 return report.received_ns
         return None
 
-    def _note(
-        self,
-        msg_type: str,
-        cl_ord_id: str,
-        orig_cl_ord_id: str,
-        symbol: str,
-        side: str,
-        quantity: int,
-        price: str | None,
-    ) -> None:
-        assert cl_ord_id not in self.requests, f"ClOrdID {cl_ord_id} used twice by this client"
-        request = self._request(msg_type, cl_ord_id, orig_cl_ord_id, symbol, side, quantity, price)
-        self.requests[cl_ord_id] = self.unanswered[cl_ord_id] = request
-
-    @staticmethod
-    def _request(
-        msg_type: str,
-        cl_ord_id: str,
-        orig_cl_ord_id: str,
-        symbol: str,
-        side: str,
-        quantity: int,
-        price: str | None,
-    ) -> Request:
-        return Request(
-            msg_type,
-            cl_ord_id,
-            orig_cl_ord_id,
-            symbol,
-            side,
-            quantity,
-            None if price is None else parse_price(price),
-            time.perf_counter_ns(),
-        )
+    def _note(self, request: Request) -> None:
+        name = request.cl_ord_id
+        assert name not in self.requests, f"ClOrdID {name} used twice by this client"
+        self.requests[name] = self.unanswered[name] = request
 
     def _send(self, msg_type: str, fields: list[tuple[int, object]]) -> None:
         assert self._client is not None, "attach() a client first"

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from harness.trading.ledger import Ledger, Report, Request
+from harness.trading.ledger import Ledger, Report, Request, sent_now
 from harness.trading.ouch_client import OuchClient
 from oms.price import parse_price
 from protocols import ouch50
@@ -21,7 +21,6 @@ from protocols.ouch50_codes import MARKET_PRICE
 
 _FIX_SIDES: Final = {"B": "1", "S": "2", "T": "5", "E": "6"}
 _OUCH_SIDES: Final = {fix: code for code, fix in _FIX_SIDES.items()}
-_TIMES_IN_FORCE: Final = {"0": "0", "3": "3"}
 _BARRIER: Final = "query"
 
 
@@ -77,7 +76,16 @@ class OuchReader:
                     match_number=message.match_number,
                 )
             case ouch.Rejected():
-                return _rejected(number, message, received_ns)
+                return Report(
+                    msg_type="8",
+                    exec_id=str(number),
+                    exec_type="8",
+                    ord_status="8",
+                    cl_ord_id=str(message.user_ref_num),
+                    order_id="0",
+                    text=f"reason {message.reason:#06x}",
+                    received_ns=received_ns,
+                )
         return None
 
     @staticmethod
@@ -94,41 +102,14 @@ class OuchReader:
             exec_type=exec_type,
             ord_status=status,
             cl_ord_id=str(user_ref_num),
-            orig_cl_ord_id="",
             order_id=str(order.order_id),
             symbol=order.symbol,
             side=order.side,
             quantity=order.quantity,
-            last_qty=0,
-            last_price=0,
             cum_qty=order.cum_qty,
             leaves_qty=leaves_qty,
-            match_number=0,
-            text="",
             received_ns=received_ns,
         )
-
-
-def _rejected(number: int, message: ouch.Rejected, received_ns: int) -> Report:
-    return Report(
-        msg_type="8",
-        exec_id=str(number),
-        exec_type="8",
-        ord_status="8",
-        cl_ord_id=str(message.user_ref_num),
-        orig_cl_ord_id="",
-        order_id="0",
-        symbol="",
-        side="",
-        quantity=0,
-        last_qty=0,
-        last_price=0,
-        cum_qty=0,
-        leaves_qty=0,
-        match_number=0,
-        text=f"reason {message.reason:#06x}",
-        received_ns=received_ns,
-    )
 
 
 class OuchLedger(Ledger):
@@ -173,14 +154,14 @@ class OuchLedger(Ledger):
         time_in_force: str = "0",
     ) -> None:
         """Send an Enter Order; `cl_ord_id` is its UserRefNum in digits."""
-        self._note("D", cl_ord_id, "", symbol, side, quantity, price)
+        self._note(sent_now("D", cl_ord_id, "", symbol, side, quantity, price))
         message = ouch.EnterOrder(
             int(cl_ord_id),
             _OUCH_SIDES[side],
             quantity,
             symbol,
             _price(price),
-            _TIMES_IN_FORCE[time_in_force],
+            time_in_force,  # day and IOC have the same codes as in FIX
             "Y",
             "A",
             "N",
@@ -203,7 +184,7 @@ class OuchLedger(Ledger):
         price: str,
     ) -> None:
         """Send a Replace Order."""
-        self._replaces[cl_ord_id] = self._request(
+        self._replaces[cl_ord_id] = sent_now(
             "G", cl_ord_id, orig_cl_ord_id, symbol, side, quantity, price
         )
         message = ouch.ReplaceOrder(
@@ -213,7 +194,7 @@ class OuchLedger(Ledger):
 
     def ask_for_the_end(self) -> None:
         """Send a query that is answered after all earlier requests."""
-        self.unanswered[_BARRIER] = self._request("Q", _BARRIER, "", "", "", 0, None)
+        self.unanswered[_BARRIER] = sent_now("Q", _BARRIER, "", "", "", 0, None)
         self._send_ouch(ouch.AccountQuery(), until=_BARRIER)
 
     def _send_ouch(self, message: ouch.InboundMessage, until: str | None = None) -> None:

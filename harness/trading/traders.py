@@ -12,12 +12,12 @@ from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger, Report
 from harness.trading.ouch_client import OuchClient
 from harness.trading.ouch_ledger import OuchLedger
+from harness.trading.reconcile import WORKING
 from oms.price import format_price
 
 TURN_S = 0.01
 MIDDLE_PRICE = 1_000_000
 TICK = 100
-WORKING = frozenset("01")
 
 
 class Client(Protocol):
@@ -53,7 +53,7 @@ class Trader:
         self.comp_id = comp_id
         self.ledger: Ledger
         self.client: Client
-        self._connect([address], heartbeat_s)
+        self._connect(address, heartbeat_s)
         self._random = random.Random(f"{seed}/{comp_id}")
         self._symbols = symbols
         self._rate_per_s = rate_per_s
@@ -64,9 +64,9 @@ class Trader:
         self._open: dict[str, Report] = {}  # by ClOrdID
         self._task: asyncio.Task[None] | None = None
 
-    def _connect(self, addresses: Sequence[Address], heartbeat_s: int) -> None:
+    def _connect(self, address: Address, heartbeat_s: int) -> None:
         ledger = self.ledger = Ledger(self.comp_id, self._on_report)
-        client = FixClient(addresses[0], self.comp_id, ledger.receive, heartbeat_s=heartbeat_s)
+        client = FixClient(address, self.comp_id, ledger.receive, heartbeat_s=heartbeat_s)
         ledger.attach(client)
         self.client = client
 
@@ -181,7 +181,7 @@ class OuchTrader(Trader):
             username, addresses[0], seed, symbols, rate_per_s=rate_per_s, turn_s=turn_s
         )
 
-    def _connect(self, addresses: Sequence[Address], heartbeat_s: int) -> None:
+    def _connect(self, address: Address, heartbeat_s: int) -> None:
         ledger = OuchLedger(self.comp_id, self._on_report)
         self.ledger = self._ouch_ledger = ledger
         client = OuchClient(self._addresses, self.comp_id, ledger.receive_ouch)

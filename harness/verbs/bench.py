@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
@@ -11,8 +11,25 @@ import click
 import uvloop
 
 from cluster.settings import Durability
-from exchange.commands.options import EXIT_OK, EXIT_PROBLEM, EXIT_USAGE, ExitWith, json_option, verb
+from exchange.commands.options import (
+    EXIT_OK,
+    EXIT_PROBLEM,
+    EXIT_USAGE,
+    ExitWith,
+    Function,
+    json_option,
+    verb,
+)
 from exchange.output import print_json, print_table, say
+
+
+def _number(
+    name: str, default: float, low: float, high: int | None, help_text: str | None = None
+) -> Callable[[Function], Function]:
+    """An option for a number within low..high, of the same type as its default."""
+    kind = click.IntRange(int(low), high) if type(default) is int else click.FloatRange(low, high)
+    return click.option(name, type=kind, default=default, show_default=True, help=help_text)
+
 
 durability_option = click.option(
     "--durability",
@@ -24,13 +41,7 @@ tls_option = click.option("--tls", is_flag=True, help="Nodes, gateways and clien
 entry_option = click.option(
     "--entry", type=click.Choice(["fix", "ouch"]), default="fix", show_default=True
 )
-window_option = click.option(
-    "--window",
-    type=click.IntRange(1, 5_000),
-    default=100,
-    show_default=True,
-    help="Unanswered requests per client.",
-)
+window_option = _number("--window", 100, 1, 5_000, "Unanswered requests per client.")
 
 
 def register(cli: click.Group) -> None:
@@ -54,16 +65,8 @@ def register(cli: click.Group) -> None:
 
 def _register_engine(bench: click.Group) -> None:
     @verb(bench, "engine", "exchange bench engine --spread --json")
-    @click.option(
-        "--messages", type=click.IntRange(1_000, 10_000_000), default=200_000, show_default=True
-    )
-    @click.option(
-        "--orders",
-        type=click.IntRange(1_000, 5_000_000),
-        default=300_000,
-        show_default=True,
-        help="Open orders.",
-    )
+    @_number("--messages", 200_000, 1_000, 10_000_000)
+    @_number("--orders", 300_000, 1_000, 5_000_000, "Open orders.")
     @click.option(
         "--spread", is_flag=True, help="Also by open orders and by instruments: takes minutes."
     )
@@ -83,36 +86,23 @@ def _register_engine(bench: click.Group) -> None:
 
 def _register_throughput(bench: click.Group) -> None:
     @verb(bench, "throughput", "exchange bench throughput --entry ouch --rate 20000 --json")
-    @click.option("--clients", type=click.IntRange(1, 64), default=4, show_default=True)
-    @click.option("--symbols", type=click.IntRange(1, 100), default=8, show_default=True)
+    @_number("--clients", 4, 1, 64)
+    @_number("--symbols", 8, 1, 100)
     @window_option
     @click.option(
         "--rate",
         type=click.IntRange(1, 1_000_000),
         help="Requests per second of all clients together, regardless of answers: an open loop.",
     )
-    @click.option("--seconds", type=click.FloatRange(0.1, 3_600), default=8.0, show_default=True)
-    @click.option("--warm-up", type=click.FloatRange(0, 60), default=2.0, show_default=True)
-    @click.option("--gateways", type=click.IntRange(1, 4), default=1, show_default=True)
+    @_number("--seconds", 8.0, 0.1, 3_600)
+    @_number("--warm-up", 2.0, 0, 60)
+    @_number("--gateways", 1, 1, 4)
     @click.option("--kill-leader", is_flag=True, help="Send SIGKILL to the leader halfway through.")
     @entry_option
     @durability_option
     @tls_option
     @json_option
-    def throughput(
-        clients: int,
-        symbols: int,
-        window: int,
-        rate: int | None,
-        seconds: float,
-        warm_up: float,
-        gateways: int,
-        kill_leader: bool,
-        entry: str,
-        durability: str,
-        tls: bool,
-        as_json: bool,
-    ) -> int:
+    def throughput(warm_up: float, as_json: bool, **options: Any) -> int:
         """Requests answered per second, or latency at a rate.
 
         Each session keeps a window of unanswered requests full, unless there is a --rate: then
@@ -121,25 +111,13 @@ def _register_throughput(bench: click.Group) -> None:
         """
         from harness.bench.throughput import Load, run_throughput
 
-        load = Load(
-            clients=clients,
-            symbols=symbols,
-            window=window,
-            seconds=seconds,
-            warm_up_s=warm_up,
-            durability=durability,
-            tls=tls,
-            entry=entry,
-            rate=rate,
-            gateways=gateways,
-            kill_leader=kill_leader,
-        )
+        load = Load(warm_up_s=warm_up, **options)
         return _finish(run_throughput(load, say), "throughput", as_json)
 
 
 def _register_latency(bench: click.Group) -> None:
     @verb(bench, "latency", "exchange bench latency --orders 2000 --json")
-    @click.option("--orders", type=click.IntRange(10, 100_000), default=2_000, show_default=True)
+    @_number("--orders", 2_000, 10, 100_000)
     @entry_option
     @durability_option
     @tls_option
@@ -157,24 +135,15 @@ def _register_latency(bench: click.Group) -> None:
 
 def _register_fanout(bench: click.Group) -> None:
     @verb(bench, "fanout", "exchange bench fanout --rate 5000 --json")
-    @click.option("--rate", type=click.IntRange(1, 1_000_000), default=2_000, show_default=True)
-    @click.option("--seconds", type=click.FloatRange(0.1, 600), default=5.0, show_default=True)
-    @click.option("--warm-up", type=click.FloatRange(0, 60), default=1.0, show_default=True)
-    @click.option("--clients", type=click.IntRange(1, 64), default=4, show_default=True)
-    @click.option("--symbols", type=click.IntRange(1, 100), default=8, show_default=True)
-    @click.option("--readers", type=click.IntRange(0, 150), default=0, show_default=True)
+    @_number("--rate", 2_000, 1, 1_000_000)
+    @_number("--seconds", 5.0, 0.1, 600)
+    @_number("--warm-up", 1.0, 0, 60)
+    @_number("--clients", 4, 1, 64)
+    @_number("--symbols", 8, 1, 100)
+    @_number("--readers", 0, 0, 150)
     @durability_option
     @json_option
-    def fanout(
-        rate: int,
-        seconds: float,
-        warm_up: float,
-        clients: int,
-        symbols: int,
-        readers: int,
-        durability: str,
-        as_json: bool,
-    ) -> int:
+    def fanout(warm_up: float, as_json: bool, **options: Any) -> int:
         """From an order's commit to a subscriber's socket.
 
         On both multicast lines of the feed, while OUCH clients send --rate requests a second, and
@@ -182,14 +151,12 @@ def _register_fanout(bench: click.Group) -> None:
         """
         from harness.bench.fanout import Fanout, run_fanout
 
-        extent = Fanout(rate, seconds, warm_up, clients, symbols, durability, readers)
-        run = run_fanout(extent, say)
-        return _finish(run, "fanout", as_json)
+        return _finish(run_fanout(Fanout(warm_up_s=warm_up, **options), say), "fanout", as_json)
 
 
 def _register_faults(bench: click.Group) -> None:
     @verb(bench, "failover", "exchange bench failover --trials 20 --json")
-    @click.option("--trials", type=click.IntRange(1, 1_000), default=20, show_default=True)
+    @_number("--trials", 20, 1, 1_000)
     @click.option(
         "--fault",
         type=click.Choice(["kill", "stop", "partition"]),
@@ -210,22 +177,16 @@ def _register_faults(bench: click.Group) -> None:
         return _finish(run_failover(trials, fault, durability, say), "failover", as_json)
 
     @verb(bench, "recovery", "exchange bench recovery --orders 1000000 --commands 1000000 --json")
-    @click.option("--orders", type=click.IntRange(1), default=100_000, show_default=True)
-    @click.option("--commands", type=click.IntRange(1), default=100_000, show_default=True)
-    @click.option(
+    @_number("--orders", 100_000, 1, None)
+    @_number("--commands", 100_000, 1, None)
+    @_number(
         "--per-entry",
-        type=click.IntRange(1, 10_000),
-        default=100,
-        show_default=True,
-        help="Commands in one log entry: 100 arrive together under load, 1 on a quiet day.",
+        100,
+        1,
+        10_000,
+        "Commands in one log entry: 100 arrive together under load, 1 on a quiet day.",
     )
-    @click.option(
-        "--seconds",
-        type=click.FloatRange(0.1, 600),
-        default=5.0,
-        show_default=True,
-        help="Seconds of trading without a snapshot, for comparison.",
-    )
+    @_number("--seconds", 5.0, 0.1, 600, "Seconds of trading without a snapshot, for comparison.")
     @durability_option
     @json_option
     def recovery(
@@ -244,8 +205,8 @@ def _register_faults(bench: click.Group) -> None:
 
 def _register_monitoring(bench: click.Group) -> None:
     @verb(bench, "monitoring", "exchange bench monitoring --json")
-    @click.option("--requests", type=click.IntRange(1, 10_000), default=200, show_default=True)
-    @click.option("--seconds", type=click.FloatRange(0.1, 3_600), default=8.0, show_default=True)
+    @_number("--requests", 200, 1, 10_000)
+    @_number("--seconds", 8.0, 0.1, 3_600)
     @json_option
     def monitoring(requests: int, seconds: float, as_json: bool) -> int:
         """The cost of HTTP requests for the leader.
@@ -281,17 +242,11 @@ def _register_reference_data(bench: click.Group) -> None:
 
 def _register_web(bench: click.Group) -> None:
     @verb(bench, "web", "exchange bench web --rate 2000 --readers 1000 --json")
-    @click.option("--rate", type=click.IntRange(1, 100_000), default=2_000, show_default=True)
-    @click.option("--seconds", type=click.FloatRange(0.1, 3_600), default=8.0, show_default=True)
-    @click.option("--warm-up", type=click.FloatRange(0, 60), default=2.0, show_default=True)
-    @click.option("--connections", type=click.IntRange(1, 1_000), default=32, show_default=True)
-    @click.option(
-        "--readers",
-        type=click.IntRange(0, 2_000),
-        default=0,
-        show_default=True,
-        help="WebSockets that each follow a symbol meanwhile.",
-    )
+    @_number("--rate", 2_000, 1, 100_000)
+    @_number("--seconds", 8.0, 0.1, 3_600)
+    @_number("--warm-up", 2.0, 0, 60)
+    @_number("--connections", 32, 1, 1_000)
+    @_number("--readers", 0, 0, 2_000, "WebSockets that each follow a symbol meanwhile.")
     @durability_option
     @json_option
     def web(
@@ -315,8 +270,8 @@ def _register_web(bench: click.Group) -> None:
 
 def _register_soak(bench: click.Group) -> None:
     @verb(bench, "soak", "exchange bench soak --seconds 1800 --json")
-    @click.option("--seconds", type=click.FloatRange(1, 86_400), default=60.0, show_default=True)
-    @click.option("--clients", type=click.IntRange(1, 9), default=4, show_default=True)
+    @_number("--seconds", 60.0, 1, 86_400)
+    @_number("--clients", 4, 1, 9)
     @window_option
     @click.option(
         "--dir",
@@ -326,14 +281,7 @@ def _register_soak(bench: click.Group) -> None:
     )
     @durability_option
     @json_option
-    def soak(
-        seconds: float,
-        clients: int,
-        window: int,
-        folder: Path | None,
-        durability: str,
-        as_json: bool,
-    ) -> int:
+    def soak(folder: Path | None, as_json: bool, **options: Any) -> int:
         """Full load without any fault: no election may happen.
 
         Reports the memory and file sizes of each process at the start and the end. Each order is
@@ -342,17 +290,16 @@ def _register_soak(bench: click.Group) -> None:
         """
         from harness.bench.soak import Load, run_soak
 
-        load = Load(seconds, clients, window, durability)
-        return _finish(run_soak(load, folder, say), "soak", as_json)
+        return _finish(run_soak(Load(**options), folder, say), "soak", as_json)
 
 
 def _register_suite(bench: click.Group) -> None:
     @verb(bench, "all", "exchange bench all --history bench/history.jsonl --json")
     @click.option("--smoke", is_flag=True, help="Run only one second over each protocol.")
-    @click.option("--seconds", type=click.FloatRange(0.1, 3_600), default=8.0, show_default=True)
-    @click.option("--warm-up", type=click.FloatRange(0, 60), default=2.0, show_default=True)
-    @click.option("--orders", type=click.IntRange(10, 100_000), default=2_000, show_default=True)
-    @click.option("--trials", type=click.IntRange(0, 1_000), default=20, show_default=True)
+    @_number("--seconds", 8.0, 0.1, 3_600)
+    @_number("--warm-up", 2.0, 0, 60)
+    @_number("--orders", 2_000, 10, 100_000)
+    @_number("--trials", 20, 0, 1_000)
     @click.option(
         "--history",
         type=click.Path(path_type=Path, dir_okay=False),
@@ -361,14 +308,7 @@ def _register_suite(bench: click.Group) -> None:
     @durability_option
     @json_option
     def everything(
-        smoke: bool,
-        seconds: float,
-        warm_up: float,
-        orders: int,
-        trials: int,
-        history: Path | None,
-        durability: str,
-        as_json: bool,
+        smoke: bool, warm_up: float, history: Path | None, as_json: bool, **options: Any
     ) -> int:
         """Every measurement once, and a line of history.
 
@@ -377,7 +317,7 @@ def _register_suite(bench: click.Group) -> None:
         """
         from harness.bench import suite
 
-        extent = suite.Extent(seconds, warm_up, orders, trials, durability)
+        extent = suite.Extent(warm_up_s=warm_up, **options)
         facts = _run(suite.run_smoke(say) if smoke else suite.run_all(extent, say), "all")
         if history is not None:
             suite.append_to_history(history, facts)
