@@ -54,7 +54,7 @@ _STATES: Final = (
         "halt",
         TradingState.HALTED,
         HALT_REASON,
-        "Halt trading: open orders remain and new ones are rejected. Only `resume` ends a halt, "
+        "Halt trading. Open orders remain and new ones are rejected. Only `resume` ends a halt, "
         "not the schedule.",
     ),
     (
@@ -103,8 +103,8 @@ def register(cli: click.Group) -> None:
         market,
         "resume",
         ResumeTrading(CommandKind.RESUME_TRADING, "", ""),
-        "Resume trading in the current phase of the schedule, or without a schedule in "
-        "continuous trading.",
+        "Resume trading. Instruments return to the current phase of the schedule, or without a "
+        "schedule to continuous trading.",
     )
     _add_postpone_close(market)
     _add_end_day(market)

@@ -81,7 +81,7 @@ def _register_init(cli: click.Group) -> None:
         symbols: Path | None,
         as_json: bool,
     ) -> None:
-        """Create DIR with a commented exchange.toml and a data folder."""
+        """Create DIR with exchange.toml and a data folder."""
         changes = dict(_WEB)
         if tls:
             from exchange.operators import check_name, login_name

@@ -87,7 +87,7 @@ class Config:
     """true: processes start, with a warning, even if others in the network could read orders and
     passwords or log on without one. Use it only on a network that is private to the exchange."""
     log_level: LogLevel = LogLevel.INFO
-    """Lowest level of the lines in DATA/log: debug, info, warning or error."""
+    """Lowest level of the lines in DATA/log."""
     addresses: Addresses = field(default_factory=Addresses)
     cluster: Cluster = field(default_factory=Cluster)
     tls: Tls = field(default_factory=Tls)

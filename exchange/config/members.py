@@ -86,7 +86,7 @@ class AccountSection:
     type: Annotated[AccountType, choice(AccountType, {e.name.lower(): e for e in AccountType})] = (
         AccountType.HOUSE
     )
-    """Account type if [risk] is enabled: cash, margin, or house, which needs no cash at the
+    """Account type if [risk] is enabled: a house account clears for itself and needs no cash at the
     exchange."""
     cash: Annotated[int, Meta(ge=0, le=10**12, examples=[1_000_000])] = 0
     """Cash at the start of a new exchange, in whole units of the currency."""

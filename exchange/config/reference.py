@@ -4,12 +4,27 @@ from __future__ import annotations
 
 import ast
 import inspect
+import re
 import textwrap
 import tomllib
 from typing import Any, Final
 
 from exchange.config.file import CSV_LISTS, LISTS, TABLES, Config
-from exchange.config.keys import FLAG, Key, keys_of
+from exchange.config.keys import (
+    ADDRESS,
+    ADDRESSES,
+    CASELESS_HASH,
+    FLAG,
+    GATEWAYS,
+    GATEWAYS_OR_NONE,
+    NETWORKS,
+    PASSWORD_HASH,
+    PATH,
+    PATH_OR_NOTHING,
+    Key,
+    Kind,
+    keys_of,
+)
 
 _WIDTH: Final = 100
 _HEADER: Final = """\
@@ -19,7 +34,15 @@ _HEADER: Final = """\
 all keys, each with its default. Add a key to its table to change it; `exchange check-config` checks
 the file and prints each value. `exchange settings` prints this page, and `exchange settings fix`
 the part on `[fix]`.
+
+Numbers are integers; (1..600) is their range. Texts are printable ASCII without `=`. An address is
+`"host:port"`. A path is absolute or relative to exchange.toml. Networks are `"address/bits"` or
+single addresses.
 """
+_DESCRIBED_ELSEWHERE: Final = (
+    FLAG, ADDRESS, ADDRESSES, GATEWAYS, GATEWAYS_OR_NONE, PATH, PATH_OR_NOTHING, NETWORKS,
+    PASSWORD_HASH, CASELESS_HASH,
+)  # fmt: skip
 _MANY: Final = "There may be several, each with a unique `{identity}`."
 _CSV: Final = (
     " They can also be in a CSV file that has these keys as columns: `{name} = "
@@ -45,9 +68,7 @@ def part_on(name: str) -> str:
         lines += [note, ""]
     keys, texts = keys_of(section), _texts(section)
     for key in sorted(texts.keys() & keys.keys(), key=[identity, *texts].index):
-        entry = f"* `{key}{_default(keys[key])}`: {texts[key]}"
-        if keys[key].kind is not FLAG:
-            entry += f" Allowed: {keys[key].kind.allowed}."
+        entry = f"* `{key}{_default(keys[key])}`: {texts[key]}{_allowed(keys[key].kind)}"
         lines.append(textwrap.fill(entry, _WIDTH, subsequent_indent="  ", **_WHOLE_WORDS))
     return "\n".join([*lines, ""])
 
@@ -57,6 +78,15 @@ _WHOLE_WORDS: Final[dict[str, Any]] = {"break_long_words": False, "break_on_hyph
 
 def _paragraph(text: str) -> str:
     return textwrap.fill(" ".join(text.split()), _WIDTH, **_WHOLE_WORDS)
+
+
+def _allowed(kind: Kind) -> str:
+    """The allowed values, unless the page's header or the key's own text describes them."""
+    if kind in _DESCRIBED_ELSEWHERE:
+        return ""
+    if found := re.fullmatch(r"a whole number (\S+)|a text of (\S+) printable .*", kind.allowed):
+        return f" ({found[1]})" if found[1] else f" ({found[2]} characters)"
+    return f" Allowed: {kind.allowed}."
 
 
 def _default(key: Key) -> str:

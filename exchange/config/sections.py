@@ -88,7 +88,7 @@ class Addresses:
     without a dot and the hosts in this table need no entry. Other names are refused, which protects
     the pages from foreign web sites."""
     node_raft: tuple[Address, ...] = _node_addresses(7000)
-    """Raft, node to node; the first is node 1."""
+    """Raft, node to node: an address per node, starting with node 1."""
     node_client: tuple[Address, ...] = _node_addresses(7100)
     """Client protocol: gateways, market data, admin."""
     node_http: tuple[Address, ...] = _node_addresses(7200)

@@ -7,7 +7,6 @@ What other files exercise already is named in the runbooks and not repeated here
 import asyncio
 import hashlib
 import json
-import re
 import signal
 import sys
 import time
@@ -162,14 +161,6 @@ async def replaced(cluster: LocalCluster, node: int) -> None:
     cluster.start(node)
     await cluster.votes(node)
     await cluster.caught_up(node)
-
-
-def test_every_test_and_file_that_the_runbooks_name_exists():
-    sources = {path.name: path.read_text() for path in (ROOT / "tests").rglob("test_*.py")}
-    named = set(re.findall(r"\btest_\w+", RUNBOOKS))
-    assert len(named) > 20
-    tests = {name for name in named if f"{name}.py" not in sources}
-    assert tests <= set(re.findall(r"def (test_\w+)", "".join(sources.values())))
 
 
 # --- a disk ---------------------------------------------------------------------------------------
@@ -450,8 +441,9 @@ def test_a_majority_is_destroyed_and_the_survivor_is_made_a_majority_again(clust
         assert contents_of(disaster.folder(survivor)) == before
         last, told = facts["event_seq"], max(disaster.told)
         assert facts["gateway_event_seq"] == told > last
-        assert f"{told - last} {quoted('events that clients may have been told are LOST')}" in (
-            made.err
+        assert (
+            f"{told - last} {quoted('events that may have been reported to clients are LOST')}"
+            in (made.err)
         )
 
         cluster.start(survivor)

@@ -97,10 +97,10 @@ def test_a_person_is_added_with_all_that_is_needed(submitted: list[Any], tmp_pat
 @pytest.mark.parametrize(
     ("name", "problem"),
     [
-        ("ann smith", "cannot stand in a certificate"),
-        ("../ann", "cannot stand in a certificate"),
+        ("ann smith", "is not valid in a certificate"),
+        ("../ann", "is not valid in a certificate"),
         ("fix-1", "is the name of gateway-fix"),
-        ("alice", "alice is reader already"),
+        ("alice", "alice already has the role reader"),
         ("bob", "the role of bob was revoked, and this would make the old certificate valid again"),
         ("ann", "Sign a certificate for the DNS name client-ann"),
     ],

@@ -243,7 +243,7 @@ def test_five_nodes_become_three_and_clients_go_on(tmp_path: Path) -> None:
         five.unlink()
         three = write_exchange_folder(tmp_path / "five", base_port, ANY_EXCHANGE)
         refused = await asyncio.to_thread(refusal, three, tmp_path / "backup")
-        assert f"{data / 'node-1'}: exists already; nothing is ever overwritten" in refused
+        assert f"{data / 'node-1'}: already exists and is not overwritten" in refused
         data.rename(tmp_path / "data.before")
         await asyncio.to_thread(restore, three, tmp_path / "backup")
         exchange = LocalExchange(load(three))
@@ -409,7 +409,7 @@ def test_the_folder_of_a_gateway_that_knows_more_is_not_left_there(
     newer = load(target).data_dir / "gateway-ouch-1"
     newer.mkdir()
     (newer / "day").write_text("of later")
-    assert f"{newer}: exists already" in refusal(target, production.backup)
+    assert f"{newer}: already exists" in refusal(target, production.backup)
 
 
 def test_it_says_what_is_lost_and_asks(production: Production, target: Path) -> None:

@@ -136,7 +136,10 @@ SPOILT: dict[str, tuple[Callable[[Path], object], str]] = {
     "no PEM": (lambda f: (f / "node-2.pem").write_text("x"), "node-2.pem: "),
     "open key": (lambda f: (f / "node-2.key").chmod(0o644), "node-2.key: mode 0644"),
     "expired": (lambda f: replace_by(f, "expired"), "node-2.pem expired on 20"),
-    "not yet valid": (lambda f: replace_by(f, "not yet valid"), "node-2.pem is valid from 20"),
+    "not yet valid": (
+        lambda f: replace_by(f, "not yet valid"),
+        "node-2.pem is not valid before 20",
+    ),
     "another authority": (
         lambda f: replace_by(f, "another authority"),
         "node-2.pem was not signed by",

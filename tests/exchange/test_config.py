@@ -49,7 +49,10 @@ MISTAKES = [
     ("[cluster]\ndurability = 'disk'", ["cluster.durability", "'disk'", '"majority-disk"']),
     ("[cluster]\nheartbeat_ms = 0", ["cluster.heartbeat_ms", "0", "1..1000"]),
     ("[cluster]\nheartbeat_ms = 50", ["cluster.suspect_after_ms", "100", "three times"]),
-    ("[ouch]\ngateway_id = 'fix'", ["ouch.gateway_id", "'fix-1'", "fix.gateway_id, too"]),
+    (
+        "[ouch]\ngateway_id = 'fix'",
+        ["ouch.gateway_id", "'fix-1'", "also the name of a process of fix.gateway_id"],
+    ),
     ("[marketdata]\nclient_id = 'ouch-1'", ["marketdata.client_id", "'ouch-1'", "ouch.gateway_id"]),
     ("[marketdata]\nsilent_after_ms = 900", ["marketdata.silent_after_ms", "twice"]),
     ("[cluster]\nopening_state = 'ajar'", ["cluster.opening_state", "'ajar'", '"open"']),

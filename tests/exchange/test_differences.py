@@ -67,8 +67,8 @@ SAID = [
     "--changes` makes the exchange use the file",
     "fix_sessions of the file that the exchange does not have: CLIENT10: they cannot log on; "
     "`exchange apply` adds what is new in the file",
-    "protection.pause_s: 120 in the file, 300 on the exchange; `exchange market protect` makes "
-    "the exchange use the file",
+    "protection.pause_s: 120 in the file, 300 on the exchange; `exchange market protect` "
+    "applies the file",
 ]
 
 

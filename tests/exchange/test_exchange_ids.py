@@ -53,7 +53,7 @@ def test_the_folder_of_a_gateway_serves_one_exchange(tmp_path: Path, configured:
     config = exchange(tmp_path, configured)
     asyncio.run(connect(_cluster_client(config, config.process(FIX))))
     assert exchange_of_gateway(exchange(tmp_path, ""), GATEWAY) == "prod"
-    with pytest.raises(ConfigError, match="belongs to exchange prod, and this is exchange test"):
+    with pytest.raises(ConfigError, match="belongs to exchange prod, but this is exchange test"):
         exchange_of_gateway(exchange(tmp_path, "test"), GATEWAY)
 
 

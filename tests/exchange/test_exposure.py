@@ -50,12 +50,12 @@ def reasons(config: Config, *processes: str) -> list[str]:
         (
             "gateway-fix",
             f"[addresses]\nfix = '10.0.0.1:9001'\n{ONE}",
-            ["set fix.tls_certificate", "can be A: there is no password"],
+            ["set fix.tls_certificate", "can log on as A: the password is missing"],
         ),
         (
             "gateway-fix",
             f"[addresses]\nfix = '10.0.0.1:9001'\n{FIX}{ONE}",
-            ["can be A: there is no password"],
+            ["can log on as A: the password is missing"],
         ),
         ("gateway-fix", f"[addresses]\nfix = '10.0.0.1:9001'\n{WITH_CERTIFICATES}{ONE}", []),
         (
@@ -77,12 +77,15 @@ def reasons(config: Config, *processes: str) -> list[str]:
         (
             DROP_COPY.name,
             f"[addresses]\ndrop_copy = '10.0.0.1:9002'\n{FIX}{RISK}",
-            ["addresses.drop_copy (10.0.0.1:9002) can be RISK1: there is no password"],
+            ["addresses.drop_copy (10.0.0.1:9002) can log on as RISK1: the password is missing"],
         ),
         (
             "gateway-ouch-1",
             "[addresses]\nouch = '10.0.0.1:9101'\n",
-            ["set ouch.tls_certificate", "can be OUCH1, OUCH2, OUCH3 and 6 more: there is no"],
+            [
+                "set ouch.tls_certificate",
+                "can log on as OUCH1, OUCH2, OUCH3 and 6 more: the password",
+            ],
         ),
         (
             "marketdata",
@@ -161,10 +164,13 @@ def test_on_loopback_everything_starts_and_the_nodes_warn_of_plain_connections()
         ("[tls]\nauthority = 'ca.pem'\n", "tls.roles is false"),
         (
             TLS,
-            "can be CLIENT1, CLIENT2, CLIENT3 and 6 more: there is no password",
+            "can log on as CLIENT1, CLIENT2, CLIENT3 and 6 more: the password is missing",
         ),
-        (TLS, "can be OUCH1, OUCH2, OUCH3 and 6 more: there is no password"),
-        (WITH_CERTIFICATES + TLS + TWO, "can be A, B on addresses.fix (127.0.0.1:9001): set fix_"),
+        (TLS, "can log on as OUCH1, OUCH2, OUCH3 and 6 more: the password is missing"),
+        (
+            WITH_CERTIFICATES + TLS + TWO,
+            "log on as A, B on addresses.fix (127.0.0.1:9001): set fix_",
+        ),
         (
             f"[addresses]\nfix = '10.0.0.1:9001'\n{FIX}{ONE}password = 'secret'\n",
             "fix_sessions.password is stored in clear for A",

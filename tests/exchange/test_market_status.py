@@ -54,7 +54,7 @@ def test_the_day_the_phase_and_what_comes_next(status):
     phases = ((NOON_NS, 2), (NOON_NS + 3_600 * SECOND_NS, 5), (NOON_NS + 7_200 * SECOND_NS, 0))
     title, *_ = status((33, 20260302, phases))
     assert " ".join(title) == (
-        "trading day 2026-03-02: not begun; trading at 2026-03-02T12:00:00-05:00"
+        "trading day 2026-03-02: not started; trading at 2026-03-02T12:00:00-05:00"
     )
     title, *_ = status((20,))
     assert " ".join(title) == (

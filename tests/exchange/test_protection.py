@@ -53,7 +53,7 @@ def test_keys_become_the_rules_of_the_log() -> None:
 @pytest.mark.parametrize(
     ("more", "weight", "problem"),
     [
-        ("breaker_level_1_bps = 700", 1, "the levels 700, 0, 0 do not rise"),
+        ("breaker_level_1_bps = 700", 1, "the levels 700, 0, 0 must be above 0 and increasing"),
         (
             "breaker_level_1_bps = 7\nbreaker_level_2_bps = 8\nbreaker_level_3_bps = 9",
             0,

@@ -56,7 +56,7 @@ def test_the_same_file_saved_in_another_way_means_the_same(tmp_path: Path, conte
         (b"base_port = 1\n[fix]\nx = \x00\n", ["is not TOML", "line 3"]),
         ("log_level = “info”".encode(), ["line 1", 'typographic: type " instead']),
         ("base_port\u00a0= 7".encode(), ["line 1", "a non-standard space character"]),
-        (b"[fix]\nsession_start = 07:00", ["line 2", 'in quotes, such as "09:30:00"']),
+        (b"[fix]\nsession_start = 07:00", ["line 2", 'needs quotes, such as "09:30:00"']),
         (
             b"[trading_day]\nenabled = false\n[fix]\n[trading_day]\nenabled = true\n",
             ["line 4: the table [trading_day] already exists in line 1", "remove this one"],

@@ -79,7 +79,7 @@ def test_a_list_means_the_same_however_it_is_saved(tmp_path: Path, content: byte
         ("symbol,lot_size,lot_size\nA,1,1", ["'lot_size' is there twice"]),
         ("ticker,tick_size\nA,1", ["has no column 'symbol'"]),
         ("symbol\n", ["has a header but no rows"]),
-        ("symbol,lot_size\nA,1\nB,2\nA,3", ["line 4.symbol: 'A' stands there twice", "line 2"]),
+        ("symbol,lot_size\nA,1\nB,2\nA,3", ["line 4.symbol: 'A' appears twice", "line 2"]),
         ("symbol,lot_size\n,7", ["line 2.symbol: is missing"]),
         ("symbol,lot_size\nA,1,7", ["line 2: has 3 values, and the header 2 columns"]),
         ('symbol,lot_size\n"A,1\n', ["symbols.csv", "is no CSV file"]),
@@ -108,7 +108,7 @@ def test_accounts_may_come_from_a_file_too(tmp_path: Path) -> None:
 def test_a_file_that_is_named_below_a_table_gets_the_right_hint(tmp_path: Path) -> None:
     path = tmp_path / "exchange.toml"
     path.write_text('[fix]\ninstruments = "symbols.csv"\n')
-    with pytest.raises(ConfigError, match=r"fix\.instruments: .* stands above the first \[table\]"):
+    with pytest.raises(ConfigError, match=r"fix\.instruments: .* put it above the first \[table\]"):
         load(path)
 
 

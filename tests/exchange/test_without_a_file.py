@@ -71,7 +71,7 @@ def test_a_verb_changes_no_other_exchange_than_that_of_its_file(
     write_exchange_folder(tmp_path, changes={"cluster.id": '"nyc-production"'})
     result = run("market", "halt", "AAPL")
     assert isinstance(result.exception, ExitWith)
-    assert "belongs to exchange 0af1, and" in str(result.exception)
+    assert "belongs to exchange 0af1, but" in str(result.exception)
     assert "is of exchange nyc-production: nothing was changed" in str(result.exception)
     assert submitted == []
 

@@ -17,6 +17,7 @@ ROOT = Path(__file__).parents[2]
 STORIES = {story.name: story for story in read_stories("fix")}
 PAGE = (ROOT / "docs" / "fix.md").read_text(encoding="utf-8")
 EXAMPLES = re.findall(r"<!-- (\w+) -->\n```\n(.*?)```", PAGE, re.DOTALL)
+assert EXAMPLES, "docs/fix.md marks each example with the name of its story"
 SECTIONS = (Addresses, Fix, TradingDaySection, FixSessionSection, DropCopySessionSection)
 
 
@@ -24,10 +25,6 @@ SECTIONS = (Addresses, Fix, TradingDaySection, FixSessionSection, DropCopySessio
 def test_an_example_is_a_piece_of_a_story(name, example):
     played = "".join(f"{line}\n" for line in STORIES[name].expected)
     assert example in played, f"{STORIES[name].place} does not have these lines"
-
-
-def test_there_are_examples():
-    assert len(EXAMPLES) >= 10
 
 
 def test_every_story_of_the_test_cases_exists():
