@@ -62,9 +62,9 @@ SAID = [
     "instruments of the file that the exchange does not have: NEWCO: they cannot be traded; "
     "`exchange apply` adds what is new in the file",
     "instruments.max_quantity: AAPL 40 in the file, 999999 on the exchange; `exchange apply "
-    "--changes` makes the exchange use the file",
+    "--changes` applies the file",
     "accounts.max_order_quantity: ACC2 50 in the file, 999999 on the exchange; `exchange apply "
-    "--changes` makes the exchange use the file",
+    "--changes` applies the file",
     "fix_sessions of the file that the exchange does not have: CLIENT10: they cannot log on; "
     "`exchange apply` adds what is new in the file",
     "protection.pause_s: 120 in the file, 300 on the exchange; `exchange market protect` "
