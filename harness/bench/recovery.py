@@ -118,7 +118,7 @@ async def _measure_restart(exchange: LocalExchange, say: Callable[[str], None]) 
     )
     restart_s = time.perf_counter() - begun_s
     memory_peak_bytes = _peak_bytes(child.pid)
-    status = (await exchange.statuses())[1]
+    status = (await wait_for(exchange.statuses, "node 1 answers over HTTP", ANSWER_TIMEOUT_S))[1]
     return {
         "restart_s": round(restart_s, 3),
         "restart_detail_s": {"load": status["load_s"], "replay": status["replay_s"]},
