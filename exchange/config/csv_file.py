@@ -87,7 +87,7 @@ def read_csv_members(path: Path, section: type[Any], identity: str) -> list[tupl
     except csv.Error as error:
         raise ConfigError(str(path), f"is no CSV file ({error})", example) from error
     if not members:
-        raise ConfigError(str(path), "has a header and nothing below it", example)
+        raise ConfigError(str(path), "has a header but no rows", example)
     _check_for_total(members, identity)
     return members
 

@@ -45,7 +45,7 @@ def test_a_position_has_the_shares_and_the_cost_of_its_line(
     [
         (f"{HEADER}ACC1,AAPL,100,", "line 2.price: is missing"),
         ("account,symbol,price\nACC1,AAPL,10", "line 2.quantity: is missing"),
-        (HEADER, "has a header and nothing below it"),
+        (HEADER, "has a header but no rows"),
         (f"{HEADER}ACC1,AAPL,1.5,10", "is not a whole number"),
         (f"{HEADER}ACC1,AAPL,999999999999,999", "the shares cost more than"),
         ("account,symbol,quantity,price,\nACC1,AAPL,1,10,short", "in a column without a name"),
