@@ -589,6 +589,9 @@ class NaiveAccounts:
         before = {account: self.equity(account) for account in self.accounts}
         instrument["mark"] = instrument["last"] or instrument["reference"]
         instrument["volume"] = instrument["volume"] * new // old
+        self.locates = [
+            (*row[:3], row[3] * new // old) if row[1] == symbol else row for row in self.locates
+        ]
         what = {"what": "split", "account": None, "symbol": symbol, "day": None}
         split = {**what, "new": new, "old": old, "price": instrument["mark"]}
         self.splits.append(split | {"last": self.last_match})

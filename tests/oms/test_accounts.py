@@ -320,6 +320,20 @@ def test_a_split_changes_positions_with_the_prices_of_the_next_day():
     assert after.equity - after.equity_before == before.equity - before.equity_before
 
 
+def test_a_split_changes_located_shares_and_the_average_volume():
+    exchange = Exchange()
+    exchange.do(CommandKind.SET_SECURITIES, (("AAPL", "", 2_500, 1_000, True),))
+    exchange.limit(max_volume_bps=1_000)
+    exchange.close()
+    exchange.do(CommandKind.LOCATE_SHARES, "A", "AAPL", 30)
+    exchange.do(CommandKind.SPLIT_SHARES, "AAPL", 2, 1)
+    exchange.open()
+    assert reasons(exchange.order("A1", SHORT, 61, 51_0000)) == [RejectReason.SHARES_NOT_LOCATED]
+    assert reasons(exchange.order("A1", SHORT, 60, 51_0000)) == []
+    assert reasons(exchange.order("A1", BUY, 141, 49_0000)) == [RejectReason.VOLUME_LIMIT]
+    assert reasons(exchange.order("A1", BUY, 140, 49_0000)) == []
+
+
 def test_a_trade_from_before_a_split_is_given_back_in_new_shares():
     exchange = Exchange()
     match = exchange.trade("A1", "B1", 10)
