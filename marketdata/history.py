@@ -1,7 +1,7 @@
 """TradeHistory: trades of the feed to candles, over restarts and with dates from the nodes.
 
 The stream hands trades over at once; once a second those that a node has dated are written in a
-thread. What the process missed is a gap in the store: a second reader builds books from the start
+thread. Missed messages are a gap in the store: a second reader builds books from the start
 of that day on, because the feed does not repeat the price of an order when it trades, and adds the
 trades of the gap.
 """
@@ -73,7 +73,7 @@ class TradeHistory:
         self._written_s = 0.0
 
     async def start(self) -> None:
-        """Open the file. Its errors stop no trading: `failed` says them."""
+        """Open the file. Its errors stop no trading: `failed` reports them."""
         self._store = await self._do(lambda: CandleStore(self._path, self._zone))
 
     async def close(self) -> None:
@@ -185,7 +185,7 @@ class TradeHistory:
                     log.warning("candles: messages %d to %d are left out: %s", first, end, error)
                     break
                 return
-        await self._do(lambda: store.fill((), (), (), gap, end))  # nobody can date or send them
+        await self._do(lambda: store.fill((), (), (), gap, end))  # no node can date or send them
 
     async def _read(self, store: CandleStore, gap: tuple[int, int], start: int) -> None:
         """Build the books from message `start` on, and keep the trades of a gap."""

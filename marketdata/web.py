@@ -36,7 +36,7 @@ _Page: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class MarketDataView(DatedBooks, Protocol):
-    """What the pages show: the market-data process, seen from here."""
+    """The parts of the market-data process that the pages show."""
 
     receiver: FeedReceiver
     ticks: TickStream

@@ -162,13 +162,13 @@ def _register_revoke(users: click.Group) -> None:
     @acting_option
     @json_option
     def revoke(config: Config, as_json: bool, name: str | None, key_id: str | None) -> None:
-        """Take the password and all keys from NAME, or one key from whoever has it.
+        """Take the password and all keys from NAME, or revoke one key.
 
         Connections of the user are closed. Open orders stay; another user of the account can cancel
         them.
         """
         if (name is None) is (key_id is None):
-            raise click.UsageError("say a NAME, or --key ID for one key")
+            raise click.UsageError("give a NAME, or --key ID for one key")
         command: Command = RevokeUser(CommandKind.REVOKE_USER, name or "")
         if key_id is not None:
             command = RevokeUserKey(CommandKind.REVOKE_USER_KEY, key_id)
@@ -176,7 +176,7 @@ def _register_revoke(users: click.Group) -> None:
         if as_json:
             print_json({"revoked": name or key_id})
         else:
-            click.echo(f"{name or key_id} opens nothing any more")
+            click.echo(f"{name or key_id} is revoked")
 
 
 def _facts(key: NewKey) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""What operators can do on the page. Each request becomes one command in the log, with the name of
+"""Actions of operators on the page. Each request becomes one command in the log, with the name of
 the person who is logged in and the reason."""
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ Name = Annotated[str, Meta(max_length=64)]
 
 
 class MarketAction(StrEnum):
-    """What can be done to instruments."""
+    """Actions on instruments."""
 
     OPEN = "open"
     HALT = "halt"
@@ -71,7 +71,7 @@ class MarketChange(Struct, forbid_unknown_fields=True):
 
 
 class ScopeName(StrEnum):
-    """Whom a status is for."""
+    """The kinds of target of a status."""
 
     EVERYBODY = "everybody"
     FIRM = "firm"
@@ -80,7 +80,7 @@ class ScopeName(StrEnum):
 
 
 class StatusName(StrEnum):
-    """What somebody may do from now on."""
+    """The trading statuses."""
 
     ACTIVE = "active"
     REDUCING = "reducing"
@@ -127,7 +127,7 @@ class LimitsChange(Struct, forbid_unknown_fields=True):
 
 
 class Outcome(Struct):
-    """What has come of a command: a sentence, and the number of the change if it waits for a second
+    """The result of a command: a sentence, and the number of the change if it waits for a second
     operator."""
 
     text: str
@@ -143,7 +143,7 @@ class Actions:
         tls: ssl.SSLContext | None,
         overview: Overview,
     ) -> None:
-        """`overview` is told of each command, and asked what there is to be changed."""
+        """`overview` is notified of each command, and supplies the names of its targets."""
         self._nodes = nodes
         self._tls = tls
         self._overview = overview

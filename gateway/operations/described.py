@@ -1,4 +1,4 @@
-"""What operators did, as the verbs of `exchange` that do it."""
+"""Commands of operators, written as the equivalent verbs of `exchange`."""
 
 from __future__ import annotations
 

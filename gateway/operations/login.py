@@ -1,4 +1,4 @@
-"""Who uses the operations page: users of the exchange without an account."""
+"""Logins to the operations page, for users of the exchange without an account."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Login(Struct, forbid_unknown_fields=True):
 
 
 class Person(Struct):
-    """Who is logged in."""
+    """The user who is logged in."""
 
     user: str
     role: str

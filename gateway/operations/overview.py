@@ -1,4 +1,4 @@
-"""The state of the whole exchange, read while somebody looks.
+"""The state of the whole exchange, read while a browser shows it.
 
 Each part has an age up to which it is shown again, however many look. Whatever a follower knows is
 asked of a follower, so that the leader answers one question a second. After a command of an
@@ -38,7 +38,7 @@ _NS: Final = 1_000_000_000
 
 
 class _Part:
-    """An answer that is asked for again when it is older than `age_s`. None: nobody answers.
+    """An answer that is asked for again when it is older than `age_s`. None: no answer.
 
     `is_long`: it grows with the exchange, and the next question waits ten times as long as it took,
     so that a node has time for others."""
@@ -121,7 +121,7 @@ class Overview:
             part.forget()
 
     async def symbols(self) -> list[str] | None:
-        """The instruments of the exchange; None when nobody answers."""
+        """The instruments of the exchange; None when no node answers."""
         market = await self._market.read()
         return None if market is None else [each["symbol"] for each in market["instruments"]]
 
@@ -136,7 +136,7 @@ class Overview:
         return dict(facts["set_by"].get("exchange", {})) if facts["is_known"] else None
 
     async def names(self) -> dict[str, list[str]]:
-        """Whom an action can be for, to choose from."""
+        """The possible targets of an action."""
         accounts = await self._accounts.read() or []
         sessions = await asyncio.gather(*(part.read() for part in self._sessions.values()))
         return {
@@ -147,7 +147,7 @@ class Overview:
         }
 
     async def read(self, find: str = "") -> dict[str, Any]:
-        """Everything; of the instruments those whose symbol begins with `find`."""
+        """Everything; of the instruments those whose symbol starts with `find`."""
         nodes = await self._nodes.read() or {}
         market, statuses, proposals, audit, limits, feed, *sessions = await asyncio.gather(
             *(
@@ -203,7 +203,7 @@ class Overview:
         return found
 
     async def _ask(self, question: str, *values: int) -> Any:
-        """What a node knows of the exchange."""
+        """Facts about the exchange from one node."""
         is_soon = time.monotonic() < self._leader_until_s
         node_id = None if is_soon else self._follower
         return await self._cluster.query(
@@ -219,7 +219,7 @@ class Overview:
                 return found
 
     async def _ask_limits(self) -> dict[str, Any]:
-        """Who is near a limit, from all pages; between two of them others are served."""
+        """Accounts near a limit, from all pages; the node serves others between two pages."""
         found: list[dict[str, Any]] = []
         first = 0
         while True:

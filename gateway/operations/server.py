@@ -63,7 +63,7 @@ _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class OverviewQuery(Struct, forbid_unknown_fields=True):
-    """Which instruments are listed: those whose symbol begins with `find`."""
+    """Which instruments are listed: those whose symbol starts with `find`."""
 
     find: str = ""
 

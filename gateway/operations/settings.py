@@ -1,4 +1,4 @@
-"""What the operations page must be told. Made by exchange/config/settings.py."""
+"""Settings of the operations page. Made by exchange/config/settings.py."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """API keys: an id that may be known, and a secret of which only the hash is kept.
 
-A secret is 32 random bytes, so a plain SHA-256 of it says nothing about it, and is checked within
+A secret is 32 random bytes, so a plain SHA-256 of it does not reveal it, and is checked within
 microseconds: each request shows one.
 """
 
@@ -32,5 +32,5 @@ def new_key() -> NewKey:
 
 
 def digest_of(secret: str) -> bytes:
-    """What is kept of a secret. Takes any text, as a client may send it."""
+    """The stored hash of a secret. Takes any text, as a client may send it."""
     return hashlib.sha256(secret.encode("utf-8", "surrogatepass")).digest()

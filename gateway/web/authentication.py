@@ -1,4 +1,4 @@
-"""Who a request is from: an API key, a token, or the cookie of a page that has logged in."""
+"""Authentication of requests by an API key, a token, or the cookie of a page."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ class Identity(NamedTuple):
 
     @property
     def rate_key(self) -> str:
-        """What the rate limit counts by."""
+        """The name under which requests and streams are counted."""
         return self.key_id or f"user {self.user.name}"
 
 
 NOBODY: Final = Identity(User("", "", int(UserRole.NOBODY), 0, "", ()), "")
-"""Who calls a public route without credentials."""
+"""The identity of a request without credentials to a public route."""
 
 
 class Authentication:
@@ -64,7 +64,7 @@ class Authentication:
         self._for_operations = for_operations
 
     def identify(self, request: web.Request) -> Identity | None:
-        """Who sends a request; None without valid credentials. Raises ApiError when the page of
+        """The sender of a request; None without valid credentials. Raises ApiError when the page of
         another site makes a browser send it."""
         headers = request.headers
         key_id = headers.get(_KEY_HEADER)
@@ -90,7 +90,7 @@ class Authentication:
         return Identity(user, key_id) if is_right and user is not None else None
 
     def by_token(self, token: str) -> Identity | None:
-        """Whom a token stands for, as long as neither the user nor the key is revoked."""
+        """The owner of a token; None if the user or the key was revoked."""
         claims = self._tokens.check(token, time.time())
         user = None if claims is None else self._of_ours(self._users.get(claims.sub))
         if claims is None or user is None or user.generation != claims.gen:
@@ -100,20 +100,20 @@ class Authentication:
         return Identity(user, claims.key)
 
     def claims(self, request: web.Request) -> Claims | None:
-        """What the token of a request says; None for one with a key."""
+        """The claims of the token of a request; None for one with a key."""
         bearer = request.headers.get("Authorization", "").removeprefix(_BEARER)
         token = bearer or request.cookies.get(self._cookie, "")
         return self._tokens.check(token, time.time()) if token else None
 
     def is_valid(self, identity: Identity) -> bool:
-        """Whether a connection that was opened by somebody may go on."""
+        """Whether the credentials of an open connection are still valid."""
         user = self._users.get(identity.user.name)
         if user is None or user.generation != identity.user.generation:
             return False
         return not identity.key_id or identity.key_id in dict(user.keys)
 
     def token(self, identity: Identity, lasts_s: int) -> tuple[str, int]:
-        """A token for somebody, and when it expires, in s since 1970."""
+        """A token for a user, and when it expires, in s since 1970."""
         now_s = int(time.time())
         user = identity.user
         claims = Claims(user.name, user.generation, identity.key_id, now_s, now_s + lasts_s)
@@ -126,23 +126,23 @@ class Authentication:
         stored = PasswordHash.parse(user.password) if user is not None and user.password else None
         # Right passwords are remembered by name: that of a new generation is another one.
         who = name if user is None else f"{user.generation} {name}"
-        told: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        checked: asyncio.Future[str] = asyncio.get_running_loop().create_future()
 
-        def tell(verdict: str) -> None:
-            if not told.done():
-                told.set_result(verdict)
+        def on_verdict(verdict: str) -> None:
+            if not checked.done():
+                checked.set_result(verdict)
 
         if stored is None or not self._passwords.knows(who, peer, stored, password):
-            self._passwords.start(told, who, peer, stored, password, tell)
+            self._passwords.start(checked, who, peer, stored, password, on_verdict)
             try:
-                verdict = await told
+                verdict = await checked
             finally:
-                self._passwords.forget(told)
+                self._passwords.forget(checked)
             if verdict == TOO_MANY:
                 raise ApiError(Code.TOO_MANY_LOGINS, headers={"Retry-After": "60"})
             if verdict != RIGHT:
                 raise ApiError(Code.WRONG_PASSWORD)
-        assert user is not None, "nobody else's password is right"
+        assert user is not None, "only the password of a user can be right"
         return Identity(user, "")
 
     def _of_ours(self, user: User | None) -> User | None:

@@ -1,4 +1,4 @@
-"""What a web gateway counts."""
+"""Counters of a web gateway."""
 
 from __future__ import annotations
 

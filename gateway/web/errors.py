@@ -1,4 +1,4 @@
-"""What a request may be refused for: one table of codes, one body for all answers (RFC 9457)."""
+"""Reasons to refuse a request: one table of codes, one body for all errors (RFC 9457)."""
 
 from __future__ import annotations
 
@@ -52,10 +52,10 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
     ),
     Code.WRONG_PASSWORD: (
         "User name or password is wrong",
-        "Passwords are case-sensitive. `exchange users` gives a new one.",
+        "Passwords are case-sensitive. For a new one, revoke the user and add it again.",
     ),
     Code.BUYING_POWER: (
-        "The account has not enough buying power",
+        "The account does not have enough buying power",
         "Lower quantity or price, cancel other orders, or deposit cash.",
     ),
     Code.LIMIT: ("A limit of the account forbids the order", "`detail` has the limit."),
@@ -67,12 +67,12 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "The request comes from a page of another site",
         "Programs use an API key instead of the login of a page.",
     ),
-    Code.NOT_FOUND: ("There is no such thing", "`detail` says what was looked for."),
+    Code.NOT_FOUND: ("Not found", "`detail` names the path, order or symbol."),
     Code.WRONG_METHOD: ("The path has no such method", "The header `Allow` lists those it has."),
     Code.TOO_SLOW: ("The body took too long", "Send the whole body within five seconds."),
     Code.TOO_LARGE: ("The body is too large", "No request needs more than 64 KiB."),
     Code.WRONG_TYPE: (
-        "The body has another type than JSON",
+        "The body is not of type JSON",
         "The operations page takes requests with `Content-Type: application/json` only.",
     ),
     Code.NOT_CANCELABLE: (
@@ -86,7 +86,7 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
     ),
     Code.ORDER_REJECTED: (
         "The exchange has rejected the order",
-        "`detail` names the rule, `reason` is its short name. The order never lived.",
+        "`detail` names the rule, `reason` is its short name. The order did not enter the book.",
     ),
     Code.COMMAND_REFUSED: (
         "The exchange has refused the command of an operator",

@@ -163,7 +163,7 @@ def order_of(rows: Sequence[tuple[int, int, Event]]) -> Order:
 
 
 def client_id_of(event: Event) -> str:
-    """The name of the order that an event is of. A cancel that somebody asked for has the name of
+    """The name of the order that an event is of. A requested cancel has the name of
     the request in front."""
     name: str = event[CL_ORD_ID]
     return (event[_ORIG_CL_ORD_ID] or name) if event[0] == CANCELED else name

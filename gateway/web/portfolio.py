@@ -1,4 +1,4 @@
-"""What an account has, asked of the exchange."""
+"""Cash and positions of an account, queried from the exchange."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ _BUCKETS_MAX: Final = 100_000
 
 
 class Allowance(NamedTuple):
-    """What the headers of an answer say. `reset_s` is when the whole burst is there again, in s
+    """The values of the rate headers. `reset_s` is when the whole burst is there again, in s
     since 1970; `wait_s` how long to wait before the next request, 0 when this one is allowed."""
 
     remaining: int
@@ -25,7 +25,7 @@ class RateLimit:
         self._burst = float(burst)
         self._per_s = per_minute / 60
         self._buckets: dict[str, tuple[float, float]] = {}
-        """What was left, and when; a full one is as good as none."""
+        """Tokens left and the time of the last request, by key. A missing bucket is full."""
 
     def take(self, key: str, now_s: float) -> Allowance:
         """Count one request at this time, in s since 1970."""

@@ -1,4 +1,4 @@
-"""WebSocket readers: a bounded queue and a task each, so that a slow one delays nobody."""
+"""WebSocket readers: a bounded queue and a task each, so that a slow one delays no other."""
 
 from __future__ import annotations
 

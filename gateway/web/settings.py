@@ -1,4 +1,4 @@
-"""What the web gateway must be told. Made by exchange/config/settings.py."""
+"""Settings of the web gateway. Made by exchange/config/settings.py."""
 
 from __future__ import annotations
 

@@ -71,7 +71,7 @@ class Site:
     """Serves the files of folders."""
 
     def __init__(self, folders: Mapping[str, Path] = _OF_MEMBERS) -> None:
-        """`folders` are those to be served, by the path where each begins."""
+        """`folders` are those to be served, by the path under which each is served."""
         self._files = {
             f"{place}{name}": file
             for place, folder in folders.items()
@@ -112,7 +112,7 @@ class Site:
 
 
 async def _show_errors(request: web.Request) -> web.Response:
-    """What the `type` of an error links to."""
+    """The page that the `type` of an error links to."""
     rows = "".join(
         f'<tr id="{int(code)}"><td>{int(code)}<td>{status_of(code)}<td>{escape(title)}'
         f"<td>{escape(advice)}"

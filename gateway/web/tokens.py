@@ -23,7 +23,7 @@ _LONGEST: Final = 1_024
 
 
 class Claims(msgspec.Struct):
-    """What a token says. `exp` and `iat` are in s since 1970."""
+    """The contents of a token. `exp` and `iat` are in s since 1970."""
 
     sub: str
     gen: int
@@ -52,12 +52,12 @@ class Tokens:
         self._key = key
 
     def make(self, claims: Claims) -> str:
-        """A token that says this."""
+        """A signed token with these claims."""
         signed = _HEADER + b"." + _encoded(msgspec.json.encode(claims))
         return (signed + b"." + self._signature(signed)).decode("ascii")
 
     def check(self, token: str, now_s: float) -> Claims | None:
-        """What a token says; None unless it is ours and has not expired."""
+        """The claims of a token; None if its signature is wrong or it has expired."""
         if len(token) > _LONGEST or not token.isascii():
             return None
         signed, _, signature = token.encode("ascii").rpartition(b".")

@@ -37,8 +37,8 @@ _READY_S: Final = 60.0
 
 
 class WebLoad(NamedTuple):
-    """What to measure: `rate` orders a second over so many connections, while `readers` follow the
-    stream, a symbol and the account's orders each."""
+    """The load: `rate` orders a second over so many connections, while `readers` follow the
+    ticks of one symbol each."""
 
     rate: int
     seconds: float
@@ -49,7 +49,7 @@ class WebLoad(NamedTuple):
 
 
 class Result(NamedTuple):
-    """What the clients saw. Times in ns, from when an order was due to its answer."""
+    """The measurements of the clients. Times in ns, from when an order was due to its answer."""
 
     latencies_ns: list[int]
     answers: dict[str, int]
@@ -293,7 +293,7 @@ def _read_streams(address: Address, key: NewKey, count: int, pipe: Connection) -
 
 
 async def _read_all(address: Address, key: NewKey, count: int, pipe: Connection) -> None:
-    """Open the readers, say so, read until told to end, and say how many messages came."""
+    """Open the readers, report that, read until the pipe ends it, and report the message count."""
     loop = asyncio.get_running_loop()
     readers = []
     async with asyncio.timeout(_READY_S):

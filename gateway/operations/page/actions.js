@@ -1,4 +1,4 @@
-/** What an operator can do: each action asks for a reason, an emergency for a word as well. */
+/** Actions of operators: each asks for a reason, an emergency for a word as well. */
 
 import { html, useEffect, useRef, useState } from "../../web/page/vendor/preact-htm.js";
 import { requestOnce } from "../../web/page/requests.js";
@@ -19,7 +19,7 @@ export const ALL_INSTRUMENTS = [["open", "Open all"], ["halt", "Halt all"], ["re
 const MARKET_TEXTS = {
   open: "Continuous trading starts, whatever the schedule says.",
   halt: "Open orders stay, new ones are rejected. Only an operator ends a halt.",
-  resume: "Trading goes on in the phase that the schedule has now.",
+  resume: "Trading continues in the phase that the schedule has now.",
   close: "Trading ends for the rest of the day. Orders stay until then.",
   "emergency-close": "Trading ends at once and every open order is canceled. Only an operator opens it again.",
 };
@@ -60,7 +60,7 @@ export const KILL = {
 };
 
 /**
- * The kill switch for somebody.
+ * The kill switch for a firm, an account, a session or all.
  * @param {string} scope
  * @param {string} name
  * @returns {Action}

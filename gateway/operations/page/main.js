@@ -42,7 +42,7 @@ function Header() {
   `;
 }
 
-/** What has come of the operator's own actions. */
+/** The results of the operator's own actions. */
 function Notices() {
   const notices = useStore(store, (state) => state.notices);
   return html`

@@ -204,7 +204,7 @@ function Limits({ limits, mayAct }) {
               each.scope, html`<strong>${each.name}</strong>`, words(each.limit), each.used, each.most,
               html`<span class=${each.usedPercent >= 100 ? "down" : "own-text"}>${each.usedPercent.toFixed(0)}</span>`,
             ])} />`
-        : html`<p class="empty">${limits ? (limits.isCounted ? "Nobody has used 80 % of a limit of the day." : "This exchange counts no positions.") : "No node answers."}</p>`}
+        : html`<p class="empty">${limits ? (limits.isCounted ? "No firm or account has used 80 % of a daily limit." : "This exchange counts no positions.") : "No node answers."}</p>`}
       </div>
     </section>
   `;

@@ -1,4 +1,4 @@
-/** What the page knows, and what it does for the operator. */
+/** The state of the page and the requests of the operator. */
 
 import { Refusal, isLoggedOut, request, requestOnce } from "../../web/page/requests.js";
 import { Store } from "../../web/page/store.js";
@@ -16,11 +16,11 @@ const NOTICES = 4;
 export const store = new Store({
   /** undefined: not known yet; null: nobody is logged in. @type {Person | null | undefined} */
   user: undefined,
-  /** What /v1/overview answers. @type {any} */
+  /** The answer of /v1/overview. @type {any} */
   overview: null,
   /** Why the overview is old. */
   problem: "",
-  /** Instruments are listed whose symbol begins so. */
+  /** The list shows instruments whose symbol starts with this text. */
   find: "",
   /** The action that the dialog asks about. @type {import("./actions.js").Action | null} */
   action: null,

@@ -1,6 +1,6 @@
 """Ids as Alpaca's interface has them: UUIDs that are made of numbers or names. No table is needed.
 
-The lower half of an order's UUID is the number of the event with which its present version began,
+The lower half of an order's UUID is the number of the event that started its present version,
 so an order gets another one by a replace.
 """
 
@@ -20,7 +20,7 @@ def order_uuid(version_seq: int) -> str:
 
 
 def version_of(text: str) -> int | None:
-    """The event with which a version of an order began; None for an id that is not one of ours."""
+    """The event that started a version of an order; None for an id that is not one of ours."""
     if len(text) > 40:
         return None
     try:

@@ -186,7 +186,7 @@ function Chart({ symbol, interval, candles, onPoint }) {
   }, [candles, theme]);
 
   useEffect(() => {
-    // The newest candle goes on with each tick. Candles with all trades follow every few seconds.
+    // Each tick updates the newest candle. Candles with all trades follow every few seconds.
     const newest = candles[candles.length - 1];
     if (!newest || last === null) return;
     const [high, low] = [Math.max(newest.high, last), Math.min(newest.low, last)];

@@ -46,7 +46,7 @@ export async function request(method, path, body, onWait) {
 export async function requestOnce(method, path, body) {
   const answer = await send(method, path, body).catch(() => null);
   if (answer) return await read(answer);
-  throw new Refusal(0, "Nobody answers. Check the network.");
+  throw new Refusal(0, "The server does not answer. Check the network.");
 }
 
 /**
@@ -78,7 +78,7 @@ async function read(answer) {
   throw new Refusal(answer.status, value?.detail || `The gateway answers ${answer.status}.`);
 }
 
-/** Whether the gateway says that nobody is logged in. */
+/** Whether the login has ended. */
 export async function isLoggedOut() {
   const answer = await send("GET", "/v1/me", undefined).catch(() => null);
   return answer?.status === 401;

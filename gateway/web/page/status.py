@@ -1,6 +1,6 @@
 """The state of the exchange for the page's status view: nodes, failovers, latency, halts, the feed.
 
-It is read from the nodes when somebody looks, at most once a second however many do. Only the
+It is read from the nodes on request, at most once a second for all requests together. Only the
 changes of the leader are noted all the time, which costs the nodes nothing.
 """
 
@@ -150,7 +150,7 @@ def _instruments(market: Any) -> list[dict[str, Any]]:
 
 
 def feed_lines(feed: dict[str, Any]) -> dict[str, Any]:
-    """What /status of the market-data process says of the feed."""
+    """The state of the feed, from /status of the market-data process."""
     lines = [{"line": name, "missed": line["missed"]} for name, line in feed["lines"].items()]
     return {
         "sequence": feed["sequence"],

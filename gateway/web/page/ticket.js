@@ -128,7 +128,7 @@ function Stepped({ id, label, value, onInput, onStep, onFocus, children }) {
   `;
 }
 
-/** What the order costs, and how much of it would trade at once. */
+/** The cost of the order, and how much of it would trade at once. */
 function Effect() {
   const ticket = useStore(store, (state) => state.ticket);
   const book = useStore(store, (state) => state.book);

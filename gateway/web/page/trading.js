@@ -1,5 +1,5 @@
 /**
- * What the page knows, and what it does for the user. Components read `store` and call the functions
+ * The state of the page and the actions of the user. Components read `store` and call the functions
  * of this file; all prices and amounts in the state are integers in 1/10,000.
  */
 
@@ -433,7 +433,7 @@ export function needsStop(ticket) {
 }
 
 /**
- * Change fields of the ticket. What was reviewed must be reviewed again.
+ * Change fields of the ticket. A changed ticket must be reviewed again.
  * @param {Partial<Ticket>} changes
  */
 export function editTicket(changes) {
@@ -507,7 +507,7 @@ export function stepQuantity(steps) {
   editTicket({ quantity: String(Math.max(lot, next * step)) });
 }
 
-/** What is wrong with the ticket; "" if nothing is. */
+/** The fault of the ticket; "" if it has none. */
 function problemOfTicket() {
   const { instruments, symbol, ticket } = store.state;
   const instrument = instruments[symbol];
@@ -611,7 +611,7 @@ export function ticketText(ticket, symbol) {
 }
 
 /**
- * What an order would do at once, from the displayed book.
+ * Quantity and value that an order would trade at once in the displayed book.
  * @param {Ticket} ticket
  * @param {Book | null} book
  * @returns {{quantity: number, value: number}}
