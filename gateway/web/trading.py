@@ -189,14 +189,13 @@ class Trading:
         return order_of([(row.seq, row.time_ns, row.event) for row in rows]) if rows else None
 
     async def named(self, account: str, name: str) -> Order | None:
-        """The order that has this clientOrderId today, from memory or from the journal."""
+        """The order that was given this clientOrderId today, from memory or from the journal."""
         session, orders = web_session(account), self.entry.orders
         known = orders.named(session, name)
         if known is not None or orders.forgotten_seq <= self.entry.journal.day_seq:
             return known
         rows = await self.entry.journal.named(account, session, name, orders.forgotten_seq)
-        found = await self.find(account, rows[0].event[ORDER_ID] or -rows[0].seq) if rows else None
-        return found if found is not None and found.client_id == name else None
+        return await self.find(account, rows[0].event[ORDER_ID] or -rows[0].seq) if rows else None
 
     async def find(self, account: str, key: int) -> Order | None:
         """An order of an account by its order_id, or by the event of its rejection, below 0."""
