@@ -1,17 +1,19 @@
 # A replicated exchange. `make help` lists the targets; all they need is python3 >= 3.11 and make.
 
 PYTHON ?= python3
-# COMPILED=1 with any target: in an environment of its own, where the hot modules are compiled (setup.py).
+# The core is compiled wherever there is a C compiler. COMPILED=1 with any target insists on it, and
+# uses an environment of its own in which the exchange is installed from a wheel.
 COMPILED ?=
 VENV   := $(if $(COMPILED),.venv-compiled,.venv)
 BIN    := $(VENV)/bin
-ROOMS  := matching oms protocols cluster gateway marketdata exchange harness
+ROOMS  := native matching oms protocols cluster gateway marketdata exchange harness
 INSTALL := EXCHANGE_COMPILED=$(COMPILED) $(BIN)/python -m pip install --quiet $(if $(COMPILED),,--editable)
-SOURCES := pyproject.toml $(if $(COMPILED),setup.py $(shell find $(ROOMS) -name '*.py'))
+SOURCES := pyproject.toml setup.py $(wildcard native/src/*) $(if $(COMPILED),$(shell find $(ROOMS) -name '*.py'))
 # What is installed is tested, not what lies in this folder.
 PYTEST := $(BIN)/python $(if $(COMPILED),-P) -m pytest $(if $(COMPILED),-o pythonpath=)
 # What may run beside what: tests/conftest.py. One after the other, as a debugger needs it: ARGS=-n0
 WORKERS := -n auto --maxprocesses 4 --dist loadgroup
+TWINNED := tests/oms tests/protocols tests/gateway/test_ouch_*.py tests/marketdata tests/cluster/test_build.py
 
 # Arguments for a single run: make demo KEEP=1, make test ARGS="-k session", make bench TRIALS=5
 KEEP   ?=
@@ -24,13 +26,14 @@ BENCH_SECONDS ?= 8
 HISTORY ?= bench/history.jsonl
 CHAOS_SECONDS ?= 90
 FIND_HEADERS := import os, sys, sysconfig; sys.exit(not os.path.exists(sysconfig.get_path("include") + "/Python.h"))
+HEADERS := import sysconfig; print(sysconfig.get_path("include"))
 JSPUREFIX := jspurefix@5.11.4
 # For every platform and every Python that we support; what is locked stays until ARGS=--upgrade.
 LOCK := uv pip compile --quiet --no-config --universal --python-version 3.11 --generate-hashes \
   --custom-compile-command "make lock"
 
 .DEFAULT_GOAL := help
-.PHONY: help install compiled .compiler demo test test-compiled check bench bench-report bench-smoke bench-peers simulate mutation chaos soak docker-test interop lock audit clean
+.PHONY: help install compiled .compiler wheels demo test test-python test-compiled test-browser check bench bench-report bench-smoke bench-peers simulate mutation chaos soak docker-test interop lock audit clean
 
 help:  ## list the targets
 	@awk -F':[^#]*## +' '/^[a-z-]+:[^#]*## /{printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -40,8 +43,7 @@ $(BIN)/python:
 	  echo "make: $(PYTHON) is older than 3.11; name another one: make PYTHON=python3.12 ..." >&2; exit 2; }
 	$(PYTHON) -m venv $(VENV)
 
-# One stamp per set of packages; each is made again when pyproject.toml changes, and when the source
-# does where that is compiled.
+# One stamp per set of packages; each is made again when one of SOURCES changes.
 $(VENV)/.runtime: $(SOURCES) | $(BIN)/python
 	$(INSTALL) .
 	@touch $@
@@ -70,19 +72,27 @@ $(VENV)/.bench: $(SOURCES) | $(BIN)/python
 	$(INSTALL) '.[bench]'
 	@touch $(VENV)/.runtime $@
 
+$(VENV)/.wheels: $(SOURCES) | $(BIN)/python
+	$(INSTALL) '.[wheels]'
+	@touch $(VENV)/.runtime $@
+
 $(VENV)/.peers: $(SOURCES) | $(BIN)/python
 	$(INSTALL) '.[peers]'
 	@touch $(VENV)/.runtime $@
 
 install: $(VENV)/.runtime  ## make .venv with the command `exchange` in it
+	@$(BIN)/exchange --version
 	@echo "$(BIN)/exchange is ready; try: $(BIN)/exchange --help"
 
-compiled: .compiler  ## .venv-compiled: the same exchange, its hot modules compiled
+compiled: .compiler  ## .venv-compiled: the exchange from a wheel, with its compiled core
 	@$(MAKE) --no-print-directory COMPILED=1 .venv-compiled/.test install
 
 .compiler:
 	@command -v cc >/dev/null && $(PYTHON) -c '$(FIND_HEADERS)' || { \
 	  echo "make: nothing is compiled without cc and Python.h; Debian: apt-get install gcc python3-dev" >&2; exit 2; }
+
+wheels: $(VENV)/.wheels  ## wheelhouse/: Linux on x86-64 and Arm, each Python (needs Docker)
+	$(BIN)/cibuildwheel --output-dir wheelhouse $(ARGS)
 
 demo: $(VENV)/.runtime  ## a real exchange; its leader is killed (KEEP=1: stays up)
 	$(BIN)/exchange demo $(if $(KEEP),--keep) $(ARGS)
@@ -90,13 +100,18 @@ demo: $(VENV)/.runtime  ## a real exchange; its leader is killed (KEEP=1: stays 
 test: $(VENV)/.test  ## the whole suite that needs nothing but this machine
 	$(PYTEST) $(WORKERS) -m "not docker and not chaos and not interop" $(ARGS)
 
-test-compiled: compiled  ## the tests of what is compiled, compiled (2 to 4 minutes)
-	@$(MAKE) --no-print-directory COMPILED=1 test ARGS="tests/matching tests/oms tests/protocols tests/gateway/test_ouch_*.py tests/marketdata tests/cluster/test_build.py $(ARGS)"
+test-python: $(VENV)/.test  ## the tests of what has a compiled twin, without the core
+	EXCHANGE_PYTHON_ONLY=1 $(PYTEST) $(WORKERS) $(TWINNED) $(ARGS)
 
-check: $(VENV)/.dev  ## ruff, mypy --strict, the layer rules: seconds
+test-compiled: compiled  ## the same tests against an installed wheel
+	@$(MAKE) --no-print-directory COMPILED=1 test ARGS="$(TWINNED) $(ARGS)"
+
+check: $(VENV)/.dev  ## ruff, mypy --strict, warnings of cc, the layer rules: seconds
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
+	@if command -v cc >/dev/null && $(BIN)/python -c '$(FIND_HEADERS)'; then set -x; \
+	  cc -std=gnu11 -fsyntax-only -Wall -Wextra -Werror -isystem $$($(BIN)/python -c '$(HEADERS)') native/src/*.c; fi
 	$(PYTEST) -q tests/test_layers.py
 
 bench: $(VENV)/.runtime  ## every measurement, and a line in HISTORY (TRIALS=20)
@@ -140,5 +155,5 @@ audit: $(VENV)/.audit  ## has a package of the image a known advisory?
 	$(BIN)/python deploy/audit.py
 
 clean:  ## remove .venv*, caches, build products; keep data folders
-	rm -rf .venv .venv-compiled build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf .venv .venv-compiled build dist wheelhouse native/*.so *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -56,7 +56,7 @@ services:
       context: .
       dockerfile: deploy/Dockerfile
       network: host
-      args: {COMPILED: "${COMPILED-1}"}  # COMPILED= docker compose up --build: plain Python, minutes sooner
+      args: {COMPILED: "${COMPILED-1}"}  # COMPILED= docker compose up --build: no C compiler is fetched
     command: [node, --id, "1"]
     mem_limit: "${NODE_MEMORY:-3g}"
     volumes: ["node1:/data", "node1-tls:/etc/exchange/tls:ro", *configuration]

@@ -137,7 +137,7 @@ async def _submit(
 
     def on_batch(batch: EventBatch) -> None:
         if history is not None:
-            history(batch.events)
+            history(list(batch.events))
         if number and not answered.done():
             if history is None:
                 seen.extend(batch.events)

@@ -1,18 +1,10 @@
-"""Which build of the exchange runs: Python as it is, or the same source compiled (setup.py)."""
+"""How a process of the exchange starts another one."""
 
 from __future__ import annotations
 
 import sys
-from functools import cache
-from importlib.util import find_spec
 
-
-@cache
-def is_compiled() -> bool:
-    """Whether the modules that every order passes run compiled. Looks for them without importing
-    them."""
-    found = find_spec("matching.order_book")
-    return found is not None and not str(found.origin).endswith(".py")
+import native
 
 
 def run_module(module: str) -> list[str]:
@@ -20,4 +12,4 @@ def run_module(module: str) -> list[str]:
 
     A compiled build must not come upon the source in the folder that it happens to be started in.
     """
-    return [sys.executable, *(["-P"] if is_compiled() else []), "-m", module]
+    return [sys.executable, *(["-P"] if native.IS_COMPILED else []), "-m", module]

@@ -11,22 +11,38 @@ import asyncio
 import contextlib
 import logging
 import secrets
+import socket
 import ssl
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 
-from cluster.clients.link import NodeLink
-from cluster.clients.queue import ClientQueue, SubmitFrame
-from cluster.codec import FOR_NOW, PROTOCOL_VERSION, THE_OLDEST, FrameKind
-from cluster.failures import report_failure
+import native
+from cluster.codec import (
+    FOR_NOW,
+    MAX_FRAME_BYTES,
+    PROTOCOL_VERSION,
+    THE_OLDEST,
+    CodecError,
+    FrameKind,
+    FrameReader,
+    decode_node_frame,
+    frame,
+    pack_commands,
+    unpack_commands,
+)
+from cluster.failures import report_failure, reports_disk_errors
 from cluster.resolver import Resolver
 from cluster.service import Command, Event
 from cluster.settings import Address
 from cluster.timings import Timings
 from cluster.tls import NotWelcome, PeerWarnings, dial_options
+from native.events import NumberedEvents
 
+_COMMANDS_PER_FRAME: Final = 1000
 _PING_EVERY_S: Final = 0.5
 _SILENCE_S: Final = 2.0
 _CONNECT_TIMEOUT_S: Final = 1.0
@@ -57,7 +73,7 @@ class EventBatch(NamedTuple):
     time_ns: int
     last_event_seq: int
     answered: int
-    events: list[tuple[int, Event]]
+    events: Sequence[tuple[int, Event]]
 
 
 class QueueFull(Exception):
@@ -66,6 +82,146 @@ class QueueFull(Exception):
 
 class ClientRefused(Exception):
     """The cluster does not want this client: the text says why."""
+
+
+@dataclass(slots=True)
+class SubmitFrame:
+    """Commands that travel together, numbered from first to last, both included."""
+
+    first_number: int
+    last_number: int
+    commands: bytes
+    sent_s: float = 0.0
+    """When it was last sent."""
+
+
+class ClientQueue:
+    """Numbers commands from 1, packs them, and keeps what has no answer, to be sent again.
+
+    What waits for its answer is kept packed: thousands of tuples would be as many objects, and cold
+    by the time that they are freed.
+    """
+
+    def __init__(self) -> None:
+        self._next_number = 1
+        self._answered = 0
+        self._unpacked: list[Command] = []
+        """The latest commands, which no frame holds yet."""
+        self._frames: deque[SubmitFrame] = deque()
+        """Those whose last command has no answer."""
+
+    @property
+    def answered(self) -> int:
+        """Number of the last command that has an answer, as have all before it."""
+        return self._answered
+
+    @property
+    def pending(self) -> int:
+        """Number of commands without an answer."""
+        return self._next_number - 1 - self._answered
+
+    def add(self, commands: Sequence[Command]) -> int:
+        """Put commands at the end; returns the number of the last one."""
+        self._unpacked += commands
+        self._next_number += len(commands)
+        return self._next_number - 1
+
+    def pack(self) -> list[SubmitFrame]:
+        """Frames of all that was added since this was last asked; they are kept from now on."""
+        unpacked, self._unpacked = self._unpacked, []
+        number = self._next_number - len(unpacked)
+        made = []
+        for at in range(0, len(unpacked), _COMMANDS_PER_FRAME):
+            part = unpacked[at : at + _COMMANDS_PER_FRAME]
+            made.append(SubmitFrame(number, number + len(part) - 1, pack_commands(part)))
+            number += len(part)
+        self._frames += made
+        return made
+
+    def change(self, change: Callable[[Command], Command]) -> None:
+        """Let something else stand for each command without an answer, under its number. A leader
+        whose log has the old one drops this one, and the other way round: one of them counts."""
+        self._unpacked = [change(command) for command in self._unpacked]
+        for kept in self._frames:
+            commands = [change(command) for command in unpack_commands(kept.commands)]
+            kept.commands = pack_commands(commands)
+
+    def frames_after(self, number: int) -> list[SubmitFrame]:
+        """What must be sent to a leader whose log has our commands up to `number`. It may have the
+        first commands of the first frame: it drops their copies."""
+        return [kept for kept in self._frames if kept.last_number > number]
+
+    def answer(self, number: int) -> list[SubmitFrame]:
+        """The commands up to `number` have an answer; returns the frames that this completes."""
+        assert number < self._next_number, f"command {number} has an answer and was never sent"
+        self._answered = max(self._answered, number)
+        frames, completed = self._frames, []
+        while frames and frames[0].last_number <= self._answered:
+            completed.append(frames.popleft())
+        return completed
+
+
+class NodeLink(asyncio.Protocol):
+    """The TCP connection to one node."""
+
+    def __init__(self, client: ClusterClient, node_id: int, time: Callable[[], float]) -> None:
+        self.node_id = node_id
+        self.closed = asyncio.Event()
+        self.lost_by: Exception | None = None
+        self.has_answered = False
+        self._client = client
+        self._transport: asyncio.Transport | None = None
+        self._reader = FrameReader(MAX_FRAME_BYTES)
+        self._time = time
+        self._last_received_s = time()
+
+    @property
+    def silent_for_s(self) -> float:
+        """Seconds since the node last sent anything."""
+        return self._time() - self._last_received_s
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        # uvloop's transports are no subclasses of asyncio's
+        transport = cast(asyncio.Transport, transport)
+        self._transport = transport
+        raw = transport.get_extra_info("socket")
+        if raw is not None:
+            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._client.connected(self)
+
+    @reports_disk_errors
+    def data_received(self, data: bytes) -> None:
+        self._last_received_s = self._time()
+        self.has_answered = True
+        try:
+            for body in self._reader.feed(data):
+                self._client.received(self, decode_node_frame(body, self._client.keeps_packed))
+        except CodecError as error:
+            logger.error("node %d sent nonsense: %s", self.node_id, error)
+            self.turned_away(error)
+
+    @reports_disk_errors
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._transport = None
+        self.lost_by = self.lost_by or exc
+        self.closed.set()
+        self._client.disconnected(self)
+
+    def turned_away(self, error: Exception) -> None:
+        """This connection is of no use: end it, and rest before the next attempt."""
+        self.lost_by = error
+        self.has_answered = False
+        self.abort()
+
+    def write(self, *values: tuple[Any, ...]) -> None:
+        """Send frames, in one piece."""
+        if self._transport is not None:
+            self._transport.write(b"".join(map(frame, values)))
+
+    def abort(self) -> None:
+        """Close at once."""
+        if self._transport is not None:
+            self._transport.abort()
 
 
 class ClusterClient:
@@ -92,6 +248,7 @@ class ClusterClient:
         tls: ssl.SSLContext | None = None,
         cluster_id: str = "",
         on_cluster_id: Callable[[str], None] | None = None,
+        keeps_packed: bool = False,
     ) -> None:
         """`owners`: the sessions whose events are wanted; None means every event, market events
         included; () means none. `from_event_seq`: first event number that is wanted, 0 for those
@@ -99,7 +256,9 @@ class ClusterClient:
         simulations; drawn otherwise. `tls`: of cluster.tls.client_context; its certificate must
         carry the name `client_id`. `cluster_id`: the exchange that is meant, nodes of another one
         refuse us; "": whichever is at these addresses. `on_cluster_id(id)` says which one it is
-        when a node first welcomes us."""
+        when a node first welcomes us. `keeps_packed`: where there is a compiled core, the events of
+        a batch may be native.events.NumberedEvents instead of a list."""
+        self.keeps_packed = keeps_packed and native.IS_COMPILED
         self._client_id = client_id
         self._incarnation = secrets.randbits(62) if incarnation is None else incarnation
         self._on_batch = on_batch
@@ -433,15 +592,20 @@ class ClusterClient:
             self._first_leader.set_exception(ClientRefused(text))
 
     def _events(
-        self, time_ns: int, last_event_seq: int, answered: int, flat: tuple[Any, ...]
+        self, time_ns: int, last_event_seq: int, answered: int, flat: Sequence[Any]
     ) -> None:
         passed = self.last_event_seq
         if passed < THE_OLDEST and last_event_seq > 0:
             logger.warning(
                 "events 1 to %d are not kept any more: nobody here is told of them", last_event_seq
             )
-        events = list(zip(flat[::2], flat[1::2], strict=True))
-        if events and events[0][0] <= passed:
+        events: Sequence[tuple[int, Event]]
+        if type(flat) is NumberedEvents:
+            events, first = flat, flat.number(0) if flat else 0
+        else:
+            events = list(zip(flat[::2], flat[1::2], strict=True))
+            first = flat[0] if flat else 0
+        if 0 < first <= passed:
             events = [numbered for numbered in events if numbered[0] > passed]
         self.last_event_seq = max(passed, last_event_seq)
         for completed in self._queue.answer(answered):

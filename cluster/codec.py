@@ -22,6 +22,7 @@ import msgpack
 import msgspec
 
 from cluster.service import Command, Service
+from native.events import NumberedEvents
 
 PROTOCOL_VERSION: Final = 1
 BATCH_VERSION: Final = 2
@@ -155,6 +156,18 @@ def unpack_commands(blob: bytes) -> tuple[Command, ...]:
     """Commands out of the log: they were checked on their way in."""
     commands: tuple[Command, ...] = msgpack.unpackb(blob, use_list=False, raw=False)
     return commands
+
+
+def count_service_commands(blob: bytes) -> int:
+    """How many commands there are, if the first bytes show that they are commands of the service.
+    0 says nothing. (The cluster's own commands are alone in their frames.)"""
+    head = blob[0]
+    if head == 0xDC:
+        count = blob[1] << 8 | blob[2]
+        return count if count > 1 else 0
+    if head == 0x91:
+        return int(0x90 < blob[1] <= 0x9F and MARK_STATE < blob[2] < 0x80)
+    return head - 0x90 if 0x90 < head <= 0x9F else 0
 
 
 def given_command(command: Command) -> Command:
@@ -329,8 +342,11 @@ def decode_client_frame(body: bytes) -> Hello | Submit | Query:
     raise CodecError(f"frame kind {told(kind)} with fields of types {[t.__name__ for t in types]}")
 
 
-def decode_node_frame(body: bytes) -> tuple[Any, ...]:
-    """A frame that a client got from a node: (FrameKind, ...). Raises CodecError."""
+def decode_node_frame(body: bytes, keeps_packed: bool = False) -> tuple[Any, ...]:
+    """A frame that a client got from a node: (FrameKind, ...). Raises CodecError. With
+    `keeps_packed`, which needs the compiled core, events come as NumberedEvents."""
+    if keeps_packed and (events := NumberedEvents.of_frame(body, FrameKind.EVENTS)):
+        return events
     value = unpack(body)
     if type(value) is not tuple or not value or type(value[0]) is not int:
         raise CodecError("a frame must be an array that begins with its kind")

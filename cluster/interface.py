@@ -28,13 +28,14 @@ class NodeRole(StrEnum):
 
 class AppliedBatch(NamedTuple):
     """The events of one log entry. Event i has the number first_event_seq + i. `rules` is the
-    version under which the entry was proposed; 0 in batches out of the event store."""
+    version under which the entry was proposed; 0 in batches out of the event store. `events` are a
+    list, or native.events.PackedEvents."""
 
     log_index: int
     term: int
     time_ns: int
     first_event_seq: int
-    events: list[Event]
+    events: Sequence[Event]
     rules: int = 0
 
 

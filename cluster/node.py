@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from cluster.build import is_compiled
+import native
 from cluster.clients.port import ClientPort
 from cluster.codec import told
 from cluster.core import NodeCore
@@ -78,6 +78,8 @@ class Node:
             await self._open_and_replay()
         await self._port.start()
         logger.info("node %d is up, data in %s", self.node_id, self.settings.data_dir)
+        if not native.IS_COMPILED:
+            logger.info("orders are matched in plain Python, which is slower: %s", native.WHY_NOT)
 
     async def _open_and_replay(self) -> None:
         begun_s = time.monotonic()
@@ -275,8 +277,8 @@ class Node:
             "state_hash_event_seq": None if mark is None else mark.event_seq,
             "cluster_id": core.membership.cluster_id,
             "durability": str(self.settings.durability),
-            "compiled": is_compiled(),
             "elections": raft.elections.campaigns,
+            "compiled": native.IS_COMPILED,
             "leader_changes": raft.leader_changes,
             "disk_free_bytes": self._space.free_bytes,
             "disk_warning": self._space.warning,

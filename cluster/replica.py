@@ -21,6 +21,7 @@ from cluster.codec import (
     OPERATE,
     TOOL_PREFIX,
     ClientFrame,
+    count_service_commands,
     decode_batch,
     opening_number,
     unpack_commands,
@@ -28,6 +29,7 @@ from cluster.codec import (
 from cluster.identity import Identity
 from cluster.interface import AppliedBatch
 from cluster.service import Command, Event, Part, Service
+from native.events import PackedEvents
 
 CLIENTS_MAX: Final = 1024
 """Records kept; tools go first, then the client that was quiet for longest."""
@@ -122,19 +124,22 @@ class Replica:
         if batch.rules != self._rules_version:
             self._rules_version = batch.rules
             self.service.follow_rules(batch.rules)
-        events: list[Event] = []
+        events: list[Event] | PackedEvents = PackedEvents() if self.service.apply_packed else []
         self.last_client_ids = [frame.client_id for frame in batch.frames]
         self.last_gaps.clear()
         for frame in batch.frames:
+            first_event_seq = self.next_event_seq + len(events)
+            if self.service.apply_packed and self._take_whole(frame):
+                assert isinstance(events, PackedEvents)
+                self.service.apply_packed(frame.commands, now_ns, first_event_seq, events)
+                continue
             commands = self._unseen_commands(frame)
             self.applied_commands += len(commands)
             # The cluster's own commands are alone in their frames (submission.read_commands).
             if commands and commands[0][0] <= MARK_STATE:
-                first_event_seq = self.next_event_seq + len(events)
-                events += self._apply_own(commands[0], log_index, now_ns, first_event_seq)
+                events.extend(self._apply_own(commands[0], log_index, now_ns, first_event_seq))
             elif commands:
-                first_event_seq = self.next_event_seq + len(events)
-                events += self.service.apply(commands, now_ns, first_event_seq)
+                events.extend(self.service.apply(commands, now_ns, first_event_seq))
         first_event_seq = self.next_event_seq
         self.next_event_seq += len(events)
         return AppliedBatch(log_index, term, now_ns, first_event_seq, events, batch.rules)
@@ -182,6 +187,20 @@ class Replica:
             raise ValueError(f"the replica cannot be restored: {error}") from error
         replica.service = service.restore(parts)
         return replica
+
+    def _take_whole(self, frame: ClientFrame) -> bool:
+        """Count the commands of a frame without unpacking them, if they are for the service and
+        exactly the next ones of their client. Nearly all are."""
+        record = self.clients.get(frame.client_id)
+        if record is None or record.incarnation != frame.incarnation:
+            return False
+        is_next = frame.first_number == record.last_number + 1
+        count = count_service_commands(frame.commands) if is_next else 0
+        if count:
+            self.applied_commands += count
+            record.last_number += count
+            self.clients[frame.client_id] = self.clients.pop(frame.client_id)
+        return count > 0
 
     def _unseen_commands(self, frame: ClientFrame) -> tuple[Command, ...]:
         if not frame.client_id:

@@ -16,6 +16,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar, Self, TypeAlias
 
+from native.events import PackedEvents
+
 Command: TypeAlias = tuple[Any, ...]
 Event: TypeAlias = tuple[Any, ...]
 Part: TypeAlias = Sequence[Any]
@@ -52,6 +54,9 @@ class Service(ABC):
     """apply(commands, now_ns, first_event_seq) -> events. Carry out commands of one time, which
     never goes back. The first event has the number `first_event_seq`. Every order passes here: an
     instance may bind the function of an inner object to this name."""
+    apply_packed: Callable[[bytes, int, int, PackedEvents], None] | None = None
+    """apply_packed(commands, now_ns, first_event_seq, events). The same from a msgpack array of
+    commands to the end of `events`, if the service has compiled code for that."""
 
     @abstractmethod
     def snapshot_parts(self) -> Iterator[Part]:

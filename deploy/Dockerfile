@@ -27,13 +27,14 @@ RUN python -m pip install --require-hashes -r deploy/build-requirements.txt \
  && python -m venv --without-pip /opt/exchange \
  && python -m pip --python /opt/exchange/bin/python install --no-index --no-deps /wheels/*.whl
 
-# Compiled (docs/performance.md) where there is a C compiler or one can be had; --build-arg COMPILED= makes it
-# plain Python, two minutes sooner.
+# With the compiled core (docs/compiled-core.md) if a C compiler can be had; with --build-arg COMPILED= none is
+# fetched.
 FROM packages AS build
 
 ARG COMPILED=1
 
 COPY pyproject.toml setup.py README.md ./
+COPY native native
 COPY matching matching
 COPY oms oms
 COPY protocols protocols
@@ -42,10 +43,10 @@ COPY gateway gateway
 COPY marketdata marketdata
 COPY exchange exchange
 COPY harness harness
-RUN if [ -z "$COMPILED" ]; then echo "as asked: plain Python"; \
+RUN if [ -z "$COMPILED" ]; then echo "as asked: no compiler is fetched"; \
     elif command -v cc || { apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev; }; \
     then export EXCHANGE_COMPILED=1; \
-    else echo "NOT COMPILED: no C compiler can be had here. Orders will cost about 1.5 times as much"; fi; \
+    else echo "NOT COMPILED: no C compiler can be had here. The exchange will run as plain Python"; fi; \
     PIP_NO_INDEX=1 python -m pip wheel --no-build-isolation --no-deps --wheel-dir /built .
 
 FROM ${BASE_IMAGE}

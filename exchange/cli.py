@@ -10,8 +10,8 @@ from typing import Final
 
 import click
 
+import native
 from cluster.admin import NoQuorum, Unreachable
-from cluster.build import is_compiled
 from exchange.commands import (
     access,
     accounts,
@@ -42,6 +42,8 @@ from exchange.config.exposure import Unsafe
 from exchange.config.keys import ConfigError
 from exchange.output import say
 
+_BUILD = ", compiled" if native.IS_COMPILED else f"\nThe core is not compiled: {native.WHY_NOT}"
+
 
 @click.group(
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
@@ -49,7 +51,7 @@ from exchange.output import say
 )
 @click.version_option(
     package_name="replicated-exchange",
-    message=f"%(prog)s, version %(version)s{', compiled' if is_compiled() else ''}",
+    message=f"%(prog)s, version %(version)s{_BUILD}",
 )
 def cli() -> None:
     """A replicated stock exchange: FIX, OUCH and REST in, a Raft cluster that matches, ITCH out.

@@ -63,6 +63,8 @@ class ExchangeService(Service):
         self._machine = machine or ExchangeStateMachine()
         self.state = self._machine.state
         self.apply = self._machine.apply_all
+        if self.state.store is not None:
+            self.apply_packed = self._machine.apply_packed
 
     def snapshot_parts(self) -> Iterator[Part]:
         return self._machine.snapshot_parts()

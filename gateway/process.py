@@ -170,6 +170,7 @@ class ClusterFactory(Protocol):
         owners: Sequence[str] | None,
         from_event_seq: int,
         max_pending: int,
+        keeps_packed: bool = False,
     ) -> Cluster: ...
 
 

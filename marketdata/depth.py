@@ -11,7 +11,7 @@ printable is no trade for the tape; B takes a trade back. A day names each order
 books before any instrument opens: the first A then empties the books of the day before. (Feeds of
 rules 3 name none, and the books go on.)
 
-How an order is kept is told in instrument_book.py.
+feed_orders.py keeps the orders.
 """
 
 from __future__ import annotations
@@ -20,17 +20,9 @@ from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
 from typing import Final, NamedTuple, NoReturn
 
-from marketdata.instrument_book import (
-    LOCATE_AT,
-    ONE_ORDER,
-    PLACE_AT,
-    SHARES_OF_ORDER,
-    SIDE_AT,
-    DisplayedOrder,
-    InstrumentBook,
-    Side,
-)
-from matching.level_keys import LevelKeys
+from marketdata.feed_orders import FeedError as FeedError  # noqa: PLC0414  raised here
+from marketdata.feed_orders import new_orders
+from marketdata.instrument_book import DisplayedOrder, InstrumentBook, Side
 from protocols import itch50
 from protocols import itch50_messages as m
 from protocols.itch50_messages import EventCode, SideCode, TradingStateCode
@@ -45,10 +37,6 @@ _decode_replace = itch50.body_decoder("U")
 
 TAPE_MESSAGES: Final = frozenset((b"E", b"C", b"P", b"Q", b"B"))
 """By the first byte: each of them becomes one TapeEntry."""
-
-
-class FeedError(ValueError):
-    """A message that contradicts those before it: the feed, or its reader, is wrong."""
 
 
 class TapeKind(IntEnum):
@@ -91,8 +79,7 @@ class MarketDepth:
         self._trades_kept = trades_kept
         self._books: dict[int, InstrumentBook] = {}
         self._symbols: dict[str, InstrumentBook] = {}
-        self._orders: dict[int, int] = {}
-        self._levels: dict[int, int] = {}
+        self._orders = new_orders()
         self._sides: dict[int, Side] = {}
         self._sides_of_fields: dict[tuple[int, bytes, bytes], Side] = {}
         """By stock locate, stock and Buy/Sell Indicator as they are in messages."""
@@ -124,18 +111,24 @@ class MarketDepth:
         when one is no ITCH message; the books are then no longer to be trusted, and
         `next_sequence_number` is the number of that message."""
         handler_of, rare = self._handlers.get, self._rare
-        number = self.next_sequence_number
+        frequent = self._orders.apply_frequent
+        first, place = self.next_sequence_number, 0
         try:
-            for message in messages:
+            while True:
+                if not self.awaits_orders:
+                    place = frequent(messages, place)
+                if place == len(messages):
+                    break
+                message = messages[place]
                 handler_of(message[:1], rare)(message)
-                number += 1
+                place += 1
         except FeedError as error:
-            raise FeedError(f"message {number}: {error}") from None
+            raise FeedError(f"message {first + place}: {error}") from None
         except itch50.LayoutError:
             itch50.check(message)
             raise
         finally:
-            self.next_sequence_number = number
+            self.next_sequence_number = first + place
         if messages:
             self.timestamp = itch50.timestamp_of(messages[-1])
 
@@ -150,13 +143,11 @@ class MarketDepth:
 
     def move_last(self, order_reference_number: int) -> None:
         """Put an order, if it is here, behind all others of its price."""
-        order = self._orders.pop(order_reference_number, None)
-        if order is not None:
-            self._orders[order_reference_number] = order
+        self._orders.move_last(order_reference_number)
 
     def has_order(self, order_reference_number: int) -> bool:
         """Whether an order is in a book."""
-        return order_reference_number in self._orders
+        return self._orders.find(order_reference_number) is not None
 
     def has_instrument(self, stock_locate: int) -> bool:
         """Whether the feed has named an instrument."""
@@ -187,46 +178,50 @@ class MarketDepth:
 
     def order(self, order_reference_number: int) -> DisplayedOrder | None:
         """An order in a book, None when there is none."""
-        order = self._orders.get(order_reference_number)
+        order = self._orders.find(order_reference_number)
         if order is None:
             return None
-        place = order >> PLACE_AT
-        side = self._sides[place >> SIDE_AT]
-        shares = order & SHARES_OF_ORDER
-        code = SideCode(side.code.decode("ascii"))
-        return DisplayedOrder(order_reference_number, code, place ^ side.origin, shares)
+        side, reference, price, shares = order
+        return DisplayedOrder(reference, SideCode(self._sides[side].code.decode()), price, shares)
 
     def orders(self) -> Iterator[tuple[Side, int, int, int]]:
         """Side, reference number, price and shares of every order, in the sequence in which they
         took their places: those of a level are in priority. Nothing may be applied meanwhile."""
         sides = self._sides
-        for reference, order in self._orders.items():
-            place = order >> PLACE_AT
-            side = sides[place >> SIDE_AT]
-            yield side, reference, place ^ side.origin, order & SHARES_OF_ORDER
+        for side, reference, price, shares in self._orders.in_sequence():
+            yield sides[side], reference, price, shares
 
     def check_invariants(self) -> None:
         """Assert what must hold after every message."""
-        levels: dict[int, int] = {}
-        for reference, order in self._orders.items():
-            place, shares = order >> PLACE_AT, order & SHARES_OF_ORDER
+        sums: dict[tuple[int, int], tuple[int, int]] = {}
+        for side, reference, price, shares in self._orders.in_sequence():
             assert shares, f"order {reference} has no shares"
-            levels[place] = levels.get(place, 0) + ONE_ORDER + shares
-        assert levels == self._levels, "levels contradict orders"
+            total, count = sums.get((side, price), (0, 0))
+            sums[side, price] = total + shares, count + 1
+        levels = {
+            (side, price): (total, count)
+            for side in self._sides
+            for price, total, count in self._orders.levels(side, None)
+        }
+        assert levels == sums, "levels contradict orders"
         for book in self._books.values():
             book.check_invariants()
 
-    # --- orders: every shift and addition here is explained at the top ----------------------------
+    # --- orders -----------------------------------------------------------------------------------
 
     def _add_order(self, message: bytes) -> None:
         locate, reference, code, shares, stock, price = _decode_add(message)
         side = self._sides_of_fields.get((locate, stock, code))
-        self._enter(side or self._no_side(locate, stock, code), reference, shares, price)
+        self._orders.enter(
+            (side or self._no_side(locate, stock, code)).key, reference, shares, price
+        )
 
     def _add_order_mpid(self, message: bytes) -> None:
         locate, reference, code, shares, stock, price, _ = _decode_add_mpid(message)
         side = self._sides_of_fields.get((locate, stock, code))
-        self._enter(side or self._no_side(locate, stock, code), reference, shares, price)
+        self._orders.enter(
+            (side or self._no_side(locate, stock, code)).key, reference, shares, price
+        )
 
     def _await_orders(self, *, awaits: bool) -> None:
         self.awaits_orders = awaits
@@ -237,14 +232,11 @@ class MarketDepth:
         """The first order that a day names before an instrument opens."""
         self._await_orders(awaits=False)
         self._orders.clear()
-        self._levels.clear()
-        for side in self._sides.values():
-            side.places = LevelKeys()
         self._handlers[message[:1]](message)
 
     def _order_executed(self, message: bytes) -> None:
         locate, reference, shares, match_number = _decode_executed(message)
-        price = self._take_off(locate, reference, shares)
+        price = self._orders.take_off(locate, reference, shares)
         timestamp = itch50.timestamp_of(message)
         self._books[locate].print_trade(timestamp, price, shares, match_number)
         if self.tape is not None:
@@ -254,7 +246,7 @@ class MarketDepth:
         locate, reference, shares, match_number, printable, price = _decode_executed_with_price(
             message
         )
-        self._take_off(locate, reference, shares)
+        self._orders.take_off(locate, reference, shares)
         timestamp = itch50.timestamp_of(message)
         if printable == b"Y":
             self._books[locate].print_trade(timestamp, price, shares, match_number)
@@ -264,79 +256,19 @@ class MarketDepth:
 
     def _order_cancel(self, message: bytes) -> None:
         locate, reference, shares = _decode_cancel(message)
-        self._take_off(locate, reference, shares)
+        self._orders.take_off(locate, reference, shares)
 
     def _order_delete(self, message: bytes) -> None:
         locate, reference = _decode_delete(message)
-        self._remove(locate, reference)
+        self._orders.remove(locate, reference)
 
     def _order_replace(self, message: bytes) -> None:
         locate, original, reference, shares, price = _decode_replace(message)
-        place = self._remove(locate, original)
-        self._enter(self._sides[place >> SIDE_AT], reference, shares, price)
-
-    def _enter(self, side: Side, reference: int, shares: int, price: int) -> None:
-        if reference in self._orders:
-            raise FeedError(f"order {reference} is added twice")
-        if not shares:
-            raise FeedError(f"order {reference} has no shares")
-        place = price ^ side.origin
-        self._orders[reference] = place << PLACE_AT | shares
-        level = self._levels.get(place)
-        if level is None:
-            self._levels[place] = ONE_ORDER + shares
-            side.places.add(place)
-        else:
-            self._levels[place] = level + ONE_ORDER + shares
-
-    def _remove(self, locate: int, reference: int) -> int:
-        """Take an order out; returns the place that it had."""
-        order = self._orders.pop(reference, None)
-        if order is None:
-            raise FeedError(f"order {reference} is not in any book")
-        place = order >> PLACE_AT
-        if place >> LOCATE_AT != locate:
-            raise self._elsewhere(reference, place, locate)
-        self._reduce(place, ONE_ORDER + (order & SHARES_OF_ORDER))
-        return place
-
-    def _take_off(self, locate: int, reference: int, shares: int) -> int:
-        """Take shares off an order, which leaves with the last of them; returns its price."""
-        order = self._orders.get(reference)
-        if order is None:
-            raise FeedError(f"order {reference} is not in any book")
-        place = order >> PLACE_AT
-        if place >> LOCATE_AT != locate:
-            raise self._elsewhere(reference, place, locate)
-        left = (order & SHARES_OF_ORDER) - shares
-        if left < 0 or not shares:
-            raise FeedError(f"{shares} shares of order {reference}, which has {left + shares}")
-        if left:
-            self._orders[reference] = order - shares
-            self._reduce(place, shares)
-        else:
-            del self._orders[reference]
-            self._reduce(place, ONE_ORDER + shares)
-        return place ^ self._sides[place >> SIDE_AT].origin
-
-    def _reduce(self, place: int, part: int) -> None:
-        """Take a part off a level, which leaves with its last order."""
-        left = self._levels[place] - part
-        if left:
-            self._levels[place] = left
-        else:
-            del self._levels[place]
-            self._sides[place >> SIDE_AT].places.remove(place)
+        self._orders.enter(self._orders.remove(locate, original), reference, shares, price)
 
     def _no_side(self, locate: int, stock: bytes, code: bytes) -> NoReturn:
         self._book_of(locate, stock.decode("ascii", "replace").rstrip(" "))
         raise FeedError(f"side {code.decode('ascii', 'replace')!r} of an order is unknown")
-
-    def _elsewhere(self, reference: int, place: int, locate: int) -> FeedError:
-        own = place >> LOCATE_AT
-        return FeedError(
-            f"order {reference} is of stock locate {own} and the message says {locate}"
-        )
 
     # --- the rest of a day ------------------------------------------------------------------------
 
@@ -361,7 +293,7 @@ class MarketDepth:
         if book is None:
             if symbol in self._symbols:
                 raise FeedError(f"{symbol} has the stock locates {locate} and another")
-            book = InstrumentBook(symbol, locate, self._trades_kept, self._orders, self._levels)
+            book = InstrumentBook(symbol, locate, self._trades_kept, self._orders)
             self._books[locate] = self._symbols[symbol] = book
             for side in book.sides.values():
                 self._sides[side.key] = side

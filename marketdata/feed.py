@@ -33,12 +33,15 @@ of I is that of the auction.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Any
 
+import native
 from cluster.interface import AppliedBatch
 from marketdata.feed_dates import DatedMessage, FeedDates
 from matching.types import Side
+from native.events import PackedEvents
 from oms import events as e
 from oms.events import Event, EventKind, Liquidity, SystemEventCode, TradingState
 from oms.version import RULES_VERSION
@@ -163,9 +166,13 @@ class ItchFeed:
         stocks, rare_encoders = self._stocks, self._rare_encoders
         messages: list[bytes] = []
         append = messages.append
-        # What nearly all of a day consists of is written out: every node does this with every
-        # event, and calls cost as much as what they would do.
-        for event in batch.events:
+        events: Iterable[Event] = batch.events
+        if type(events) is PackedEvents:
+            frequent = native.core.itch_messages
+            events = events.left_by(partial(frequent, time_ns, stocks, self._locates, messages))
+        # The frequent events are written out: every node does this with every event, and a call
+        # costs as much as the work.
+        for event in events:
             kind = event[0]
             if kind == _BOOK_ADDED:
                 _, _, locate, reference, side, quantity, price = event

@@ -1,42 +1,15 @@
-"""One instrument as the feed tells it: its orders by price and priority, its trades, its state.
-
-A feed has a million orders and is read by few, so an order costs little and reading may cost more:
-
-* An order is one integer in one dictionary, by its reference number; a level is one in another, by
-  its place. They are shifted and added, and no object is made that Python's garbage collector would
-  ever look at.
-
-      place   stock locate 16 bits | side 1 bit, set for a sell | rank 32 bits
-      order   place | shares 32 bits
-      level   number of orders | shares of them all 64 bits
-
-* A rank says how good a price is, and the lower one is the better: the price itself of a sell, its
-  complement to 2**32 - 1 of a buy. So places of one side are in the order of its prices, and those
-  of its levels are the keys of matching/level_keys.py: far from the market a level costs no more.
-* A dictionary keeps the order in which keys came, so orders of a level stand in it by priority.
-"""
+"""One instrument as the feed shows it: its orders by price and priority, its trades, its state."""
 
 from __future__ import annotations
 
 from collections import deque
-from itertools import islice
-from operator import itemgetter
-from typing import Final, NamedTuple
+from itertools import islice, pairwise
+from typing import NamedTuple
 
-from matching.level_keys import LevelKeys
+from marketdata.feed_orders import Orders
 from protocols import itch50
 from protocols import itch50_messages as m
 from protocols.itch50_messages import SideCode, TradingStateCode
-
-SHARES_OF_ORDER: Final = (1 << 32) - 1
-SHARES_OF_LEVEL: Final = (1 << 64) - 1
-ONE_ORDER: Final = 1 << 64
-"""In a level."""
-# Where the parts of an order and of a place begin, in bits.
-PLACE_AT: Final = 32
-ORDERS_AT: Final = 64
-SIDE_AT: Final = 32
-LOCATE_AT: Final = 33
 
 
 class PriceLevel(NamedTuple):
@@ -66,35 +39,23 @@ class DisplayedOrder(NamedTuple):
 
 
 class Side:
-    """One side of a book: the places of its levels, the best one first."""
+    """One side of a book. `stock` and `code` are as in messages, `key` is the side of
+    marketdata/feed_orders.py."""
 
-    __slots__ = ("code", "key", "origin", "places", "stock", "stock_locate")
+    __slots__ = ("code", "key", "stock", "stock_locate")
 
     def __init__(self, stock_locate: int, stock: bytes, code: SideCode) -> None:
         self.stock_locate = stock_locate
         self.stock = stock
         self.code = code.encode("ascii")
-        """These as they are in messages."""
-        is_sell = code is SideCode.SELL
-        self.key = stock_locate << 1 | is_sell
-        """With which its places begin."""
-        self.origin = self.key << SIDE_AT | (0 if is_sell else 0xFFFFFFFF)
-        """A price ^ this is the place, a place ^ this is the price."""
-        self.places = LevelKeys()
+        self.key = stock_locate << 1 | (code is SideCode.SELL)
 
 
 class InstrumentBook:
     """One instrument: its orders by price and priority, its trades, its state."""
 
-    def __init__(
-        self,
-        symbol: str,
-        stock_locate: int,
-        trades_kept: int,
-        orders: dict[int, int],
-        levels: dict[int, int],
-    ) -> None:
-        """`orders` and `levels` are those of all books, as MarketDepth keeps them."""
+    def __init__(self, symbol: str, stock_locate: int, trades_kept: int, orders: Orders) -> None:
+        """`orders` are those of all books."""
         self.symbol = symbol
         self.stock_locate = stock_locate
         self.trading_state = TradingStateCode.HALTED
@@ -109,7 +70,8 @@ class InstrumentBook:
         stock = itch50.stock_field(symbol)
         self.sides = {code: Side(stock_locate, stock, code) for code in SideCode}
         self._orders = orders
-        self._levels = levels
+        for side in self.sides.values():
+            orders.add_side(side.key, stock)
         self._last_match_before = 0  # the last trade of the days before
         self._price_before: int | None = None  # before those trades, if it was told
         self._trades: deque[tuple[int, int, int, int]] = deque(maxlen=trades_kept)
@@ -131,26 +93,15 @@ class InstrumentBook:
     def orders(self, side: SideCode) -> list[DisplayedOrder]:
         """Every order of a side, in priority: by price, then by time. Looks through the orders of
         all books; for those of all there is MarketDepth.orders."""
-        own = self.sides[side]
         found = [
-            (order >> PLACE_AT, reference, order & SHARES_OF_ORDER)
-            for reference, order in self._orders.items()
-            if order >> PLACE_AT + SIDE_AT == own.key
+            DisplayedOrder(reference, side, price, shares)
+            for _, reference, price, shares in self._orders.in_sequence(self.sides[side].key)
         ]
-        found.sort(key=itemgetter(0))  # equal ones stay as they are
-        return [
-            DisplayedOrder(reference, side, place ^ own.origin, shares)
-            for place, reference, shares in found
-        ]
+        sign = -1 if side is SideCode.BUY else 1
+        return sorted(found, key=lambda order: sign * order.price)  # equal ones stay as they are
 
     def _side(self, code: SideCode, depth: int | None) -> list[PriceLevel]:
-        side, levels = self.sides[code], self._levels
-        return [
-            PriceLevel(
-                place ^ side.origin, levels[place] & SHARES_OF_LEVEL, levels[place] >> ORDERS_AT
-            )
-            for place in islice(side.places, depth)
-        ]
+        return list(map(PriceLevel._make, self._orders.levels(self.sides[code].key, depth)))
 
     def trades(self, limit: int | None = None) -> list[TradePrint]:
         """Recent trades, the last one first; at most `limit`, None: all that are kept."""
@@ -184,11 +135,10 @@ class InstrumentBook:
                 return
 
     def check_invariants(self) -> None:
-        """Assert that the levels of each side are known and in order, and that the book is not
-        crossed."""
-        for side in self.sides.values():
-            known = [place for place in self._levels if place >> SIDE_AT == side.key]
-            assert list(side.places) == sorted(known), f"{self.symbol}: places out of order"
+        """Assert that the levels of each side are in order, and that the book is not crossed."""
+        for levels in (self.asks(), self.bids()[::-1]):
+            is_sorted = all(one.price < other.price for one, other in pairwise(levels))
+            assert is_sorted, f"{self.symbol}: levels out of order"
         bid, ask = self.best_bid(), self.best_ask()
         if bid is not None and ask is not None:
             assert bid.price < ask.price, f"{self.symbol}: crossed, {bid} and {ask}"

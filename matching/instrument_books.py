@@ -13,7 +13,7 @@ from itertools import chain
 from typing import TypeAlias, TypeVar
 
 from matching.offers import Offers
-from matching.order_book import MatchNumbers
+from matching.order_book import MatchNumbers, OrderBook
 from matching.order_pool import OrderPool
 from matching.resting_orders import (
     FreeRange,
@@ -49,11 +49,12 @@ class InstrumentBooks(RestingOrders[O]):
 
     def __init__(
         self,
+        displayed: OrderBook[O],
         match_numbers: MatchNumbers,
         next_number: Callable[[], int],
         next_display: Callable[[BookOrder], int],
     ) -> None:
-        super().__init__(match_numbers)
+        super().__init__(displayed)
         self._match_numbers = match_numbers
         self._next_number = next_number
         self._next_display = next_display

@@ -299,6 +299,10 @@ class OrderBook(Generic[O]):
         """The resting order with this number."""
         return self._orders.get(order_reference_number)
 
+    def __contains__(self, order: O) -> bool:
+        """Whether this very order rests here."""
+        return self._orders.get(order.order_reference_number) is order
+
     @property
     def best_bid(self) -> int | None:
         """Highest price at which somebody buys; None when nobody does."""

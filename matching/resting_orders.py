@@ -14,7 +14,7 @@ from typing import Final, Generic, TypeAlias, TypeVar
 
 from matching.demanding_orders import DemandingOrders
 from matching.offers import Offers
-from matching.order_book import MatchNumbers, OrderBook
+from matching.order_book import OrderBook
 from matching.order_pool import OrderPool
 from matching.self_trade_groups import SelfTradeGroups
 from matching.sides import BUY, SELL, PriceRange, is_better, is_within, opposite_side
@@ -39,8 +39,8 @@ class RestingOrders(Generic[O]):
 
     __slots__ = ("_groups", "_uncrossed", "demanding", "displayed", "hidden")
 
-    def __init__(self, match_numbers: MatchNumbers) -> None:
-        self.displayed: OrderBook[O] = OrderBook(match_numbers)
+    def __init__(self, displayed: OrderBook[O]) -> None:
+        self.displayed = displayed
         self.hidden: OrderPool[O] = OrderPool()
         self.demanding: DemandingOrders[O] = DemandingOrders()
         self._groups = SelfTradeGroups()

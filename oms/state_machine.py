@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
+from native.events import PackedEvents, unpack
 from oms.commands import Command, CommandKind
 from oms.events import Event
 from oms.handlers import (
@@ -44,6 +45,7 @@ from oms.handlers.approvals import (
     weakens_protection,
     with_approval,
 )
+from oms.state import sessions
 from oms.state.exchange_state import ExchangeState
 from oms.state.restore import restore_parts
 from oms.state.snapshot import Part, hash_state, snapshot_parts
@@ -120,6 +122,9 @@ HANDLERS: Final[dict[int, Callable[[ExchangeState, Command], list[Event]]]] = {
 }
 """Who carries out a command: a function that changes the state and returns what happened."""
 
+_FIRST_COMPILED_RULES: Final = 4
+"""The compiled core does not know earlier rules."""
+
 _HANDLER_OF: Final = {int(kind): handler for kind, handler in HANDLERS.items()}
 """The same by plain integers: to find a key that is a member of an enumeration takes four times as
 long, and there is one for each command."""
@@ -158,14 +163,51 @@ class ExchangeStateMachine:
         """Carry out commands one after the other, all at one time, as `apply` does. The first event
         has the number `first_event_seq`: whoever numbers events says it, because the bust of a
         trade names the events that told it."""
+        self._set_time(now_ns)
+        return self._carry_out(commands, first_event_seq)
+
+    def apply_packed(
+        self, commands: bytes, now_ns: int, first_event_seq: int, events: PackedEvents
+    ) -> None:
+        """As `apply_all`, from a msgpack array of commands to the end of `events`. The compiled
+        core carries out plain orders, their replaces and cancels, and calls back for the rest."""
+        state = self.state
+        self._set_time(now_ns)
+        if state.store is None or state.rules < _FIRST_COMPILED_RULES:
+            events.extend(self._carry_out(unpack(commands), first_event_seq))
+            return
+        state.store.apply(
+            state,
+            commands,
+            events,
+            first_event_seq,
+            sessions.CLOSED_ORDERS_KEPT,
+            self._carry_out_packed,
+            self._watch_limits,
+        )
+
+    def _carry_out_packed(self, events: PackedEvents, event_seq: int, command: bytes) -> None:
+        events.extend(self._carry_out((unpack(command),), event_seq))
+
+    def _watch_limits(self, events: PackedEvents, event_seq: int, place: int, traded: int) -> None:
+        """End a command of the compiled core as `_carry_out` ends one."""
+        state = self.state
+        events.extend(watch_limits(state))
+        if state.match_numbers.last != traded:
+            state.trades.remember(event_seq, events[place:], state.match_numbers.last)
+
+    def _set_time(self, now_ns: int) -> None:
         state = self.state
         state.last_time_ns = max(state.last_time_ns, now_ns)
+        if state.names_of_before:
+            state.free_names_of_before()
+
+    def _carry_out(self, commands: Iterable[Command], first_event_seq: int) -> list[Event]:
+        state = self.state
         handler_of = _HANDLER_OF.get
         events: list[Event] = []
         match_numbers = state.match_numbers
         traded = match_numbers.last
-        if state.names_of_before:
-            state.free_names_of_before()
         for command in commands:
             handler = handler_of(command[0])
             if handler is None:

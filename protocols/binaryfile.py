@@ -9,6 +9,8 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 
+import native
+
 PREFIX_LENGTH = 2
 MAX_BLOCK_LENGTH = 0xFFFF
 END = b"\x00\x00"
@@ -26,6 +28,8 @@ class BinaryFileError(ValueError):
 def frame(messages: Sequence[bytes]) -> bytes:
     """Messages as blocks, one after the other, without an end. Raises BinaryFileError for a message
     beyond 65,535 bytes."""
+    if native.IS_COMPILED and (framed := native.core.frame_blocks(messages, b"")) is not None:
+        return framed
     parts = [b""] * (2 * len(messages))
     parts[1::2] = messages
     try:
@@ -44,6 +48,8 @@ def _length_prefix(length: int) -> bytes:
 def unframe(data: bytes, offset: int = 0) -> list[bytes]:
     """Messages of the blocks that fill `data` from `offset`. Raises BinaryFileError when the last
     one is cut short. A length of zero is an empty message here."""
+    if native.IS_COMPILED and (whole := native.core.split_blocks(data, offset)) is not None:
+        return whole
     messages: list[bytes] = []
     start, end = offset, len(data)
     try:

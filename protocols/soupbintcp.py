@@ -22,6 +22,8 @@ from functools import cache
 from itertools import chain
 from typing import NamedTuple, TypeAlias
 
+import native
+
 Packet: TypeAlias = tuple[bytes, bytes]
 """Type (one byte) and payload."""
 
@@ -139,6 +141,8 @@ def encode_sequenced(messages: Sequence[bytes]) -> bytes:
 
     Raises SoupBinTCPError for a message beyond 65,534 bytes.
     """
+    if native.IS_COMPILED and (packets := native.core.frame_blocks(messages, SEQUENCED_DATA)):
+        return packets
     try:
         prefixes = [*map(_SEQUENCED_PREFIXES.__getitem__, map(len, messages))]
     except IndexError:  # one of them is long
@@ -332,6 +336,7 @@ class PacketReader:
         by_client = direction is Direction.CLIENT_TO_SERVER
         self._lengths = _CLIENT_LENGTHS if by_client else _SERVER_LENGTHS
         self._direction = direction
+        self._data_type = UNSEQUENCED_DATA if by_client else SEQUENCED_DATA
         self._longest = max_packet_bytes - 2
         self._short = _short_packets(direction, self._longest)
         self._buffer = bytearray()
@@ -363,6 +368,8 @@ class PacketReader:
         packets: list[Packet] = []
         short = self._short
         offset, end = 0, len(data)
+        if native.IS_COMPILED:
+            offset = native.core.split_packets(data, self._data_type, self._longest, packets)
         self._needed = 2
         while (start := offset + HEADER_LENGTH) <= end:
             known = short.get(data[offset:start])

@@ -10,7 +10,8 @@ import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
 
-MAY_IMPORT = {
+_LAYERS = {
+    "native": set[str](),
     "matching": set[str](),
     "oms": {"matching"},
     "protocols": {"oms", "matching"},
@@ -23,6 +24,10 @@ MAY_IMPORT = {
         "harness", "exchange", "gateway", "marketdata", "cluster", "protocols", "oms", "matching",
     },
 }  # fmt: skip
+MAY_IMPORT = {
+    package: below if package in ("native", "matching") else below | {"native"}
+    for package, below in _LAYERS.items()
+}
 
 PURE_CORE = {"asyncio", "socket", "os", "time", "random", "threading", "logging", "struct"}
 FORBIDDEN = {
@@ -37,9 +42,10 @@ FORBIDDEN = {
 # the start of a process.
 HOMES = {
     "struct": {"protocols", "cluster", "gateway.fix.session_layer.store"},
-    "msgpack": {"cluster.codec"},
+    "msgpack": {"cluster.codec", "native.events"},
     "msgspec": {
         "cluster.codec",
+        "native.events",
         "cluster.clients.submission",
         "oms.submissions",
         "oms.state.trades",

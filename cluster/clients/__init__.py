@@ -1,1 +1,1 @@
-"""The inner parts of both ends of the connection between a client and a node."""
+"""A node's end of the connections of gateways and tools. cluster/client.py is the other end."""

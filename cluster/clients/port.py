@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from cluster.access import Names
@@ -20,17 +20,38 @@ from cluster.clients.places import Places
 from cluster.clients.submission import reader_of
 from cluster.clients.turns import Turns
 from cluster.codec import FrameKind
-from cluster.egress import sort_by_owner
 from cluster.failures import report_failure
 from cluster.interface import AppliedBatch
 from cluster.runtime import Runtime
+from cluster.service import Event
 from cluster.settings import Address, TlsSettings
 from cluster.tls import Listener, NotWelcome, is_client, node_name, server_context
+from native.events import PackedEvents
 
 _SILENCE_S: Final = 10.0
 _LEAVING_MAX: Final = 64
 
 logger = logging.getLogger(__name__)
+
+
+def sort_by_owner(
+    events: Sequence[Event],
+    first_event_seq: int,
+    lists_of: Callable[[str], Sequence[list[Any]]],
+) -> None:
+    """Append each event, behind its number, to the lists of the clients that have asked for its
+    owner. `lists_of(owner)` is called once for each owner."""
+    if type(events) is PackedEvents:
+        events.sort_by_owner(first_event_seq, lists_of)
+        return
+    known: dict[str, Sequence[list[Any]]] = {}
+    for event_seq, event in enumerate(events, first_event_seq):
+        lists = known.get(event[1])
+        if lists is None:
+            known[event[1]] = lists = lists_of(event[1])
+        for flat in lists:
+            flat.append(event_seq)
+            flat.append(event)
 
 
 class ClientPort:
@@ -154,8 +175,7 @@ class ClientPort:
             )
         if self._of_everything:
             everything: list[Any] = []
-            for event_seq, event in enumerate(batch.events, batch.first_event_seq):
-                everything += (event_seq, event)
+            sort_by_owner(batch.events, batch.first_event_seq, lambda owner: (everything,))
             for connection in self._of_everything:
                 concerned[connection] = everything
         for connection, flat in concerned.items():

@@ -21,7 +21,6 @@ from typing import Final
 
 from cluster.codec import pack, unpack
 from cluster.interface import AppliedBatch
-from cluster.service import Event
 from cluster.storage.day_files import (
     BLOCK_BYTES,
     MAX_BYTES,
@@ -31,6 +30,7 @@ from cluster.storage.day_files import (
     FileKind,
 )
 from cluster.storage.disk import Disk, RealDisk
+from native.events import PackedEvents
 
 EVENT_FILES: Final = FileKind(b"EXCHEVT\n", "events-", ".evt")
 _CHUNK_RECORDS: Final = 256
@@ -160,15 +160,18 @@ class EventStore:
             f"log entry {batch.log_index} brings event {seq}, {self.next_event_seq} comes next"
         )
         for at in range(0, len(events), _EVENTS_PER_RECORD):
-            self._append_record(batch, events[at : at + _EVENTS_PER_RECORD])
+            end = min(at + _EVENTS_PER_RECORD, len(events))
+            packed = (
+                events.packed(at, end) if type(events) is PackedEvents else pack(events[at:end])
+            )
+            self._append_record(batch, end - at, packed)
 
-    def _append_record(self, batch: AppliedBatch, events: list[Event]) -> None:
+    def _append_record(self, batch: AppliedBatch, count: int, packed: bytes) -> None:
         """The next events of a batch."""
         seq = self.next_event_seq
-        self.next_event_seq += len(events)
-        packed = pack(events)
+        self.next_event_seq += count
         length = _HEADER.size - _LENGTH.size + len(packed)
-        header = _HEADER.pack(length, batch.log_index, batch.term, batch.time_ns, seq, len(events))
+        header = _HEADER.pack(length, batch.log_index, batch.term, batch.time_ns, seq, count)
         record = header + packed
         self._recent.append(seq, record, self.next_event_seq)
         self._buffer.append(record)

@@ -161,7 +161,7 @@ class ClientSession:
         """Those of today and of the day before, as far as it is known."""
         return [each for each in (self.stream, self.stream_before) if each is not None]
 
-    def not_in_it(self, events: list[tuple[int, Event]]) -> list[tuple[int, Event]]:
+    def not_in_it(self, events: Iterable[tuple[int, Event]]) -> list[tuple[int, Event]]:
         """Those of the events behind which it was not saved."""
         return [numbered for numbered in events if numbered[0] > self.event_seq]
 

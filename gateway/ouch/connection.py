@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from enum import StrEnum
 from typing import Protocol, cast
 
@@ -69,9 +69,7 @@ class Gateway(Protocol):
     def connection_opened(self, connection: Connection) -> None: ...
     def connection_ends(self, connection: Connection) -> None: ...
     def connection_lost(self, connection: Connection) -> None: ...
-    def accept(
-        self, connection: Connection, packets: Sequence[Packet], received_ns: int
-    ) -> int: ...
+    def accept(self, connection: Connection, packets: list[Packet], received_ns: int) -> int: ...
 
 
 class Connection(asyncio.Protocol):

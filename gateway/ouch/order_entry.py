@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import logging
 from collections import defaultdict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import attrgetter
 from typing import Any
 
+import native
 from cluster.admission.password_checks import PasswordChecks, RunAside, a_turn_later
 from cluster.client import EventBatch, QueueFull
 from cluster.connection_slots import oldest_of_the_crowd
@@ -35,6 +36,7 @@ from gateway.ouch.trading_days import DayBeginnings, SessionBefore, session_of_d
 from gateway.ouch.translate import translate
 from gateway.outage import OutageMonitor, expire_stale
 from gateway.process import CommandQueue
+from native.events import NumberedEvents
 from oms.commands import CloseSession, Command, CommandKind, OpenSession
 from oms.events import Event, EventKind
 from protocols.ouch50_codes import NS_PER_DAY
@@ -61,6 +63,15 @@ SAVED_EVERY_EVENTS = 10_000
 POSITIONS = "positions"
 _CONTROL_COMMANDS = 1_000
 """Room in the queue for what cannot wait: openings and closings of sessions."""
+
+
+def _by_owner(events: Sequence[tuple[int, Event]]) -> Mapping[str, Sequence[tuple[int, Event]]]:
+    if type(events) is NumberedEvents:
+        return events.by_owner()
+    by_owner: defaultdict[str, list[tuple[int, Event]]] = defaultdict(list)
+    for numbered in events:
+        by_owner[numbered[1][1]].append(numbered)
+    return by_owner
 
 
 class OuchOrderEntry:
@@ -208,7 +219,7 @@ class OuchOrderEntry:
         self._stalled.pop(connection, None)
         self.connection_ends(connection)
 
-    def accept(self, connection: Connection, packets: Sequence[Packet], received_ns: int) -> int:
+    def accept(self, connection: Connection, packets: list[Packet], received_ns: int) -> int:
         """Take packets, at least one, in the order of arrival; returns how many of them. 0: none
         now; drain() will be called again."""
         if connection.state is ConnectionState.OPENING:
@@ -247,7 +258,7 @@ class OuchOrderEntry:
         assert self._queue is not None, "attach() comes first"
         return self.settings.max_pending - self._queue.pending
 
-    def _take(self, connection: Connection, packets: Sequence[Packet], received_ns: int) -> int:
+    def _take(self, connection: Connection, packets: list[Packet], received_ns: int) -> int:
         """Messages become commands, up to the first packet that carries none, or to a message that
         cannot be read, which ends the connection; returns how many packets that are."""
         assert self._queue is not None, "attach() comes first"
@@ -257,11 +268,13 @@ class OuchOrderEntry:
         commands: list[Command] = []
         problem = ""
         try:
-            for packet_type, message in packets:
-                if packet_type != UNSEQUENCED_DATA:
+            while True:
+                if native.IS_COMPILED and not aiq_default:
+                    native.core.ouch_commands(packets, username, days_before, commands)
+                if len(commands) == len(packets) or packets[len(commands)][0] != UNSEQUENCED_DATA:
                     break
-                command = translate(message, username, firm, days_before, aiq_default)
-                commands.append(command)
+                _, message = packets[len(commands)]
+                commands.append(translate(message, username, firm, days_before, aiq_default))
         except Ouch50Error as error:
             problem = str(error)
         if commands:
@@ -371,13 +384,11 @@ class OuchOrderEntry:
         self.counters.batches += 1
         self.counters.events += len(batch.events)
         timestamp = batch.time_ns % NS_PER_DAY
-        by_owner: defaultdict[str, list[tuple[int, Event]]] = defaultdict(list)
-        for numbered in batch.events:
-            by_owner[numbered[1][1]].append(numbered)
-        for owner, events in by_owner.items():
+        for owner, events in _by_owner(batch.events).items():
             session = self.sessions.get(owner)
             if session is not None and not session.is_shut_out:
-                is_new = events[0][0] > session.event_seq  # as always but after a start
+                first = events.number(0) if type(events) is NumberedEvents else events[0][0]
+                is_new = first > session.event_seq  # as always but after a start
                 self._tell(session, events if is_new else session.not_in_it(events), timestamp)
         self.last_event_seq = batch.last_event_seq
         self._observe(batch.answered)
@@ -391,13 +402,17 @@ class OuchOrderEntry:
                 connection.drain()
 
     def _tell(
-        self, session: ClientSession, events: list[tuple[int, Event]], timestamp: int
+        self, session: ClientSession, events: Iterable[tuple[int, Event]], timestamp: int
     ) -> None:
         """Number the messages that the next events of a session make, and send them."""
         owner = session.settings.username
         session.has_changed = True
         messages: list[bytes] = []
         make_message = session.outbound.message
+        if type(events) is NumberedEvents:
+            events = events.left_by(
+                lambda packed, at: session.outbound.add_frequent(timestamp, messages, packed, at)
+            )
         for event_seq, event in events:
             try:
                 message = make_message(event, timestamp)
@@ -416,7 +431,7 @@ class OuchOrderEntry:
                 self._days.note_beginning(owner, session.day, event_seq, before)
                 self.counters.disconnects += session.connection is not None
                 session.begin_day(self.clock_ns())
-                messages = [session.outbound.begin_day(timestamp)]
+                messages[:] = [session.outbound.begin_day(timestamp)]
                 make_message = session.outbound.message
             if _SESSION_OPENED <= event[0] <= _SESSION_REFUSED:
                 self._holder_changed(session, event)

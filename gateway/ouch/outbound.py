@@ -11,7 +11,9 @@ import re
 from collections.abc import Callable
 from typing import Final
 
+import native
 from matching.types import SelfTradeAction, Side, TimeInForce
+from native.events import NumberedEvents
 from oms.events import (
     CancelReason,
     Event,
@@ -189,6 +191,13 @@ class Outbound:
         `timestamp` is that of the event, in ns since midnight."""
         make = _MAKERS.get(event[0])
         return None if make is None else make(self, event, timestamp)
+
+    def add_frequent(
+        self, timestamp: int, messages: list[bytes], events: NumberedEvents, place: int
+    ) -> int:
+        """Append the messages of the events from `place` on, as far as the compiled core makes
+        them. Returns the place of the first event that is left for `message`."""
+        return native.core.ouch_answers(timestamp, self._orders, messages, events, place)
 
     # ---- orders ----
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import time
 
 from prometheus_client import CollectorRegistry
@@ -27,7 +28,7 @@ class OuchGateway(GatewayProcess):
     def __init__(
         self, settings: OuchGatewaySettings, *, cluster: ClusterFactory = ClusterClient
     ) -> None:
-        super().__init__(settings, cluster)
+        super().__init__(settings, functools.partial(cluster, keeps_packed=True))
         self.settings = settings
         self._ouch: OuchOrderEntry
         self._metrics = new_metrics()

@@ -11,7 +11,7 @@ from __future__ import annotations
 import gc
 import os
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from itertools import islice
 from multiprocessing import get_context
@@ -19,6 +19,7 @@ from random import Random
 from statistics import median
 from typing import Any, Final, TypeVar
 
+import native
 from cluster.codec import pack, pack_commands, unpack, unpack_commands
 from exchange.processes import resident_bytes
 from harness.bench.book_flow import MIDDLE_TICKS, TICK, BookFlow, Message, MessageKind
@@ -27,9 +28,10 @@ from harness.bench.figures import host_facts
 from harness.bench.worst_commands import measure_worst_commands
 from matching.order_book import MatchNumbers, OrderBook
 from matching.types import BookOrder, OrderType, Side, TimeInForce
+from native.events import PackedEvents
 from oms.accounts.limits import AccountType
 from oms.commands import Command, CommandKind
-from oms.events import EventKind
+from oms.events import Event, EventKind
 from oms.state_machine import ExchangeStateMachine
 
 T = TypeVar("T")
@@ -162,6 +164,23 @@ def play(book: OrderBook[BookOrder], messages: Iterable[Message]) -> int:
 # --- the state machine ----------------------------------------------------------------------------
 
 
+def timed(
+    machine: ExchangeStateMachine, commands: bytes, now_ns: int
+) -> tuple[Sequence[Event], float]:
+    """Apply packed commands as a node does. Returns the events and the CPU seconds: with the
+    compiled core from bytes to bytes, else from unpacked commands to unpacked events."""
+    events: Sequence[Event]
+    if native.IS_COMPILED:
+        begun_s = time.process_time()
+        events = packed = PackedEvents()
+        machine.apply_packed(commands, now_ns, 1, packed)
+    else:
+        unpacked = unpack_commands(commands)
+        begun_s = time.process_time()
+        events = machine.apply_all(unpacked, now_ns)
+    return events, time.process_time() - begun_s
+
+
 def cost_us(commands: int, open_orders: int, instruments: int) -> float:
     """What a command costs."""
     cost: float = measure_commands(commands, open_orders, instruments)["us_per_command"]
@@ -169,14 +188,14 @@ def cost_us(commands: int, open_orders: int, instruments: int) -> float:
 
 
 def measure_commands(commands: int, open_orders: int, instruments: int) -> dict[str, Any]:
-    """The state machine alone, from decoded commands to events, with orders of all kinds that
+    """The state machine alone, from commands to events, with orders of all kinds that
     plain orders have: entered, traded, canceled, replaced."""
     gc.disable()
     flow = CommandFlow(instruments, open_orders)
     machine = ExchangeStateMachine()
     machine.apply_all(flow.opening(), 1)
     for call in _pieces(flow.filling(), _PER_CALL):
-        machine.apply_all(call, 2)
+        timed(machine, pack_commands(call), 2)
     costs_us: list[float] = []
     events = executions = 0
     while len(costs_us) * _PIECE < commands:
@@ -184,11 +203,9 @@ def measure_commands(commands: int, open_orders: int, instruments: int) -> dict[
         for piece in _pieces(block, _PIECE // _PER_CALL):
             spent_s, count = 0.0, 0
             for packed in piece:
-                commands_of_entry = unpack_commands(packed)
-                count += len(commands_of_entry)
-                begun_s = time.process_time()
-                told = machine.apply_all(commands_of_entry, 3)
-                spent_s += time.process_time() - begun_s
+                count += len(unpack_commands(packed))
+                told, cpu_s = timed(machine, packed, 3)
+                spent_s += cpu_s
                 events += len(told)
                 executions += sum(event[0] == _EXECUTED for event in told) // 2
             costs_us.append(1e6 * spent_s / count)
@@ -218,9 +235,7 @@ def measure_kinds(account_type: int = 0) -> dict[str, float]:
         funds = _funds(account_type) if account_type else []
         machine.apply_all([load, *funds, open_market], 1)
         for kind, commands in _commands_by_kind().items():
-            begun_s = time.process_time()
-            machine.apply_all(commands, 2)
-            cost = 1e6 * (time.process_time() - begun_s) / len(commands)
+            cost = 1e6 * timed(machine, pack_commands(commands), 2)[1] / len(commands)
             best[kind] = min(cost, best.get(kind, cost))
         gc.collect()
     return {kind: round(cost, 2) for kind, cost in best.items()}
@@ -275,5 +290,5 @@ def measure_memory(open_orders: int) -> int:
     gc.collect()
     before = resident_bytes(os.getpid())
     for call in _pieces(flow.resting(), _PER_CALL):
-        machine.apply_all(call, 2)
+        timed(machine, pack_commands(call), 2)
     return round((resident_bytes(os.getpid()) - before) / open_orders)

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from cluster.build import is_compiled
+import native
 
 NS_PER_US = 1_000
 NS_PER_MS = 1_000_000
@@ -67,7 +67,7 @@ def host_facts() -> dict[str, Any]:
         "usable_cpus": len(os.sched_getaffinity(0)),
         "cpu": model,
         "python": platform.python_version(),
-        "compiled": is_compiled(),
+        "compiled": native.IS_COMPILED,
         "kernel": platform.release(),
         "load_1m": round(os.getloadavg()[0], 2),
     }

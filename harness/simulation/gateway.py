@@ -10,8 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, cast
 
-from cluster.client import ClusterClient, ConnectionState, EventBatch
-from cluster.clients.link import NodeLink
+from cluster.client import ClusterClient, ConnectionState, EventBatch, NodeLink
 from cluster.settings import Address
 from harness.simulation.member import Member
 from harness.simulation.world import Life, Violation, World

@@ -13,7 +13,6 @@ from oms.handlers.reference_commands import instrument_added
 from oms.state.cancels import Cancel
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument, SessionDefinition, reference_data_problems
-from oms.state.sessions import Session
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import AUCTIONS, DayStatistics, Listing
 from oms.trading.auctions import INDICATION_INTERVAL_NS, indicate
@@ -162,14 +161,9 @@ def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:
         account = Account(*fields)
         state.accounts[account.account] = account
     for fields in sessions:
-        definition = SessionDefinition(*fields)
-        account = state.accounts[definition.account]
-        state.sessions[definition.session] = Session(definition.session, account)
+        state.add_session(*SessionDefinition(*fields))
     for fields in instruments:
-        instrument = Instrument(*fields)
-        state.listings[instrument.symbol] = Listing(
-            instrument, state.match_numbers, state.take_order_number, state.next_display
-        )
+        state.add_listing(Instrument(*fields))
     return _start_system_hours(state)
 
 

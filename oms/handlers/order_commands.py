@@ -261,7 +261,7 @@ def cancel_orders(state: ExchangeState, command: Command) -> list[Event]:
     if refusal is not None:
         return [reports.orders_canceled(command, 0, refusal)]
     if state.rules == _RULES_3:
-        orders = session.open_orders_that_fit(symbol, side)
+        orders = [session.open_orders[each] for each in session.order_ids_that_fit(symbol, side)]
         return [
             reports.orders_canceled(command, len(orders), None),
             *cancel_open_orders(state, orders, _MASS_CANCEL),

@@ -11,7 +11,6 @@ of the answer: none for a session that nobody defined, unless it says otherwise.
 from __future__ import annotations
 
 from bisect import bisect_right
-from operator import attrgetter
 from typing import Final
 
 from matching.types import Side
@@ -38,8 +37,6 @@ _INSTRUMENT_STATUS_REPORTED: Final = int(EventKind.INSTRUMENT_STATUS_REPORTED)
 _MARKET_STATUS_REPORTED: Final = int(EventKind.MARKET_STATUS_REPORTED)
 _BOOK_REPORTED: Final = int(EventKind.BOOK_REPORTED)
 
-_order_id: Final = attrgetter("order_id")
-
 
 def query_order(state: ExchangeState, command: Command) -> list[Event]:
     """Carry out QueryOrder. The name alone finds the order; what else the query says is echoed
@@ -64,12 +61,12 @@ def query_orders(state: ExchangeState, command: Command) -> list[Event]:
     session = state.session_that_asks(session_name, msg_seq_num)
     if session is None:
         return []
-    orders = session.open_orders_that_fit(symbol, side)
-    first = bisect_right(orders, after_order_id, key=_order_id)
-    page = orders[first : first + ORDERS_PER_PAGE]
+    order_ids = session.order_ids_that_fit(symbol, side)
+    first = bisect_right(order_ids, after_order_id)
+    page = [session.open_orders[each] for each in order_ids[first : first + ORDERS_PER_PAGE]]
     if not page:
         return [reports.no_order_listed(session_name, request_id, symbol, side)]
-    total = len(orders)
+    total = len(order_ids)
     return [
         reports.order_listed(order, request_id, total, total - place)
         for place, order in enumerate(page, start=first + 1)

@@ -12,12 +12,9 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import (
     Account,
     Instrument,
-    SessionDefinition,
     account_problems,
     instrument_problems,
 )
-from oms.state.sessions import Session
-from oms.state.trading_state import Listing
 
 _INSTRUMENT_ADDED: Final = int(EventKind.INSTRUMENT_ADDED)
 _COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)
@@ -37,19 +34,14 @@ def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:
                 kind, cash = funds.get(account.account, (int(AccountType.HOUSE), 0))
                 add_to_ledger(state.ledger, account, kind, cash)
     for name, account_name in sessions:
-        definition = SessionDefinition(name, account_name)
         if name and name not in state.sessions and account_name in state.accounts:
-            state.sessions[name] = session = Session(name, state.accounts[definition.account])
-            state.guard_session(session)
+            state.guard_session(state.add_session(name, account_name))
     events: list[Event] = []
     for symbol, *terms in instruments:
         stock_locate = len(state.listings) + 1
         instrument = Instrument(symbol, stock_locate, *terms)
         if symbol not in state.listings and not instrument_problems(instrument, stock_locate):
-            state.listings[symbol] = listing = Listing(
-                instrument, state.match_numbers, state.take_order_number, state.next_display
-            )
-            state.watch_listing(listing)
+            state.watch_listing(state.add_listing(instrument))
             events.append(instrument_added(instrument))
     return [] if state.system_hours_ended else events
 

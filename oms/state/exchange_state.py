@@ -7,22 +7,29 @@ from collections.abc import Sequence
 from heapq import heapify, heappush
 from typing import Final
 
+import native
+from matching.instrument_books import InstrumentBooks
 from matching.order_book import MatchNumbers
+from matching.order_pool import OrderPool
 from matching.types import BookOrder, OrderType, TimeInForce
+from oms.accounts import ledger
 from oms.accounts.ledger import Ledger, Security, SessionGuard
+from oms.accounts.limits import Limits
 from oms.accounts.statuses import Statuses
 from oms.events import CancelReason, OrdStatus
 from oms.state.cancels import Cancels
+from oms.state.compact import CompactBook, CompactSession
 from oms.state.ledger_checks import check_ledger
 from oms.state.names import NAMES_FREED, NAMES_NO_ORDER, Names
 from oms.state.order_state import Order, SpecialOrder
+from oms.state.price_protection import PriceProtection
 from oms.state.proposals import Proposals
 from oms.state.protection_rules import NO_PROTECTION, ProtectionRules
-from oms.state.reference_data import Account
+from oms.state.reference_data import Account, Instrument
 from oms.state.sessions import Session
 from oms.state.trades import Trades
 from oms.state.trading_day import TradingDay
-from oms.state.trading_state import Listing, price_band
+from oms.state.trading_state import DayStatistics, Listing, price_band
 from oms.state.users import Users
 from oms.version import RULES_VERSION
 
@@ -52,7 +59,8 @@ class ExchangeState:
 
     No part of the state are `rules`, the version of those under which the commands at hand were
     proposed, `operator`, who has given the one at hand, and `names_of_before`, those of days that
-    are over, whose memory is given back a little with each batch of commands.
+    are over, whose memory is given back a little with each batch of commands. `store` is where the
+    compiled core keeps books, names and orders; without one they are Python objects.
     """
 
     __slots__ = (
@@ -78,6 +86,7 @@ class ExchangeState:
         "rules",
         "sessions",
         "statuses",
+        "store",
         "system_hours_ended",
         "trades",
         "trading_day",
@@ -111,6 +120,26 @@ class ExchangeState:
         self.proposals = Proposals()
         self.operator = ""
         self.users = Users()
+        self.store = native.core.Store() if native.IS_COMPILED else None
+
+    def add_session(self, name: str, account_name: str) -> Session:
+        """Define a session of an account that exists."""
+        account, store = self.accounts[account_name], self.store
+        session = Session(name, account) if store is None else CompactSession(name, account, store)
+        self.sessions[name] = session
+        return session
+
+    def add_listing(self, instrument: Instrument) -> Listing:
+        """List an instrument."""
+        new_book = None if self.store is None else self._compact_book
+        numbers = self.match_numbers, self.take_order_number
+        listing = Listing(instrument, *numbers, self.next_display, new_book)
+        self.listings[instrument.symbol] = listing
+        return listing
+
+    def _compact_book(self, listing: Listing) -> CompactBook:
+        assert self.store is not None
+        return CompactBook(self.store, self.store.add_book(listing), self.match_numbers)
 
     def free_names_of_before(self) -> None:
         """Give back some of the names of days that are over: all of a day within so many batches of
@@ -243,6 +272,10 @@ class ExchangeState:
         resting = sum(len(list(listing.open_orders())) for listing in self.listings.values())
         open_orders = sum(len(session.open_orders) for session in self.sessions.values())
         assert resting == open_orders, f"{resting} orders rest, sessions know {open_orders}"
+        if self.store is not None:
+            known = open_orders + sum(len(each.closed_orders) for each in self.sessions.values())
+            stored, _ = self.store.record_counts()
+            assert stored == known, f"the store has {stored} orders, sessions know {known}"
         if self.ledger is not None:
             check_ledger(self.ledger, self.sessions.values())
 
@@ -313,3 +346,15 @@ class ExchangeState:
         if session.is_locked and not is_ending:
             left = {order.time_in_force for order in session.open_orders.values()}
             assert left <= {TimeInForce.GTC, TimeInForce.GTD}, f"{session.name} ended with orders"
+
+
+if native.IS_COMPILED:
+    _READ_BY_THE_CORE = (
+        *(ExchangeState, MatchNumbers, Order, Session, Account),
+        *(Listing, Instrument, InstrumentBooks, OrderPool, DayStatistics, PriceProtection),
+        *(Ledger, SessionGuard, Security, Limits),
+        *(ledger.DaySums, ledger.AccountState, ledger.Position, ledger.Meter),
+    )
+    native.core.learn_classes(
+        {each.__name__: each for each in _READ_BY_THE_CORE}, ledger.GROSS_VALUE, ledger.NET_VALUE
+    )

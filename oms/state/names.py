@@ -16,13 +16,20 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Final
+from typing import Final, TypeAlias
 
 from oms.state.order_state import Order
 
 NAMES_NO_ORDER: Final = 0
 """Stands for a name that is used up but names no order: that of a cancel request, of a rejected
 request, or one that an accepted replace has superseded. (No closed order has the OrdStatus 0.)"""
+
+AN_ORDER: Final = 1
+"""The meaning of a name that stands for an order, where meanings are bytes. (As an OrdStatus this
+is no forgotten order's: it would be open.)"""
+
+NamesPiece: TypeAlias = tuple[tuple[str, ...], bytes, tuple[int, ...]]
+"""Names, a byte for the meaning of each, and the order_ids of those that mean AN_ORDER."""
 
 _NOT_USED: Final = -1
 """Stands in a block for a number that was not used: it was passed over, or is yet to come."""
@@ -69,6 +76,10 @@ def number_of(name: str) -> tuple[int, int] | None:
     # "07", "0:7" and digits of other scripts are names of no number; nor is what no log can have.
     is_name = name == number_name(channel, number) and number >> _CHANNEL_BITS == 0
     return (channel, number) if is_name else None
+
+
+def _as_bytes(meanings: Iterable[Order | int]) -> bytes:
+    return bytes([value if type(value) is int else AN_ORDER for value in meanings])
 
 
 class NumberRun:
@@ -234,6 +245,18 @@ class Names:
                 for _, meaning in self._used_in(each, each.first):
                     yield meaning
 
+    def meaning_bytes(self) -> bytes:
+        """The same, a byte for each."""
+        return _as_bytes(self.meanings())
+
+    def pieces(self, size: int) -> Iterator[NamesPiece]:
+        """Yield all names and their meanings for a snapshot, `size` at a time."""
+        texts, meanings = iter(self), self.meanings()
+        while piece := tuple(islice(texts, size)):
+            meant = list(islice(meanings, len(piece)))
+            order_ids = tuple(value.order_id for value in meant if isinstance(value, Order))
+            yield piece, _as_bytes(meant), order_ids
+
     def digest(self) -> str:
         """Return a SHA-256 of every name in the order of first use, in hexadecimal.
 
@@ -241,14 +264,16 @@ class Names:
         the state hash is taken while orders wait. Where the calls fell makes no difference to the
         result, nor where the names are kept.
         """
-        new_names = self._names_from(*self._digested)
-        self._digest.update("".join([f"{name!a}," for name in new_names]).encode("ascii"))
+        self._add_to_digest(self._names_from(*self._digested))
         last = self._in_order[-1] if self._in_order else ""
         if isinstance(last, str):
             self._digested = len(self._in_order), 0
         else:
             self._digested = len(self._in_order) - 1, last.last + 1
         return self._digest.hexdigest()
+
+    def _add_to_digest(self, names: Iterable[str]) -> None:
+        self._digest.update("".join([f"{name!a}," for name in names]).encode("ascii"))
 
     def _names_from(self, place: int, number: int) -> Iterator[str]:
         """The names of `_in_order` from this place on; of a run there from this number on."""

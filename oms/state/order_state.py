@@ -93,9 +93,9 @@ class Order(BookOrder):
     changes when a replace loses priority. `cl_ord_id` is the order's current name: that of the
     last accepted replace. `cum_value` is the sum of quantity times price over the executions.
     While the order is live, cum_qty + leaves_qty == quantity. `group_id` is what a mass cancel can
-    choose by, 0 for none. `number_key` is for oms.state.names. `position` is None where the
-    exchange counts none; else it holds `held_qty` shares at `held_price` for the order: all that is
-    left of it once it rests or waits.
+    choose by, 0 for none. `number_key` is for oms.state.names, `record` for the compiled core.
+    `position` is None where the exchange counts none; else it holds `held_qty` shares at
+    `held_price` for the order: all that is left of it once it rests or waits.
     """
 
     __slots__ = (
@@ -113,6 +113,7 @@ class Order(BookOrder):
         "owner",
         "position",
         "quantity",
+        "record",
         "symbol",
         "time_in_force",
     )

@@ -115,7 +115,7 @@ class PriceProtection:
             rows[-1] = (number, min(low, price), max(high, price), total + price, count + 1)
             return
         rows.append((number, price, price, price, 1))
-        self._forget(number)
+        self.forget_old(now_ns)
 
     def start(self, now_ns: int, auction_price: int) -> None:
         """Begin a stretch of trading, with what an auction traded at (0: there was none, or it
@@ -131,7 +131,7 @@ class PriceProtection:
     def update_reference(self, now_ns: int) -> None:
         """Let the reference price follow the mean of the window, rounded down, when it has moved by
         1 % and the last reference price has held for its time."""
-        self._forget(now_ns // self.row_ns)
+        self.forget_old(now_ns)
         if not self._count or now_ns - self.reference_since_ns < REFERENCE_HOLDS_NS:
             return
         mean = self._total // self._count
@@ -150,7 +150,7 @@ class PriceProtection:
         """The lowest and the highest price of a trade that is no move of `volatility_bps`: from
         `price` (None: nothing more), from the last trade, however long ago, or from any within the
         window."""
-        self._forget(now_ns // self.row_ns)
+        self.forget_old(now_ns)
         prices = [row[1] for row in self.rows]
         prices += [row[2] for row in self.rows]
         if self.anchor_price:
@@ -164,8 +164,9 @@ class PriceProtection:
         risen = (lowest * (_BASIS_POINTS + self.volatility_bps) - 1) // _BASIS_POINTS
         return fallen + 1, risen
 
-    def _forget(self, number: int) -> None:
-        """Drop the rows that are out of the window when `number` is the row of now."""
+    def forget_old(self, now_ns: int) -> None:
+        """Drop the rows that are out of the window."""
+        number = now_ns // self.row_ns
         while self.rows and self.rows[0][0] <= number - WINDOW_ROWS:
             _, _, _, total, count = self.rows.popleft()
             self._total -= total

@@ -11,13 +11,14 @@ from oms.accounts.statuses import Statuses
 from oms.accounts.stored import restore_ledger, restore_positions
 from oms.state.cancels import Cancels
 from oms.state.exchange_state import ExchangeState
+from oms.state.names import AN_ORDER
 from oms.state.order_state import ORDER_COLUMNS, Order, SpecialOrder, restore_orders
 from oms.state.price_protection import PriceProtection
 from oms.state.proposals import Proposals
 from oms.state.protection_rules import ProtectionRules
 from oms.state.reference_data import Account, Instrument
 from oms.state.sessions import Session
-from oms.state.snapshot import AN_ORDER, SNAPSHOT_VERSION, Part
+from oms.state.snapshot import SNAPSHOT_VERSION, Part
 from oms.state.trades import Bust
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import DayStatistics, Listing
@@ -39,7 +40,10 @@ def restore_parts(parts: Iterable[Part]) -> ExchangeState:
     was_enabled = gc.isenabled()
     gc.disable()
     try:
-        return _restore(_all_of(parts))
+        state = _restore(_all_of(parts))
+        if state.store is not None:
+            state.store.compact()
+        return state
     except EOFError as error:
         raise ValueError("the snapshot ends too early") from error
     except (ArithmeticError, AssertionError, LookupError, TypeError, ValueError) as error:
@@ -95,8 +99,8 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
         _restore_places(listing, [chain.from_iterable(orders_of(count)) for count in others])
     heads = zip(state.sessions.values(), closed_counts, name_counts, strict=True)
     for session, closed_count, name_count in heads:
-        for orders in orders_of(closed_count):
-            session.closed_orders.extend(orders)
+        for order in chain.from_iterable(orders_of(closed_count)):
+            session.closed_orders.append(order)
         _restore_names(session, name_count, parts, unnamed)
     assert not unnamed, f"{len(unnamed)} orders have no name"
     while trade_count > 0:
@@ -220,10 +224,7 @@ def _restore_head(
         account = Account(*fields)
         state.accounts[account.account] = account
     for instrument_fields, trading_state, trading_reason, last_price, *more, _ in listings:
-        instrument = Instrument(*instrument_fields)
-        listing = Listing(
-            instrument, state.match_numbers, state.take_order_number, state.next_display
-        )
+        listing = state.add_listing(Instrument(*instrument_fields))
         listing.trading_state = trading_state
         listing.trading_reason = trading_reason
         listing.record_last_price(last_price)
@@ -234,11 +235,10 @@ def _restore_head(
             listing.held = (held_state, held_reason)
         if len(later) > 1:
             _, listing.price_before, listing.extensions = later
-        state.listings[instrument.symbol] = listing
     if protection:
         _restore_protection(state, *protection)
     for name, account_name, *fields, _, _ in sessions:
-        session = Session(name, state.accounts[account_name])
+        session = state.add_session(name, account_name)
         (
             session.gateway_id,
             session.is_open,
@@ -249,7 +249,6 @@ def _restore_head(
         ) = fields
         session.last_numbers.update(last_numbers)
         session.decide_whether_it_takes_orders()
-        state.sessions[name] = session
     return (
         state,
         [row[-1] for row in listings],
@@ -338,4 +337,4 @@ def _restore_names(
     in_order = sorted(entered)
     if in_order != list(entered):
         entered = {order_id: entered[order_id] for order_id in in_order}
-    session.open_orders = entered
+    session.open_orders.update(entered)

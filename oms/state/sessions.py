@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Final
+from collections.abc import Iterator, MutableMapping
+from typing import Final, Protocol
 
 from matching.types import Side
 from oms.accounts.ledger import SessionGuard
@@ -19,6 +20,15 @@ the final OrdStatus remain, so a cancel is TOO_LATE, and the name stays used, al
 _BUY: Final = int(Side.BUY)
 _SELL: Final = int(Side.SELL)
 _FINAL: Final = (int(OrdStatus.FILLED), int(OrdStatus.CANCELED), int(OrdStatus.EXPIRED))
+
+
+class ClosedOrders(Protocol):
+    """A queue of orders: a deque, or that of the compiled core."""
+
+    def append(self, order: Order, /) -> None: ...
+    def popleft(self) -> Order: ...
+    def __iter__(self) -> Iterator[Order]: ...
+    def __len__(self) -> int: ...
 
 
 class Session:
@@ -61,8 +71,8 @@ class Session:
         self.guard: SessionGuard | None = None
         self.last_numbers: dict[int, int] = {}
         self.names = Names()
-        self.open_orders: dict[int, Order] = {}
-        self.closed_orders: deque[Order] = deque()
+        self.open_orders: MutableMapping[int, Order] = {}
+        self.closed_orders: ClosedOrders = deque()
 
     @property
     def is_locked(self) -> bool:
@@ -86,21 +96,19 @@ class Session:
         self.last_numbers = {}
         return before
 
-    def open_orders_that_fit(self, symbol: str, side: int) -> list[Order]:
-        """Return the open orders for `symbol` ("": all) on `side` (0: both, BUY, or SELL for every
-        kind of sale; none fits another), in the order of entry.
-
-        O(open orders): of 100,000, 0.5 ms without and 5 ms with a symbol or a side.
+    def order_ids_that_fit(self, symbol: str, side: int) -> list[int]:
+        """Return the order_ids of the open orders for `symbol` ("": all) on `side` (0: both, BUY,
+        or SELL for every kind of sale; none fits another), in the order of entry. O(open orders).
         """
-        orders = list(self.open_orders.values())
-        if symbol != "":
-            orders = [order for order in orders if order.symbol == symbol]
-        if side == 0:
-            return orders
-        if side not in (_BUY, _SELL):
+        if symbol == "" and side == 0:
+            return list(self.open_orders)
+        if side not in (0, _BUY, _SELL):
             return []
-        is_buy = side == _BUY
-        return [order for order in orders if (order.side == _BUY) is is_buy]
+        return [
+            order.order_id
+            for order in self.open_orders.values()
+            if symbol in ("", order.symbol) and (not side or (order.side == _BUY) == (side == _BUY))
+        ]
 
     def close(self, order: Order) -> None:
         """Move an order that has left its book from the open to the closed ones."""

@@ -40,7 +40,6 @@ from typing import Any, Final, Protocol, TypeAlias
 
 from oms.accounts.stored import ledger_values, position_rows
 from oms.state.exchange_state import ExchangeState
-from oms.state.names import Names
 from oms.state.order_state import (
     ORDER_COLUMNS,
     Order,
@@ -65,9 +64,6 @@ class Orders(Protocol):
 
     def __len__(self) -> int: ...
 
-
-AN_ORDER: Final = 1
-"""Meaning of a name. (As an OrdStatus this is no forgotten order's: it would be open.)"""
 
 _HASHED_TOGETHER: Final = 2_000
 """Orders whose columns go into the hash one after the other: another number is another hash."""
@@ -100,7 +96,7 @@ def snapshot_parts(state: ExchangeState) -> Iterator[Part]:
             yield from _orders_parts(place, symbols)
     for session in state.sessions.values():
         yield from _orders_parts(session.closed_orders, symbols)
-        yield from _names_parts(session.names)
+        yield from session.names.pieces(ROWS_PER_PART)
     rows = state.trades.rows()
     while piece := tuple(islice(rows, ROWS_PER_PART)):
         yield piece
@@ -145,7 +141,7 @@ def hash_state(state: ExchangeState) -> str:
         add(*_session_head(session), len(session.closed_orders), len(session.names), names)
         _digest_orders(digest, session.closed_orders, symbols, owners)
         # The columns tell which orders have a name; of all other names, what became of them.
-        digest.update(_meanings(session.names.meanings()))
+        digest.update(session.names.meaning_bytes())
     return digest.hexdigest()
 
 
@@ -316,10 +312,6 @@ def _session_head(session: Session) -> tuple[Any, ...]:
     )
 
 
-def _meanings(meanings: Iterable[Order | int]) -> bytes:
-    return bytes([value if type(value) is int else AN_ORDER for value in meanings])
-
-
 def _columns(orders: list[Order], symbols: dict[str, int]) -> list[list[Any]]:
     """Columns of orders with their symbols as places in `symbols`."""
     columns = order_columns(orders)
@@ -331,11 +323,3 @@ def _orders_parts(orders: Iterable[Order], symbols: dict[str, int]) -> Iterator[
     orders = iter(orders)
     while piece := list(islice(orders, ROWS_PER_PART)):
         yield tuple(map(tuple, _columns(piece, symbols)))
-
-
-def _names_parts(names: Names) -> Iterator[Part]:
-    texts, meanings = iter(names), names.meanings()
-    while piece := tuple(islice(texts, ROWS_PER_PART)):
-        meant = list(islice(meanings, len(piece)))
-        order_ids = tuple(value.order_id for value in meant if isinstance(value, Order))
-        yield piece, _meanings(meant), order_ids

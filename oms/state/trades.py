@@ -47,6 +47,7 @@ class Bust(NamedTuple):
     order_ids: tuple[int, ...] = ()
 
 
+_event_count: Final = itemgetter(1)
 _last_match_number: Final = itemgetter(2)
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Executions).decode
@@ -82,14 +83,19 @@ class Trades:
     def remember(self, first_event_seq: int, events: list[Event], last_match_number: int) -> None:
         """Keep the executions of one command; its first event and its last trade have these
         numbers."""
-        made = self._made
         executed = tuple(
             [(place, event) for place, event in enumerate(events) if event[0] == _EXECUTED]
         )
-        made.append((first_event_seq, len(events), last_match_number, _packed(executed)))
-        self._count += len(events)
-        while self._count > EVENTS_KEPT and len(made) > 1:
-            self._count -= made.popleft()[1]
+        self.remember_all([(first_event_seq, len(events), last_match_number, _packed(executed))])
+
+    def remember_all(self, commands: Sequence[Made]) -> None:
+        """Keep what some commands have made."""
+        made = self._made
+        made.extend(commands)
+        count = self._count + sum(map(_event_count, commands))
+        while count > EVENTS_KEPT and len(made) > 1:
+            count -= made.popleft()[1]
+        self._count = count
 
     def forget(self) -> None:
         """Another day begins, by rules 3."""

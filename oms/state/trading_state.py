@@ -174,7 +174,9 @@ class Listing:
         match_numbers: MatchNumbers,
         next_number: Callable[[], int],
         next_display: Callable[[BookOrder], int],
+        new_book: Callable[[Listing], OrderBook[Order]] | None = None,
     ) -> None:
+        """`new_book` makes the book of displayed orders in place of an OrderBook."""
         self.instrument = instrument
         self.symbol = instrument.symbol  # the one str that all its orders share
         self.stock_locate = instrument.stock_locate
@@ -188,10 +190,8 @@ class Listing:
         self.band_low, self.band_high = price_band(
             instrument.reference_price, instrument.price_band_bps
         )
-        self.books: InstrumentBooks[Order] = InstrumentBooks(
-            match_numbers, next_number, next_display
-        )
-        self.book: OrderBook[Order] = self.books.displayed
+        self.book: OrderBook[Order] = new_book(self) if new_book else OrderBook(match_numbers)
+        self.books = InstrumentBooks(self.book, match_numbers, next_number, next_display)
         self.stops: StopOrders[SpecialOrder] = StopOrders()
         self.triggered: OrderedDict[int, SpecialOrder] = OrderedDict()
         self.pegs: dict[int, SpecialOrder] = {}
@@ -255,7 +255,7 @@ class Listing:
         for order in self.special.values():
             if not order.display_qty or (order.side == _BUY) != buys:
                 continue
-            if self.book.find(order.order_reference_number) is order:
+            if order in self.book:
                 reserve = order.leaves_qty - order.shown_qty
                 undisplayed[order.price] = undisplayed.get(order.price, 0) + reserve
         return [
@@ -292,7 +292,7 @@ class Listing:
 
     def is_displayed(self, order: Order) -> bool:
         """Whether an order stands in the displayed book."""
-        return self.book.find(order.order_reference_number) is order
+        return order in self.book
 
     def trigger(self, order: SpecialOrder) -> None:
         """Let a stop order that stands nowhere wait for its turn."""

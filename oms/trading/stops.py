@@ -59,7 +59,7 @@ def put_status(state: ExchangeState, party: Party, status: int) -> list[Event]:
         session.decide_whether_it_takes_orders()
         orders = 0
         if status == Status.HALTED:
-            orders = len(session.open_orders_that_fit(party.symbol, 0))
+            orders = len(session.order_ids_that_fit(party.symbol, 0))
         ending.append((session, orders))
     total = sum(orders for _, orders in ending)
     events: list[Event] = [(_STATUS_SET, "", *party, status, total)]

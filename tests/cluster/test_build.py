@@ -2,20 +2,39 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
+import sys
 from pathlib import Path
 
-import matching.order_book
-from cluster.build import is_compiled, run_module
+import native
+from cluster.build import run_module
 
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def test_compiled_is_what_python_has_not_read():
-    assert is_compiled() == (not hasattr(matching.order_book.OrderBook.enter, "__code__"))
+def version(line: list[str], **environment: str) -> str:
+    done = subprocess.run(
+        [*line, "--version"],
+        cwd=ROOT,
+        env=os.environ | environment,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    return done.stdout.strip()
 
 
 def test_another_process_is_of_the_same_build_also_beside_the_source():
-    line = [*run_module("exchange"), "--version"]
-    said = subprocess.run(line, cwd=ROOT, capture_output=True, text=True, check=True).stdout
-    assert said.strip().endswith(", compiled") == is_compiled()
+    assert version(run_module("exchange")).endswith(", compiled") == native.IS_COMPILED
+
+
+def test_the_core_can_be_switched_off():
+    said = version(run_module("exchange"), EXCHANGE_PYTHON_ONLY="1")
+    assert said.endswith("The core is not compiled: EXCHANGE_PYTHON_ONLY is set")
+
+
+def test_without_the_core_the_program_says_how_to_get_it():
+    program = "import sys; sys.modules['native.core'] = None; from exchange.cli import main; main()"
+    said = version([sys.executable, "-c", program], EXCHANGE_PYTHON_ONLY="")
+    assert "it was installed without a C compiler; install gcc" in said

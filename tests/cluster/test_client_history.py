@@ -8,8 +8,7 @@ import pytest
 from snapshot_lab import ManualRuntime, MemoryDisk
 from test_snapshot_review import FakeHost, FakeTransport, store_with_a_hole
 
-from cluster.client import ClientRefused, ClusterClient, EventBatch
-from cluster.clients.link import NodeLink
+from cluster.client import ClientRefused, ClusterClient, EventBatch, NodeLink
 from cluster.clients.port import ClientPort
 from cluster.codec import THE_OLDEST
 from cluster.settings import Address

@@ -6,8 +6,7 @@ import random
 
 import pytest
 
-from cluster.client import ClusterClient, QueueFull
-from cluster.clients.queue import ClientQueue
+from cluster.client import ClientQueue, ClusterClient, QueueFull
 from cluster.codec import FrameKind, unpack_commands
 from oms.commands import CloseSession, CommandKind
 

@@ -14,8 +14,7 @@ from members import member
 from node_process import address
 
 from cluster import admin, client, transport
-from cluster.client import ClusterClient, ConnectionState
-from cluster.clients.link import NodeLink
+from cluster.client import ClusterClient, ConnectionState, NodeLink
 from cluster.codec import FOR_NOW, FrameKind, FrameReader, frame, unpack
 from cluster.transport import PeerNetwork
 from oms.commands import ClockTick, CommandKind

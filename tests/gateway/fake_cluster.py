@@ -89,6 +89,7 @@ class FakeCluster:
         on_state: Callable[[ConnectionState], None] | None = None,
         owners: Sequence[str] | None = (),
         from_event_seq: int = 1,
+        keeps_packed: bool = False,
         max_pending: int = 20_000,
     ) -> FakeClusterClient:
         """A factory with the signature of ClusterClient."""

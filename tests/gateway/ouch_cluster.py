@@ -10,7 +10,9 @@ from typing import NamedTuple
 
 from fake_cluster import START_NS, FakeCluster, FakeClusterClient
 
+import native
 from cluster.client import EventBatch
+from cluster.codec import FrameKind, decode_node_frame, pack
 from cluster.settings import Address
 from gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
 
@@ -41,7 +43,7 @@ class OuchCluster(FakeCluster):
 
     def client(
         self, client_id, nodes, *, on_batch, on_state=None, owners=(), from_event_seq=1,
-        max_pending=20_000,
+        max_pending=20_000, keeps_packed=True,
     ):  # fmt: skip
         made = OuchClusterClient(self, on_batch, on_state, owners, from_event_seq, max_pending)
         self.clients.append(made)
@@ -93,7 +95,16 @@ class OuchClusterClient(FakeClusterClient):
         is_ours = self in entry.answers
         self._answered = entry.answers.get(self, self._answered)
         if wanted or is_ours:
+            wanted = as_the_client_has_them(wanted)
             self._on_batch(EventBatch(entry.time_ns, entry.last_event_seq, self._answered, wanted))
+
+
+def as_the_client_has_them(numbered):
+    """Packed where there is a compiled core, as ClusterClient gives them to an OUCH gateway."""
+    if not native.IS_COMPILED:
+        return numbered
+    flat = [item for pair in numbered for item in pair]
+    return decode_node_frame(pack((FrameKind.EVENTS, 0, 0, 0, flat)), keeps_packed=True)[-1]
 
 
 def users_of(count, **changes):

@@ -9,9 +9,10 @@ import pytest
 from fake_cluster import START_NS
 from hypothesis import example, given
 from hypothesis import strategies as st
-from ouch_cluster import OuchCluster, ouch_settings, stream_of
+from ouch_cluster import OuchCluster, as_the_client_has_them, ouch_settings, stream_of
 from ouch_random import OrdersAsTold, RandomMessages
 
+import native
 from cluster.client import EventBatch
 from gateway.ouch.order_entry import OuchOrderEntry
 from gateway.ouch.outbound import CANCEL_REASONS, REJECT_REASONS, Outbound, _numbers
@@ -70,7 +71,7 @@ def gateway_of(data_dir):
     )
 
 
-def feed(entry, cluster, cut=lambda size: size, first=1):
+def feed(entry, cluster, cut=lambda size: size, first=1, prepare=list):
     """Give a gateway the events from number `first` on, those of a log entry in pieces of `cut`."""
     last = 0
     for log_entry in cluster.entries:
@@ -83,7 +84,22 @@ def feed(entry, cluster, cut=lambda size: size, first=1):
                 if cluster.events[number - 1][1] in USERS and number >= first
             ]
             seq += size
-            entry.on_batch(EventBatch(log_entry.time_ns, seq - 1, 0, events))
+            entry.on_batch(EventBatch(log_entry.time_ns, seq - 1, 0, prepare(events)))
+
+
+@pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+@pytest.mark.parametrize("seed", range(12))
+def test_the_compiled_core_makes_the_same_messages(tmp_path, seed):
+    cluster = random_log(seed, 600)
+    ours, reference = gateway_of(tmp_path / "ours"), gateway_of(tmp_path / "reference")
+    feed(ours, cluster, prepare=as_the_client_has_them)
+    feed(reference, cluster)
+    for user in USERS:
+        assert stream_of(ours, user) == stream_of(reference, user) != b""
+        live = [each.sessions[user].outbound.live_orders for each in (ours, reference)]
+        assert list(live[0].items()) == list(live[1].items())
+    ours.close()
+    reference.close()
 
 
 @given(st.integers(0, 2**32))

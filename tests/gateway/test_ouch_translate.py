@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from ouch_random import RandomMessages
 
+import native
 from gateway.ouch.translate import translate, translate_any
 from matching.types import OrderType, Side, TimeInForce
 from oms.commands import CommandKind
@@ -36,6 +37,22 @@ def assert_both_ways_agree(message):
     found = outcome(translate, message)
     assert found == expected
     assert list(map(type, found)) == list(map(type, expected)), "True is not 1 in the log"
+    if native.IS_COMPILED:
+        assert compiled_commands(message) in ([], [expected])
+
+
+def compiled_commands(message, days_before=0):
+    commands = []
+    native.core.ouch_commands([(b"U", message)], "OUCH1", days_before, commands)
+    return commands
+
+
+@pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+@pytest.mark.parametrize("appendage", [NO_APPENDAGE, Appendage(user_ref_idx=3)])
+@pytest.mark.parametrize("message", [ENTER, REPLACE, CANCEL])
+def test_the_compiled_core_translates_plain_messages(message, appendage):
+    encoded = ouch50.encode(message._replace(appendage=appendage))
+    assert compiled_commands(encoded, 2) == [translate_any(encoded, "OUCH1", "FIRM", 2)]
 
 
 def test_a_plain_message_does_not_take_the_general_way(monkeypatch):

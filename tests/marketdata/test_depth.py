@@ -7,6 +7,7 @@ import random
 
 import pytest
 
+import native
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.instrument_book import PriceLevel
 from matching.level_keys import NEAR_MAX
@@ -232,7 +233,11 @@ def test_orders_of_all_books_come_in_the_sequence_in_which_they_took_their_place
     assert depth.order(9) is None
 
 
-def test_very_many_levels_are_in_order_and_the_far_ones_as_cheap_as_the_near_ones() -> None:
+@pytest.mark.parametrize("is_compiled", {False, native.IS_COMPILED})
+def test_very_many_levels_are_in_order_and_the_far_ones_as_cheap_as_the_near_ones(
+    monkeypatch, is_compiled
+):
+    monkeypatch.setattr(native, "IS_COMPILED", is_compiled)
     prices = list(range(1, 20_001))
     random.Random(1).shuffle(prices)
     buys, sells = prices[:10_000], [20_000 + price for price in prices[:10_000]]
@@ -244,15 +249,16 @@ def test_very_many_levels_are_in_order_and_the_far_ones_as_cheap_as_the_near_one
     bids, asks = levels(depth)
     assert bids == [(price, price, 1) for price in sorted(buys[3_000:], reverse=True)]
     assert asks == [(price, 1, 1) for price in sorted(sells[9_900:])]
-    for side in depth._sides.values():
-        assert len(side.places.near) <= NEAR_MAX, "a new level moves no more than these"
+    for places in () if is_compiled else depth._orders._places.values():
+        assert len(places.near) <= NEAR_MAX, "a new level moves no more than these"
 
 
-def test_the_garbage_collector_has_nothing_to_look_at_in_orders_and_levels() -> None:
+def test_the_garbage_collector_has_nothing_to_look_at_in_orders_and_levels(monkeypatch):
+    monkeypatch.setattr(native, "IS_COMPILED", False)
     depth = depth_of(add(1, "B", 100, 99), add(2, "S", 100, 2**32 - 1), add(3, "B", 1, 0))
     assert levels(depth) == ([(99, 100, 1), (0, 1, 1)], [(2**32 - 1, 100, 1)])
-    assert not gc.is_tracked(depth._orders)
-    assert not gc.is_tracked(depth._levels)
+    assert not gc.is_tracked(depth._orders._orders)
+    assert not gc.is_tracked(depth._orders._levels)
 
 
 def test_a_crossed_book_breaks_an_invariant() -> None:

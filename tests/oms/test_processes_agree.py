@@ -29,10 +29,10 @@ def digests_of_a_run() -> str:
 
 @pytest.mark.parametrize("hash_seed", ["0", "1", "4294967295"])
 def test_every_process_says_the_same(hash_seed):
-    """The other process runs the source that lies here. Where a compiled build is tested
-    (setup.py), this one does not: a cluster may have nodes of both."""
+    """The other process runs without the compiled core: a cluster may have nodes of both."""
     environment = {
         **os.environ,
+        "EXCHANGE_PYTHON_ONLY": "1",
         "PYTHONHASHSEED": hash_seed,
         "PYTHONPATH": os.pathsep.join((str(ROOT), str(Path(__file__).parent))),
     }

@@ -226,9 +226,6 @@ class CountingReader(PacketReader):
         return super()._split(data)
 
 
-@pytest.mark.skipif(
-    not hasattr(PacketReader.feed, "__code__"), reason="nobody can count in what is compiled"
-)
 @pytest.mark.parametrize("piece", [1, 2, 1_000, 65_536, 1 << 20])
 @pytest.mark.parametrize("message_length", [0, 47, 65_534])
 def test_no_byte_is_looked_at_more_than_a_few_times(piece: int, message_length: int) -> None:

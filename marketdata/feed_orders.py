@@ -1,0 +1,166 @@
+"""The orders and price levels of all books of a feed.
+
+A feed has a million orders and few readers, so an order costs little and reading may cost more.
+
+* An order is one integer in a dictionary by reference number. A level is one integer in a
+  dictionary by place. The garbage collector has nothing to look at.
+
+      side    stock locate 16 bits | 1 bit, set for a sell
+      place   side | rank 32 bits
+      order   place | shares 32 bits
+      level   number of orders | their shares 64 bits
+
+* The lower rank is the better one: it is the price of a sell, and the complement of the price of a
+  buy. So the places of a side are in the order of its prices (matching/level_keys.py).
+* A dictionary keeps its keys in the order of insertion, so the orders of a level are in priority.
+
+The compiled core has a class with the same methods (native/src/feed_orders.c).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+import native
+from matching.level_keys import LevelKeys
+
+if TYPE_CHECKING:
+    from native import core
+
+_BITS: Final = 32
+_LOW_BITS: Final = (1 << _BITS) - 1
+_ORDERS_AT: Final = 64
+_ONE_ORDER: Final = 1 << _ORDERS_AT
+
+FeedOrder: TypeAlias = tuple[int, int, int, int]
+"""Side, reference number, price, shares."""
+Orders: TypeAlias = "FeedOrders | core.FeedOrders"
+
+
+class FeedError(ValueError):
+    """A message contradicts those before it: the feed, or its reader, is wrong."""
+
+
+def new_orders() -> Orders:
+    """Empty books, in the compiled core if there is one."""
+    return native.core.FeedOrders(FeedError) if native.IS_COMPILED else FeedOrders()
+
+
+def _flipped(side: int, value: int) -> int:
+    """The rank of a price, or the price of a rank."""
+    return value if side & 1 else value ^ _LOW_BITS
+
+
+class FeedOrders:
+    """Changes raise FeedError if they contradict the books."""
+
+    def __init__(self) -> None:
+        self._orders: dict[int, int] = {}
+        self._levels: dict[int, int] = {}
+        self._places: dict[int, LevelKeys] = {}
+
+    def __len__(self) -> int:
+        return len(self._orders)
+
+    def apply_frequent(self, messages: Sequence[bytes], place: int) -> int:
+        """Apply ITCH messages from a place on while they only add, move or remove orders, and
+        return where that ends. Only the compiled class takes any."""
+        return place
+
+    def add_side(self, side: int, stock: bytes) -> None:
+        """Start a side of a book; `stock` is the field of its messages."""
+        self._places[side] = LevelKeys()
+
+    def enter(self, side: int, reference: int, shares: int, price: int) -> None:
+        """Put an order last in its level."""
+        if reference in self._orders:
+            raise FeedError(f"order {reference} is added twice")
+        if not shares:
+            raise FeedError(f"order {reference} has no shares")
+        place = side << _BITS | (price if side & 1 else price ^ _LOW_BITS)
+        self._orders[reference] = place << _BITS | shares
+        level = self._levels.get(place)
+        if level is None:
+            self._levels[place] = _ONE_ORDER + shares
+            self._places[side].add(place)
+        else:
+            self._levels[place] = level + _ONE_ORDER + shares
+
+    def remove(self, locate: int, reference: int) -> int:
+        """Take an order out. Returns its side."""
+        order = self._order_of(locate, reference)
+        del self._orders[reference]
+        self._reduce(order >> _BITS, _ONE_ORDER + (order & _LOW_BITS))
+        return order >> 2 * _BITS
+
+    def take_off(self, locate: int, reference: int, shares: int) -> int:
+        """Take shares off an order, which leaves with the last one. Returns its price."""
+        order = self._order_of(locate, reference)
+        place, left = order >> _BITS, (order & _LOW_BITS) - shares
+        if left < 0 or not shares:
+            raise FeedError(f"{shares} shares of order {reference}, which has {left + shares}")
+        if left:
+            self._orders[reference] = order - shares
+            self._reduce(place, shares)
+        else:
+            del self._orders[reference]
+            self._reduce(place, _ONE_ORDER + shares)
+        return _flipped(place >> _BITS, place & _LOW_BITS)
+
+    def _order_of(self, locate: int, reference: int) -> int:
+        order = self._orders.get(reference)
+        if order is None:
+            raise FeedError(f"order {reference} is not in any book")
+        own = order >> 2 * _BITS + 1
+        if own != locate:
+            raise FeedError(
+                f"order {reference} is of stock locate {own} and the message says {locate}"
+            )
+        return order
+
+    def _reduce(self, place: int, part: int) -> None:
+        """Take a part off a level, which leaves with its last order."""
+        left = self._levels[place] - part
+        if left:
+            self._levels[place] = left
+        else:
+            del self._levels[place]
+            self._places[place >> _BITS].remove(place)
+
+    def move_last(self, reference: int) -> None:
+        """Put an order, if it is here, behind all others of its price."""
+        if reference in self._orders:
+            self._orders[reference] = self._orders.pop(reference)
+
+    def clear(self) -> None:
+        """Empty all books."""
+        self._orders.clear()
+        self._levels.clear()
+        self._places = {side: LevelKeys() for side in self._places}
+
+    def find(self, reference: int) -> FeedOrder | None:
+        """An order, if it is in a book."""
+        order = self._orders.get(reference)
+        return None if order is None else _described(reference, order)
+
+    def in_sequence(self, side: int = -1) -> Iterator[FeedOrder]:
+        """The orders of a side (-1: of all) in the sequence in which they took their places.
+        O(orders of all books). Nothing may change meanwhile."""
+        for reference, order in self._orders.items():
+            if side < 0 or order >> 2 * _BITS == side:
+                yield _described(reference, order)
+
+    def levels(self, side: int, depth: int | None) -> list[tuple[int, int, int]]:
+        """(price, shares, orders) of the best levels of a side; of all for None."""
+        levels = self._levels
+        return [
+            (_flipped(side, place & _LOW_BITS), *divmod(levels[place], _ONE_ORDER)[::-1])
+            for place in islice(self._places[side], depth)
+        ]
+
+
+def _described(reference: int, order: int) -> FeedOrder:
+    side = order >> 2 * _BITS
+    return side, reference, _flipped(side, order >> _BITS & _LOW_BITS), order & _LOW_BITS

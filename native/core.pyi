@@ -1,0 +1,163 @@
+"""The module that native/src is compiled to."""
+
+from collections.abc import Callable, Sequence
+from typing import Any, Self
+
+class Events:
+    """Events as msgpack, one behind the other."""
+
+    def __len__(self) -> int: ...
+    def add_packed(self, array: bytes, /) -> None:
+        """Append the items of a msgpack array."""
+
+    def packed(self, start: int, stop: int, /) -> bytes:
+        """A slice as a msgpack array."""
+
+    def number(self, place: int, /) -> int:
+        """The event_seq of an event that came in a frame."""
+
+    def deliver(
+        self,
+        first_number: int,
+        lists_of: Callable[[str], Sequence[list[Any]]],
+        wrap: Callable[[bytes], Any],
+        /,
+    ) -> None:
+        """Append the number and the wrapped bytes of each event to the lists of its owner."""
+
+    def by_owner(self) -> dict[str, Self]:
+        """Events that came in a frame, by the session that they are for."""
+
+    @classmethod
+    def of_frame(cls, body: bytes, kind: int, /) -> tuple[int, int, int, int, Self] | None:
+        """(kind, time_ns, last_event_seq, answered, events) of a frame of this kind, else None."""
+
+def learn_classes(classes: dict[str, type], gross_value: str, net_value: str, /) -> None:
+    """Find the fields that native/src/objects.h names. Called before the first Store is made."""
+
+class Store:
+    """Orders, names and books (native/src/store.h). `session` and `book` are numbers from
+    `add_session` and `add_book`; orders are oms.state.order_state.Order."""
+
+    def apply(
+        self,
+        state: Any,
+        commands: bytes,
+        events: Events,
+        next_event_seq: int,
+        closed_kept: int,
+        carry_out: Callable[[Any, int, bytes], None],
+        watch_limits: Callable[[Any, int, int, int], None],
+        /,
+    ) -> None:
+        """Carry out a msgpack array of commands and append their events.
+
+        `carry_out(events, event_seq, command)` gets each command that is not plain.
+        `watch_limits(events, event_seq, place, last_match_number)` ends a plain one after which a
+        meter must be read; its events start at `place`, and its trades behind that match number.
+        """
+
+    def add_session(self, session: Any, /) -> int: ...
+    def add_book(self, listing: Any, /) -> int: ...
+    def compact(self) -> None:
+        """Make all plain orders compact that Python does not hold."""
+
+    def record_counts(self) -> tuple[int, int]:
+        """How many orders there are, and how many of them are Python objects. O(orders)."""
+
+    def use_name(self, session: int, name: str, /) -> bool:
+        """False if it was used before."""
+
+    def has_name(self, session: int, name: str, /) -> bool: ...
+    def meaning(self, session: int, name: str, /) -> Any: ...
+    def let_stand(self, session: int, name: str, meaning: Any, /) -> None: ...
+    def name_count(self, session: int, /) -> int: ...
+    def meaning_bytes(self, session: int, /) -> bytes: ...
+    def names_from(
+        self, session: int, place: int, most: int, /
+    ) -> tuple[list[str], bytes, list[int], int]:
+        """Names from a place on (0: the first), a byte for the meaning of each, the order_ids of
+        those that name an order, and the place to go on from."""
+
+    def next_day(self, session: int, /) -> None:
+        """Keep only the names of open orders, and no closed order."""
+
+    def free_some_names(self) -> bool:
+        """Free a part of the names of days that are over. False: none are left."""
+
+    def open_order(self, session: int, order_id: int, /) -> Any: ...
+    def set_open(self, session: int, order_id: int, order: Any, /) -> None: ...
+    def pop_open(self, session: int, order_id: int, /) -> Any: ...
+    def open_count(self, session: int, /) -> int: ...
+    def open_ids(self, session: int, after: int, most: int, symbol: str, side: int, /) -> list[int]:
+        """Rising order_ids above `after`; "" and 0 choose all symbols and sides."""
+
+    def append_closed(self, session: int, order: Any, /) -> None: ...
+    def closed_order(self, session: int, place: int, /) -> Any: ...
+    def pop_closed(self, session: int, /) -> Any: ...
+    def closed_count(self, session: int, /) -> int: ...
+    def rest(self, book: int, order: Any, /) -> None: ...
+    def take_out(self, book: int, order: Any, /) -> int: ...
+    def lower(self, book: int, order: Any, leaves_qty: int, /) -> None: ...
+    def rests(self, book: int, order: Any, /) -> bool: ...
+    def resting_count(self, book: int, /) -> int: ...
+    def best_price(self, book: int, is_buy: bool, /) -> int | None: ...
+    def level_behind(
+        self, book: int, is_buy: bool, price: int | None, /
+    ) -> tuple[int, int, int] | None:
+        """(price, quantity, orders) of the next worse level; of the best one for None."""
+
+    def first_order(self, book: int, is_buy: bool, price: int | None, /) -> Any:
+        """The first order at a price or a worse one; of the side for None."""
+
+    def order_behind(self, book: int, order: Any, /) -> Any: ...
+    def slots_by_arrival(self, book: int, /) -> list[int]: ...
+    def resting_order(self, book: int, slot: int, /) -> Any: ...
+
+class FeedOrders:
+    """marketdata.feed_orders.FeedOrders"""
+
+    def __init__(self, error: type[Exception], /) -> None: ...
+    def __len__(self) -> int: ...
+    def apply_frequent(self, messages: Sequence[bytes], place: int, /) -> int: ...
+    def add_side(self, side: int, stock: bytes, /) -> None: ...
+    def enter(self, side: int, reference: int, shares: int, price: int, /) -> None: ...
+    def remove(self, locate: int, reference: int, /) -> int: ...
+    def take_off(self, locate: int, reference: int, shares: int, /) -> int: ...
+    def find(self, reference: int, /) -> tuple[int, int, int, int] | None: ...
+    def move_last(self, reference: int, /) -> None: ...
+    def in_sequence(self, side: int = -1, /) -> list[tuple[int, int, int, int]]: ...
+    def levels(self, side: int, depth: int | None, /) -> list[tuple[int, int, int]]: ...
+    def clear(self) -> None: ...
+
+def itch_messages(
+    time_ns: int,
+    stocks: dict[int, bytes],
+    locates: dict[str, int],
+    messages: list[bytes],
+    events: Events,
+    place: int,
+    /,
+) -> int:
+    """Append the ITCH messages of the events from `place` on. Returns where it has stopped."""
+
+def ouch_answers(
+    time_ns: int, orders: dict[str, bytes], messages: list[bytes], events: Events, place: int, /
+) -> int:
+    """The same for the OUCH messages of one session; `orders` are those of its Outbound."""
+
+def ouch_commands(
+    packets: list[tuple[bytes, bytes]], session: str, days_before: int, commands: list[Any], /
+) -> None:
+    """Append the commands of the packets from len(commands) on, while they are plain."""
+
+def frame_blocks(messages: Sequence[bytes], prefix: bytes, /) -> bytes | None:
+    """Length, prefix and message of each. None for anything but a list of bytes that fit."""
+
+def split_blocks(data: bytes, offset: int, /) -> list[bytes] | None:
+    """The messages of the blocks that fill `data` from `offset`, else None."""
+
+def split_packets(
+    data: bytes, packet_type: bytes, longest: int, packets: list[tuple[bytes, bytes]], /
+) -> int:
+    """Append the whole packets of this type with which `data` starts. Returns their bytes."""

@@ -1,0 +1,96 @@
+"""Events that stay msgpack from the state machine to the wire."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Self, TypeAlias, overload
+
+import msgpack
+import msgspec
+
+import native
+
+if TYPE_CHECKING or native.IS_COMPILED:
+    from native.core import Events
+else:
+
+    class Events:
+        """No instance is made without the core."""
+
+
+Event: TypeAlias = tuple[Any, ...]
+
+_encode = msgspec.msgpack.Encoder().encode
+
+
+def unpack(data: bytes) -> Any:
+    """Plain values of msgpack bytes that were checked; arrays become tuples."""
+    return msgpack.unpackb(data, use_list=False, raw=False)
+
+
+class _Packed(Events, Sequence[Any]):
+    """A sequence whose items are unpacked whenever they are read."""
+
+    __slots__ = ()
+
+    def _items(self, start: int, stop: int) -> Sequence[Any]:
+        items: Sequence[Any] = unpack(self.packed(start, stop))
+        return items
+
+    @overload
+    def __getitem__(self, place: int) -> Any: ...
+    @overload
+    def __getitem__(self, place: slice) -> list[Any]: ...
+    def __getitem__(self, place: int | slice) -> Any:
+        places = range(len(self))[place]
+        if isinstance(places, int):
+            return self._items(places, places + 1)[0]
+        if places.step == 1:
+            return list(self._items(places.start, places.stop))
+        return [self[each] for each in places]
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._items(0, len(self)))
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, list | _Packed) and list(self) == list(other)
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __repr__(self) -> str:
+        return repr(list(self))
+
+    def left_by(self, translate: Callable[[Self, int], int]) -> Iterator[Any]:
+        """Yield the items that a function of the core does not handle, each in its turn.
+        `translate(events, place)` handles events from this place on, and returns where it stops."""
+        place = translate(self, 0)
+        while place < len(self):
+            yield self._items(place, place + 1)[0]
+            place = translate(self, place + 1)
+
+
+class PackedEvents(_Packed):
+    """The events of a log entry."""
+
+    __slots__ = ()
+
+    def extend(self, events: Iterable[Event]) -> None:
+        """Append events that Python has made."""
+        self.add_packed(_encode(events))
+
+    def sort_by_owner(
+        self, first_event_seq: int, lists_of: Callable[[str], Sequence[list[Any]]]
+    ) -> None:
+        """As cluster.clients.port.sort_by_owner. The lists get the events as msgspec.Raw, which is
+        sent as it is."""
+        self.deliver(first_event_seq, lists_of, msgspec.Raw)
+
+
+class NumberedEvents(_Packed):
+    """(event_seq, event) of the events in a frame for a client."""
+
+    __slots__ = ()
+
+    def _items(self, start: int, stop: int) -> Sequence[tuple[int, Event]]:
+        events = unpack(self.packed(start, stop))
+        return [(self.number(place), event) for place, event in enumerate(events, start)]

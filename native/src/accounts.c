@@ -1,0 +1,380 @@
+#include "accounts.h"
+
+#include "wire.h"
+
+enum { SECOND_NS = 1000000000 };
+
+static wide magnitude(wide value)
+{
+    return value < 0 ? -value : value;
+}
+
+/* Position.worst_quantity */
+static wide worst_quantity(PyObject *position, wide more_bought, wide more_sold, bool *all_fit)
+{
+    bool fits = true;
+    wide quantity = NUMBER(position, Position, quantity);
+    wide bought = magnitude(quantity + NUMBER(position, Position, open_buy) + more_bought);
+    wide sold = magnitude(NUMBER(position, Position, open_sell) + more_sold - quantity);
+    *all_fit &= fits;
+    return bought > sold ? bought : sold;
+}
+
+typedef struct {
+    wide exposure, need;
+} Weight;
+
+/* The value of so many shares, and Position.need_of. */
+static Weight weight_of(PyObject *security, wide shares, bool *all_fit)
+{
+    bool fits = true;
+    wide mark = NUMBER(security, Security, mark), rate_bps = NUMBER(security, Security, rate_bps);
+    if (!fits || mark != (uint32_t)mark || rate_bps < 0 || rate_bps >= 1 << 24) {
+        *all_fit = false;
+        return (Weight){0, 0};
+    }
+    return (Weight){shares * mark,
+                    floor_divide(shares * mark * rate_bps + BASIS_POINTS - 1, BASIS_POINTS)};
+}
+
+static wide sum_of_sector(PyObject *account, PyObject *sector, bool *fits)
+{
+    PyObject *sum = PyDict_GetItem(FIELD(account, AccountState, sectors), sector);
+    return sum ? number_of(sum, fits) : 0;
+}
+
+/* --- checks ------------------------------------------------------------------------------------
+ */
+
+/* _refusal_of_margin */
+static bool margin_passes(PyObject *position, int side, wide shares)
+{
+    bool fits = true;
+    PyObject *account = FIELD(position, Position, account);
+    PyObject *security = FIELD(position, Position, security);
+    wide worst =
+        worst_quantity(position, side == BUY ? shares : 0, side == BUY ? 0 : shares, &fits);
+    Weight weight = weight_of(security, worst, &fits);
+    wide exposure_before = NUMBER(position, Position, exposure);
+    if (weight.exposure <= exposure_before)
+        return fits;
+    wide equity = NUMBER(account, AccountState, equity);
+    if (NUMBER(account, AccountState, account_type) == MARGIN_ACCOUNT) {
+        wide need_before = NUMBER(account, AccountState, need);
+        wide need = need_before - NUMBER(position, Position, need) + weight.need;
+        if (need > equity && need > need_before)
+            return false;
+    }
+    PyObject *limits = FIELD(account, DaySums, limits);
+    wide most_bps = NUMBER(limits, Limits, max_concentration_bps);
+    if (most_bps && weight.exposure > floor_divide(equity * most_bps, BASIS_POINTS))
+        return false;
+    PyObject *sector = FIELD(security, Security, sector);
+    most_bps = NUMBER(limits, Limits, max_sector_bps);
+    if (most_bps && PyUnicode_GET_LENGTH(sector) > 0) {
+        wide total = sum_of_sector(account, sector, &fits) - exposure_before + weight.exposure;
+        if (total > floor_divide(equity * most_bps, BASIS_POINTS))
+            return false;
+    }
+    return fits;
+}
+
+/* _refusal_of_share */
+static bool share_passes(PyObject *position, int side, wide shares)
+{
+    bool fits = true;
+    PyObject *account = FIELD(position, Position, account);
+    wide most_bps = NUMBER(FIELD(account, DaySums, limits), Limits, max_volume_bps);
+    wide volume = NUMBER(FIELD(position, Position, security), Security, volume);
+    if (most_bps && volume) {
+        wide used = NUMBER(position, Position, traded_qty) + NUMBER(position, Position, open_buy) +
+                    NUMBER(position, Position, open_sell);
+        if (used + shares > floor_divide(volume * most_bps, BASIS_POINTS))
+            return false;
+    }
+    return fits &&
+           (!IS_TRUE(account, AccountState, weighs) || margin_passes(position, side, shares));
+}
+
+/* _refusal_of_sale, for a sale that leaves the position so many shares short. */
+static bool sale_passes(PyObject *position, int side, wide account_type, wide short_shares)
+{
+    bool fits = true;
+    if (side == SELL)
+        return short_shares <= 0;
+    if (account_type == CASH_ACCOUNT)
+        return false;
+    if (!IS_TRUE(FIELD(position, Position, security), Security, is_hard_to_borrow))
+        return FIELD(FIELD(position, Position, security), Security, is_hard_to_borrow) == Py_False;
+    return short_shares <= NUMBER(position, Position, located) && fits;
+}
+
+/* _refusal_of_more */
+static bool more_passes(PyObject *position, int side, wide shares, wide value)
+{
+    bool fits = true;
+    PyObject *account = FIELD(position, Position, account);
+    wide account_type = NUMBER(account, AccountState, account_type);
+    if (value > 0) {
+        PyObject *firm = FIELD(account, AccountState, firm);
+        if (NUMBER(account, DaySums, gross_value) + value >
+            NUMBER(account, DaySums, most_gross_value))
+            return false;
+        if (NUMBER(firm, DaySums, gross_value) + value > NUMBER(firm, DaySums, most_gross_value))
+            return false;
+        if (side == BUY && account_type == CASH_ACCOUNT &&
+            NUMBER(account, AccountState, held_buys) + value > NUMBER(account, AccountState, cash))
+            return false;
+    }
+    if (shares <= 0)
+        return fits;
+    wide quantity = NUMBER(position, Position, quantity);
+    if (side == BUY) {
+        if (quantity + NUMBER(position, Position, open_buy) + shares >
+            NUMBER(account, AccountState, most_long))
+            return false;
+    } else {
+        wide short_shares = NUMBER(position, Position, open_sell) + shares - quantity;
+        if (account_type != HOUSE_ACCOUNT &&
+            !sale_passes(position, side, account_type, short_shares))
+            return false;
+        if (short_shares > NUMBER(account, AccountState, most_short))
+            return false;
+    }
+    return fits &&
+           (!IS_TRUE(account, AccountState, is_measured) || share_passes(position, side, shares));
+}
+
+/* _refusal_of_rate. `*free_ns` is the guard's next one, 0 if the rate has no limit. */
+static bool rate_passes(PyObject *guard, PyObject *limits, int64_t now_ns, wide *free_ns)
+{
+    bool fits = true;
+    wide most = NUMBER(limits, Limits, max_orders_per_s);
+    *free_ns = 0;
+    if (most <= 0)
+        return fits && most == 0;
+    wide interval_ns = SECOND_NS / (int64_t)most, before_ns = NUMBER(guard, SessionGuard, free_ns);
+    *free_ns = (before_ns > now_ns ? before_ns : now_ns) + interval_ns;
+    return fits && *free_ns - now_ns <= interval_ns * most;
+}
+
+/* _refusal_of_repetition; counts the order if it passes. */
+static bool repetition_passes(PyObject *guard, PyObject *terms, wide most, int64_t now_ns)
+{
+    bool fits = true;
+    wide repeats = NUMBER(guard, SessionGuard, repeats) + 1;
+    wide since_ns = now_ns - NUMBER(guard, SessionGuard, repeated_ns);
+    PyObject *last_order = FIELD(guard, SessionGuard, last_order);
+    if (!fits)
+        return false;
+    if (since_ns >= SECOND_NS || PyObject_RichCompareBool(terms, last_order, Py_EQ) != 1) {
+        SET_OBJECT(guard, SessionGuard, last_order, terms);
+        SET_NUMBER(guard, SessionGuard, repeated_ns, now_ns);
+        repeats = 1;
+    } else if (repeats > most) {
+        return false;
+    }
+    SET_NUMBER(guard, SessionGuard, repeats, repeats);
+    return true;
+}
+
+bool entry_passes(PyObject *guard, PyObject *position, PyObject *symbol, int side, int64_t quantity,
+                  int64_t price, int64_t now_ns)
+{
+    bool fits = true;
+    PyObject *account = FIELD(guard, SessionGuard, account);
+    PyObject *firm = FIELD(account, AccountState, firm);
+    if (NUMBER(account, DaySums, order_count) >= NUMBER(account, DaySums, most_orders) ||
+        NUMBER(firm, DaySums, order_count) >= NUMBER(firm, DaySums, most_orders) || !fits ||
+        !more_passes(position, side, quantity, quantity * price))
+        return false;
+    if (!IS_TRUE(account, AccountState, is_paced))
+        return true;
+    PyObject *limits = FIELD(account, DaySums, limits);
+    wide free_ns, most_repeats = NUMBER(limits, Limits, max_repeats);
+    if (!fits || !rate_passes(guard, limits, now_ns, &free_ns))
+        return false;
+    if (most_repeats) {
+        PyObject *terms = allocated(
+            Py_BuildValue("OiiLL", symbol, side, LIMIT, (long long)quantity, (long long)price));
+        bool passes = repetition_passes(guard, terms, most_repeats, now_ns);
+        Py_DECREF(terms);
+        if (!passes)
+            return false;
+    }
+    if (free_ns)
+        SET_NUMBER(guard, SessionGuard, free_ns, free_ns);
+    return true;
+}
+
+bool replace_passes(PyObject *guard, PyObject *position, int side, int64_t more_shares,
+                    int64_t more_value, int64_t now_ns)
+{
+    PyObject *limits = FIELD(FIELD(guard, SessionGuard, account), DaySums, limits);
+    wide free_ns;
+    if (!rate_passes(guard, limits, now_ns, &free_ns) ||
+        !more_passes(position, side, more_shares, more_value))
+        return false;
+    if (free_ns)
+        SET_NUMBER(guard, SessionGuard, free_ns, free_ns);
+    return true;
+}
+
+/* --- changes: each reads all its numbers first, and calls the Python method if one is too large -
+ */
+
+static bool touch(PyObject *account)
+{
+    return PyList_Append(FIELD(account, AccountState, touched), account) == 0;
+}
+
+/* Position.weigh, if the account needs it. */
+static bool weigh(PyObject *position)
+{
+    bool fits = true;
+    PyObject *account = FIELD(position, Position, account);
+    if (!IS_TRUE(account, AccountState, weighs))
+        return true;
+    PyObject *security = FIELD(position, Position, security);
+    PyObject *sector = FIELD(security, Security, sector);
+    bool has_sector = PyUnicode_GET_LENGTH(sector) > 0;
+    Weight weight = weight_of(security, worst_quantity(position, 0, 0, &fits), &fits);
+    wide more_need = weight.need - NUMBER(position, Position, need);
+    wide more_exposure = weight.exposure - NUMBER(position, Position, exposure);
+    wide need = NUMBER(account, AccountState, need) + more_need;
+    wide of_sector = has_sector ? sum_of_sector(account, sector, &fits) + more_exposure : 0;
+    if (!fits)
+        return returned(PyObject_CallMethod(position, "weigh", NULL));
+    if (more_need || more_exposure) {
+        SET_NUMBER(account, AccountState, need, need);
+        SET_NUMBER(position, Position, need, weight.need);
+        SET_NUMBER(position, Position, exposure, weight.exposure);
+    }
+    if (!has_sector)
+        return true;
+    PyObject *sum = new_number(of_sector);
+    int failed = PyDict_SetItem(FIELD(account, AccountState, sectors), sector, sum);
+    Py_DECREF(sum);
+    return !failed;
+}
+
+bool count_order(PyObject *position)
+{
+    bool fits = true;
+    PyObject *account = FIELD(position, Position, account);
+    PyObject *firm = FIELD(account, AccountState, firm);
+    wide count = NUMBER(account, DaySums, order_count) + 1;
+    wide of_firm = NUMBER(firm, DaySums, order_count) + 1;
+    bool is_quiet = count < NUMBER(account, DaySums, quiet_orders) &&
+                    of_firm < NUMBER(firm, DaySums, quiet_orders);
+    if (!fits)
+        return returned(PyObject_CallMethod(account, "count_order", NULL));
+    SET_NUMBER(account, DaySums, order_count, count);
+    SET_NUMBER(firm, DaySums, order_count, of_firm);
+    return is_quiet || touch(account);
+}
+
+bool position_hold(PyObject *position, bool is_buy, int64_t quantity, int64_t value)
+{
+    bool fits = true;
+    PyObject *account = FIELD(position, Position, account);
+    PyObject *firm = FIELD(account, AccountState, firm);
+    PyObject **open =
+        is_buy ? &FIELD(position, Position, open_buy) : &FIELD(position, Position, open_sell);
+    wide open_qty = number_of(*open, &fits) + quantity;
+    wide held_buys = is_buy ? NUMBER(account, AccountState, held_buys) + value : 0;
+    wide gross = NUMBER(account, DaySums, gross_value) + value;
+    wide of_firm = NUMBER(firm, DaySums, gross_value) + value;
+    bool is_quiet = NUMBER(account, DaySums, quiet_from) <= gross &&
+                    gross < NUMBER(account, DaySums, quiet_until) &&
+                    NUMBER(firm, DaySums, quiet_from) <= of_firm &&
+                    of_firm < NUMBER(firm, DaySums, quiet_until);
+    if (!fits)
+        return returned(PyObject_CallMethod(position, "hold", "OLL", is_buy ? Py_True : Py_False,
+                                            (long long)quantity, (long long)value));
+    Py_SETREF(*open, new_number(open_qty));
+    if (is_buy)
+        SET_NUMBER(account, AccountState, held_buys, held_buys);
+    SET_NUMBER(account, DaySums, gross_value, gross);
+    SET_NUMBER(firm, DaySums, gross_value, of_firm);
+    return (is_quiet || touch(account)) && weigh(position);
+}
+
+/* Position.trade with Position.book. Division in C rounds towards 0, as ledger.share does. */
+bool position_trade(PyObject *position, bool is_buy, int64_t quantity, int64_t price)
+{
+    bool fits = true;
+    PyObject *account = FIELD(position, Position, account);
+    PyObject *firm = FIELD(account, AccountState, firm);
+    wide value = (wide)quantity * price;
+    wide shares = is_buy ? quantity : -quantity, paid = is_buy ? value : -value;
+    wide held = NUMBER(position, Position, quantity), cost = NUMBER(position, Position, cost);
+    wide mark = NUMBER(FIELD(position, Position, security), Security, mark);
+    wide more_cost = paid;
+    if (held != 0 && (held > 0) != is_buy)
+        more_cost = quantity <= magnitude(held) ? -(cost * quantity / magnitude(held))
+                                                : paid * magnitude(held + shares) / quantity - cost;
+    struct {
+        PyObject **field;
+        wide value;
+    } sums[] = {
+        {is_buy ? &FIELD(account, DaySums, bought_value) : &FIELD(account, DaySums, sold_value),
+         value},
+        {is_buy ? &FIELD(firm, DaySums, bought_value) : &FIELD(firm, DaySums, sold_value), value},
+        {&FIELD(account, DaySums, gross_value), value},
+        {&FIELD(firm, DaySums, gross_value), value},
+        {&FIELD(position, Position, traded_qty), quantity},
+        {&FIELD(account, AccountState, cash), -paid},
+        {&FIELD(account, AccountState, equity), shares * mark - paid},
+        {&FIELD(position, Position, paid), paid},
+        {&FIELD(position, Position, quantity), shares},
+        {&FIELD(position, Position, cost), more_cost},
+    };
+    enum { SUMS = sizeof sums / sizeof *sums };
+    for (int i = 0; i < SUMS; i++)
+        sums[i].value += number_of(*sums[i].field, &fits);
+    if (!fits || HAS_ITEMS(account, AccountState, quotes))
+        return returned(PyObject_CallMethod(position, "trade", "OLL", is_buy ? Py_True : Py_False,
+                                            (long long)quantity, (long long)price));
+    for (int i = 0; i < SUMS; i++)
+        Py_SETREF(*sums[i].field, new_number(sums[i].value));
+    bool is_watched = PyTuple_GET_SIZE(FIELD(account, DaySums, meters)) > 0 ||
+                      PyTuple_GET_SIZE(FIELD(firm, DaySums, meters)) > 0;
+    return (!is_watched || touch(account)) && weigh(position);
+}
+
+/* Whether Meter.read would change nothing for any meter of an account or a firm. */
+static bool meters_are_quiet(PyObject *sums)
+{
+    bool fits = true;
+    PyObject *meters = FIELD(sums, DaySums, meters);
+    for (Py_ssize_t i = 0; i < PyTuple_GET_SIZE(meters); i++) {
+        PyObject *meter = PyTuple_GET_ITEM(meters, i), *control = FIELD(meter, Meter, control);
+        wide used = NUMBER(sums, DaySums, order_count);
+        if (PyUnicode_Compare(control, layout.gross_value_control) == 0)
+            used = NUMBER(sums, DaySums, gross_value);
+        else if (PyUnicode_Compare(control, layout.net_value_control) == 0) {
+            used =
+                magnitude(NUMBER(sums, DaySums, bought_value) - NUMBER(sums, DaySums, sold_value));
+            /* The last reading matters only at the limit or above it, so lower ones are not noted.
+             */
+            if (used >= NUMBER(meter, Meter, most) ||
+                NUMBER(meter, Meter, used) >= NUMBER(meter, Meter, most))
+                return false;
+        }
+        if (used < NUMBER(meter, Meter, down) || used >= NUMBER(meter, Meter, up))
+            return false;
+    }
+    return fits;
+}
+
+bool accounts_are_quiet(PyObject *touched)
+{
+    for (Py_ssize_t i = 0; i < PyList_GET_SIZE(touched); i++) {
+        PyObject *account = PyList_GET_ITEM(touched, i);
+        if (HAS_ITEMS(account, AccountState, quotes) || !meters_are_quiet(account) ||
+            !meters_are_quiet(FIELD(account, AccountState, firm)))
+            return false;
+    }
+    return true;
+}

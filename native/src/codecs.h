@@ -1,0 +1,37 @@
+/* The frequent messages of OUCH, ITCH and their transports.
+ *
+ * Each function handles what it is sure of and stops at anything else, which Python then handles
+ * or refuses. So no function here decides that a message is wrong. native/core.pyi has the
+ * contracts. */
+#pragma once
+
+#include "events.h"
+
+PyObject *itch_messages(PyObject *module, PyObject *args);
+PyObject *ouch_commands(PyObject *module, PyObject *args);
+PyObject *ouch_answers(PyObject *module, PyObject *args);
+PyObject *frame_blocks(PyObject *module, PyObject *args);
+PyObject *split_blocks(PyObject *module, PyObject *args);
+PyObject *split_packets(PyObject *module, PyObject *args);
+
+extern PyTypeObject FeedOrdersType;
+
+enum { SYMBOL_SIZE = 8 };
+
+/* Sizes of the ITCH messages, and of the head that all have. */
+enum {
+    ITCH_HEAD = 11,
+    ITCH_ADD = 36,
+    ITCH_EXECUTED = 31,
+    ITCH_CANCEL = 23,
+    ITCH_DELETE = 19,
+    ITCH_REPLACE = 35
+};
+
+/* The value of a key, borrowed, or NULL. The reference to the key is released. */
+static inline PyObject *look_up_and_drop(PyObject *dict, PyObject *key)
+{
+    PyObject *value = PyDict_GetItem(dict, key);
+    Py_DECREF(key);
+    return value;
+}

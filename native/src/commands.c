@@ -1,0 +1,201 @@
+#include "commands.h"
+
+#include "wire.h"
+
+/* oms.state.names.number_name */
+static Text number_name(uint8_t *digits, uint64_t channel, uint64_t number)
+{
+    uint8_t *end = digits + LONGEST_NUMBER_NAME, *at = end;
+    do
+        *--at = (uint8_t)('0' + number % 10);
+    while (number /= 10);
+    if (channel)
+        *--at = ':';
+    for (; channel; channel /= 10)
+        *--at = (uint8_t)('0' + channel % 10);
+    return (Text){at, (size_t)(end - at)};
+}
+
+/* Read the name of a session or a symbol. The reader fails on one that the store does not know. */
+static uint32_t read_known(const Names *known, Reader *reader)
+{
+    Text name = read_str(reader);
+    uint32_t entry = names_find(known, name, name_hash(name));
+    return entry == NO_ENTRY ? (uint32_t)fail(reader) : *meaning_of(known, entry);
+}
+
+static void read_terms(Reader *reader, Command *command)
+{
+    command->side = read_unsigned(reader);
+    command->order_type = read_unsigned(reader);
+    command->time_in_force = read_unsigned(reader);
+    command->quantity = read_unsigned(reader);
+    command->price = read_unsigned(reader);
+}
+
+/* The gateway's own refusal, what it has found, and the memo. */
+static void read_memo(Reader *reader, Command *command)
+{
+    if (read_unsigned(reader) != 0 || read_str(reader).size != 0)
+        fail(reader);
+    command->memo = read_bin(reader);
+}
+
+static void read_named(const Store *store, Reader *reader, Command *command)
+{
+    command->number = read_unsigned(reader);
+    if (command->kind == ENTER_ORDER) {
+        Text account = read_str(reader);
+        if (account.size > 0 && !texts_equal(account, store->sessions[command->session]->account))
+            fail(reader);
+    }
+    command->name = read_str(reader);
+    if (!is_ascii(command->name))
+        fail(reader);
+    if (command->kind != ENTER_ORDER)
+        command->original = read_str(reader);
+    command->book = read_known(&store->symbols, reader);
+    if (command->kind == CANCEL_ORDER)
+        command->side = read_unsigned(reader);
+    else
+        read_terms(reader, command);
+}
+
+static void read_numbered(const Store *store, Reader *reader, Command *command)
+{
+    uint64_t channel = read_unsigned(reader);
+    command->days_before = channel >> CHANNEL_BITS;
+    command->channel = channel &= HIGHEST_CHANNEL;
+    if (command->kind != ENTER_NUMBERED_ORDER)
+        command->original = number_name(command->digits[0], channel, read_unsigned(reader));
+    if (command->kind == REDUCE_NUMBERED_ORDER) {
+        command->quantity = read_unsigned(reader);
+        return;
+    }
+    command->number = read_unsigned(reader);
+    command->name = number_name(command->digits[1], channel, command->number);
+    if (command->kind == ENTER_NUMBERED_ORDER) {
+        command->book = read_known(&store->symbols, reader);
+        read_terms(reader, command);
+        command->group_id = read_unsigned(reader);
+    } else {
+        command->time_in_force = read_unsigned(reader);
+        command->quantity = read_unsigned(reader);
+        command->price = read_unsigned(reader);
+        command->order_type = read_unsigned(reader);
+    }
+    read_memo(reader, command);
+}
+
+static bool has_original(const Command *command)
+{
+    return command->kind != ENTER_ORDER && command->kind != ENTER_NUMBERED_ORDER;
+}
+
+static bool read_plain(const Store *store, Reader *reader, Command *command)
+{
+    /* A command with more fields has terms. */
+    static const size_t fields_of[] = {
+        [ENTER_ORDER] = 11,          [REPLACE_ORDER] = 11,          [CANCEL_ORDER] = 7,
+        [ENTER_NUMBERED_ORDER] = 14, [REPLACE_NUMBERED_ORDER] = 12, [REDUCE_NUMBERED_ORDER] = 5,
+    };
+    size_t fields = read_array(reader);
+    uint64_t kind = read_unsigned(reader);
+    if (fields == 0 || kind > REDUCE_NUMBERED_ORDER || fields != fields_of[kind])
+        return false;
+    command->kind = (int)kind;
+    command->is_numbered = kind >= ENTER_NUMBERED_ORDER;
+    command->session = read_known(&store->session_names, reader);
+    if (reader->failed)
+        return false;
+    command->book = NO_BOOK;
+    command->group_id = 0;
+    command->name = command->original = command->memo = NO_TEXT;
+    (command->is_numbered ? read_numbered : read_named)(store, reader, command);
+    if (reader->failed || command->number > INT64_MAX)
+        return false;
+    const Names *names = &store->sessions[command->session]->names;
+    if (kind != REDUCE_NUMBERED_ORDER)
+        names_prefetch(names, command->name_hash = name_hash(command->name));
+    if (has_original(command))
+        names_prefetch(names, command->original_hash = name_hash(command->original));
+    return true;
+}
+
+void read_command(const Store *store, Reader *reader, Command *command)
+{
+    Reader start = *reader;
+    command->number = 0;
+    if (!read_plain(store, reader, command)) {
+        command->kind = NOT_PLAIN;
+        *reader = start;
+        skip_values(reader, 1);
+    }
+    command->bytes = (Text){start.at, (size_t)(reader->at - start.at)};
+}
+
+/* Each step reads what the one before it has fetched, for all commands. */
+enum { STEPS = 4 };
+
+/* Index of names, entry of the name, record, then its level and neighbours. `found` is the entry,
+ * then the slot. */
+static void prefetch_original(const Store *store, const Command *command, int step, uint32_t *found)
+{
+    const SessionOrders *session = store->sessions[command->session];
+    if (step == 0) {
+        *found = names_guess(&session->names, command->original_hash);
+        if (*found != NO_ENTRY)
+            prefetch(meaning_of(&session->names, *found));
+        return;
+    }
+    if (step == 1 && *found != NO_ENTRY)
+        *found = *meaning_of(&session->names, *found);
+    if (*found < FIRST_SLOT)
+        return;
+    const Record *record = record_at(store, *found);
+    if (step == 1) {
+        prefetch(record);
+        prefetch(rest_at(store, *found));
+    } else if (step == 2 && (record->flags & (OPEN | BOOKED)) == (OPEN | BOOKED)) {
+        prefetch(&store->levels.all[record->level]);
+        prefetch(&session->open[record->open_place]);
+        prefetch(record_at(store, record->before));
+        prefetch(record_at(store, record->after));
+    }
+}
+
+/* Block of the ladder, level, then the last order of the level. */
+static void prefetch_price(const Store *store, const Command *command, int step, uint32_t *found)
+{
+    bool is_buy = command->side == BUY;
+    const Ladder *ladder = &store->books[command->book]->sides[is_buy];
+    uint32_t rank = rank_of(is_buy, (uint32_t)command->price);
+    if (ladder->count == 0)
+        return;
+    if (step == 0) {
+        *found = (uint32_t)block_place(ladder, rank);
+        prefetch(&ladder->blocks[*found]);
+    } else if (step == 1) {
+        for (size_t at = 0; at < sizeof(Block); at += 64)
+            prefetch((const char *)ladder->blocks[*found] + at);
+    } else if (step == 2) {
+        const Block *block = ladder->blocks[*found];
+        size_t count = count_up_to(block->ranks, block->count, rank);
+        *found = block->levels[count ? count - 1 : 0];
+        prefetch(&store->levels.all[*found]);
+    } else {
+        prefetch(record_at(store, store->levels.all[*found].last));
+    }
+}
+
+void prefetch_for(const Store *store, const Command *commands, size_t count)
+{
+    uint32_t found[count];
+    for (int step = 0; step < STEPS; step++) {
+        for (size_t i = 0; i < count; i++) {
+            if (commands[i].kind != NOT_PLAIN)
+                (has_original(&commands[i]) ? prefetch_original
+                                            : prefetch_price)(store, &commands[i], step, &found[i]);
+        }
+    }
+}

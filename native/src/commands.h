@@ -1,0 +1,29 @@
+/* Commands about plain orders, read from the bytes of a log entry (oms/commands.py). */
+#pragma once
+
+#include "msgpack.h"
+#include "store.h"
+
+enum { NOT_PLAIN = 0, NO_BOOK = UINT32_MAX };
+
+/* "255:18446744073709551615" */
+enum { LONGEST_NUMBER_NAME = 24 };
+
+typedef struct {
+    Text bytes;
+    int kind;         /* NOT_PLAIN: only `bytes` is valid */
+    bool is_numbered; /* then `number` is the UserRefNum, else the MsgSeqNum */
+    uint32_t session, book;
+    uint64_t number, channel, days_before;
+    uint64_t side, order_type, time_in_force, quantity, price, group_id;
+    Text name, original, memo; /* `name` is new, `original` names an order; either may be empty */
+    uint64_t name_hash, original_hash;
+    uint8_t digits[2][LONGEST_NUMBER_NAME];
+} Command;
+
+/* Read the next command. The reader fails only if the bytes are not msgpack. */
+void read_command(const Store *store, Reader *reader, Command *command);
+
+/* Start to fetch the memory that commands will need. With many open orders most of it is in no
+ * cache, and the processor can wait for many lines at once. */
+void prefetch_for(const Store *store, const Command *commands, size_t count);

@@ -1,0 +1,130 @@
+/* Memory, byte order and texts: the tools that all other files use. */
+#pragma once
+
+#define PY_SSIZE_T_CLEAN
+#include <Python.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <string.h>
+
+#define unlikely(condition) __builtin_expect(!!(condition), 0)
+#define prefetch(address) __builtin_prefetch(address)
+#define METHOD(function) ((PyCFunction)(void (*)(void))(function))
+
+/* A command cannot be undone halfway, so a process without memory ends. It restarts from its log.
+ */
+static inline void *allocated(void *memory)
+{
+    if (unlikely(memory == NULL))
+        Py_FatalError("out of memory: give this process more memory and start it again");
+    return memory;
+}
+
+/* Make room for `needed` items in an array that has room for `room`. The array may move. */
+#define RESERVE(array, room, needed)                                                               \
+    do {                                                                                           \
+        if (unlikely((needed) > (room))) {                                                         \
+            (room) = (needed) + (needed) / 2 + 8;                                                  \
+            (array) = allocated(realloc(array, (room) * sizeof *(array)));                         \
+        }                                                                                          \
+    } while (0)
+
+static inline uint64_t load_big(const uint8_t *at, int size)
+{
+    uint64_t value = 0;
+    for (int i = 0; i < size; i++)
+        value = value << 8 | at[i];
+    return value;
+}
+
+static inline uint8_t *store_big(uint8_t *at, uint64_t value, int size)
+{
+    for (int i = 0; i < size; i++)
+        at[i] = (uint8_t)(value >> 8 * (size - 1 - i));
+    return at + size;
+}
+
+static inline uint8_t *store_bytes(uint8_t *at, const void *bytes, size_t size)
+{
+    memcpy(at, bytes, size);
+    return at + size;
+}
+
+/* Bytes that belong to somebody else. */
+typedef struct {
+    const uint8_t *at;
+    size_t size;
+} Text;
+
+#define NO_TEXT ((Text){(const uint8_t *)"", 0})
+
+static inline bool texts_equal(Text one, Text other)
+{
+    return one.size == other.size && memcmp(one.at, other.at, one.size) == 0;
+}
+
+static inline bool is_ascii(Text text)
+{
+    uint8_t bits = 0;
+    for (size_t i = 0; i < text.size; i++)
+        bits |= text.at[i];
+    return bits < 0x80;
+}
+
+static inline bool is_printable(Text text)
+{
+    bool all = true;
+    for (size_t i = 0; i < text.size; i++)
+        all &= text.at[i] >= ' ' && text.at[i] <= '~';
+    return all;
+}
+
+static inline Text text_of_bytes(PyObject *bytes)
+{
+    return (Text){(const uint8_t *)PyBytes_AS_STRING(bytes), (size_t)PyBytes_GET_SIZE(bytes)};
+}
+
+/* The UTF-8 of a str, valid while the str and `*keeper` live. The caller releases `*keeper`, which
+ * is NULL for ASCII. Lone surrogates pass: any str may be a name. False: it is no str. */
+static inline bool text_of_str(PyObject *str, Text *text, PyObject **keeper)
+{
+    *keeper = NULL;
+    if (!PyUnicode_Check(str)) {
+        PyErr_Format(PyExc_TypeError, "a str is needed, not %s", Py_TYPE(str)->tp_name);
+        return false;
+    }
+    if (PyUnicode_IS_ASCII(str)) {
+        *text = (Text){PyUnicode_DATA(str), (size_t)PyUnicode_GET_LENGTH(str)};
+        return true;
+    }
+    *keeper = allocated(PyUnicode_AsEncodedString(str, "utf-8", "surrogatepass"));
+    *text = text_of_bytes(*keeper);
+    return true;
+}
+
+/* NULL, with an exception, for bytes that are not UTF-8. */
+static inline PyObject *new_str(Text text)
+{
+    return PyUnicode_DecodeUTF8((const char *)text.at, (Py_ssize_t)text.size, "surrogatepass");
+}
+
+static inline PyObject *new_bytes(const uint8_t *start, const uint8_t *end)
+{
+    return allocated(PyBytes_FromStringAndSize((const char *)start, end - start));
+}
+
+static inline PyObject *new_unsigned(uint64_t value)
+{
+    return allocated(PyLong_FromUnsignedLongLong(value));
+}
+
+/* Append an object to a list, which takes over the reference. */
+static inline void give_to_list(PyObject *list, PyObject *item)
+{
+    if (PyList_Append(list, item) < 0)
+        allocated(NULL);
+    Py_DECREF(item);
+}
+
+/* A broken invariant is an AssertionError, as in the Python reference. Returns NULL. */
+#define BROKEN(...) PyErr_Format(PyExc_AssertionError, __VA_ARGS__)

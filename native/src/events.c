@@ -1,0 +1,238 @@
+#include "events.h"
+
+#include "names.h"
+
+static void add_event(Events *events, Text event)
+{
+    end_event(events, store_bytes(begin_event(events, event.size), event.at, event.size));
+}
+
+static void add_numbered_event(Events *events, uint64_t number, Text event)
+{
+    RESERVE(events->numbers, events->numbers_room, events->count + 1);
+    events->numbers[events->count] = number;
+    add_event(events, event);
+}
+
+static Text read_value(Reader *reader)
+{
+    const uint8_t *start = reader->at;
+    skip_values(reader, 1);
+    return (Text){start, (size_t)(reader->at - start)};
+}
+
+static Events *new_events(PyTypeObject *type)
+{
+    return allocated(type->tp_alloc(type, 0));
+}
+
+static void events_dealloc(Events *self)
+{
+    free(self->bytes);
+    free(self->ends);
+    free(self->numbers);
+    Py_TYPE(self)->tp_free(self);
+}
+
+static Py_ssize_t events_length(Events *self)
+{
+    return (Py_ssize_t)self->count;
+}
+
+static PyObject *events_add_packed(Events *self, PyObject *packed)
+{
+    if (!PyBytes_Check(packed) || self->numbers)
+        return PyErr_Format(PyExc_TypeError, "bytes can be added to events without numbers only");
+    Reader reader = reader_of(text_of_bytes(packed));
+    for (size_t left = read_array(&reader); left > 0 && !reader.failed; left--) {
+        Text event = read_value(&reader);
+        if (!reader.failed)
+            add_event(self, event);
+    }
+    if (reader.failed)
+        return PyErr_Format(PyExc_ValueError, "events must be a msgpack array");
+    Py_RETURN_NONE;
+}
+
+static PyObject *events_packed(Events *self, PyObject *args)
+{
+    Py_ssize_t from, to;
+    if (!PyArg_ParseTuple(args, "nn", &from, &to))
+        return NULL;
+    size_t stop = Py_MIN((size_t)Py_MAX(to, 0), self->count);
+    size_t start = Py_MIN((size_t)Py_MAX(from, 0), stop);
+    uint8_t head[LONGEST_HEAD];
+    size_t head_size = (size_t)(write_array(head, stop - start) - head);
+    Text all = events_between(self, start, stop);
+    PyObject *packed =
+        allocated(PyBytes_FromStringAndSize(NULL, (Py_ssize_t)(head_size + all.size)));
+    uint8_t *at = (uint8_t *)PyBytes_AS_STRING(packed);
+    store_bytes(store_bytes(at, head, head_size), all.at, all.size);
+    return packed;
+}
+
+static PyObject *events_number(Events *self, PyObject *argument)
+{
+    size_t place = PyLong_AsSize_t(argument);
+    if (self->numbers == NULL || place >= self->count)
+        return PyErr_Format(PyExc_IndexError, "no event with a number at %R", argument);
+    return new_unsigned(self->numbers[place]);
+}
+
+/* The second field of an event. */
+static bool read_owner(const Events *events, size_t place, Text *owner)
+{
+    Reader reader = read_event(events, place);
+    size_t fields = read_array(&reader);
+    skip_values(&reader, 1);
+    *owner = read_str(&reader);
+    if (fields >= 2 && !reader.failed)
+        return true;
+    PyErr_Format(PyExc_ValueError, "event %zu has no owner", place);
+    return false;
+}
+
+/* Gives the owners of events the places 0, 1, 2 ... in the order in which they appear. */
+static uint32_t place_of_owner(Names *owners, Text owner)
+{
+    uint64_t hash = name_hash(owner);
+    uint32_t entry = names_find(owners, owner, hash);
+    if (entry == NO_ENTRY) {
+        uint32_t place = (uint32_t)owners->count;
+        entry = names_add(owners, owner, hash);
+        *meaning_of(owners, entry) = place;
+    }
+    return *meaning_of(owners, entry);
+}
+
+/* Append the number and the wrapped bytes of an event to each list of a tuple. */
+static bool deliver(PyObject *lists, uint64_t number, Text event, PyObject *wrap)
+{
+    PyObject *bytes = new_bytes(event.at, event.at + event.size);
+    PyObject *wrapped = PyObject_CallOneArg(wrap, bytes);
+    Py_DECREF(bytes);
+    if (wrapped == NULL)
+        return false;
+    PyObject *numbered = new_unsigned(number);
+    bool ok = true;
+    for (Py_ssize_t i = 0; ok && i < PyTuple_GET_SIZE(lists); i++) {
+        PyObject *list = PyTuple_GET_ITEM(lists, i);
+        ok = PyList_Append(list, numbered) == 0 && PyList_Append(list, wrapped) == 0;
+    }
+    Py_DECREF(numbered);
+    Py_DECREF(wrapped);
+    return ok;
+}
+
+static bool ask_for_lists(PyObject *lists_of, Text owner, PyObject *known)
+{
+    PyObject *answer = PyObject_CallFunction(lists_of, "N", new_str(owner));
+    PyObject *lists = answer ? PySequence_Tuple(answer) : NULL;
+    Py_XDECREF(answer);
+    if (lists)
+        give_to_list(known, lists);
+    return lists != NULL;
+}
+
+static PyObject *events_deliver(Events *self, PyObject *args)
+{
+    unsigned long long first_number;
+    PyObject *lists_of, *wrap;
+    if (!PyArg_ParseTuple(args, "KOO", &first_number, &lists_of, &wrap))
+        return NULL;
+    Names owners = {0};
+    PyObject *known = allocated(PyList_New(0));
+    bool ok = true;
+    for (size_t i = 0; ok && i < self->count; i++) {
+        Text owner;
+        if (!(ok = read_owner(self, i, &owner)))
+            break;
+        Py_ssize_t place = place_of_owner(&owners, owner);
+        if (place == PyList_GET_SIZE(known) && !(ok = ask_for_lists(lists_of, owner, known)))
+            break;
+        PyObject *lists = PyList_GET_ITEM(known, place);
+        if (PyTuple_GET_SIZE(lists) > 0)
+            ok = deliver(lists, first_number + i, events_between(self, i, i + 1), wrap);
+    }
+    names_free(&owners);
+    Py_DECREF(known);
+    return ok ? Py_NewRef(Py_None) : NULL;
+}
+
+static PyObject *events_by_owner(Events *self, PyObject *Py_UNUSED(ignored))
+{
+    if (self->count > 0 && self->numbers == NULL)
+        return PyErr_Format(PyExc_TypeError, "these events have no numbers");
+    Names owners = {0};
+    PyObject *parts = allocated(PyList_New(0)), *by_owner = allocated(PyDict_New());
+    for (size_t i = 0; i < self->count; i++) {
+        Text owner;
+        if (!read_owner(self, i, &owner))
+            break;
+        Py_ssize_t place = place_of_owner(&owners, owner);
+        if (place == PyList_GET_SIZE(parts)) {
+            give_to_list(parts, (PyObject *)new_events(Py_TYPE(self)));
+            PyObject *name = new_str(owner);
+            bool ok = name && PyDict_SetItem(by_owner, name, PyList_GET_ITEM(parts, place)) == 0;
+            Py_XDECREF(name);
+            if (!ok)
+                break;
+        }
+        Events *part = (Events *)PyList_GET_ITEM(parts, place);
+        add_numbered_event(part, self->numbers[i], events_between(self, i, i + 1));
+    }
+    names_free(&owners);
+    Py_DECREF(parts);
+    if (PyErr_Occurred())
+        Py_CLEAR(by_owner);
+    return by_owner;
+}
+
+/* [kind, time, last number, answered, [number, event, number, event ...]] */
+static PyObject *events_of_frame(PyTypeObject *type, PyObject *args)
+{
+    PyObject *body;
+    unsigned long long kind;
+    if (!PyArg_ParseTuple(args, "SK", &body, &kind))
+        return NULL;
+    Reader reader = reader_of(text_of_bytes(body));
+    if (read_array(&reader) != 5 || read_unsigned(&reader) != kind)
+        Py_RETURN_NONE;
+    unsigned long long time_ns = read_unsigned(&reader);
+    unsigned long long last_number = read_unsigned(&reader);
+    unsigned long long answered = read_unsigned(&reader);
+    size_t items = read_array(&reader);
+    Events *events = new_events(type);
+    RESERVE(events->bytes, events->room, (size_t)(reader.end - reader.at));
+    for (size_t i = 0; i < items / 2 && !reader.failed; i++) {
+        uint64_t number = read_unsigned(&reader);
+        Text event = read_value(&reader);
+        if (!reader.failed)
+            add_numbered_event(events, number, event);
+    }
+    if (reader.failed || items % 2 || reader.at != reader.end) {
+        Py_DECREF(events);
+        Py_RETURN_NONE;
+    }
+    return Py_BuildValue("KKKKN", kind, time_ns, last_number, answered, events);
+}
+
+// clang-format off
+PyTypeObject EventsType = {
+    PyVarObject_HEAD_INIT(NULL, 0)
+    .tp_name = "native.core.Events",
+    .tp_basicsize = sizeof(Events),
+    .tp_flags = Py_TPFLAGS_DEFAULT | Py_TPFLAGS_BASETYPE,
+    .tp_new = PyType_GenericNew,
+    .tp_dealloc = (destructor)events_dealloc,
+    .tp_as_sequence = &(PySequenceMethods){.sq_length = (lenfunc)events_length},
+    .tp_methods = (PyMethodDef[]){
+        {"add_packed", METHOD(events_add_packed), METH_O, NULL},
+        {"packed", METHOD(events_packed), METH_VARARGS, NULL},
+        {"number", METHOD(events_number), METH_O, NULL},
+        {"deliver", METHOD(events_deliver), METH_VARARGS, NULL},
+        {"by_owner", METHOD(events_by_owner), METH_NOARGS, NULL},
+        {"of_frame", METHOD(events_of_frame), METH_VARARGS | METH_CLASS, NULL},
+        {0},
+    },
+};

@@ -1,0 +1,72 @@
+/* Events as msgpack, one behind the other. native/events.py makes a Python sequence of them. */
+#pragma once
+
+#include "msgpack.h"
+
+typedef struct {
+    PyObject_HEAD
+    uint8_t *bytes;
+    size_t size, room;
+    size_t *ends; /* where each event ends in `bytes` */
+    size_t count, ends_room;
+    uint64_t *numbers; /* of each event, if they came in a frame; else NULL */
+    size_t numbers_room;
+} Events;
+
+extern PyTypeObject EventsType;
+
+/* Where to write the next event, of `most` bytes at most. */
+static inline uint8_t *begin_event(Events *events, size_t most)
+{
+    RESERVE(events->bytes, events->room, events->size + most);
+    RESERVE(events->ends, events->ends_room, events->count + 1);
+    return events->bytes + events->size;
+}
+
+static inline void end_event(Events *events, const uint8_t *end)
+{
+    events->size = (size_t)(end - events->bytes);
+    events->ends[events->count++] = events->size;
+}
+
+/* The bytes of the events from `start` to before `stop`. */
+static inline Text events_between(const Events *events, size_t start, size_t stop)
+{
+    if (start >= stop)
+        return NO_TEXT;
+    size_t from = start ? events->ends[start - 1] : 0;
+    return (Text){events->bytes + from, events->ends[stop - 1] - from};
+}
+
+static inline Reader read_event(const Events *events, size_t place)
+{
+    return reader_of(events_between(events, place, place + 1));
+}
+
+/* The fields with which every event about an order starts (oms/events/orders.py). */
+typedef struct {
+    Text name, symbol;
+    uint64_t side, quantity, price, leaves_qty, reference;
+} OrderFields;
+
+/* Read them from an event whose kind has been read. */
+static inline OrderFields read_order_fields(Reader *reader)
+{
+    OrderFields order;
+    read_str(reader); /* owner */
+    order.name = read_str(reader);
+    read_unsigned(reader); /* order_id */
+    read_str(reader);      /* account */
+    order.symbol = read_str(reader);
+    order.side = read_unsigned(reader);
+    read_unsigned(reader); /* order_type */
+    read_unsigned(reader); /* time_in_force */
+    order.quantity = read_unsigned(reader);
+    order.price = read_unsigned(reader);
+    read_unsigned(reader); /* cum_qty */
+    order.leaves_qty = read_unsigned(reader);
+    read_unsigned(reader); /* cum_value */
+    read_unsigned(reader); /* ord_status */
+    order.reference = read_unsigned(reader);
+    return order;
+}

@@ -1,0 +1,43 @@
+#include "codecs.h"
+#include "store.h"
+
+static bool draw_hash_key(void)
+{
+    PyObject *os = PyImport_ImportModule("os");
+    PyObject *drawn =
+        os ? PyObject_CallMethod(os, "urandom", "n", (Py_ssize_t)sizeof hash_key) : NULL;
+    Py_XDECREF(os);
+    if (drawn) {
+        memcpy(hash_key, PyBytes_AS_STRING(drawn), sizeof hash_key);
+        hash_key[1] |= 1 | (uint64_t)1 << 63;
+    }
+    return returned(drawn);
+}
+
+static PyModuleDef definition = {
+    PyModuleDef_HEAD_INIT,
+    .m_name = "native.core",
+    .m_doc = "The compiled core of the exchange. native/core.pyi describes it.",
+    .m_size = -1,
+    .m_methods =
+        (PyMethodDef[]){
+            {"learn_classes", learn_classes, METH_VARARGS, NULL},
+            {"itch_messages", itch_messages, METH_VARARGS, NULL},
+            {"ouch_commands", ouch_commands, METH_VARARGS, NULL},
+            {"ouch_answers", ouch_answers, METH_VARARGS, NULL},
+            {"frame_blocks", frame_blocks, METH_VARARGS, NULL},
+            {"split_blocks", split_blocks, METH_VARARGS, NULL},
+            {"split_packets", split_packets, METH_VARARGS, NULL},
+            {0},
+        },
+};
+
+PyMODINIT_FUNC PyInit_core(void)
+{
+    PyObject *module = draw_hash_key() ? PyModule_Create(&definition) : NULL;
+    if (module &&
+        (PyModule_AddType(module, &EventsType) < 0 || PyModule_AddType(module, &StoreType) < 0 ||
+         PyModule_AddType(module, &FeedOrdersType) < 0))
+        Py_CLEAR(module);
+    return module;
+}

@@ -1,0 +1,80 @@
+#include "objects.h"
+
+#include <structmember.h>
+
+Layout layout;
+
+static PyObject *class_named(PyObject *classes, const char *name)
+{
+    PyObject *class = PyDict_GetItemString(classes, name);
+    if (class == NULL || !PyType_Check(class))
+        return PyErr_Format(PyExc_TypeError, "the class %s is missing", name);
+    return class;
+}
+
+static bool find_slot(PyObject *classes, const char *class_name, const char *name,
+                      Py_ssize_t *offset)
+{
+    PyObject *class = class_named(classes, class_name);
+    PyObject *slot = class ? PyObject_GetAttrString(class, name) : NULL;
+    if (slot == NULL)
+        return false;
+    bool is_slot = Py_IS_TYPE(slot, &PyMemberDescr_Type);
+    if (is_slot)
+        *offset = ((PyMemberDescrObject *)slot)->d_member->offset;
+    else
+        PyErr_Format(PyExc_TypeError, "%s.%s must be in __slots__", class_name, name);
+    Py_DECREF(slot);
+    return is_slot;
+}
+
+static bool find_item(PyObject *classes, const char *class_name, const char *name,
+                      Py_ssize_t *offset)
+{
+    PyObject *class = class_named(classes, class_name);
+    PyObject *fields = class ? PyObject_GetAttrString(class, "_fields") : NULL;
+    PyObject *place = fields ? PyObject_CallMethod(fields, "index", "s", name) : NULL;
+    Py_XDECREF(fields);
+    if (place)
+        *offset = (Py_ssize_t)(offsetof(PyTupleObject, ob_item) +
+                               PyLong_AsSize_t(place) * sizeof(PyObject *));
+    return returned(place);
+}
+
+PyObject *learn_classes(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    PyObject *classes;
+    Layout found;
+    if (!PyArg_ParseTuple(args, "O!UU", &PyDict_Type, &classes, &found.gross_value_control,
+                          &found.net_value_control))
+        return NULL;
+#define X(Class, name) &&find_slot(classes, #Class, #name, &found.Class##_##name)
+    bool ok = true SLOTS(X);
+#undef X
+#define X(Class, name) &&find_item(classes, #Class, #name, &found.Class##_##name)
+    ok = ok TUPLE_FIELDS(X);
+#undef X
+    if (!ok)
+        return NULL;
+    found.order_class = (PyTypeObject *)Py_NewRef(class_named(classes, "Order"));
+    found.session_class = (PyTypeObject *)Py_NewRef(class_named(classes, "Session"));
+    found.listing_class = (PyTypeObject *)Py_NewRef(class_named(classes, "Listing"));
+    found.state_class = (PyTypeObject *)Py_NewRef(class_named(classes, "ExchangeState"));
+    Py_INCREF(found.gross_value_control);
+    Py_INCREF(found.net_value_control);
+    layout = found;
+    Py_RETURN_NONE;
+}
+
+PyObject *new_wide_number(wide value)
+{
+    PyObject *high = allocated(PyLong_FromLongLong((long long)(value >> 64)));
+    PyObject *low = new_unsigned((uint64_t)value), *bits = new_unsigned(64);
+    PyObject *shifted = allocated(PyNumber_Lshift(high, bits));
+    PyObject *number = allocated(PyNumber_Add(shifted, low));
+    Py_DECREF(high);
+    Py_DECREF(low);
+    Py_DECREF(bits);
+    Py_DECREF(shifted);
+    return number;
+}

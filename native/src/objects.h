@@ -1,0 +1,121 @@
+/* Direct access to the Python objects of oms: sessions, listings, accounts, positions.
+ *
+ * These objects are the only copy of their state, so nothing needs to be kept in step. All have
+ * __slots__ or are named tuples; `learn_classes` finds the place of each field by its name. */
+#pragma once
+
+#include "common.h"
+
+// clang-format off
+#define SLOTS(X)                                                                                   \
+    X(Order, _next) X(Order, _prev) X(Order, account) X(Order, cl_ord_id) X(Order, cum_qty)        \
+    X(Order, cum_value) X(Order, group_id) X(Order, held_price) X(Order, held_qty)                 \
+    X(Order, leaves_qty) X(Order, level) X(Order, number_key) X(Order, ord_status)                 \
+    X(Order, order_id) X(Order, order_reference_number) X(Order, order_type) X(Order, owner)       \
+    X(Order, position) X(Order, price) X(Order, quantity) X(Order, record) X(Order, side)          \
+    X(Order, symbol) X(Order, time_in_force)                                                       \
+    X(ExchangeState, days_before) X(ExchangeState, last_order_reference_number)                    \
+    X(ExchangeState, last_time_ns) X(ExchangeState, ledger) X(ExchangeState, match_numbers)        \
+    X(ExchangeState, trades) X(MatchNumbers, last)                                                 \
+    X(Session, account) X(Session, guard) X(Session, last_msg_seq_num) X(Session, last_numbers)    \
+    X(Session, name) X(Session, takes_orders)                                                      \
+    X(Listing, band_high) X(Listing, band_low) X(Listing, books) X(Listing, day)                   \
+    X(Listing, demanding) X(Listing, instrument) X(Listing, is_plain) X(Listing, last_price)       \
+    X(Listing, leaving) X(Listing, lot_size) X(Listing, max_quantity) X(Listing, pegs)             \
+    X(Listing, protection) X(Listing, short_sale_days) X(Listing, special)                         \
+    X(Listing, stock_locate) X(Listing, symbol) X(Listing, tick_size) X(Listing, trading_state)    \
+    X(InstrumentBooks, hidden) X(OrderPool, _orders)                                               \
+    X(DayStatistics, high_price) X(DayStatistics, low_price) X(DayStatistics, open_price)          \
+    X(DayStatistics, trade_count) X(DayStatistics, value) X(DayStatistics, volume)                 \
+    X(PriceProtection, limit_since_ns) X(PriceProtection, luld_bps)                                \
+    X(PriceProtection, volatility_bps)                                                             \
+    X(Ledger, touched)                                                                             \
+    X(SessionGuard, account) X(SessionGuard, free_ns) X(SessionGuard, last_order)                  \
+    X(SessionGuard, repeated_ns) X(SessionGuard, repeats)                                          \
+    X(DaySums, bought_value) X(DaySums, gross_value) X(DaySums, limits) X(DaySums, meters)         \
+    X(DaySums, most_gross_value) X(DaySums, most_orders) X(DaySums, order_count)                   \
+    X(DaySums, quiet_from) X(DaySums, quiet_orders) X(DaySums, quiet_until) X(DaySums, sold_value) \
+    X(AccountState, account_type) X(AccountState, cash) X(AccountState, equity)                    \
+    X(AccountState, firm) X(AccountState, held_buys) X(AccountState, is_measured)                  \
+    X(AccountState, is_paced) X(AccountState, most_long) X(AccountState, most_short)               \
+    X(AccountState, need) X(AccountState, positions) X(AccountState, quotes)                       \
+    X(AccountState, sectors) X(AccountState, touched) X(AccountState, weighs)                      \
+    X(Position, account) X(Position, cost) X(Position, exposure) X(Position, located)              \
+    X(Position, need) X(Position, open_buy) X(Position, open_sell) X(Position, paid)               \
+    X(Position, quantity) X(Position, security) X(Position, traded_qty)                            \
+    X(Security, is_hard_to_borrow) X(Security, mark) X(Security, rate_bps) X(Security, sector)     \
+    X(Security, volume)                                                                            \
+    X(Meter, control) X(Meter, down) X(Meter, most) X(Meter, up) X(Meter, used)
+
+#define TUPLE_FIELDS(X)                                                                            \
+    X(Account, account) X(Account, max_order_quantity) X(Account, max_order_value)                 \
+    X(Instrument, price_band_bps)                                                                  \
+    X(Limits, max_concentration_bps) X(Limits, max_orders_per_s) X(Limits, max_repeats)            \
+    X(Limits, max_sector_bps) X(Limits, max_volume_bps)
+
+// clang-format on
+
+typedef struct {
+#define X(Class, name) Py_ssize_t Class##_##name;
+    SLOTS(X)
+    TUPLE_FIELDS(X)
+#undef X
+        PyTypeObject *order_class,
+        *session_class, *listing_class, *state_class;
+    PyObject *gross_value_control, *net_value_control;
+} Layout;
+
+extern Layout layout;
+
+/* learn_classes(classes by name, GROSS_VALUE, NET_VALUE) */
+PyObject *learn_classes(PyObject *module, PyObject *args);
+
+/* A field of an object: a borrowed reference, which can be assigned to. */
+#define FIELD(object, Class, name) (*(PyObject **)((char *)(object) + layout.Class##_##name))
+#define IS_TRUE(object, Class, name) (FIELD(object, Class, name) == Py_True)
+#define HAS_ITEMS(object, Class, name) (PyDict_GET_SIZE(FIELD(object, Class, name)) > 0)
+
+/* Python's integers have no bound. The C code calculates in 128 bits with values of 64, and leaves
+ * larger ones to Python: NUMBER clears the variable `fits` when a field has such a value. */
+typedef __int128 wide;
+
+#define NUMBER(object, Class, name) number_of(FIELD(object, Class, name), &fits)
+#define SET_NUMBER(object, Class, name, value)                                                     \
+    Py_XSETREF(FIELD(object, Class, name), new_number(value))
+#define SET_OBJECT(object, Class, name, value)                                                     \
+    Py_XSETREF(FIELD(object, Class, name), Py_NewRef(value))
+
+static inline wide number_of(PyObject *number, bool *fits)
+{
+    int overflow = 1;
+    long long value = PyLong_Check(number) ? PyLong_AsLongLongAndOverflow(number, &overflow) : 0;
+    if (unlikely(overflow)) {
+        *fits = false;
+        return 0;
+    }
+    return value;
+}
+
+PyObject *new_wide_number(wide value);
+
+static inline PyObject *new_number(wide value)
+{
+    if (unlikely(value != (long long)value))
+        return new_wide_number(value);
+    return allocated(PyLong_FromLongLong((long long)value));
+}
+
+/* Python's //, for a divisor above 0. */
+static inline wide floor_divide(wide value, int64_t divisor)
+{
+    if (value >= 0 && value == (int64_t)value)
+        return (int64_t)value / divisor;
+    return value / divisor - (value % divisor < 0);
+}
+
+/* Drop the result of a call. False: the call has raised. */
+static inline bool returned(PyObject *result)
+{
+    Py_XDECREF(result);
+    return result != NULL;
+}

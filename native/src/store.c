@@ -1,0 +1,181 @@
+#include "store.h"
+
+/* So many closed entries may stay in a list, and as many as it has open ones. */
+enum { SPARE = 64 };
+
+uint32_t new_slot(Store *store)
+{
+    uint32_t slot = store->free_slot;
+    if (slot != NO_SLOT) {
+        store->free_slot = record_at(store, slot)->after;
+    } else {
+        slot = FIRST_SLOT + store->slots_used++;
+        if (slot >> CHUNK_BITS == store->chunk_count) {
+            RESERVE(store->chunks, store->chunks_room, store->chunk_count + 1);
+            store->chunks[store->chunk_count++] =
+                allocated(aligned_alloc(sizeof(Record), sizeof(Chunk)));
+        }
+    }
+    *record_at(store, slot) = (Record){0};
+    return slot;
+}
+
+void release(Store *store, uint32_t slot, uint8_t flags)
+{
+    Record *record = record_at(store, slot);
+    record->flags &= (uint8_t)~flags;
+    if (record->flags & IN_USE)
+        return;
+    if (record->flags & THAWED)
+        drop_thawed(store, slot);
+    record->after = store->free_slot;
+    store->free_slot = slot;
+}
+
+void set_meaning(Store *store, uint32_t session, uint32_t entry, uint32_t meaning)
+{
+    uint32_t *place = meaning_of(&store->sessions[session]->names, entry), before = *place;
+    if (meaning == before)
+        return;
+    *place = meaning;
+    if (meaning >= FIRST_SLOT) {
+        Record *record = record_at(store, meaning);
+        record->session = session;
+        record->name = entry;
+        record->flags |= NAMED;
+    }
+    if (before >= FIRST_SLOT)
+        release(store, before, NAMED);
+}
+
+void add_open(Store *store, uint32_t session, uint32_t slot, uint64_t order_id)
+{
+    SessionOrders *owner = store->sessions[session];
+    Record *record = record_at(store, slot);
+    RESERVE(owner->open, owner->open_room, owner->open_used + 1);
+    record->session = session;
+    record->open_place = (uint32_t)owner->open_used;
+    record->flags |= OPEN;
+    owner->open[owner->open_used++] = (OpenOrder){order_id, slot};
+    owner->open_count++;
+}
+
+static void drop_closed_entries(Store *store, SessionOrders *session)
+{
+    uint32_t kept = 0;
+    for (size_t i = 0; i < session->open_used; i++) {
+        OpenOrder entry = session->open[i];
+        if (entry.slot != NO_SLOT) {
+            record_at(store, entry.slot)->open_place = kept;
+            session->open[kept++] = entry;
+        }
+    }
+    session->open_used = kept;
+}
+
+void remove_open(Store *store, uint32_t slot)
+{
+    Record *record = record_at(store, slot);
+    SessionOrders *session = store->sessions[record->session];
+    session->open[record->open_place].slot = NO_SLOT;
+    session->open_count--;
+    release(store, slot, OPEN | COUNTED);
+    if (session->open_used > 2 * session->open_count + SPARE)
+        drop_closed_entries(store, session);
+}
+
+size_t open_place_of(const SessionOrders *session, uint64_t order_id)
+{
+    size_t low = 0, high = session->open_used;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (session->open[middle].order_id < order_id)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+void add_closed(Store *store, uint32_t session, uint32_t slot)
+{
+    SessionOrders *owner = store->sessions[session];
+    size_t count = owner->closed_used - owner->closed_first;
+    if (owner->closed_first > count + SPARE) {
+        memmove(owner->closed, owner->closed + owner->closed_first, count * sizeof *owner->closed);
+        owner->closed_first = 0;
+        owner->closed_used = count;
+    }
+    RESERVE(owner->closed, owner->closed_room, owner->closed_used + 1);
+    owner->closed[owner->closed_used++] = slot;
+    record_at(store, slot)->session = session;
+    record_at(store, slot)->flags |= CLOSED;
+}
+
+uint32_t take_closed(SessionOrders *session)
+{
+    return session->closed[session->closed_first++];
+}
+
+void add_to_book(Store *store, uint32_t book, uint32_t slot, bool is_buy, uint32_t price,
+                 uint32_t leaves_qty)
+{
+    Record *record = record_at(store, slot);
+    record->book = (uint16_t)book;
+    record->level = ladder_get(&store->books[book]->sides[is_buy], &store->levels, is_buy, price);
+    record->flags |= BOOKED | (is_buy ? BOOKED_AS_BID : 0);
+    Level *level = &store->levels.all[record->level];
+    record->before = level->last;
+    record->after = NO_SLOT;
+    if (level->last != NO_SLOT)
+        record_at(store, level->last)->after = slot;
+    else
+        level->first = slot;
+    level->last = slot;
+    level->count++;
+    level->quantity += leaves_qty;
+    rest_at(store, slot)->arrival = store->arrivals++;
+    store->books[book]->count++;
+}
+
+void remove_from_book(Store *store, uint32_t slot, uint32_t leaves_qty)
+{
+    Record *record = record_at(store, slot);
+    Book *book = store->books[record->book];
+    Level *level = &store->levels.all[record->level];
+    if (record->before != NO_SLOT)
+        record_at(store, record->before)->after = record->after;
+    else
+        level->first = record->after;
+    if (record->after != NO_SLOT)
+        record_at(store, record->after)->before = record->before;
+    else
+        level->last = record->before;
+    level->quantity -= leaves_qty;
+    if (--level->count == 0) {
+        bool is_buy = record->flags & BOOKED_AS_BID;
+        ladder_remove(&book->sides[is_buy], &store->levels, is_buy, record->level);
+    }
+    book->count--;
+    release(store, slot, BOOKED | BOOKED_AS_BID);
+}
+
+void begin_day(Store *store, uint32_t session)
+{
+    SessionOrders *owner = store->sessions[session];
+    while (owner->closed_first < owner->closed_used)
+        release(store, take_closed(owner), CLOSED | NAMED);
+    Names before = owner->names;
+    owner->names = (Names){0};
+    for (size_t i = 0; i < owner->open_used; i++) {
+        uint32_t slot = owner->open[i].slot;
+        if (slot != NO_SLOT && record_at(store, slot)->flags & NAMED) {
+            Text name = name_of(&before, record_at(store, slot)->name);
+            set_meaning(store, session, names_add(&owner->names, name, name_hash(name)), slot);
+        }
+    }
+    if (before.count > 0) {
+        RESERVE(store->retired, store->retired_room, store->retired_count + 1);
+        store->retired[store->retired_count++] = before;
+    }
+}

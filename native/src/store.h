@@ -1,0 +1,193 @@
+/* All orders of an exchange, as records in arrays, and the places where they stand: names, open and
+ * closed orders of each session, and the displayed book of each instrument.
+ *
+ * An order is compact or thawed. A compact order is its record. When Python asks for an order, the
+ * record is thawed: it becomes an oms.state.order_state.Order, which has the order's fields from
+ * then on, and the record keeps only the links. A plain order that Python has let go of becomes
+ * compact again, when a command needs it or when many have gathered. A special order stays thawed.
+ * No result depends on which orders are compact. */
+#pragma once
+
+#include "ladder.h"
+#include "names.h"
+#include "objects.h"
+
+/* A slot is the number of a record. A name's meaning is a slot, or a number below FIRST_SLOT: the
+ * final status of a forgotten order, or NAMES_NO_ORDER. */
+enum {
+    NO_SLOT = 0,
+    NAMES_NO_ORDER = 0,
+    FIRST_SLOT = 256,
+    CHUNK_BITS = 12,
+    CHUNK = 1 << CHUNK_BITS
+};
+
+enum {
+    NAMED = 1,
+    OPEN = 2,
+    CLOSED = 4,
+    BOOKED = 8,
+    IN_USE = NAMED | OPEN | CLOSED | BOOKED, /* a record with none of these is freed */
+    THAWED = 16,
+    BOOKED_AS_BID = 32,
+    COUNTED = 64, /* a compact open order whose position holds what is left of it, at its price */
+};
+
+/* One line of the processor's cache. */
+typedef struct {
+    uint64_t order_id, reference;
+    uint32_t price, quantity;
+    union {
+        uint32_t cum_qty;
+        uint32_t thawed_place; /* in Store.thawed */
+    };
+    uint32_t session, name, open_place;
+    uint32_t level, before, after; /* `after` also links free records */
+    uint16_t book, group_id;
+    uint8_t side, order_type, time_in_force, status, flags;
+} Record;
+
+_Static_assert(sizeof(Record) == 64, "a record is a cache line");
+
+/* Fields that most orders never read. */
+typedef struct {
+    uint64_t cum_value; /* valid if cum_qty is not 0 */
+    uint64_t arrival;   /* rises with each order that comes to rest */
+} Rest;
+
+typedef struct {
+    Record records[CHUNK];
+    Rest rests[CHUNK];
+} Chunk;
+
+typedef struct __attribute__((packed)) {
+    uint64_t order_id;
+    uint32_t slot; /* NO_SLOT once the order is closed */
+} OpenOrder;
+
+typedef struct {
+    PyObject *object;     /* the Session */
+    PyObject *keepers[2]; /* of the two texts */
+    Text name, account;
+    Names names;
+    OpenOrder *open; /* by rising order_id */
+    size_t open_used, open_room, open_count;
+    uint32_t *closed; /* from closed_first to closed_used, the oldest first */
+    size_t closed_first, closed_used, closed_room;
+} SessionOrders;
+
+typedef struct {
+    PyObject *object; /* the Listing */
+    PyObject *keeper;
+    Text symbol;
+    Ladder sides[2]; /* by is_buy */
+    size_t count;
+} Book;
+
+typedef struct {
+    PyObject *order;
+    uint32_t slot;
+} Thawed;
+
+typedef struct {
+    PyObject_HEAD
+    Chunk **chunks;
+    size_t chunk_count, chunks_room;
+    uint32_t slots_used, free_slot;
+    Levels levels;
+    uint64_t arrivals;
+    SessionOrders **sessions;
+    size_t sessions_room;
+    Book **books;
+    size_t books_room;
+    Names session_names, symbols; /* their meanings are places in `sessions` and `books` */
+    Thawed *thawed;
+    size_t thawed_count, thawed_room, compact_at;
+    Names *retired; /* of days that are over, to be freed bit by bit */
+    size_t retired_count, retired_room;
+} Store;
+
+extern PyTypeObject StoreType;
+
+static inline Record *record_at(const Store *store, uint32_t slot)
+{
+    return &store->chunks[slot >> CHUNK_BITS]->records[slot & (CHUNK - 1)];
+}
+
+static inline Rest *rest_at(const Store *store, uint32_t slot)
+{
+    return &store->chunks[slot >> CHUNK_BITS]->rests[slot & (CHUNK - 1)];
+}
+
+static inline uint64_t cum_value_at(const Store *store, uint32_t slot)
+{
+    return record_at(store, slot)->cum_qty ? rest_at(store, slot)->cum_value : 0;
+}
+
+/* Borrowed. */
+static inline PyObject *thawed_order(const Store *store, const Record *record)
+{
+    return store->thawed[record->thawed_place].order;
+}
+
+/* --- store.c: records and their places ---------------------------------------------------------
+ */
+
+/* A record of zeros. Records never move. */
+uint32_t new_slot(Store *store);
+
+/* Clear flags of a record, and free it if it stands nowhere any more. */
+void release(Store *store, uint32_t slot, uint8_t flags);
+
+/* Give a name another meaning. An order that gets a name has none. */
+void set_meaning(Store *store, uint32_t session, uint32_t entry, uint32_t meaning);
+
+/* `order_id` is above those of all orders that the session has opened. */
+void add_open(Store *store, uint32_t session, uint32_t slot, uint64_t order_id);
+void remove_open(Store *store, uint32_t slot);
+
+/* The place of the first entry of `open` with this order_id or a higher one. */
+size_t open_place_of(const SessionOrders *session, uint64_t order_id);
+
+void add_closed(Store *store, uint32_t session, uint32_t slot);
+
+/* Take the oldest closed order off the list. The caller releases CLOSED. */
+uint32_t take_closed(SessionOrders *session);
+
+/* Put an order last in the level of its price. */
+void add_to_book(Store *store, uint32_t book, uint32_t slot, bool is_buy, uint32_t price,
+                 uint32_t leaves_qty);
+void remove_from_book(Store *store, uint32_t slot, uint32_t leaves_qty);
+
+/* Session.begin_day: only open orders keep their names, and closed ones are forgotten. */
+void begin_day(Store *store, uint32_t session);
+
+/* --- thaw.c: between records and Python objects ------------------------------------------------
+ */
+
+/* The Order of a record, as a new reference. */
+PyObject *thaw(Store *store, uint32_t slot);
+
+/* The slot of an Order, NO_SLOT if it has none. */
+uint32_t find_slot(const Store *store, PyObject *order);
+
+/* The same, with a new record if it has none. The caller gives that a place at once. */
+uint32_t slot_for(Store *store, PyObject *order);
+
+/* Let go of the Order of a record. */
+void drop_thawed(Store *store, uint32_t slot);
+
+/* False: the order is special, or Python still holds it. */
+bool make_compact(Store *store, uint32_t slot);
+
+void compact_all(Store *store);
+
+static inline bool is_compact(Store *store, uint32_t slot)
+{
+    return !(record_at(store, slot)->flags & THAWED) || make_compact(store, slot);
+}
+
+/* --- plain_orders.c ----------------------------------------------------------------------------
+ */
+
+PyObject *store_apply(Store *store, PyObject *args);

@@ -1,0 +1,657 @@
+/* The store as Python sees it. native/core.pyi describes the methods, and oms/state/compact.py
+ * makes a book, names and lists of orders out of them. */
+#include "store.h"
+#include "wire.h"
+
+/* What a name means in a snapshot when it stands for an order. */
+enum { AN_ORDER = 1 };
+
+/* --- arguments: each function returns false with an exception ----------------------------------
+ */
+
+static bool has_arguments(Py_ssize_t count, Py_ssize_t needed)
+{
+    if (count != needed)
+        PyErr_Format(PyExc_TypeError, "%zd arguments are needed, not %zd", needed, count);
+    return count == needed;
+}
+
+static bool as_number(PyObject *argument, uint64_t below, uint64_t *number)
+{
+    bool fits = true;
+    wide value = argument ? number_of(argument, &fits) : -1;
+    *number = (uint64_t)value;
+    if (fits && value >= 0 && value < below)
+        return true;
+    BROKEN("%R is not a number from 0 to %llu", argument, (unsigned long long)(below - 1));
+    return false;
+}
+
+static bool as_order(PyObject *argument)
+{
+    if (PyObject_TypeCheck(argument, layout.order_class))
+        return true;
+    PyErr_Format(PyExc_TypeError, "an Order is needed, not %s", Py_TYPE(argument)->tp_name);
+    return false;
+}
+
+/* A method whose first argument is the number of a session, or of a book. */
+#define METHOD_OF(function, arguments, table, Type, array, name)                                   \
+    static PyObject *function##_body(Store *, uint32_t, Type *, PyObject *const *);                \
+    static PyObject *function(Store *store, PyObject *const *args, Py_ssize_t count)               \
+    {                                                                                              \
+        uint64_t number;                                                                           \
+        if (!has_arguments(count, 1 + arguments) ||                                                \
+            !as_number(args[0], store->table.count, &number))                                      \
+            return NULL;                                                                           \
+        return function##_body(store, (uint32_t)number, store->array[number], args + 1);           \
+    }                                                                                              \
+    static PyObject *function##_body(Store *store UNUSED, uint32_t number UNUSED,                  \
+                                     Type *name UNUSED, PyObject *const *args UNUSED)
+#define UNUSED __attribute__((unused))
+#define OF_SESSION(function, arguments)                                                            \
+    METHOD_OF(function, arguments, session_names, SessionOrders, sessions, session)
+#define OF_BOOK(function, arguments) METHOD_OF(function, arguments, symbols, Book, books, book)
+
+static PyObject *order_or_none(Store *store, uint32_t slot)
+{
+    return slot == NO_SLOT ? Py_NewRef(Py_None) : thaw(store, slot);
+}
+
+/* A field of an order, compact or not. */
+#define NUMBER_OF_ORDER(record, member, name)                                                      \
+    ((record)->flags & THAWED ? NUMBER(thawed_order(store, record), Order, name) : (record)->member)
+
+/* --- sessions and books come -------------------------------------------------------------------
+ */
+
+/* `*keeper` owns the bytes of `*text`. */
+static bool copy_text(PyObject *str, Text *text, PyObject **keeper)
+{
+    if (!text_of_str(str, text, keeper))
+        return false;
+    if (*keeper == NULL)
+        *keeper = Py_NewRef(str);
+    return true;
+}
+
+/* Give a new name the next number. */
+static PyObject *enlist(Names *names, Text name)
+{
+    uint32_t number = (uint32_t)names->count, entry = names_add(names, name, name_hash(name));
+    *meaning_of(names, entry) = number;
+    return new_unsigned(number);
+}
+
+static bool is_instance(PyObject *object, PyTypeObject *class)
+{
+    if (!PyObject_TypeCheck(object, class))
+        PyErr_Format(PyExc_TypeError, "a %s is needed", class->tp_name);
+    return !PyErr_Occurred();
+}
+
+static PyObject *add_session(Store *store, PyObject *object)
+{
+    SessionOrders session = {0};
+    if (!is_instance(object, layout.session_class) ||
+        !copy_text(FIELD(object, Session, name), &session.name, &session.keepers[0]) ||
+        !copy_text(FIELD(FIELD(object, Session, account), Account, account), &session.account,
+                   &session.keepers[1]))
+        return NULL;
+    if (names_find(&store->session_names, session.name, name_hash(session.name)) != NO_ENTRY)
+        return BROKEN("session %R is there already", FIELD(object, Session, name));
+    session.object = Py_NewRef(object);
+    RESERVE(store->sessions, store->sessions_room, store->session_names.count + 1);
+    store->sessions[store->session_names.count] =
+        memcpy(allocated(malloc(sizeof session)), &session, sizeof session);
+    return enlist(&store->session_names, session.name);
+}
+
+static PyObject *add_book(Store *store, PyObject *object)
+{
+    Book book = {0};
+    if (!is_instance(object, layout.listing_class) ||
+        !copy_text(FIELD(object, Listing, symbol), &book.symbol, &book.keeper))
+        return NULL;
+    if (store->symbols.count > UINT16_MAX ||
+        names_find(&store->symbols, book.symbol, name_hash(book.symbol)) != NO_ENTRY)
+        return BROKEN("symbol %R is there already, or one too many",
+                      FIELD(object, Listing, symbol));
+    book.object = Py_NewRef(object);
+    RESERVE(store->books, store->books_room, store->symbols.count + 1);
+    store->books[store->symbols.count] = memcpy(allocated(malloc(sizeof book)), &book, sizeof book);
+    return enlist(&store->symbols, book.symbol);
+}
+
+/* --- names -------------------------------------------------------------------------------------
+ */
+
+/* The entry of a name, NO_ENTRY if it is not used. With `adds` it is used afterwards. */
+static bool look_up(Names *names, PyObject *name, bool adds, uint32_t *entry)
+{
+    Text text;
+    PyObject *keeper;
+    if (!text_of_str(name, &text, &keeper))
+        return false;
+    uint64_t hash = name_hash(text);
+    *entry = names_find(names, text, hash);
+    if (adds && *entry == NO_ENTRY)
+        names_add(names, text, hash);
+    Py_XDECREF(keeper);
+    return true;
+}
+
+OF_SESSION(use_name, 1)
+{
+    uint32_t entry;
+    return look_up(&session->names, args[0], true, &entry) ? PyBool_FromLong(entry == NO_ENTRY)
+                                                           : NULL;
+}
+
+OF_SESSION(has_name, 1)
+{
+    uint32_t entry;
+    return look_up(&session->names, args[0], false, &entry) ? PyBool_FromLong(entry != NO_ENTRY)
+                                                            : NULL;
+}
+
+OF_SESSION(meaning, 1)
+{
+    uint32_t entry;
+    if (!look_up(&session->names, args[0], false, &entry))
+        return NULL;
+    uint32_t found = entry == NO_ENTRY ? NAMES_NO_ORDER : *meaning_of(&session->names, entry);
+    return found < FIRST_SLOT ? new_unsigned(found) : thaw(store, found);
+}
+
+OF_SESSION(let_stand, 2)
+{
+    uint32_t entry;
+    uint64_t value;
+    if (!look_up(&session->names, args[0], false, &entry))
+        return NULL;
+    if (entry == NO_ENTRY)
+        return BROKEN("the name %R was not used", args[0]);
+    if (PyLong_Check(args[1]) ? !as_number(args[1], FIRST_SLOT, &value) : !as_order(args[1]))
+        return NULL;
+    if (!PyLong_Check(args[1])) {
+        value = slot_for(store, args[1]);
+        if (record_at(store, (uint32_t)value)->flags & NAMED &&
+            *meaning_of(&session->names, entry) != value)
+            return BROKEN("the order that gets the name %R has another one", args[0]);
+    }
+    set_meaning(store, number, entry, (uint32_t)value);
+    Py_RETURN_NONE;
+}
+
+OF_SESSION(name_count, 0)
+{
+    return new_unsigned(session->names.count);
+}
+
+static char meaning_byte(uint32_t meaning)
+{
+    return (char)(meaning < FIRST_SLOT ? meaning : AN_ORDER);
+}
+
+OF_SESSION(meaning_bytes, 0)
+{
+    const Names *names = &session->names;
+    PyObject *bytes = allocated(PyBytes_FromStringAndSize(NULL, (Py_ssize_t)names->count));
+    char *at = PyBytes_AS_STRING(bytes);
+    for (size_t entry = FIRST_ENTRY; entry < names->end; entry = entry_after(names, entry))
+        *at++ = meaning_byte(*meaning_of(names, (uint32_t)entry));
+    return bytes;
+}
+
+/* The place to go on from is one that an earlier call of the same day has returned, or 0. */
+OF_SESSION(names_from, 2)
+{
+    bool fits = true;
+    const Names *names = &session->names;
+    uint64_t entry, most;
+    if (!as_number(args[0], Py_MAX(names->end, FIRST_ENTRY) + 1, &entry) ||
+        !as_number(args[1], UINT32_MAX, &most))
+        return NULL;
+    PyObject *texts = allocated(PyList_New(0)), *order_ids = allocated(PyList_New(0));
+    uint8_t *meanings = allocated(malloc(Py_MIN(most, names->count) + 1)), *at = meanings;
+    for (entry = Py_MAX(entry, FIRST_ENTRY); entry < names->end && most-- > 0;
+         entry = entry_after(names, entry)) {
+        uint32_t found = *meaning_of(names, (uint32_t)entry);
+        give_to_list(texts, allocated(new_str(name_of(names, (uint32_t)entry))));
+        *at++ = (uint8_t)meaning_byte(found);
+        if (found >= FIRST_SLOT)
+            give_to_list(order_ids,
+                         new_number(NUMBER_OF_ORDER(record_at(store, found), order_id, order_id)));
+    }
+    PyObject *answer =
+        Py_BuildValue("NNNK", texts, new_bytes(meanings, at), order_ids, (unsigned long long)entry);
+    free(meanings);
+    return answer;
+}
+
+OF_SESSION(next_day, 0)
+{
+    begin_day(store, number);
+    Py_RETURN_NONE;
+}
+
+static PyObject *free_some_names(Store *store, PyObject *Py_UNUSED(ignored))
+{
+    while (store->retired_count > 0 && !names_free_some(&store->retired[store->retired_count - 1]))
+        store->retired_count--;
+    return PyBool_FromLong(store->retired_count > 0);
+}
+
+/* --- open and closed orders --------------------------------------------------------------------
+ */
+
+/* NO_SLOT for anything that is not the order_id of an open order. */
+static uint32_t open_slot(const SessionOrders *session, PyObject *argument)
+{
+    bool fits = true;
+    wide order_id = number_of(argument, &fits);
+    size_t place = open_place_of(session, (uint64_t)order_id);
+    bool is_there = fits && place < session->open_used && session->open[place].order_id == order_id;
+    return is_there ? session->open[place].slot : NO_SLOT;
+}
+
+OF_SESSION(open_order, 1)
+{
+    return order_or_none(store, open_slot(session, args[0]));
+}
+
+OF_SESSION(set_open, 2)
+{
+    uint64_t order_id;
+    if (!as_number(args[0], UINT64_MAX, &order_id) || !as_order(args[1]))
+        return NULL;
+    uint32_t before = open_slot(session, args[0]), slot = find_slot(store, args[1]);
+    if (slot != NO_SLOT && record_at(store, slot)->flags & OPEN)
+        return slot == before ? Py_NewRef(Py_None) : BROKEN("order %R is open already", args[0]);
+    if (before == NO_SLOT && open_place_of(session, order_id) < session->open_used)
+        return BROKEN("order %R is opened after a later one", args[0]);
+    slot = slot_for(store, args[1]);
+    if (before == NO_SLOT) {
+        add_open(store, number, slot, order_id);
+        Py_RETURN_NONE;
+    }
+    Record *record = record_at(store, slot);
+    record->session = number;
+    record->open_place = record_at(store, before)->open_place;
+    record->flags |= OPEN;
+    session->open[record->open_place].slot = slot;
+    release(store, before, OPEN | COUNTED);
+    Py_RETURN_NONE;
+}
+
+OF_SESSION(pop_open, 1)
+{
+    uint32_t slot = open_slot(session, args[0]);
+    PyObject *order = order_or_none(store, slot);
+    if (order && slot != NO_SLOT)
+        remove_open(store, slot);
+    return order;
+}
+
+OF_SESSION(open_count, 0)
+{
+    return new_unsigned(session->open_count);
+}
+
+static bool fits_choice(const Store *store, const Record *record, PyObject *symbol, Text text,
+                        uint64_t side)
+{
+    bool fits = true;
+    if (side && (NUMBER_OF_ORDER(record, side, side) == BUY) != (side == BUY))
+        return false;
+    if (text.size == 0)
+        return true;
+    if (record->flags & THAWED)
+        return PyUnicode_Compare(FIELD(thawed_order(store, record), Order, symbol), symbol) == 0;
+    return texts_equal(store->books[record->book]->symbol, text);
+}
+
+OF_SESSION(open_ids, 4)
+{
+    uint64_t after, most, side;
+    Text symbol;
+    PyObject *keeper;
+    if (!as_number(args[0], UINT64_MAX, &after) || !as_number(args[1], UINT64_MAX, &most) ||
+        !as_number(args[3], SELL + 1, &side) || !text_of_str(args[2], &symbol, &keeper))
+        return NULL;
+    PyObject *found = allocated(PyList_New(0));
+    for (size_t i = open_place_of(session, after + 1); i < session->open_used && most > 0; i++) {
+        OpenOrder entry = session->open[i];
+        if (entry.slot != NO_SLOT &&
+            fits_choice(store, record_at(store, entry.slot), args[2], symbol, side)) {
+            give_to_list(found, new_unsigned(entry.order_id));
+            most--;
+        }
+    }
+    Py_XDECREF(keeper);
+    return found;
+}
+
+OF_SESSION(append_closed, 1)
+{
+    if (!as_order(args[0]))
+        return NULL;
+    uint32_t slot = slot_for(store, args[0]);
+    if (record_at(store, slot)->flags & CLOSED)
+        return BROKEN("order %R is closed twice", FIELD(args[0], Order, order_id));
+    add_closed(store, number, slot);
+    Py_RETURN_NONE;
+}
+
+OF_SESSION(closed_order, 1)
+{
+    uint64_t place;
+    if (!as_number(args[0], session->closed_used - session->closed_first, &place))
+        return NULL;
+    return thaw(store, session->closed[session->closed_first + place]);
+}
+
+OF_SESSION(pop_closed, 0)
+{
+    if (session->closed_first == session->closed_used)
+        return PyErr_Format(PyExc_IndexError, "the session has no closed order");
+    PyObject *order = thaw(store, session->closed[session->closed_first]);
+    if (order)
+        release(store, take_closed(session), CLOSED);
+    return order;
+}
+
+OF_SESSION(closed_count, 0)
+{
+    return new_unsigned(session->closed_used - session->closed_first);
+}
+
+/* --- books -------------------------------------------------------------------------------------
+ */
+
+/* The slot of an Order that rests in this book, else NO_SLOT. */
+static uint32_t slot_in_book(const Store *store, uint32_t book, PyObject *order)
+{
+    uint32_t slot =
+        PyObject_TypeCheck(order, layout.order_class) ? find_slot(store, order) : NO_SLOT;
+    const Record *record = slot == NO_SLOT ? NULL : record_at(store, slot);
+    return record && record->flags & BOOKED && record->book == book ? slot : NO_SLOT;
+}
+
+static bool as_resting(const Store *store, uint32_t book, PyObject *order, uint32_t *slot,
+                       uint64_t *leaves_qty)
+{
+    if (!as_order(order))
+        return false;
+    *slot = slot_in_book(store, book, order);
+    if (*slot != NO_SLOT)
+        return as_number(FIELD(order, Order, leaves_qty), (uint64_t)UINT32_MAX + 1, leaves_qty);
+    BROKEN("order %R does not rest here", FIELD(order, Order, order_reference_number));
+    return false;
+}
+
+OF_BOOK(rest, 1)
+{
+    PyObject *order = args[0];
+    uint64_t side, price, leaves_qty;
+    if (!as_order(order) || !as_number(FIELD(order, Order, side), UINT8_MAX, &side) ||
+        !as_number(FIELD(order, Order, price), UINT32_MAX, &price) ||
+        !as_number(FIELD(order, Order, leaves_qty), (uint64_t)UINT32_MAX + 1, &leaves_qty))
+        return NULL;
+    PyObject *reference = FIELD(order, Order, order_reference_number);
+    uint32_t slot = find_slot(store, order), best = ladder_best(&book->sides[side != BUY]);
+    if (FIELD(order, Order, level) != Py_None ||
+        (slot != NO_SLOT && record_at(store, slot)->flags & BOOKED))
+        return BROKEN("order %R rests already", reference);
+    if (price == 0 || leaves_qty == 0)
+        return BROKEN("order %R has no price or no quantity", reference);
+    if (best != NO_LEVEL && rank_of(side == BUY, (uint32_t)price) >=
+                                rank_of(side == BUY, store->levels.all[best].price))
+        return BROKEN("order %R crosses the best opposite price", reference);
+    add_to_book(store, number, slot_for(store, order), side == BUY, (uint32_t)price,
+                (uint32_t)leaves_qty);
+    SET_OBJECT(order, Order, level, (PyObject *)store);
+    Py_RETURN_NONE;
+}
+
+OF_BOOK(take_out, 1)
+{
+    uint32_t slot;
+    uint64_t leaves_qty;
+    if (!as_resting(store, number, args[0], &slot, &leaves_qty))
+        return NULL;
+    remove_from_book(store, slot, (uint32_t)leaves_qty);
+    SET_OBJECT(args[0], Order, level, Py_None);
+    return new_unsigned(leaves_qty);
+}
+
+OF_BOOK(lower, 2)
+{
+    uint32_t slot;
+    uint64_t leaves_qty, new_leaves_qty;
+    if (!as_resting(store, number, args[0], &slot, &leaves_qty) ||
+        !as_number(args[1], leaves_qty, &new_leaves_qty))
+        return NULL;
+    store->levels.all[record_at(store, slot)->level].quantity -= leaves_qty - new_leaves_qty;
+    SET_NUMBER(args[0], Order, leaves_qty, new_leaves_qty);
+    Py_RETURN_NONE;
+}
+
+OF_BOOK(rests, 1)
+{
+    return PyBool_FromLong(slot_in_book(store, number, args[0]) != NO_SLOT);
+}
+
+OF_BOOK(resting_count, 0)
+{
+    return new_unsigned(book->count);
+}
+
+OF_BOOK(best_price, 1)
+{
+    uint32_t level = ladder_best(&book->sides[args[0] == Py_True]);
+    return level == NO_LEVEL ? Py_NewRef(Py_None) : new_unsigned(store->levels.all[level].price);
+}
+
+/* The best level if the price is None, else the first one at the price, or behind it. */
+static bool as_level(const Book *book, PyObject *const *args, bool is_behind, uint32_t *level)
+{
+    bool is_buy = args[0] == Py_True;
+    const Ladder *ladder = &book->sides[is_buy];
+    uint64_t price;
+    if (args[1] == Py_None)
+        *level = ladder_best(ladder);
+    else if (!as_number(args[1], UINT32_MAX, &price))
+        return false;
+    else
+        *level = is_behind ? ladder_behind(ladder, is_buy, (uint32_t)price)
+                           : ladder_at_most(ladder, rank_of(is_buy, (uint32_t)price));
+    return true;
+}
+
+OF_BOOK(level_behind, 2)
+{
+    uint32_t level;
+    return as_level(book, args, true, &level) ? level_totals(&store->levels, level) : NULL;
+}
+
+OF_BOOK(first_order, 2)
+{
+    uint32_t level;
+    if (!as_level(book, args, false, &level))
+        return NULL;
+    return order_or_none(store, level == NO_LEVEL ? NO_SLOT : store->levels.all[level].first);
+}
+
+OF_BOOK(order_behind, 1)
+{
+    uint32_t slot;
+    uint64_t leaves_qty;
+    if (!as_resting(store, number, args[0], &slot, &leaves_qty))
+        return NULL;
+    const Record *record = record_at(store, slot);
+    if (record->after != NO_SLOT)
+        return thaw(store, record->after);
+    bool is_buy = record->flags & BOOKED_AS_BID;
+    uint32_t level =
+        ladder_behind(&book->sides[is_buy], is_buy, store->levels.all[record->level].price);
+    return order_or_none(store, level == NO_LEVEL ? NO_SLOT : store->levels.all[level].first);
+}
+
+typedef struct {
+    uint64_t arrival;
+    uint32_t slot;
+} Arrival;
+
+static int compare_arrivals(const void *one, const void *other)
+{
+    uint64_t first = ((const Arrival *)one)->arrival, second = ((const Arrival *)other)->arrival;
+    return (first > second) - (first < second);
+}
+
+OF_BOOK(slots_by_arrival, 0)
+{
+    Arrival *arrivals = allocated(malloc((book->count + 1) * sizeof(Arrival)));
+    size_t count = 0;
+    for (int is_buy = 0; is_buy < 2; is_buy++) {
+        const Ladder *ladder = &book->sides[is_buy];
+        for (size_t block = 0; block < ladder->count; block++)
+            for (uint32_t i = 0; i < ladder->blocks[block]->count; i++)
+                for (uint32_t slot = store->levels.all[ladder->blocks[block]->levels[i]].first;
+                     slot != NO_SLOT; slot = record_at(store, slot)->after)
+                    arrivals[count++] = (Arrival){rest_at(store, slot)->arrival, slot};
+    }
+    qsort(arrivals, count, sizeof(Arrival), compare_arrivals);
+    PyObject *slots = allocated(PyList_New((Py_ssize_t)count));
+    for (size_t i = 0; i < count; i++)
+        PyList_SET_ITEM(slots, (Py_ssize_t)i, new_unsigned(arrivals[i].slot));
+    free(arrivals);
+    return slots;
+}
+
+OF_BOOK(resting_order, 1)
+{
+    uint64_t slot;
+    if (!as_number(args[0], FIRST_SLOT + (uint64_t)store->slots_used, &slot))
+        return NULL;
+    const Record *record = slot < FIRST_SLOT ? NULL : record_at(store, (uint32_t)slot);
+    if (record == NULL || !(record->flags & BOOKED) || record->book != number)
+        return BROKEN("the book has changed while its orders were read");
+    return thaw(store, (uint32_t)slot);
+}
+
+/* --- the store ---------------------------------------------------------------------------------
+ */
+
+static PyObject *compact(Store *store, PyObject *Py_UNUSED(ignored))
+{
+    compact_all(store);
+    Py_RETURN_NONE;
+}
+
+static PyObject *record_counts(Store *store, PyObject *Py_UNUSED(ignored))
+{
+    size_t in_use = 0;
+    for (uint32_t i = 0; i < store->slots_used; i++)
+        in_use += (record_at(store, FIRST_SLOT + i)->flags & IN_USE) != 0;
+    return Py_BuildValue("nn", (Py_ssize_t)in_use, (Py_ssize_t)store->thawed_count);
+}
+
+static PyObject *store_new(PyTypeObject *type, PyObject *args, PyObject *keywords)
+{
+    if (layout.order_class == NULL)
+        return PyErr_Format(PyExc_RuntimeError, "call learn_classes before a Store is made");
+    return PyType_GenericNew(type, args, keywords);
+}
+
+static int store_traverse(Store *store, visitproc visit, void *arg)
+{
+    for (size_t i = 0; i < store->thawed_count; i++)
+        Py_VISIT(store->thawed[i].order);
+    for (size_t i = 0; i < store->session_names.count; i++)
+        Py_VISIT(store->sessions[i]->object);
+    for (size_t i = 0; i < store->symbols.count; i++)
+        Py_VISIT(store->books[i]->object);
+    return 0;
+}
+
+/* Leaves an empty store. It is emptied before any object goes, since that may lead back here. */
+static int store_clear(Store *self)
+{
+    Store store = *self;
+    memset((char *)self + sizeof(PyObject), 0, sizeof(Store) - sizeof(PyObject));
+    for (size_t i = 0; i < store.thawed_count; i++)
+        Py_DECREF(store.thawed[i].order);
+    for (size_t i = 0; i < store.session_names.count; i++) {
+        SessionOrders *session = store.sessions[i];
+        Py_DECREF(session->object);
+        Py_DECREF(session->keepers[0]);
+        Py_DECREF(session->keepers[1]);
+        names_free(&session->names);
+        free(session->open);
+        free(session->closed);
+        free(session);
+    }
+    for (size_t i = 0; i < store.symbols.count; i++) {
+        Book *book = store.books[i];
+        Py_DECREF(book->object);
+        Py_DECREF(book->keeper);
+        ladder_free(&book->sides[0]);
+        ladder_free(&book->sides[1]);
+        free(book);
+    }
+    for (size_t i = 0; i < store.chunk_count; i++)
+        free(store.chunks[i]);
+    for (size_t i = 0; i < store.retired_count; i++)
+        names_free(&store.retired[i]);
+    names_free(&store.session_names);
+    names_free(&store.symbols);
+    free(store.chunks);
+    free(store.levels.all);
+    free(store.sessions);
+    free(store.books);
+    free(store.thawed);
+    free(store.retired);
+    return 0;
+}
+
+static void store_dealloc(Store *store)
+{
+    PyObject_GC_UnTrack(store);
+    store_clear(store);
+    Py_TYPE(store)->tp_free(store);
+}
+
+#define FAST(function)                                                                             \
+    {                                                                                              \
+#function, METHOD(function), METH_FASTCALL, NULL                                           \
+    }
+
+// clang-format off
+PyTypeObject StoreType = {
+    PyVarObject_HEAD_INIT(NULL, 0)
+    .tp_name = "native.core.Store",
+    .tp_basicsize = sizeof(Store),
+    .tp_flags = Py_TPFLAGS_DEFAULT | Py_TPFLAGS_HAVE_GC,
+    .tp_new = store_new,
+    .tp_traverse = (traverseproc)store_traverse,
+    .tp_clear = (inquiry)store_clear,
+    .tp_dealloc = (destructor)store_dealloc,
+    .tp_methods = (PyMethodDef[]){
+        {"apply", METHOD(store_apply), METH_VARARGS, NULL},
+        {"add_session", METHOD(add_session), METH_O, NULL},
+        {"add_book", METHOD(add_book), METH_O, NULL},
+        {"free_some_names", METHOD(free_some_names), METH_NOARGS, NULL},
+        {"compact", METHOD(compact), METH_NOARGS, NULL},
+        {"record_counts", METHOD(record_counts), METH_NOARGS, NULL},
+        FAST(use_name), FAST(has_name), FAST(meaning), FAST(let_stand), FAST(name_count),
+        FAST(meaning_bytes), FAST(names_from), FAST(next_day),
+        FAST(open_order), FAST(set_open), FAST(pop_open), FAST(open_count), FAST(open_ids),
+        FAST(append_closed), FAST(closed_order), FAST(pop_closed), FAST(closed_count),
+        FAST(rest), FAST(take_out), FAST(lower), FAST(rests), FAST(resting_count), FAST(best_price),
+        FAST(level_behind), FAST(first_order), FAST(order_behind), FAST(slots_by_arrival),
+        FAST(resting_order),
+        {0},
+    },
+};

@@ -1,0 +1,41 @@
+/* The numbers that commands and events carry. They are stored in logs, so they never change.
+ * oms/commands.py, oms/events/ and matching/types.py define them. */
+#pragma once
+
+enum {
+    ENTER_ORDER = 1,
+    REPLACE_ORDER = 2,
+    CANCEL_ORDER = 3,
+    ENTER_NUMBERED_ORDER = 5,
+    REPLACE_NUMBERED_ORDER = 6,
+    REDUCE_NUMBERED_ORDER = 7,
+};
+
+enum {
+    ORDER_ACCEPTED = 1,
+    ORDER_EXECUTED = 2,
+    ORDER_CANCELED = 3,
+    ORDER_REPLACED = 4,
+    CANCEL_REJECTED = 6,
+    ORDER_REDUCED = 8,
+    BOOK_ADDED = 30,
+    BOOK_REDUCED = 31,
+    BOOK_DELETED = 32,
+    BOOK_REPLACED = 33,
+};
+
+/* Number of fields with which every event about an order starts. */
+enum { ORDER_FIELDS = 16 };
+
+enum { BUY = 1, SELL = 2, SELL_SHORT = 5, SELL_SHORT_EXEMPT = 6 };
+enum { LIMIT = 2 };
+enum { DAY = 0, GTC = 1, IOC = 3, GTD = 6 };
+enum { NEW = 0, PARTIALLY_FILLED = 1, FILLED = 2, CANCELED = 4 };
+enum { CANCELED_BY_USER = 1, CANCELED_AS_IOC = 2, CANCELED_AS_FOK = 3, CANCELED_IN_MASS = 8 };
+enum { LIQUIDITY_ADDED = 1, LIQUIDITY_REMOVED = 2 };
+enum { TOO_LATE = 17 };
+enum { RESPONSE_TO_CANCEL = 1, RESPONSE_TO_REPLACE = 2 };
+enum { TRADING = 2 };
+enum { CASH_ACCOUNT = 1, MARGIN_ACCOUNT = 2, HOUSE_ACCOUNT = 3 };
+enum { CHANNEL_BITS = 8, HIGHEST_CHANNEL = 255 };
+enum { HIGHEST_PRICE = 1999999900, BASIS_POINTS = 10000 };

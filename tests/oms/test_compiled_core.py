@@ -1,0 +1,145 @@
+"""The compiled core makes the same bytes and the same state as the Python reference."""
+
+from __future__ import annotations
+
+import gc
+import weakref
+from itertools import islice
+from random import Random
+
+import exchange_script
+import pytest
+from plain_commands import PlainCommands
+from random_commands import stored_commands
+from stories import read_stories
+from twins import Counting, Twins, in_a_log, play
+
+import native
+from cluster.codec import pack
+from matching.order_book import OrderBook
+from native.events import PackedEvents
+from oms.state import sessions, trades
+from oms.state.compact import CompactBook, CompactNames
+from oms.state.names import Names
+from oms.version import OLDEST_RULES_VERSION, RULES_VERSION
+
+pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+
+LOAD = (
+    30,
+    (("AAPL", 1, 1, 1, 100_0000, 9_000, 2**32 - 1),),
+    (("A", "F", 2**32 - 1, 2**63 - 1),),
+    (("S", "A"),),
+)
+OPEN = (31, "", 2, "")
+
+
+def order(number, side, quantity, price):
+    return (1, "S", number, "", f"N{number}", "AAPL", side, 2, 0, quantity, price)
+
+
+def applied(machine, commands):
+    events = PackedEvents()
+    machine.apply_packed(pack(commands), 1, 1, events)
+    return events
+
+
+@pytest.mark.parametrize("story", read_stories("oms"), ids=str)
+def test_story(story, monkeypatch):
+    monkeypatch.setattr(exchange_script, "ExchangeStateMachine", Twins)
+    assert exchange_script.ScriptPlayer().play(story.given) == story.expected
+
+
+@pytest.mark.parametrize("version", range(OLDEST_RULES_VERSION, RULES_VERSION + 1))
+def test_the_recorded_run(version):
+    twins = Twins()
+    twins.reference.state.rules = twins.compiled.state.rules = version
+    for now_s, command in enumerate(stored_commands()):
+        twins.apply(in_a_log(command), now_s * 1_000_000_000)
+    twins.check_invariants()
+
+
+@pytest.mark.parametrize("seed", range(16))
+def test_random_commands(seed, monkeypatch):
+    monkeypatch.setattr(sessions, "CLOSED_ORDERS_KEPT", 20)
+    monkeypatch.setattr(trades, "EVENTS_KEPT", 200)
+    played, left_to_python = play(seed, 2_000)
+    assert left_to_python < played * (0.98 if seed % 4 < 2 else 0.7), "the core has done too little"
+
+
+def test_plain_orders_are_no_python_objects():
+    machine = Counting()
+    applied(machine, [LOAD, OPEN])
+    applied(machine, [order(n, 1, 100, 99_0000 - n) for n in range(1, 5_001)])
+    assert machine.left_to_python == 2
+    assert machine.state.store.record_counts() == (5_000, 0)
+
+
+def test_orders_that_python_has_read_become_records_again():
+    machine = Counting()
+    applied(machine, [LOAD, OPEN])
+    applied(machine, [order(n, 1, 100, 99_0000) for n in range(1, 20_001)])
+    session = machine.state.sessions["S"]
+    held = session.open_orders[1]
+    machine.state_hash()
+    assert machine.state.store.record_counts()[1] < 10_000
+    assert session.names.meaning("N1") is held is next(iter(machine.state.listings["AAPL"].book))
+    applied(machine, [order(0, 2, 30, 99_0000)])
+    assert (held.leaves_qty, machine.left_to_python) == (70, 3), "Python holds it, so Python trades"
+    del held
+    applied(machine, [order(30_000, 2, 1_000, 99_0000)])
+    assert machine.left_to_python == 3
+
+
+def test_sums_beyond_64_bits():
+    twins = Twins()
+    dear = (30, (("AAPL", 1, 1, 1, 199_999_9900, 9_000, 2**32 - 1),), *LOAD[2:])
+    twins.apply_all([dear, (45, 1, ()), OPEN], 1)
+    for day in range(3):
+        orders = [order(10 * day + n, 1 + n % 2, 10**9, 199_999_9900) for n in range(1, 3)]
+        twins.apply_all([*orders, (32,), OPEN], 2)
+    position = twins.compiled.state.ledger.accounts["A"].positions["AAPL"]
+    for each in (twins.reference, twins.compiled):
+        each.state.ledger.accounts["A"].pay(-(2**63) - 5)
+    events = twins.apply_all([order(50, 1, 100, 199_999_9900), order(51, 2, 60, 199_999_9900)], 3)
+    assert [event[0] for event in events] == [1, 30, 1, 2, 2]
+    assert position.open_buy == 40
+    twins.check_invariants()
+
+
+def test_bytes_that_are_no_commands_raise_and_never_crash():
+    random = Random(5)
+    script = [command for _, command in islice(PlainCommands(2), 400)]
+    raised = 0
+    for _ in range(150):
+        machine = Counting()
+        applied(machine, script[:340])
+        damaged = bytearray(pack(script[340:]))
+        for _ in range(random.randint(1, 3)):
+            damaged[random.randrange(len(damaged))] = random.randrange(256)
+        try:
+            machine.apply_packed(bytes(damaged[: random.choice((None, -7))]), 1, 1, PackedEvents())
+        except (ValueError, TypeError, AttributeError, LookupError, AssertionError):
+            raised += 1
+    assert 50 < raised < 150
+
+
+@pytest.mark.parametrize(("ours", "reference"), [(CompactBook, OrderBook), (CompactNames, Names)])
+def test_no_method_of_the_reference_is_inherited_by_mistake(ours, reference):
+    """They would read fields that the compact classes do not fill."""
+    public = {name for name in vars(reference) if not name.startswith("_")}
+    assert public - set(vars(ours)) <= {"depth"}
+
+
+def test_a_state_that_nobody_needs_is_freed():
+    class Marked(dict):
+        pass
+
+    machine = Counting()
+    applied(machine, [LOAD, OPEN, order(1, 1, 100, 99_0000)])
+    assert machine.state.sessions["S"].open_orders[1].quantity == 100
+    machine.state.sessions["S"].last_numbers = mark = Marked()
+    gone = weakref.ref(mark)
+    del machine, mark
+    gc.collect()
+    assert gone() is None
