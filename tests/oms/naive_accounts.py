@@ -377,12 +377,18 @@ class NaiveAccounts:
             for what in CONTROLS:
                 most = self.limit(scope, name, what)
                 if most:
-                    told += self.watch_one(scope, name, accounts, what, most)
+                    told += self.booked(self.watch_one(scope, name, accounts, what, most))
         for account in sorted(self.accounts):
             for (name, symbol), guard in self.guards.items():
                 if name == account:
-                    told += self.watch_quotes(account, symbol, guard)
-        return told
+                    told += self.booked(self.watch_quotes(account, symbol, guard))
+        has_halted = any(event[0] == 84 for event in told)
+        return told + (self.watch_use([]) if has_halted else [])
+
+    def booked(self, events):
+        """The cancels of a halt move pegged orders, which may trade."""
+        self.book(events)
+        return events
 
     def watch_quotes(self, account, symbol, guard):
         """Too much in this tenth of the window and the nine before it halts a market maker."""
@@ -452,7 +458,7 @@ class NaiveAccounts:
                 self.accounts[account]["type"] = kind
                 self.cash_moves.append((account, cash))
         for order in self.live:
-            found = order["price"] if order["kind"] == 75 else order["limit"]  # market-to-limit
+            found = order["limit"] if order["kind"] == 80 else order["price"]  # as it is by now
             order["held"] = found or max(self.price_to_hold(order), order["stop"])
         for instrument in self.instruments.values():
             instrument.update(mark=instrument["last"] or instrument["reference"], marked_at=0)
