@@ -143,7 +143,7 @@ class NodeHttp:
         self.used_s += time.thread_time() - begun_s
 
     def _tell(self, kind: bytes, collect: Callable[[], tuple[Any, ...]]) -> None:
-        assert self._socket is not None, "nobody asks"
+        assert self._socket is not None, "the HTTP process is not running"
         try:
             self._socket.send(kind + pack(collect()))
         except BlockingIOError:

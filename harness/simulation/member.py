@@ -336,14 +336,14 @@ class Member:
         """Flip one bit of the journal while the node is down. The bit lies before the last synced
         mark, because later damage cannot be told from a torn end (cluster/storage/segment.py)."""
         assert not self.is_up
-        vouched_for = {
+        synced_bytes = {
             name: self.disk.filled_before(name) - MARK_BYTES
             for name in sorted(self.disk.names)
             if name.endswith(SUFFIX) and self.disk.filled_before(name) > MARK_BYTES
         }
-        if vouched_for:
-            self.flipped = name = self.world.rng.choice(list(vouched_for))
-            self.disk.flip_bit(name, vouched_for[name])
+        if synced_bytes:
+            self.flipped = name = self.world.rng.choice(list(synced_bytes))
+            self.disk.flip_bit(name, synced_bytes[name])
             self.world.count("flipped bits")
             self.world.note("node %d: a bit flipped in %s", self.node_id, name)
 

@@ -441,7 +441,7 @@ def test_files_are_those_of_another_node_once_they_are_copied(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_after_a_failed_sync_a_restart_writes_anew_what_the_last_snapshot_does_not_vouch_for(
+def test_after_a_failed_sync_a_restart_rewrites_what_the_last_snapshot_does_not_cover(
     seed: int,
 ) -> None:
     disk, folder = SimulatedDisk(Random(seed)), Path("events")
@@ -449,7 +449,7 @@ def test_after_a_failed_sync_a_restart_writes_anew_what_the_last_snapshot_does_n
     batches = filled(store, [3] * 20)
     store.flush()
     sync_files(disk, folder)
-    vouched_for = store.next_event_seq
+    covered = store.next_event_seq
     lost = filled(store, [3] * 20)
     store.flush()
     disk.failure = OSError(errno.EIO, "Input/output error")
@@ -458,7 +458,7 @@ def test_after_a_failed_sync_a_restart_writes_anew_what_the_last_snapshot_does_n
         sync_files(disk, folder)
     store.close()
     disk.heal()
-    store = EventStore(folder, disk=disk, resume_at=vouched_for)
+    store = EventStore(folder, disk=disk, resume_at=covered)
     for batch in lost:  # out of the journal
         store.append(batch)
     store.flush()

@@ -55,7 +55,7 @@ def test_a_repeated_prefix_is_delivered_without_entries_so_nothing_is_cut_off():
     delivery = check(append(2, 1, 2, 2, commit=6), FakeLog(0, 1, 2, 2, 3, 3))
     assert delivery.message["entries"] == ()
     assert (delivery.message["prevLogIdx"], delivery.message["prevLogTerm"]) == (6, 3)
-    assert delivery.next_index_cap == 5, "the answer vouches only for what the message vouched for"
+    assert delivery.next_index_cap == 5, "the answer covers only what the message matched"
     assert delivery.message["commit_index"] == 4
 
 

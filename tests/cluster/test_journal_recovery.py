@@ -284,7 +284,7 @@ def fail(disk: SimulatedDisk, call: str | None = None, after: int = 0) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_what_a_failed_sync_left_in_memory_is_on_the_disk_before_a_node_vouches_for_it(
+def test_what_a_failed_sync_left_in_memory_is_on_the_disk_before_a_node_acknowledges_it(
     seed: int,
 ) -> None:
     disk = SimulatedDisk(Random(seed))
