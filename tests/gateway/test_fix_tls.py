@@ -176,7 +176,7 @@ async def test_whoever_does_not_speak_tls_gets_nothing_and_harms_nobody(
         await until(lambda: gateway._listener.handshakes == 0, "all handshakes are over")
         assert gateway._listener.refused == 3
         assert not gateway._stopped.done()
-    assert "FIX port: 127.0.0.1:" in caplog.text
+    assert "FIX port: connection from 127.0.0.1:" in caplog.text
 
 
 async def test_clients_show_a_certificate_where_an_authority_is_named(tmp_path, lab) -> None:
