@@ -1,4 +1,4 @@
-"""What a new exchange begins with."""
+"""The first commands of a new exchange."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ REGULAR_ENTRY = 0
 
 @dataclass(slots=True)
 class ReplayedJournal:
-    """What one node's journal yields, up to the last entry that all of them have."""
+    """The result of replaying one node's journal up to the last entry that all nodes have."""
 
     event_seq: int
     state_hash: str
@@ -73,7 +73,7 @@ def replay_journal(folder: Path, last_index: int) -> ReplayedJournal:
 
 
 def describe(rebuilt: Rebuilt) -> dict[str, Any]:
-    """What `exchange replay` shows: plain values, for JSON and for a table. Prices are in
+    """The output of `exchange replay`: plain values, for JSON and for a table. Prices are in
     ten-thousandths; a book is [symbol, bids, asks, best bid, best ask], orders counted."""
     service = rebuilt.replica.service
     state = service.state

@@ -196,8 +196,8 @@ class UtcFormatter(logging.Formatter):
 
 
 def set_up(path: Path, level: str, *, to_stderr: bool) -> None:
-    """Log to a file from now on, and to stderr if wanted. What was logged is written before the
-    process ends. Raises OSError when the file cannot be written."""
+    """Log to a file from now on, and to stderr if wanted. All lines are written before the process
+    ends. Raises OSError when the file cannot be written."""
     path.parent.mkdir(parents=True, exist_ok=True)
     targets: list[Target] = [LogFile(path)]
     if to_stderr:

@@ -100,7 +100,7 @@ class Drill:
     async def more_reports(self, count: int, *, since: int | None = None) -> None:
         """Wait for `count` more reports than `since` (None: than now)."""
         target = (self.reports if since is None else since) + count
-        await wait_for(lambda: self.reports >= target, "trading goes on", REPORTS_TIMEOUT_S)
+        await wait_for(lambda: self.reports >= target, "trading continues", REPORTS_TIMEOUT_S)
 
     def fault(self, do: Callable[[], None]) -> int:
         """Inject a fault; returns its time.perf_counter_ns()."""

@@ -300,7 +300,7 @@ class LocalExchange:
         return found
 
     async def wait_until_caught_up(self, node_id: int, timeout_s: float = 30.0) -> None:
-        """Return once a restarted node follows closely (traffic may go on)."""
+        """Return once a restarted node follows closely (traffic may continue)."""
 
         async def close_behind() -> bool:
             statuses = await self.statuses()
@@ -313,7 +313,7 @@ class LocalExchange:
 
     async def wait_until_whole(self, timeout_s: float = 30.0) -> None:
         """Return once one node leads and every node is connected to every other one, may vote, and
-        follows closely (traffic may go on)."""
+        follows closely (traffic may continue)."""
         others = len(self.config.node_ids) - 1
 
         async def whole() -> bool:

@@ -1,4 +1,4 @@
-"""Separate virtual machines for the nodes of an exchange, with cables that can be pulled.
+"""Separate network namespaces for the nodes of an exchange, with cables that can be pulled.
 
 A machine is a Linux network namespace. One of them, the edge, holds gateway, market data, clients
 and this very process. All are plugged into a switch, a bridge in a namespace without addresses:
@@ -131,7 +131,7 @@ class Machines:
         self._waiting = None
 
     def block(self, source: int, target: int) -> None:
-        """What `source` sends to `target` (unicast) gets lost; the other direction stays."""
+        """Drop unicast packets from `source` to `target`; the other direction still works."""
         self._run_on(
             source,
             *("ip", "neighbour", "replace", self.host(target), "lladdr", NOBODY),

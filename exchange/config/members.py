@@ -163,8 +163,7 @@ class OuchUserSection:
     self_trades: Annotated[
         SelfTrades, choice(SelfTrades, {each.name.lower(): each for each in SelfTrades})
     ] = SelfTrades.ALLOWED
-    """What happens to a trade between two orders of the same firm when the order has no AIQ
-    Strategy: allowed, cancel_newest, cancel_oldest or decrement."""
+    """Action for a trade between two orders of the same firm when the order has no AIQ Strategy."""
 
 
 DEFAULT_SYMBOLS = ("AAPL", "MSFT", "NVDA", "TSLA", "AMZN", "GOOG", "INTC", "ZVZZT")

@@ -24,7 +24,7 @@ class ProcessKind(NamedTuple):
     title: str
     """Its name in sentences, with the article."""
     task: str
-    """What it does, for the help of the verb."""
+    """Its task, for the help of the verb."""
     service: str
     """MODULE:FUNCTION that makes the service, with the arguments (config, process)."""
     ports: tuple[str, ...]
@@ -34,7 +34,7 @@ class ProcessKind(NamedTuple):
     client_id: str = ""
     """Key of its client ID at the nodes. A node has none."""
     role: Role = Role.GATEWAY
-    """What its certificate permits at the nodes."""
+    """The role of its certificate at the nodes."""
     listener: str = ""
     """Prefix of the keys of the certificate that it presents to clients: "fix.tls_"."""
     clients: str = ""

@@ -562,7 +562,7 @@ class OrderEntry:
             if ending and session.connection is not None:
                 self._log_out(session, ending, now_ns)
             numbering = session.store.numbering
-            if period_s and numbering.period_s == 0:  # numbers go on until the next period
+            if period_s and numbering.period_s == 0:  # numbers continue until the next period
                 session.set_numbering(numbering._replace(period_s=period_s))
             elif numbering.period_s < period_s:
                 text = "A new trading day starts; log on again with MsgSeqNum(34) 1"

@@ -15,7 +15,7 @@ from protocols.fix import FixDecoder, FixMessage
 from protocols.soupbintcp import SEQUENCED_DATA, Direction, PacketReader
 
 
-class Told(Enum):
+class AnswerKind(Enum):
     """The kind of an answer."""
 
     ACCEPTED = "accepted"
@@ -30,19 +30,19 @@ class Answer(NamedTuple):
     if no request matches. `quantity` and `price` are those of the execution or of the order.
     `match_number` is 0 except in executions."""
 
-    told: Told
+    kind: AnswerKind
     number: int | None
     quantity: int
     price: int
     match_number: int
 
 
-_FIX_TOLD: Final = {
-    "0": Told.ACCEPTED,
-    "5": Told.REPLACED,
-    "4": Told.CANCELED,
-    "8": Told.REJECTED,
-    "F": Told.EXECUTED,
+_FIX_KINDS: Final = {
+    "0": AnswerKind.ACCEPTED,
+    "5": AnswerKind.REPLACED,
+    "4": AnswerKind.CANCELED,
+    "8": AnswerKind.REJECTED,
+    "F": AnswerKind.EXECUTED,
 }
 
 
@@ -66,7 +66,7 @@ def _ouch_answer(message: ouch.OutboundMessage, flow: Flow) -> Answer | None:
     match message:
         case ouch.OrderExecuted():
             return Answer(
-                Told.EXECUTED,
+                AnswerKind.EXECUTED,
                 message.user_ref_num - 1,
                 message.quantity,
                 message.price,
@@ -74,15 +74,15 @@ def _ouch_answer(message: ouch.OutboundMessage, flow: Flow) -> Answer | None:
             )
         case ouch.OrderAccepted():
             number = message.user_ref_num - 1
-            return Answer(Told.ACCEPTED, number, message.quantity, message.price, 0)
+            return Answer(AnswerKind.ACCEPTED, number, message.quantity, message.price, 0)
         case ouch.OrderCanceled():
             number_of_order = message.user_ref_num - 1
-            return Answer(Told.CANCELED, flow.cancel_of(number_of_order), 0, 0, 0)
+            return Answer(AnswerKind.CANCELED, flow.cancel_of(number_of_order), 0, 0, 0)
         case ouch.OrderReplaced():
             number = message.user_ref_num - 1
-            return Answer(Told.REPLACED, number, message.quantity, message.price, 0)
+            return Answer(AnswerKind.REPLACED, number, message.quantity, message.price, 0)
         case ouch.Rejected():
-            return Answer(Told.REJECTED, message.user_ref_num - 1, 0, 0, 0)
+            return Answer(AnswerKind.REJECTED, message.user_ref_num - 1, 0, 0, 0)
     return None
 
 
@@ -102,8 +102,8 @@ def _fix_answer(message: FixMessage, prefix: str) -> Answer | None:
     report = read_report(message, 0)
     name = report.cl_ord_id.removeprefix(prefix)
     number = int(name) if name.isdecimal() else None
-    told = _FIX_TOLD.get(report.exec_type) if report.msg_type == "8" else Told.REJECTED
-    if told is Told.EXECUTED:
+    kind = _FIX_KINDS.get(report.exec_type) if report.msg_type == "8" else AnswerKind.REJECTED
+    if kind is AnswerKind.EXECUTED:
         price = report.last_price
-        return Answer(told, number, report.last_qty, price, report.match_number)
-    return None if told is None else Answer(told, number, report.quantity, 0, 0)
+        return Answer(kind, number, report.last_qty, price, report.match_number)
+    return None if kind is None else Answer(kind, number, report.quantity, 0, 0)

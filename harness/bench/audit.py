@@ -8,17 +8,17 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from harness.bench.answers import Answer, Told, read_answers
+from harness.bench.answers import Answer, AnswerKind, read_answers
 from harness.bench.flow import Kind
 from harness.bench.session import LoadSession
 
 _ANSWER_TO: Final = {
-    Kind.NEW: Told.ACCEPTED,
-    Kind.CROSS: Told.ACCEPTED,
-    Kind.REPLACE: Told.REPLACED,
-    Kind.CANCEL: Told.CANCELED,
+    Kind.NEW: AnswerKind.ACCEPTED,
+    Kind.CROSS: AnswerKind.ACCEPTED,
+    Kind.REPLACE: AnswerKind.REPLACED,
+    Kind.CANCEL: AnswerKind.CANCELED,
 }
-PROBLEMS_TOLD: Final = 20
+PROBLEMS_SHOWN: Final = 20
 _ANSWERED_OFTEN: Final = 255
 
 
@@ -64,7 +64,7 @@ class Audit:
             number = answer.number
             if number is None or not 0 <= number < session.sent:
                 self._problem(f"{session.name}: {answer} matches no request")
-            elif answer.told is Told.EXECUTED:
+            elif answer.kind is AnswerKind.EXECUTED:
                 self._execution(session, answer, number, filled)
             else:
                 answers[number] = min(_ANSWERED_OFTEN, answers[number] + 1)
@@ -82,7 +82,7 @@ class Audit:
     def _answer(self, session: LoadSession, answer: Answer, number: int, time_ns: int) -> None:
         step = session.flow.step(number)
         self.all_answered += 1
-        if answer.told is not _ANSWER_TO[step.kind]:
+        if answer.kind is not _ANSWER_TO[step.kind]:
             self._problem(f"{session.name}: request {number}, {step}, was answered {answer}")
         elif step.quantity and answer.quantity != step.quantity:
             self._problem(f"{session.name}: request {number}, {step}: other terms in {answer}")
@@ -101,22 +101,22 @@ class Audit:
         filled[number] += answer.quantity
         if answer.quantity < 1 or filled[number] > step.quantity:
             self._problem(f"{session.name}: {step} is filled with {filled[number]} by {answer}")
-        told = step.side, step.symbol, answer.quantity, answer.price
+        reported = step.side, step.symbol, answer.quantity, answer.price
         match_number = answer.match_number
         if match_number not in self._trades:
-            self._trades[match_number] = told
+            self._trades[match_number] = reported
             return
         other = self._trades[match_number]
         if other is None:
             self.duplicated += 1
             self._problem(f"match {match_number} was reported to more than two sides")
-        elif other[0] == told[0] or other[1:] != told[1:]:
-            self._problem(f"match {match_number}: the sides differ: {other}, {told}")
+        elif other[0] == reported[0] or other[1:] != reported[1:]:
+            self._problem(f"match {match_number}: the sides differ: {other}, {reported}")
         self._trades[match_number] = None
 
     def _problem(self, text: str) -> None:
         self.problem_count += 1
-        if len(self.problems) < PROBLEMS_TOLD:
+        if len(self.problems) < PROBLEMS_SHOWN:
             self.problems.append(text)
 
 

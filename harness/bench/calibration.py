@@ -42,10 +42,10 @@ def calibrate(folder: Path) -> dict[str, float]:
     }
 
 
-def _echo(told: Connection) -> None:
+def _echo(pipe: Connection) -> None:
     """The other process: sends back what comes."""
     with socket.create_server(("127.0.0.1", 0)) as server:
-        told.send(server.getsockname()[1])
+        pipe.send(server.getsockname()[1])
         client, _ = server.accept()
     with client:
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -37,7 +37,7 @@ _NS_PER_DAY: Final = 86_400 * NS_PER_S
 
 
 class Fanout(NamedTuple):
-    """What to measure, and under which load."""
+    """The parameters of the measurement."""
 
     rate: int
     seconds: float

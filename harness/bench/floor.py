@@ -82,12 +82,12 @@ class _Hop(asyncio.Protocol):
             self._transport.write(MESSAGE)
 
 
-def _serve(next_ports: list[int], folder: Path | None, told: Connection) -> None:
+def _serve(next_ports: list[int], folder: Path | None, pipe: Connection) -> None:
     """Run a hop until it is killed; sends its port first. With a `folder` it syncs there."""
-    uvloop.run(_relay(next_ports, folder, told))
+    uvloop.run(_relay(next_ports, folder, pipe))
 
 
-async def _relay(next_ports: list[int], folder: Path | None, told: Connection) -> None:
+async def _relay(next_ports: list[int], folder: Path | None, pipe: Connection) -> None:
     loop = asyncio.get_running_loop()
     descriptor = None
     if folder is not None:
@@ -101,7 +101,7 @@ async def _relay(next_ports: list[int], folder: Path | None, told: Connection) -
         _, onward = await loop.create_connection(lambda: _Onward(hop), "127.0.0.1", port)
         hop.onward.append(onward)
     server = await loop.create_server(lambda: hop, "127.0.0.1", 0)
-    told.send(server.sockets[0].getsockname()[1])
+    pipe.send(server.sockets[0].getsockname()[1])
     await server.serve_forever()
 
 

@@ -52,7 +52,7 @@ HASH_TIMEOUT_S = 120.0
 
 
 class Load(NamedTuple):
-    """What to put on the exchange, and for how long."""
+    """The parameters of the load."""
 
     seconds: float
     clients: int
@@ -194,10 +194,10 @@ class SoakSession(asyncio.Protocol):
             for message in FixDecoder().feed(messages)
             if message.msg_type in "89j3"
         ]
-        told = [name for report in reports if (name := answered_request(report)) is not None]
-        self.answers_read += len(told)
-        if told != list(asked) and len(self.problems) < 10:
-            self.problems.append(f"{self.name}: asked {asked}, answered {told}")
+        answered = [name for report in reports if (name := answered_request(report)) is not None]
+        self.answers_read += len(answered)
+        if answered != list(asked) and len(self.problems) < 10:
+            self.problems.append(f"{self.name}: asked {asked}, answered {answered}")
 
 
 async def run_soak(load: Load, folder: Path | None, say: Callable[[str], None]) -> dict[str, Any]:

@@ -20,7 +20,7 @@ async def hashes_equal(exchange: LocalExchange, timeout_s: float = 5.0) -> bool:
 
 
 async def feed_facts(exchange: LocalExchange) -> dict[str, Any]:
-    """What the market-data process received on both lines, once it has the leader's last message.
+    """The market-data process's counters of both lines, once it has the leader's last message.
     `problems` lists missing messages. Raises LocalExchangeError."""
     await exchange.wait_until_level()
     leader = await exchange.leader()

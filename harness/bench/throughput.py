@@ -28,7 +28,7 @@ FIX_PER_S_PLANNED = 40_000
 
 
 class Load(NamedTuple):
-    """What to put on the exchange. `rate` requests per second of all clients together, or None: a
+    """The parameters of the load. `rate` requests per second of all clients together, or None: a
     closed loop, in which each client keeps `window` requests unanswered."""
 
     clients: int

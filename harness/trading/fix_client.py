@@ -40,7 +40,7 @@ MessageCallback = Callable[[FixMessage, int], None]
 
 
 class FixClientError(Exception):
-    """The session cannot go on: refused at Logon, or its numbers no longer fit."""
+    """The session has failed: its Logon was refused, or its numbers no longer match."""
 
 
 class SentMessages:
@@ -121,8 +121,8 @@ class FixClient:
 
     @property
     def next_in(self) -> int:
-        """The MsgSeqNum that the acceptor's next message has. Set both numbers before start() to go
-        on with those of an earlier process."""
+        """The MsgSeqNum that the acceptor's next message has. Set both numbers before start() to
+        continue with those of an earlier process."""
         return self._session.next_in
 
     @next_in.setter

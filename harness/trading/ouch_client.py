@@ -121,7 +121,7 @@ class OuchClient:
             self._sent_s = asyncio.get_running_loop().time()
 
     def answered(self, key: Any) -> None:
-        """What was sent under this key need not be sent again."""
+        """Stop resending the message with this key."""
         self._unanswered.pop(key, None)
 
     @property
@@ -130,7 +130,7 @@ class OuchClient:
         return len(self._unanswered)
 
     def move(self) -> None:
-        """Cut the connection and go on at the next address."""
+        """Cut the connection and continue at the next address."""
         self._at += 1
         if self._writer is not None:
             transport: Any = self._writer.transport

@@ -128,18 +128,18 @@ def check_log(ledgers: Sequence[Ledger], accepted: Counter[tuple[str, str]]) -> 
     `accepted`: (session, ClOrdID) -> OrderAccepted events that the journal yields when replayed.
     """
     problems = []
-    told = {
+    reported = {
         (ledger.comp_id, report.cl_ord_id)
         for ledger in ledgers
         for report in ledger.reports
         if report.msg_type == "8" and report.exec_type == "0"
     }
-    for session, cl_ord_id in sorted(told):
+    for session, cl_ord_id in sorted(reported):
         times = accepted[(session, cl_ord_id)]
         if times != 1:
             problems.append(f"{session}: {cl_ord_id} was acknowledged; it is in the log {times} x")
     ours = {ledger.comp_id for ledger in ledgers}
-    for session, cl_ord_id in sorted(accepted.keys() - told):
+    for session, cl_ord_id in sorted(accepted.keys() - reported):
         if session in ours:
             problems.append(f"{session}: {cl_ord_id} is live in the log, but was never reported")
     return problems

@@ -91,7 +91,7 @@ class _Listing(NamedTuple):
     """A request and the number of orders reported on its current page."""
 
     request: QueryOrders
-    told: int
+    reported: int
 
 
 class Listings:
@@ -164,15 +164,15 @@ class Listings:
         listing = self._open.get(listed.request_id)
         if listing is None:
             return None
-        told = listing.told + 1
+        reported = listing.reported + 1
         if listed.remaining == 0:
             del self._open[listed.request_id]
-        elif told == ORDERS_PER_PAGE:
+        elif reported == ORDERS_PER_PAGE:
             request = listing.request._replace(after_order_id=listed.order_id)
             self._open[listed.request_id] = _Listing(request, 0)
             return request
         else:
-            self._open[listed.request_id] = listing._replace(told=told)
+            self._open[listed.request_id] = listing._replace(reported=reported)
         return None
 
     def clear(self) -> None:
