@@ -22,6 +22,7 @@ from gateway.web.counters import Counters
 from gateway.web.errors import ApiError, Code
 from gateway.web.journal import Journal, Row
 from gateway.web.orders import DAY_STARTED, Order, Orders
+from gateway.web.readers import StreamLimit
 from gateway.web.settings import WebGatewaySettings
 from oms.commands import Command, CommandKind, QueryUsers
 from oms.events import Event, EventKind
@@ -96,6 +97,7 @@ class WebOrderEntry:
         self.orders = Orders(journal.last_seq)
         self.journal = journal
         self.counters = Counters()
+        self.streams = StreamLimit(settings.max_streams_per_key)
         self.last_seq = journal.last_seq
         self.on_changes: list[Callable[[list[Change]], None]] = []
         """Called with the changes of each batch."""
@@ -242,11 +244,17 @@ class WebOrderEntry:
         raise Refused(f"{name} has no message numbers: events are numbered by the exchange")
 
     def session_facts(self) -> list[dict[str, Any]]:
-        """The rows of /sessions: the web session of each account."""
-        return [
-            {"session": web_session(name), "account": name, "orders": len(account.orders)}
-            for name, account in self.orders.accounts.items()
-        ]
+        """The rows of /sessions: the web session of each account. It has no connection of its own,
+        so its `peer` is the number of its open streams."""
+        rows = []
+        for name in dict.fromkeys(self.orders.account_of.values()):
+            streams = self.streams.of_account[name]
+            peer = f"{streams} stream{'s' * (streams > 1)}" if streams else None
+            orders = len(self.orders.account(name).orders)
+            rows.append(
+                {"session": web_session(name), "account": name, "orders": orders, "peer": peer}
+            )
+        return rows
 
     # --- commands ---
 

@@ -72,6 +72,7 @@ class StreamLimit:
         self.refusal = f"{per_key} streams are open with this key: close one of them first"
         self._per_key = per_key
         self._open: Counter[str] = Counter()
+        self.of_account: Counter[str] = Counter()
 
     def is_reached(self, identity: Identity) -> bool:
         """Whether another stream must be refused."""
@@ -82,9 +83,11 @@ class StreamLimit:
         """Count a stream while it is open."""
         key = identity.rate_key
         self._open[key] += 1
+        self.of_account[identity.user.account] += 1
         try:
             yield
         finally:
+            self.of_account[identity.user.account] -= 1
             self._open[key] -= 1
             if not self._open[key]:
                 del self._open[key]

@@ -30,7 +30,7 @@ from gateway.web.openapi import definition, openapi
 from gateway.web.order_entry import WebOrderEntry
 from gateway.web.page.status import ExchangeStatus
 from gateway.web.rate_limit import RateLimit
-from gateway.web.readers import Pacer, StreamLimit
+from gateway.web.readers import Pacer
 from gateway.web.settings import WebGatewaySettings
 from gateway.web.site import Site
 from gateway.web.tokens import Tokens, read_or_make_key
@@ -162,7 +162,7 @@ class WebGateway(GatewayProcess):
         tokens = Tokens(read_or_make_key(settings.token_key))
         self._authentication = Authentication(self._users, tokens, passwords)
         self._market_data = MarketData(settings.marketdata)
-        limit, pacer = StreamLimit(settings.max_streams_per_key), Pacer()
+        limit, pacer = entry.streams, Pacer()
         self._stream = Stream(
             entry, self._authentication, self._market_data, self._instruments, limit, pacer
         )

@@ -209,6 +209,10 @@ def test_too_many_streams_are_refused_and_end_none(site: Site) -> None:
         with pytest.raises(aiohttp.WSServerHandshakeError) as refusal:
             await lab.http.ws_connect(url, headers=headers)
         assert refusal.value.status == 429
+        for_operators = lab.exchange.config.addresses.web_http[1]
+        async with lab.http.get(f"http://{for_operators}/sessions") as answer:
+            peers = {row["account"]: row["peer"] for row in await answer.json()}
+        assert peers == {"ACC1": None, "ACC2": "10 streams"}
         async with lab.http.ws_connect(lab.url("/stream", 2)) as socket:
             key = {"key": site.bob.key_id, "secret": site.bob.secret}
             await socket.send_json({"action": "auth"} | key)
