@@ -162,7 +162,7 @@ def test_a_node_keeps_nothing_of_those_who_are_no_members() -> None:
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
             hello = {"type": "hello", "version": 2, "from": stranger, "to": 1, "epoch": 1}
             writer.write(frame(hello))
-            assert b"is no member; members are [1, 2, 3]" in await reader.read()
+            assert b"is not a member; members are [1, 2, 3]" in await reader.read()
             writer.close()
         assert network.refusals == {}
         await network.close()
