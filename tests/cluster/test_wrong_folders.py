@@ -130,6 +130,8 @@ def test_an_exchange_that_was_copied_as_a_whole_goes_on(tmp_path: Path) -> None:
     async def copy() -> None:
         async with trading(cluster) as load:
             for node in cluster.processes:
+                await cluster.votes(node)
+                await cluster.caught_up(node)  # it has written its marker for the last time
                 shutil.copytree(source / f"node-{node}", target / f"node-{node}")
                 await load.new_order_is_answered()
 
