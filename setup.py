@@ -19,7 +19,8 @@ setup(
             "native.core",
             sources=sorted(map(str, SOURCE.glob("*.c"))),
             depends=sorted(map(str, SOURCE.glob("*.h"))),
-            extra_compile_args=["-std=gnu11", "-O2", "-fvisibility=hidden"],
+            extra_compile_args=["-std=gnu11", "-O2", "-fvisibility=hidden", "-flto"],
+            extra_link_args=["-flto"],
             optional=not os.environ.get("EXCHANGE_COMPILED"),
         )
     ]

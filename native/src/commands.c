@@ -155,7 +155,6 @@ static void prefetch_original(const Store *store, const Command *command, int st
     const Record *record = record_at(store, *found);
     if (step == 1) {
         prefetch(record);
-        prefetch(rest_at(store, *found));
     } else if (step == 2 && (record->flags & (OPEN | BOOKED)) == (OPEN | BOOKED)) {
         prefetch(&store->levels.all[record->level]);
         prefetch(&session->open[record->open_place]);

@@ -8,8 +8,14 @@
 #include <string.h>
 
 #define unlikely(condition) __builtin_expect(!!(condition), 0)
-#define prefetch(address) __builtin_prefetch(address)
 #define METHOD(function) ((PyCFunction)(void (*)(void))(function))
+
+/* The empty statement keeps GCC from removing a function that does nothing but prefetch. */
+static inline void prefetch(const void *address)
+{
+    __builtin_prefetch(address);
+    __asm__ volatile("");
+}
 
 /* A command cannot be undone halfway, so a process without memory ends. It restarts from its log.
  */
@@ -32,6 +38,7 @@ static inline void *allocated(void *memory)
 static inline uint64_t load_big(const uint8_t *at, int size)
 {
     uint64_t value = 0;
+#pragma GCC unroll 8
     for (int i = 0; i < size; i++)
         value = value << 8 | at[i];
     return value;
@@ -39,14 +46,26 @@ static inline uint64_t load_big(const uint8_t *at, int size)
 
 static inline uint8_t *store_big(uint8_t *at, uint64_t value, int size)
 {
+#pragma GCC unroll 8
     for (int i = 0; i < size; i++)
         at[i] = (uint8_t)(value >> 8 * (size - 1 - i));
     return at + size;
 }
 
+/* Most texts have a few bytes, for which a call of memcpy costs more than the copy. */
 static inline uint8_t *store_bytes(uint8_t *at, const void *bytes, size_t size)
 {
-    memcpy(at, bytes, size);
+    const uint8_t *from = bytes;
+    if (size > 8) {
+        memcpy(at, from, size);
+    } else if (size >= 4) {
+        memcpy(at, from, 4);
+        memcpy(at + size - 4, from + size - 4, 4);
+    } else if (size > 0) {
+        at[0] = from[0];
+        at[size / 2] = from[size / 2];
+        at[size - 1] = from[size - 1];
+    }
     return at + size;
 }
 
@@ -58,9 +77,24 @@ typedef struct {
 
 #define NO_TEXT ((Text){(const uint8_t *)"", 0})
 
+/* A text of 8 bytes at most as a number that no other text of its size has. */
+static inline uint64_t short_text(Text text)
+{
+    if (text.size < 4)
+        return text.size ? text.at[0] << 16 | text.at[text.size / 2] << 8 | text.at[text.size - 1]
+                         : 0;
+    uint32_t first, last;
+    memcpy(&first, text.at, 4);
+    memcpy(&last, text.at + text.size - 4, 4);
+    return (uint64_t)first << 32 | last;
+}
+
 static inline bool texts_equal(Text one, Text other)
 {
-    return one.size == other.size && memcmp(one.at, other.at, one.size) == 0;
+    if (one.size != other.size)
+        return false;
+    return one.size <= 8 ? short_text(one) == short_text(other)
+                         : memcmp(one.at, other.at, one.size) == 0;
 }
 
 static inline bool is_ascii(Text text)

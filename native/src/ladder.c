@@ -47,6 +47,16 @@ static uint32_t new_level(Levels *levels, uint32_t price)
     return level;
 }
 
+/* The level of this rank has come or gone. */
+static void note_best(Ladder *ladder, uint32_t rank)
+{
+    if (rank < ladder->best_rank)
+        return;
+    const Block *block = ladder->count ? ladder->blocks[ladder->count - 1] : NULL;
+    ladder->best = block ? block->levels[block->count - 1] : NO_LEVEL;
+    ladder->best_rank = block ? block->ranks[block->count - 1] : 0;
+}
+
 uint32_t ladder_at_most(const Ladder *ladder, uint32_t rank)
 {
     if (ladder->count == 0)
@@ -80,7 +90,9 @@ uint32_t ladder_get(Ladder *ladder, Levels *levels, bool is_buy, uint32_t price)
     MOVE(block->levels, at + 1, at, block->count - at);
     block->count++;
     block->ranks[at] = rank;
-    return block->levels[at] = new_level(levels, price);
+    block->levels[at] = new_level(levels, price);
+    note_best(ladder, rank);
+    return block->levels[at];
 }
 
 void ladder_remove(Ladder *ladder, Levels *levels, bool is_buy, uint32_t level)
@@ -95,6 +107,7 @@ void ladder_remove(Ladder *ladder, Levels *levels, bool is_buy, uint32_t level)
     MOVE(block->levels, behind - 1, behind, block->count - behind);
     if (--block->count == 0)
         remove_block(ladder, place);
+    note_best(ladder, rank);
 }
 
 void ladder_free(Ladder *ladder)

@@ -33,6 +33,7 @@ typedef struct {
     uint32_t *floors;
     Block **blocks;
     size_t count, room;
+    uint32_t best, best_rank; /* the last level and its rank: every new order asks for them */
 } Ladder;
 
 static inline uint32_t rank_of(bool is_buy, uint32_t price)
@@ -40,12 +41,10 @@ static inline uint32_t rank_of(bool is_buy, uint32_t price)
     return is_buy ? price : ~price;
 }
 
-static inline uint32_t ladder_best(const Ladder *ladder)
+/* Whether the best level is within the limit of an order of the other side. */
+static inline bool ladder_is_within(const Ladder *ladder, bool is_buy, uint32_t limit)
 {
-    if (ladder->count == 0)
-        return NO_LEVEL;
-    const Block *block = ladder->blocks[ladder->count - 1];
-    return block->levels[block->count - 1];
+    return ladder->best != NO_LEVEL && ladder->best_rank >= rank_of(is_buy, limit);
 }
 
 /* How many of the rising `values` are at most `value`. No branch depends on the data. */

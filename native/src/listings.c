@@ -106,7 +106,7 @@ bool settle_protection(const Store *store, const Book *book, int64_t now_ns)
 {
     bool fits = true;
     PyObject *listing = book->object, *protection = FIELD(listing, Listing, protection);
-    uint32_t bid = ladder_best(&book->sides[true]), ask = ladder_best(&book->sides[false]);
+    uint32_t bid = book->sides[true].best, ask = book->sides[false].best;
     bool is_at_an_edge =
         (bid != NO_LEVEL && store->levels.all[bid].price == NUMBER(listing, Listing, band_high)) ||
         (ask != NO_LEVEL && store->levels.all[ask].price == NUMBER(listing, Listing, band_low));

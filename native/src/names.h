@@ -9,6 +9,9 @@
 
 enum { NO_ENTRY = 0, FIRST_ENTRY = 1, SHARD_BITS = 6, SHARDS = 1 << SHARD_BITS };
 
+/* A search for a new name seldom passes more buckets. */
+enum { PROBES_FETCHED = 7 };
+
 /* A text of this size or more has its size in the following four bytes. */
 enum { LONG_NAME = 255 };
 
@@ -46,7 +49,7 @@ static inline uint64_t name_hash(Text name)
         memcpy(&word, name.at, 8);
         hash = mix(hash ^ word, hash_key[1]);
     }
-    hash = mix(hash ^ load_big(name.at, (int)name.size), hash_key[1]);
+    hash = mix(hash ^ short_text(name), hash_key[1]);
     return mix(hash, 0x9e3779b97f4a7c15);
 }
 
@@ -108,8 +111,10 @@ static inline uint32_t names_guess(const Names *names, uint64_t hash)
 static inline void names_prefetch(const Names *names, uint64_t hash)
 {
     const Shard *shard = shard_of(names, hash);
-    if (shard)
+    if (shard) {
         prefetch(&shard->buckets[(uint32_t)hash & shard->mask]);
+        prefetch(&shard->buckets[((uint32_t)hash + PROBES_FETCHED) & shard->mask]);
+    }
 }
 
 /* Add a name that is not in the set, with the meaning 0. Texts of other entries may move. */

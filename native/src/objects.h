@@ -60,8 +60,7 @@ typedef struct {
     SLOTS(X)
     TUPLE_FIELDS(X)
 #undef X
-        PyTypeObject *order_class,
-        *session_class, *listing_class, *state_class;
+    PyTypeObject *order_class, *session_class, *listing_class, *state_class;
     PyObject *gross_value_control, *net_value_control;
 } Layout;
 

@@ -39,7 +39,7 @@ static void load(Run *run)
     run->last_match =
         (uint64_t)NUMBER(FIELD(state, ExchangeState, match_numbers), MatchNumbers, last);
     run->touched = ledger == Py_None ? NULL : FIELD(ledger, Ledger, touched);
-    run->fits = fits;
+    run->fits = fits && run->last_reference < HIGHEST_REFERENCE - UINT32_MAX;
 }
 
 static bool save(Run *run)
@@ -146,23 +146,25 @@ static void close_order(Run *run, uint32_t slot)
 /* --- matching ----------------------------------------------------------------------------------
  */
 
-/* Whether a level of the other side is within the limit of an order. */
-static bool is_within(const Store *store, uint32_t level, bool is_buy, uint32_t price)
+/* Whether an order with this limit would trade at once. */
+static bool crosses(const Book *book, bool is_buy, uint32_t price)
 {
-    return level != NO_LEVEL &&
-           rank_of(is_buy, price) >= rank_of(is_buy, store->levels.all[level].price);
+    return ladder_is_within(&book->sides[!is_buy], !is_buy, price);
 }
 
 /* Whether all orders that this one would trade with are plain. They are compact afterwards. */
 static bool meets_plain_orders(Store *store, const Book *book, Market market, bool is_buy,
                                uint32_t price, int64_t shares)
 {
+    if (!crosses(book, is_buy, price))
+        return true;
+    if (market.service != SERVES_TRADING)
+        return false;
     const Ladder *opposite = &book->sides[!is_buy];
-    uint32_t level = ladder_best(opposite);
-    for (; is_within(store, level, is_buy, price);
+    for (uint32_t level = opposite->best;
+         level != NO_LEVEL &&
+         rank_of(is_buy, price) >= rank_of(is_buy, store->levels.all[level].price);
          level = ladder_behind(opposite, !is_buy, store->levels.all[level].price)) {
-        if (market.service != SERVES_TRADING)
-            return false;
         for (uint32_t slot = store->levels.all[level].first; slot != NO_SLOT;
              slot = record_at(store, slot)->after) {
             if (!is_compact(store, slot))
@@ -179,7 +181,7 @@ static bool execute(Store *store, uint32_t slot, PyObject *position, bool is_hel
                     uint32_t quantity, uint32_t price)
 {
     Record *order = record_at(store, slot);
-    rest_at(store, slot)->cum_value = cum_value_at(store, slot) + (uint64_t)quantity * price;
+    *cum_value_place(store, slot) = cum_value_at(store, slot) + (uint64_t)quantity * price;
     order->cum_qty += quantity;
     order->status = leaves_of(order) ? PARTIALLY_FILLED : FILLED;
     return position == NULL || ((!is_held || hold(position, order, -(int64_t)quantity)) &&
@@ -195,9 +197,8 @@ static bool sweep(Run *run, Market market, uint32_t slot, PyObject *position, bo
     bool is_buy = order->side == BUY;
     Sweep done = {0};
     run->first_execution = run->events->count;
-    for (uint32_t level;
-         leaves_of(order) &&
-         is_within(store, level = ladder_best(&book->sides[!is_buy]), is_buy, order->price);) {
+    while (leaves_of(order) && crosses(book, is_buy, order->price)) {
+        uint32_t level = book->sides[!is_buy].best;
         uint32_t resting_slot = store->levels.all[level].first;
         const Record *resting = record_at(store, resting_slot);
         uint32_t price = resting->price, quantity = Py_MIN(leaves_of(order), leaves_of(resting));
@@ -376,7 +377,7 @@ static Outcome move(Run *run, const Command *command, Market market, uint32_t sl
     order->price = (uint32_t)command->price;
     rename_order(store, command, slot);
     report_replaced(run->events, store, slot, command->name, command->original, memo_of(command));
-    if (!is_within(store, ladder_best(&book->sides[!is_buy]), is_buy, order->price)) {
+    if (!crosses(book, is_buy, order->price)) {
         add_to_book(store, order->book, slot, is_buy, order->price, leaves_of(order));
         REPORT_PUBLIC(run->events, BOOK_REPLACED, market.stock_locate, original_reference,
                       order->reference, leaves_of(order), order->price);
@@ -562,6 +563,8 @@ PyObject *store_apply(Store *store, PyObject *args)
     run.closed_kept = (size_t)closed_kept;
     run.traded = allocated(PyList_New(0));
     load(&run);
+    RESERVE(run.events->bytes, run.events->room,
+            run.events->size + 2 * (size_t)PyBytes_GET_SIZE(commands));
     Reader reader = reader_of(text_of_bytes(commands));
     bool ok = carry_out_all(&run, &reader);
     Py_DECREF(run.traded);

@@ -134,7 +134,7 @@ void add_to_book(Store *store, uint32_t book, uint32_t slot, bool is_buy, uint32
     level->last = slot;
     level->count++;
     level->quantity += leaves_qty;
-    rest_at(store, slot)->arrival = store->arrivals++;
+    record->arrival = store->arrivals++;
     store->books[book]->count++;
 }
 

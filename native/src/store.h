@@ -33,9 +33,14 @@ enum {
     COUNTED = 64, /* a compact open order whose position holds what is left of it, at its price */
 };
 
-/* One line of the processor's cache. */
+/* Reference numbers and arrivals have 48 bits: nine years of a million orders a second. */
+#define HIGHEST_REFERENCE (((uint64_t)1 << 48) - 1)
+
+/* One line of the processor's cache. `arrival` rises with each order that comes to rest. */
 typedef struct {
-    uint64_t order_id, reference;
+    uint64_t order_id : 48, book : 16;
+    uint64_t reference : 48, group_id : 16;
+    uint64_t arrival : 48, order_type : 8, time_in_force : 8;
     uint32_t price, quantity;
     union {
         uint32_t cum_qty;
@@ -43,21 +48,14 @@ typedef struct {
     };
     uint32_t session, name, open_place;
     uint32_t level, before, after; /* `after` also links free records */
-    uint16_t book, group_id;
-    uint8_t side, order_type, time_in_force, status, flags;
+    uint8_t side, status, flags;
 } Record;
 
 _Static_assert(sizeof(Record) == 64, "a record is a cache line");
 
-/* Fields that most orders never read. */
-typedef struct {
-    uint64_t cum_value; /* valid if cum_qty is not 0 */
-    uint64_t arrival;   /* rises with each order that comes to rest */
-} Rest;
-
 typedef struct {
     Record records[CHUNK];
-    Rest rests[CHUNK];
+    uint64_t cum_values[CHUNK]; /* valid if cum_qty is not 0, so most are never touched */
 } Chunk;
 
 typedef struct __attribute__((packed)) {
@@ -114,14 +112,14 @@ static inline Record *record_at(const Store *store, uint32_t slot)
     return &store->chunks[slot >> CHUNK_BITS]->records[slot & (CHUNK - 1)];
 }
 
-static inline Rest *rest_at(const Store *store, uint32_t slot)
+static inline uint64_t *cum_value_place(const Store *store, uint32_t slot)
 {
-    return &store->chunks[slot >> CHUNK_BITS]->rests[slot & (CHUNK - 1)];
+    return &store->chunks[slot >> CHUNK_BITS]->cum_values[slot & (CHUNK - 1)];
 }
 
 static inline uint64_t cum_value_at(const Store *store, uint32_t slot)
 {
-    return record_at(store, slot)->cum_qty ? rest_at(store, slot)->cum_value : 0;
+    return record_at(store, slot)->cum_qty ? *cum_value_place(store, slot) : 0;
 }
 
 /* Borrowed. */

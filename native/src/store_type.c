@@ -400,14 +400,13 @@ OF_BOOK(rest, 1)
         !as_number(FIELD(order, Order, leaves_qty), (uint64_t)UINT32_MAX + 1, &leaves_qty))
         return NULL;
     PyObject *reference = FIELD(order, Order, order_reference_number);
-    uint32_t slot = find_slot(store, order), best = ladder_best(&book->sides[side != BUY]);
+    uint32_t slot = find_slot(store, order);
     if (FIELD(order, Order, level) != Py_None ||
         (slot != NO_SLOT && record_at(store, slot)->flags & BOOKED))
         return BROKEN("order %R rests already", reference);
     if (price == 0 || leaves_qty == 0)
         return BROKEN("order %R has no price or no quantity", reference);
-    if (best != NO_LEVEL && rank_of(side == BUY, (uint32_t)price) >=
-                                rank_of(side == BUY, store->levels.all[best].price))
+    if (ladder_is_within(&book->sides[side != BUY], side != BUY, (uint32_t)price))
         return BROKEN("order %R crosses the best opposite price", reference);
     add_to_book(store, number, slot_for(store, order), side == BUY, (uint32_t)price,
                 (uint32_t)leaves_qty);
@@ -450,7 +449,7 @@ OF_BOOK(resting_count, 0)
 
 OF_BOOK(best_price, 1)
 {
-    uint32_t level = ladder_best(&book->sides[args[0] == Py_True]);
+    uint32_t level = book->sides[args[0] == Py_True].best;
     return level == NO_LEVEL ? Py_NewRef(Py_None) : new_unsigned(store->levels.all[level].price);
 }
 
@@ -461,7 +460,7 @@ static bool as_level(const Book *book, PyObject *const *args, bool is_behind, ui
     const Ladder *ladder = &book->sides[is_buy];
     uint64_t price;
     if (args[1] == Py_None)
-        *level = ladder_best(ladder);
+        *level = ladder->best;
     else if (!as_number(args[1], UINT32_MAX, &price))
         return false;
     else
@@ -520,7 +519,7 @@ OF_BOOK(slots_by_arrival, 0)
             for (uint32_t i = 0; i < ladder->blocks[block]->count; i++)
                 for (uint32_t slot = store->levels.all[ladder->blocks[block]->levels[i]].first;
                      slot != NO_SLOT; slot = record_at(store, slot)->after)
-                    arrivals[count++] = (Arrival){rest_at(store, slot)->arrival, slot};
+                    arrivals[count++] = (Arrival){record_at(store, slot)->arrival, slot};
     }
     qsort(arrivals, count, sizeof(Arrival), compare_arrivals);
     PyObject *slots = allocated(PyList_New((Py_ssize_t)count));

@@ -116,15 +116,15 @@ static bool str_is(PyObject *str, Text text)
     return is_equal;
 }
 
-/* The book of a symbol; false if there is none. */
-static bool find_book(const Store *store, PyObject *symbol, uint16_t *book)
+/* Give a record the book of a symbol; false if there is none. */
+static bool find_book(const Store *store, PyObject *symbol, Record *record)
 {
     if (!PyUnicode_Check(symbol) || !PyUnicode_IS_ASCII(symbol))
         return false;
     Text text = {PyUnicode_DATA(symbol), (size_t)PyUnicode_GET_LENGTH(symbol)};
     uint32_t entry = names_find(&store->symbols, text, name_hash(text));
     if (entry != NO_ENTRY)
-        *book = (uint16_t)*meaning_of(&store->symbols, entry);
+        record->book = (uint16_t)*meaning_of(&store->symbols, entry);
     return entry != NO_ENTRY;
 }
 
@@ -153,7 +153,7 @@ static bool rests_plainly(const Store *store, PyObject *order, Record *record)
 #define COPY(target, name)                                                                         \
     do {                                                                                           \
         wide value = NUMBER(order, Order, name);                                                   \
-        (target) = (__typeof__(target))value;                                                      \
+        (target) = (uint64_t)value;                                                                \
         fits &= (target) == value;                                                                 \
     } while (0)
 
@@ -179,8 +179,8 @@ bool make_compact(Store *store, uint32_t slot)
     COPY(record.status, ord_status);
     COPY(cum_value, cum_value);
     const SessionOrders *session = store->sessions[record.session];
-    if (!fits || (cum_value && !record.cum_qty) ||
-        !find_book(store, FIELD(order, Order, symbol), &record.book) ||
+    if (!fits || !cum_value != !record.cum_qty ||
+        !find_book(store, FIELD(order, Order, symbol), &record) ||
         !str_is(FIELD(order, Order, cl_ord_id), name_of(&session->names, record.name)) ||
         !str_is(FIELD(order, Order, owner), session->name) ||
         !str_is(FIELD(order, Order, account), session->account))
@@ -193,7 +193,8 @@ bool make_compact(Store *store, uint32_t slot)
     drop_thawed(store, slot);
     record.flags &= (uint8_t)~THAWED;
     *record_at(store, slot) = record;
-    rest_at(store, slot)->cum_value = cum_value;
+    if (cum_value)
+        *cum_value_place(store, slot) = cum_value;
     return true;
 }
 

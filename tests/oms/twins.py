@@ -97,9 +97,11 @@ class Twins:
 
 
 def in_a_log(value):
-    """A command without the text that UTF-8 cannot hold."""
+    """A command without the text and the numbers that msgpack cannot hold."""
     if isinstance(value, tuple):
         return tuple(map(in_a_log, value))
+    if type(value) is int:
+        return min(value, 2**64 - 1)
     return "\u00fc" if value == "\ud800" else value
 
 
