@@ -1,16 +1,27 @@
-"""Order books in Python: ours beside two from PyPI, with the same orders, cancels and trades."""
+"""Order books for Python: ours beside four from PyPI, with the same orders, cancels and trades.
+
+The others are books alone, called for each message. So is our OrderBook. The compiled core is
+measured as a node uses it: the whole state machine, from packed commands to packed events.
+"""
 
 from __future__ import annotations
 
 import random
 import time
 from collections.abc import Callable, Sequence
+from decimal import Decimal
 from importlib import import_module
 from importlib.metadata import version
 from typing import Any, Final, NamedTuple, Protocol
 
+import native
+from cluster.codec import pack_commands
 from matching.order_book import MatchNumbers, OrderBook
 from matching.types import BookOrder, OrderType, TimeInForce
+from native.events import PackedEvents
+from oms.commands import Command, CommandKind
+from oms.events import TradingState
+from oms.state_machine import ExchangeStateMachine
 
 OPERATIONS: Final = 60_000
 SEED: Final = 5
@@ -93,8 +104,47 @@ class _PyOrderBook:
         self._book.cancel(self._orders[number])
 
 
+class _Litebook:
+    def __init__(self) -> None:
+        module: Any = import_module("litebook")
+        self._sides = {1: module.OrderType.Buy, 2: module.OrderType.Sell}
+        self._book = module.OrderBook(tick_size=1.0)
+        self._orders: dict[int, Any] = {}
+
+    def enter(self, operation: Operation) -> int:
+        number, side, price, quantity = operation
+        order = self._book.create_order(self._sides[side], price, quantity)
+        self._orders[number] = order.id
+        return round(sum(fill.quantity for fill in self._book.add(order)))
+
+    def cancel(self, number: int) -> None:
+        self._book.cancel(self._orders[number])
+
+
+class _CythonOrderBook:
+    def __init__(self) -> None:
+        self._module: Any = import_module("cython_orderbook")
+        self._sides = {1: self._module.OrderSide.BID, 2: self._module.OrderSide.ASK}
+        self._book = self._module.OrderBook()
+        self._orders: dict[int, Any] = {}
+
+    def enter(self, operation: Operation) -> int:
+        number, side, price, quantity = operation
+        order = self._module.Order(
+            side=self._sides[side], price=Decimal(price), original_quantity=quantity
+        )
+        self._book.add_limit_order(order)
+        self._orders[number] = order.order_id
+        return int(quantity - order.remaining_quantity)
+
+    def cancel(self, number: int) -> None:
+        self._book.cancel_order(self._orders[number])
+
+
 BOOKS: Final[Sequence[tuple[str, str, Callable[[], Book]]]] = (
-    ("this exchange", "", _Ours),
+    ("this exchange: OrderBook in Python", "", _Ours),
+    ("litebook (Rust)", "litebook", _Litebook),
+    ("cython-orderbook", "cython-orderbook", _CythonOrderBook),
     ("lightmatchingengine", "lightmatchingengine", _LightMatchingEngine),
     ("pyorderbook", "pyorderbook", _PyOrderBook),
 )
@@ -132,7 +182,7 @@ def make_operations(count: int = OPERATIONS, seed: int = SEED) -> list[Operation
 def measure_books(operations: Sequence[Operation]) -> list[dict[str, Any]]:
     """[{"name", "version", "messages_per_s", "shares_traded"}], or {"name", "not_measured": why}.
     CPU time. Every book must trade the same: a book that does not is told so in `problem`."""
-    figures: list[dict[str, Any]] = []
+    figures = [_measure_core(operations, count) for count in (100, 1) if native.IS_COMPILED]
     for name, distribution, make in BOOKS:
         try:
             book = make()
@@ -152,6 +202,36 @@ def measure_books(operations: Sequence[Operation]) -> list[dict[str, Any]]:
             found["problem"] = f"traded {traded} shares, ours {figures[0]['shares_traded']}"
         figures.append(found)
     return figures
+
+
+def _measure_core(operations: Sequence[Operation], per_call: int) -> dict[str, Any]:
+    machine = ExchangeStateMachine()
+    instrument = (_SYMBOL, 1, 100, 1, 100_0000, 9_000, 1_000_000)
+    reference_data = (instrument,), (("A", "FIRM", 1_000_000, 2**62),), (("S", "A"),)
+    machine.apply((CommandKind.LOAD_REFERENCE_DATA, *reference_data), 1)
+    machine.apply((CommandKind.SET_TRADING_STATE, "", TradingState.TRADING, ""), 1)
+    commands = list(map(_command_of, operations))
+    calls = [
+        pack_commands(commands[at : at + per_call]) for at in range(0, len(commands), per_call)
+    ]
+    begun_s = time.process_time()
+    for packed in calls:
+        machine.apply_packed(packed, 2, 1, PackedEvents())
+    took_s = time.process_time() - begun_s
+    return {
+        "name": f"this exchange: compiled core, {per_call} at a time",
+        "version": "",
+        "messages_per_s": round(len(operations) / took_s),
+        "shares_traded": machine.state.listings[_SYMBOL].day.volume,
+    }
+
+
+def _command_of(operation: Operation) -> Command:
+    number, side, price, quantity = operation
+    if not side:
+        return CommandKind.REDUCE_NUMBERED_ORDER, "S", 0, number, 0
+    terms = side, OrderType.LIMIT, TimeInForce.DAY, quantity, price * 100
+    return CommandKind.ENTER_NUMBERED_ORDER, "S", 0, number, _SYMBOL, *terms, 0, 0, "", b""
 
 
 def run(book: Book, operations: Sequence[Operation]) -> int:
