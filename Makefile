@@ -6,9 +6,9 @@ PYTHON ?= python3
 COMPILED ?=
 VENV   := $(if $(COMPILED),.venv-compiled,.venv)
 BIN    := $(VENV)/bin
-ROOMS  := native matching oms protocols cluster gateway marketdata exchange harness
+PACKAGES := native matching oms protocols cluster gateway marketdata exchange harness
 INSTALL := EXCHANGE_COMPILED=$(COMPILED) $(BIN)/python -m pip install --quiet $(if $(COMPILED),,--editable)
-SOURCES := pyproject.toml setup.py $(wildcard native/src/*) $(if $(COMPILED),$(shell find $(ROOMS) -name '*.py'))
+SOURCES := pyproject.toml setup.py $(wildcard native/src/*) $(if $(COMPILED),$(shell find $(PACKAGES) -name '*.py'))
 # What is installed is tested, not what lies in this folder.
 PYTEST := $(BIN)/python $(if $(COMPILED),-P) -m pytest $(if $(COMPILED),-o pythonpath=)
 # What may run beside what: tests/conftest.py. One after the other, as a debugger needs it: ARGS=-n0
@@ -33,10 +33,10 @@ LOCK := uv pip compile --quiet --no-config --universal --python-version 3.11 --g
   --custom-compile-command "make lock"
 
 .DEFAULT_GOAL := help
-.PHONY: help install compiled .compiler wheels demo test test-python test-compiled test-browser check bench bench-report bench-smoke bench-peers simulate mutation chaos soak docker-test interop lock audit clean
+.PHONY: help install compiled .compiler wheels demo test test-python test-compiled test-sanitized test-browser check bench bench-report bench-smoke bench-peers simulate mutation chaos soak docker-test interop lock audit clean
 
 help:  ## list the targets
-	@awk -F':[^#]*## +' '/^[a-z-]+:[^#]*## /{printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':[^#]*## +' '/^[a-z-]+:[^#]*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 $(BIN)/python:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
@@ -56,8 +56,14 @@ $(VENV)/.dev: $(SOURCES) | $(BIN)/python
 	$(INSTALL) '.[test,dev]'
 	@touch $(VENV)/.runtime $(VENV)/.test $@
 
+$(VENV)/.browser: $(SOURCES) | $(BIN)/python
+	$(INSTALL) '.[test,browser]'
+	@touch $(VENV)/.runtime $(VENV)/.test $@
+
+# pip takes many minutes to resolve lumibot's dependencies.
 $(VENV)/.interop: $(SOURCES) | $(BIN)/python
-	$(INSTALL) '.[test,interop]'
+	$(BIN)/python -m pip install --quiet uv
+	EXCHANGE_COMPILED=$(COMPILED) $(BIN)/uv pip install --quiet --python $(BIN)/python $(if $(COMPILED),,--editable) '.[test,interop]'
 	@if command -v npm >/dev/null; then \
 	  npm install --silent --prefix $(VENV)/npm $(JSPUREFIX) && \
 	  npm run --silent --prefix $(VENV)/npm/node_modules/jspurefix unzip-repo >/dev/null; \
@@ -105,6 +111,16 @@ test-python: $(VENV)/.test  ## the tests of what has a compiled twin, without th
 
 test-compiled: compiled  ## the same tests against an installed wheel
 	@$(MAKE) --no-print-directory COMPILED=1 test ARGS="$(TWINNED) $(ARGS)"
+
+test-sanitized: $(VENV)/.test .compiler  ## the core's tests with checks of memory and arithmetic
+	rm -rf build/sanitized && mkdir -p build/sanitized/native && cp native/*.py build/sanitized/native
+	cc -std=gnu11 -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=all -shared -fPIC \
+	  -isystem $$($(BIN)/python -c '$(HEADERS)') native/src/*.c -o build/sanitized/native/core.so
+	LD_PRELOAD=$$(cc -print-file-name=libasan.so) ASAN_OPTIONS=detect_leaks=0 PYTHONMALLOC=malloc \
+	  $(BIN)/python -P -m pytest -o pythonpath=build/sanitized --capture=sys -k compiled $(TWINNED) $(ARGS)
+
+test-browser: $(VENV)/.browser  ## both pages in Chromium; from then on also part of make test
+	$(PYTEST) tests/web/test_page.py tests/web/test_operations_page.py $(ARGS)
 
 check: $(VENV)/.dev  ## ruff, mypy --strict, warnings of cc, the layer rules: seconds
 	$(BIN)/ruff check .
