@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from itertools import chain
 from typing import TypeAlias, TypeVar
 
-from matching.offers import Offers
+from matching.available_quantity import AvailableQuantity
 from matching.order_book import MatchNumbers, OrderBook
 from matching.order_pool import OrderPool
 from matching.resting_orders import (
@@ -167,7 +167,7 @@ class InstrumentBooks(RestingOrders[O]):
         for order in self.displayed:
             number = order.order_reference_number
             assert not order.is_hidden, f"order {number} is hidden and displayed"
-            assert order.least_qty == 1, f"order {number} is displayed and wants more at once"
+            assert order.least_qty == 1, f"order {number} is displayed with a minimum quantity"
             if order.display_qty:
                 assert 0 < order.shown_qty <= order.leaves_qty, f"order {number} shows nothing"
             else:
@@ -178,12 +178,12 @@ class InstrumentBooks(RestingOrders[O]):
             assert order.is_hidden, f"order {number} is not hidden"
             assert order.display_qty == 0, f"order {number} is hidden and shows a part"
         for side in (BUY, SELL):
-            offers = Offers(self.displayed, self.hidden, opposite_side(side))
+            offers = AvailableQuantity(self.displayed, self.hidden, opposite_side(side))
             self.demanding.check_offers(side, offers)
         if not is_bounded:
-            self.search_anew()
+            self.invalidate_search()
             waiting = self.find_waiting()
-            assert waiting is None, f"{waiting} waits for what it could have"
+            assert waiting is None, f"{waiting} rests although it could trade"
 
     def take_from(self, resting: O, quantity: int) -> None:
         """Lower a resting order by a trade, first what it shows; without leaves it is out."""

@@ -81,7 +81,7 @@ class LevelKeys:
         keys = list(self)
         assert keys == sorted(set(keys)), f"levels out of order: {keys}"
         assert len(self.near) <= NEAR_MAX, f"{len(self.near)} keys are near"
-        assert self._far is None or self.near, "keys are far, and none is near"
+        assert self._far is None or self.near, "there are far keys but no near keys"
 
     def _fill_up(self, far: SortedList[int]) -> None:
         moved = list(islice(far, _KEPT - len(self.near)))

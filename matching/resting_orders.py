@@ -12,8 +12,8 @@ from heapq import merge
 from itertools import chain
 from typing import Final, Generic, TypeAlias, TypeVar
 
-from matching.demanding_orders import DemandingOrders
-from matching.offers import Offers
+from matching.available_quantity import AvailableQuantity
+from matching.minimum_quantity_orders import MinimumQuantityOrders
 from matching.order_book import OrderBook
 from matching.order_pool import OrderPool
 from matching.self_trade_groups import SelfTradeGroups
@@ -42,7 +42,7 @@ class RestingOrders(Generic[O]):
     def __init__(self, displayed: OrderBook[O]) -> None:
         self.displayed = displayed
         self.hidden: OrderPool[O] = OrderPool()
-        self.demanding: DemandingOrders[O] = DemandingOrders()
+        self.demanding: MinimumQuantityOrders[O] = MinimumQuantityOrders()
         self._groups = SelfTradeGroups()
         self._uncrossed: dict[int, Hashable] = {}
         """Sides of which no hidden order could trade, and under which circumstances."""
@@ -182,14 +182,14 @@ class RestingOrders(Generic[O]):
         one. Of those who buy the one with the best price, then of those who sell; at one price
         hidden ones that take any number first, then the oldest. None that has one of its own group
         on the other side. `free_range`: see `reach`."""
-        self.demanding.begin_search()
+        self.demanding.start_search()
         for side in (BUY, SELL):
             best = self._best_of_any(opposite_side(side))
             if best is None:
                 continue
             circumstances = () if free_range is None else (best, free_range(None))
             found = self._find_crossing(side, best, circumstances, free_range)
-            waiting = self._find_demanding(side, best, circumstances, free_range)
+            waiting = self._find_minimum_quantity_order(side, best, circumstances, free_range)
             if found is None or (waiting and is_better(waiting.price, found.price, side)):
                 found = waiting
             if found is not None:
@@ -219,7 +219,7 @@ class RestingOrders(Generic[O]):
         self._uncrossed[side] = circumstances
         return None
 
-    def _find_demanding(
+    def _find_minimum_quantity_order(
         self, side: int, best: int, circumstances: Hashable, free_range: FreeRange | None
     ) -> O | None:
         """The first order of a side that waits for many shares at once and could have them."""
@@ -233,11 +233,11 @@ class RestingOrders(Generic[O]):
             lambda order: (
                 order.price if free_range is None else self.reach(order, order.price, free_range)
             ),
-            Offers(self.displayed, self.hidden, other_side),
+            AvailableQuantity(self.displayed, self.hidden, other_side),
             lambda order: bool(self._prices_of_group(other_side, order.self_trade_group)),
         )
 
-    def search_anew(self) -> None:
+    def invalidate_search(self) -> None:
         """What `find_waiting` has found out counts no more: orders have come to rest that have not
         met the pegged ones, or other prices may be traded at by other rules."""
         self.demanding.note_change()

@@ -199,8 +199,8 @@ class ExchangeStateMachine:
     def _set_time(self, now_ns: int) -> None:
         state = self.state
         state.last_time_ns = max(state.last_time_ns, now_ns)
-        if state.names_of_before:
-            state.free_names_of_before()
+        if state.retired_names:
+            state.free_retired_names()
 
     def _carry_out(self, commands: Iterable[Command], first_event_seq: int) -> list[Event]:
         state = self.state

@@ -290,12 +290,12 @@ def query_positions(state: ExchangeState, command: Command) -> list[Event]:
     for place, name in enumerate(held, 1):
         position = of_account.positions[name]
         prices = (position.security.mark, state.listings[name].previous_close)
-        facts = (name, position.quantity, _told(position.cost), *prices)
+        facts = (name, position.quantity, _clamped(position.cost), *prices)
         events.append((*head, kind, *facts, total, total - place))
     return events
 
 
-def _told(value: int) -> int:
+def _clamped(value: int) -> int:
     """A sum as an event carries it: 63 bits and a sign."""
     return max(min(value, 2**63 - 1), -(2**63))
 
@@ -307,9 +307,9 @@ def _account_report(head: Event, status: int, account: AccountState) -> list[Eve
         account.account_type,
         status,
         True,
-        *map(_told, (account.cash, available_cash(account), account.equity)),
-        *map(_told, (account.equity_before, margin)),
-        *map(_told, (account.bought_value, account.sold_value)),
+        *map(_clamped, (account.cash, available_cash(account), account.equity)),
+        *map(_clamped, (account.equity_before, margin)),
+        *map(_clamped, (account.bought_value, account.sold_value)),
         account.order_count,
     )
     rows = [

@@ -83,7 +83,7 @@ def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
         problem = "a share cannot pay out more than it is worth"
     if problem:
         return [(_COMMAND_REFUSED, "", problem)]
-    assert listing is not None, "it was looked for"
+    assert listing is not None, f"{symbol} is not listed"
     count = paid = worth = 0
     if other is not None:
         worth = other.auction_reference * new_shares // old_shares

@@ -151,9 +151,9 @@ def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:
         return []
     problems = reference_data_problems(instruments, accounts, sessions)
     assert not problems, (
-        f"reference data in the log is wrong: {'; '.join(problems)}. It is the first entry of this "
-        "log, so nothing was ever traded: stop everything, correct the configuration, move the "
-        "folders node-* and gateway-* in data_dir away, and start again (docs/runbooks.md, "
+        f"reference data in the log is wrong: {'; '.join(problems)}. It is the first log entry, "
+        "so nothing has traded. Stop all processes, correct the configuration, move the "
+        "folders node-* and gateway-* out of data_dir, and restart (docs/runbooks.md, "
         "Reset the exchange)"
     )
     state.is_loaded = True
@@ -194,7 +194,7 @@ def _start_system_hours(state: ExchangeState) -> list[Event]:
         if state.ledger is not None:
             state.ledger.start_day()
         for session in state.sessions.values():
-            state.names_of_before.append(session.begin_day())
+            state.retired_names.append(session.begin_day())
             events.append((_DAY_STARTED_FOR_SESSION, session.name))
         for listing in state.listings.values():
             if listing.short_sale_days:

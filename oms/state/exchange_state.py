@@ -58,7 +58,7 @@ class ExchangeState:
     neither cash nor positions; `statuses` say who may not trade.
 
     No part of the state are `rules`, the version of those under which the commands at hand were
-    proposed, `operator`, who has given the one at hand, and `names_of_before`, those of days that
+    proposed, `operator`, who has given the one at hand, and `retired_names`, those of days that
     are over, whose memory is given back a little with each batch of commands. `store` is where the
     compiled core keeps books, names and orders; without one they are Python objects.
     """
@@ -78,11 +78,11 @@ class ExchangeState:
         "market_hours_since_ns",
         "market_hours_started",
         "match_numbers",
-        "names_of_before",
         "operator",
         "proposals",
         "protection",
         "random_state",
+        "retired_names",
         "rules",
         "sessions",
         "statuses",
@@ -111,7 +111,7 @@ class ExchangeState:
         self.breaker_level = 0
         self.trades = Trades()
         self.cancels = Cancels()
-        self.names_of_before: deque[Names] = deque()
+        self.retired_names: deque[Names] = deque()
         self.accounts: dict[str, Account] = {}
         self.listings: dict[str, Listing] = {}
         self.sessions: dict[str, Session] = {}
@@ -141,14 +141,14 @@ class ExchangeState:
         assert self.store is not None
         return CompactBook(self.store, self.store.add_book(listing), self.match_numbers)
 
-    def free_names_of_before(self) -> None:
+    def free_retired_names(self) -> None:
         """Give back some of the names of days that are over: all of a day within so many batches of
         commands as it had thousands of them, or the next day would come on top."""
         freed = 0
-        while self.names_of_before and freed < NAMES_FREED:
-            some = self.names_of_before[0].free_some()
+        while self.retired_names and freed < NAMES_FREED:
+            some = self.retired_names[0].free_some()
             if some == 0:
-                self.names_of_before.popleft()
+                self.retired_names.popleft()
             freed += some
 
     def take_order_number(self) -> int:
@@ -241,7 +241,7 @@ class ExchangeState:
     def tie_to_position(self, order: Order, price: int) -> None:
         """Let the account of an open order hold what is left of it, at this price."""
         guard = self.sessions[order.owner].guard
-        assert guard is not None, f"{order.owner} has no account that counts"
+        assert guard is not None, f"{order.owner} has no account in the ledger"
         order.position = guard.account.position_in(guard.ledger.securities[order.symbol])
         order.hold(order.leaves_qty, price)
 

@@ -87,10 +87,10 @@ class PriceProtection:
         """Make one of what `values` gave."""
         luld_bps, volatility_bps, row_ns, *history = values
         protection = cls(luld_bps, volatility_bps, row_ns * WINDOW_ROWS, 0)
-        protection.go_on_with(history)
+        protection.restore_history(history)
         return protection
 
-    def go_on_with(self, history: Sequence[Any]) -> None:
+    def restore_history(self, history: Sequence[Any]) -> None:
         """Take what `values` gave, from the reference price on."""
         (
             self.reference_price,

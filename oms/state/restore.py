@@ -91,7 +91,7 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
             orders = _restore_orders(next(parts), symbols, unnamed)
             count -= len(orders)
             yield orders
-        assert count == 0, f"{-count} orders too many"
+        assert count == 0, f"{-count} more orders than declared"
 
     for listing, (displayed, *others) in zip(state.listings.values(), place_counts, strict=True):
         for orders in orders_of(displayed):
@@ -108,7 +108,7 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
         trade_count -= len(rows)
         for row in rows:
             state.trades.restore_row(*row)
-    assert trade_count == 0, f"{-trade_count} commands that traded too many"
+    assert trade_count == 0, f"{-trade_count} more trade rows than declared"
     for session in state.sessions.values():
         for order in session.open_orders.values():
             state.remember_expiry(order)
@@ -139,7 +139,7 @@ def _restore_risk(
         state.guard_session(session)
     guarded = [session for session in state.sessions.values() if session.guard is not None]
     for session, fields in zip(guarded, guards, strict=True):
-        assert session.guard is not None, f"{session.name} has no account that counts"
+        assert session.guard is not None, f"{session.name} has no account in the ledger"
         session.guard.restore(fields)
         for order in session.open_orders.values():
             state.tie_to_position(order, held_prices.get(order.order_id, order.price))
@@ -151,7 +151,7 @@ def _rows(parts: Iterator[Part], count: int) -> Iterator[Part]:
         rows = next(parts)
         count -= len(rows)
         yield from rows
-    assert count == 0, f"{-count} rows too many"
+    assert count == 0, f"{-count} more rows than declared"
 
 
 def _restore_displayed(listing: Listing, orders: list[Order]) -> None:
@@ -330,7 +330,7 @@ def _restore_names(
         names.restore(cl_ord_ids, values, session.last_numbers)
         used += len(cl_ord_ids)
         entered.update(zip(order_ids, orders, strict=True))
-    assert used == count, f"{session.name} has {used - count} names too many"
+    assert used == count, f"{session.name} has {used - count} more names than declared"
     for order in session.closed_orders:
         del entered[order.order_id]
     # A replaced order has a later name than others, but the place of its entry.

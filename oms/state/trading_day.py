@@ -68,7 +68,7 @@ class TradingDay:
         states = [trading_state for _, trading_state in self.phases]
         assert times == sorted(times), f"phases of {date} are out of order: {times}"
         assert states.count(_END) == bool(states), f"day {date} ends {states.count(_END)} times"
-        assert states[-1:] in ([], [_END]), f"day {date} goes on after its end"
+        assert states[-1:] in ([], [_END]), f"day {date} has a phase after its end"
         assert _PHASES.issuperset(states), f"phases of {date} are unknown: {states}"
         assert 0 <= begun <= len(states) <= PHASES_MAX, f"phase {begun} of {len(states)}"
         assert len(self.market_hours) in (0, 2), f"market hours of {date}: {self.market_hours}"

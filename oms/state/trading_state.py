@@ -360,7 +360,9 @@ class Listing:
         }
         assert special == set(self.special), f"special are {special}, known {list(self.special)}"
         demanding = {n for n, order in self.special.items() if order.is_demanding}
-        assert demanding == set(self.demanding), f"{demanding} want many, not {self.demanding}"
+        assert demanding == set(self.demanding), (
+            f"minimum-quantity orders {demanding}, indexed {self.demanding}"
+        )
         is_auction = self.trading_state in COLLECTING or len(self.collected)
         is_protected = self.protection is not None or self.short_sale_days > 0
         is_plain = not (special or is_auction or is_protected or self.leaving)

@@ -306,7 +306,7 @@ def _report(
         executed = reports.order_executed(
             order, leaves_qty, quantity, price, match_number, liquidity
         )
-        trading.tell(executed, order)
+        trading.report(executed, order)
     for order in parties:
         shown_qty = min(quantity, shown[order.order_id])
         if shown_qty:
@@ -328,4 +328,4 @@ def _release(trading: SpecialTrading, is_displayed: bool) -> None:
         elif is_displayed:
             collected.remove(order)
             trading.rest(order)
-    trading.books.search_anew()
+    trading.books.invalidate_search()

@@ -70,7 +70,7 @@ def change_state(
             trading.cancel(order, order.cl_ord_id, "", _EMERGENCY_CLOSED)
     trading.collect_triggered()
     if begins:
-        trading.begin_to_trade()
+        trading.start_trading()
     trading.settle()
     return trading.events
 

@@ -92,7 +92,7 @@ def _protect(state: ExchangeState, listing: Listing, values: InstrumentProtectio
     prices stays, unless the length of the window changes."""
     trading = SpecialTrading(state, listing)
     before, had_luld = listing.protection, listing.has_luld
-    listing.books.search_anew()
+    listing.books.invalidate_search()
     listing.index_weight = values.index_weight
     listing.protection = None
     if values.luld_bps or values.volatility_bps:
@@ -102,7 +102,7 @@ def _protect(state: ExchangeState, listing: Listing, values: InstrumentProtectio
         )
         if before is not None and before.row_ns == listing.protection.row_ns:
             _, _, _, *history = before.values()
-            listing.protection.go_on_with(history)
+            listing.protection.restore_history(history)
     if listing.has_luld:
         if not had_luld:
             listing.band_low = listing.band_high = 0  # the collar may be the same, but is not told

@@ -30,13 +30,13 @@ from oms.trading import reports
 from oms.trading.account_checks import price_to_hold
 from oms.trading.trade_reporting import TradeReporting
 from oms.trading.turn_rules import (
-    begin_to_trail,
     best_price_within_the_band,
     edge_of_band,
     may_rest,
     may_wait_for_an_auction,
     price_of_peg,
     residual_reason,
+    start_trailing,
     worst_price,
 )
 
@@ -74,7 +74,7 @@ class SpecialTrading(TradeReporting):
         if order.order_type == OrderType.MARKET_TO_LIMIT:
             order.price = best_price_within_the_band(self.listing, order.side)
         if isinstance(order, SpecialOrder):
-            begin_to_trail(order, self.listing)
+            start_trailing(order, self.listing)
         self.state.sessions[order.owner].open_orders[order.order_id] = order
         self.state.remember_expiry(order)
         if order.position is not None:
@@ -154,7 +154,7 @@ class SpecialTrading(TradeReporting):
             expires_anew = terms.expire_time_ns != order.terms.expire_time_ns
             order.set_terms(terms, self.state.accounts[order.account].firm)
             order.stop_price = terms.stop_price
-            begin_to_trail(order, self.listing)
+            start_trailing(order, self.listing)
             if expires_anew:
                 self.state.remember_expiry(order)
 
@@ -179,7 +179,7 @@ class SpecialTrading(TradeReporting):
         order.record_cancel(reason)
         self.close(order)
         canceled = reports.order_canceled(order, cl_ord_id, orig_cl_ord_id, canceled_qty, reason)
-        self.tell(canceled, order)
+        self.report(canceled, order)
         if number is not None:
             self.events.append(reports.book_deleted(self.listing.stock_locate, number))
 
@@ -218,7 +218,7 @@ class SpecialTrading(TradeReporting):
                 self._trade_and_rest(waiting)
                 # It would be found again and again, and all nodes would stand still.
                 assert len(self.events) > place, (
-                    f"order {waiting.order_id} has had its turn in vain"
+                    f"order {waiting.order_id} was selected but did not trade"
                 )
             else:
                 break
@@ -384,7 +384,7 @@ class SpecialTrading(TradeReporting):
         order.record_cancel()
         self.close(order)
         canceled = reports.order_canceled(order, order.cl_ord_id, "", canceled_qty, reason)
-        self.tell(canceled, order)
+        self.report(canceled, order)
 
     def rest(self, order: Order, replaced_number: int | None = None) -> None:
         """Let an order rest in the book, and show what it displays."""
@@ -424,10 +424,10 @@ class SpecialTrading(TradeReporting):
             listing.special.pop(order.order_id, None)
         if order.price and listing.is_out_of_band(order.side, order.price):
             order.price = edge_of_band(order, listing)
-        self.tell(reports.order_triggered(order), order)
+        self.report(reports.order_triggered(order), order)
         return order
 
-    def begin_to_trade(self) -> None:
+    def start_trading(self) -> None:
         """The instrument trades again: pegged orders have stood still, and must not trade at the
         prices of before with the stop orders that an auction has triggered."""
         self.listing.pegged_to = None

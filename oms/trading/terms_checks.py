@@ -20,7 +20,7 @@ _DISPLAYS_MAX: Final = 20
 displays the next part, and must be used up by that."""
 
 PEGS_PER_ACCOUNT = 100
-DEMANDING_PER_ACCOUNT = 20
+MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT = 20
 """So many pegged orders may an account have in an instrument, and so many that wait for many shares
 at once."""
 
@@ -73,7 +73,7 @@ def refusal_of_another(
     waits = order.order_type != OrderType.MARKET and order.time_in_force not in _IMMEDIATE
     for is_one, others, most in (
         (order.is_pegged, listing.pegs, PEGS_PER_ACCOUNT),
-        (order.is_demanding and waits, listing.demanding, DEMANDING_PER_ACCOUNT),
+        (order.is_demanding and waits, listing.demanding, MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT),
     ):
         if not is_one or (replaced is not None and replaced.order_id in others):
             continue

@@ -29,7 +29,7 @@ class TradeReporting:
         self.listing = listing
         self.events: list[Event] = []
 
-    def tell(self, event: Event, order: Order) -> None:
+    def report(self, event: Event, order: Order) -> None:
         """Tell what has happened to an order, with the terms that belong into each report of it."""
         self.events.append(reports.with_lasting_terms(event, order, self.state.rules))
 
@@ -44,10 +44,10 @@ class TradeReporting:
         removed = _REMOVED
         if added != _ADDED:
             added, removed = self._unseen_liquidity(resting, added)
-        self.tell(
+        self.report(
             report(resting, resting_leaves_qty, quantity, price, match_number, added), resting
         )
-        self.tell(
+        self.report(
             report(incoming, incoming_leaves_qty, quantity, price, match_number, removed), incoming
         )
         if resting_leaves_qty == 0:
@@ -70,7 +70,7 @@ class TradeReporting:
 
     def report_refresh(self, order: SpecialOrder) -> None:
         """Tell what an order displays next."""
-        self.tell(reports.order_restated(order), order)
+        self.report(reports.order_restated(order), order)
         self.events.append(reports.book_added(order, self.listing.stock_locate))
 
     def report_prevention(self, prevented: Prevented) -> None:
@@ -97,12 +97,12 @@ class TradeReporting:
         that of the event."""
         if order.leaves_qty:
             order.record_replace(order.quantity - quantity)
-            self.tell((*reports.order_reduced(order, quantity), prevented), order)
+            self.report((*reports.order_reduced(order, quantity), prevented), order)
             return
         order.record_cancel()
         self.close(order)
         canceled = reports.order_canceled(order, order.cl_ord_id, "", quantity, _SELF_TRADE)
-        self.tell((*canceled, prevented), order)
+        self.report((*canceled, prevented), order)
 
     def close(self, order: Order) -> None:
         """Forget an order that lives no more, but for the session's memory."""

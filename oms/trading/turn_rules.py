@@ -57,7 +57,7 @@ def price_of_peg(
     return peg_price(terms.peg, order.side, terms.peg_offset, limit, best, listing.tick_size)
 
 
-def begin_to_trail(order: SpecialOrder, listing: Listing) -> None:
+def start_trailing(order: SpecialOrder, listing: Listing) -> None:
     """Give a trailing order that says no stop price its first one: from the last trade, or before
     the first from the reference price."""
     if order.trail_amount and not order.stop_price:

@@ -137,13 +137,13 @@ def test_no_dict_gets_large():
 def test_the_names_of_a_day_are_given_back_within_as_many_batches_as_it_had_thousands():
     state = ExchangeState()
     for _ in range(300):  # sessions that were idle, all but one
-        state.names_of_before.append(Names())
-    busy = state.names_of_before[7]
+        state.retired_names.append(Names())
+    busy = state.retired_names[7]
     for number in range(20_000):
         busy.use(f"A{number}")
         busy.use_number(0, number + 1, NAMES_NO_ORDER)
     batches = 0
-    while state.names_of_before:
-        state.free_names_of_before()
+    while state.retired_names:
+        state.free_retired_names()
         batches += 1
     assert 10 < batches < 50

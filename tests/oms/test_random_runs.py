@@ -116,7 +116,7 @@ def small_bounds(monkeypatch):
     monkeypatch.setattr(trades, "EVENTS_KEPT", EVENTS_KEPT)
     monkeypatch.setattr(cancels, "CANCELED_TOGETHER", TOGETHER)
     monkeypatch.setattr(terms_checks, "PEGS_PER_ACCOUNT", PEGS)
-    monkeypatch.setattr(terms_checks, "DEMANDING_PER_ACCOUNT", DEMANDING)
+    monkeypatch.setattr(terms_checks, "MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT", DEMANDING)
 
 
 @pytest.fixture

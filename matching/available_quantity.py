@@ -19,7 +19,7 @@ from matching.types import BookOrder
 O = TypeVar("O", bound=BookOrder)  # noqa: E741  the caller's own class of orders
 
 
-class Offers(Generic[O]):
+class AvailableQuantity(Generic[O]):
     """The shares that stand on a side, by price; looked at from the best one on, as far as somebody
     asks. Prices are compared by their keys: the price times `sign`, the smaller the better."""
 

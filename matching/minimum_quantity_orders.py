@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import Final, TypeVar
 
-from matching.offers import Offers
+from matching.available_quantity import AvailableQuantity
 from matching.order_pool import OrderPool
 from matching.sides import BUY, SELL, is_within, opposite_side
 from matching.types import BookOrder
@@ -23,7 +23,7 @@ _NOTED_MAX: Final = 100
 """After so many changes in one command what is offered is counted anew, once."""
 
 
-class DemandingOrders(OrderPool[O]):
+class MinimumQuantityOrders(OrderPool[O]):
     """A pool of such orders of both sides.
 
     `_offered` is what was found for an order when it was last looked for, and how that has changed
@@ -98,7 +98,7 @@ class DemandingOrders(OrderPool[O]):
             self._fewest[side] = fewest
         return fewest <= quantity
 
-    def begin_search(self) -> None:
+    def start_search(self) -> None:
         """What changes from now on is another command's, or another turn's."""
         self._noted = 0
 
@@ -107,7 +107,7 @@ class DemandingOrders(OrderPool[O]):
         side: int,
         circumstances: Hashable,
         reach: Callable[[O], int | None],
-        offers: Offers[O],
+        offers: AvailableQuantity[O],
         is_held_up: Callable[[O], bool],
     ) -> O | None:
         """The first order of a side that could have what it wants now; None when there is none,
@@ -131,7 +131,7 @@ class DemandingOrders(OrderPool[O]):
         self._searched[side] = circumstances
         return None
 
-    def _offered_to(self, order: O, limit: int, offers: Offers[O]) -> int:
+    def _offered_to(self, order: O, limit: int, offers: AvailableQuantity[O]) -> int:
         number = order.order_reference_number
         known_limit, shares = self._offered.get(number, (0, 0))
         if known_limit != limit:
@@ -139,11 +139,11 @@ class DemandingOrders(OrderPool[O]):
             self._offered[number] = limit, shares
         return shares
 
-    def check_offers(self, side: int, offers: Offers[O]) -> None:
+    def check_offers(self, side: int, offers: AvailableQuantity[O]) -> None:
         """Assert that the orders of a side know what is offered to them."""
         for order in self.queue(side):
             limit, shares = self._offered.get(order.order_reference_number, (0, 0))
             if limit:
                 there = offers.within(limit)
                 number = order.order_reference_number
-                assert shares == there, f"order {number} counts on {shares} shares, {there} are"
+                assert shares == there, f"order {number} has {shares} shares cached, not {there}"
