@@ -1,12 +1,16 @@
-"""The price of an auction, and who trades in it: pure functions of the orders that take part.
+"""Auction price and allocation: pure functions of the participating orders.
 
-An auction trades everything at one price: the one at which most shares trade; of several the one
-that leaves the fewest over; of several, when buyers are left over at all of them the highest that
-is a limit or the reference price, when sellers are the lowest of these; else, or if there is none,
-the one nearest to the reference price (the higher of two as near). It may be a price that nobody
-has said, one tick beyond a limit, where that leaves fewer shares over.
-Source: the usual rules of call auctions, as in the London Stock Exchange's "Guide to the trading
-system" (Millennium Exchange), price determination.
+An auction executes at a single price, chosen by these rules in order:
+
+1. The largest executable volume.
+2. The smallest imbalance.
+3. With a buy imbalance at all remaining prices, the highest that is a limit price or the reference
+   price; with a sell imbalance at all of them, the lowest such price.
+4. Otherwise, or if there is no such price, the nearest to the reference price (the higher of two).
+
+The price may be one tick beyond a limit price if that reduces the imbalance. Source: the usual call
+auction rules, as in the London Stock Exchange's "Guide to the trading system" (Millennium
+Exchange), price determination.
 """
 
 from __future__ import annotations
@@ -17,12 +21,12 @@ from itertools import accumulate
 from typing import NamedTuple, TypeAlias
 
 Interest: TypeAlias = tuple[int, int]
-"""(limit price in 1/10,000, shares) of an order that takes part; the price 0 is no limit."""
+"""(limit price in 1/10,000, shares) of a participating order. Price 0 means no limit."""
 
 
 class AuctionResult(NamedTuple):
-    """What an auction would do now. `price` is 0 when nothing trades; `imbalance_qty` are the
-    shares left over at the price: above 0 of buyers, below 0 of sellers."""
+    """The indicative result of an auction. `price` is 0 if nothing trades. `imbalance_qty` is the
+    unmatched quantity at that price: positive for buys, negative for sells."""
 
     price: int
     paired_qty: int
@@ -36,14 +40,14 @@ def find_auction_price(
     tick: int,
     collar: tuple[int, int] | None = None,
 ) -> AuctionResult:
-    """Return price, paired shares and imbalance, in O(n log n) of the orders.
+    """Return price, paired shares and imbalance. O(n log n) in the orders.
 
-    The price is on the grid of `tick`, or the reference price. Without limits on either side it is
-    that. When nothing trades, the imbalance is what is wanted more than offered at any price. With
-    a `collar` no price outside of it is looked at; the reference price must lie in it.
+    The price is a multiple of `tick` or the reference price; it is the reference price if neither
+    side has a limit. If nothing trades, the imbalance is total demand minus total supply. A
+    `collar` restricts the candidate prices and must contain the reference price.
     """
     demand, supply = _Curve(buys), _Curve(sells)
-    # Between two limits nothing changes: beside each limit is enough.
+    # Volume is constant between two limits, so only prices at or next to a limit are candidates.
     limits = {*demand.prices, *supply.prices}
     beside = {limit + step for limit in limits for step in (-tick, tick)}
     prices = limits | beside | {reference_price}
@@ -71,8 +75,8 @@ def find_auction_price(
 
 
 def pair(buys: Sequence[int], sells: Sequence[int]) -> Iterator[tuple[int, int, int]]:
-    """Yield (place of the buyer, place of the seller, shares) of each trade, when the quantities of
-    those who trade at the price are given, the first to trade first. One side trades in full."""
+    """Yield (buyer index, seller index, shares) for each trade. The arguments are the quantities
+    executable at the auction price, in priority order. One side is filled completely."""
     buyer = seller = 0
     left_to_buy = buys[0] if buys else 0
     left_to_sell = sells[0] if sells else 0
@@ -90,7 +94,7 @@ def pair(buys: Sequence[int], sells: Sequence[int]) -> Iterator[tuple[int, int, 
 
 
 class _Curve:
-    """How many shares of one side trade at which price."""
+    """Cumulative quantity of one side by price."""
 
     __slots__ = ("prices", "sums", "total", "unlimited")
 

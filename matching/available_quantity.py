@@ -1,7 +1,6 @@
-"""What the orders of one side offer to those who wait for many shares at once on the other.
+"""The quantity on one side that minimum-quantity orders of the other side can trade with.
 
-Only what anybody can have counts here, added up once for all who wait: shares of orders that take
-any number.
+Only orders without a minimum quantity count, so one sum serves all waiting orders.
 """
 
 from __future__ import annotations
@@ -20,8 +19,8 @@ O = TypeVar("O", bound=BookOrder)  # noqa: E741  the caller's own class of order
 
 
 class AvailableQuantity(Generic[O]):
-    """The shares that stand on a side, by price; looked at from the best one on, as far as somebody
-    asks. Prices are compared by their keys: the price times `sign`, the smaller the better."""
+    """Cumulative shares of one side by price, computed lazily from the best level. Prices are
+    compared by key (price times `sign`); a smaller key is a better price."""
 
     __slots__ = ("_keys", "_rest", "_sign", "_sums")
 
@@ -33,7 +32,7 @@ class AvailableQuantity(Generic[O]):
         self._rest: Iterator[tuple[int, int, int]] = levels
 
     def within(self, limit: int) -> int:
-        """How many there are at this price and at better ones."""
+        """Return the shares at this price or better."""
         key = self._sign * limit
         while not self._keys or self._keys[-1] <= key:
             level = next(self._rest, None)

@@ -1,8 +1,7 @@
-"""What is displayed of an instrument and what is hidden, and how an order trades with both.
+"""Matching against the displayed and hidden orders of one instrument.
 
-Where nothing but plain orders rest, their owner trades with the OrderBook alone; here is the way
-for all the rest, also for orders that show a part of themselves, or must not meet those of their
-own group. The rules are those of docs/trading-rules.md.
+If only plain orders rest, the owner uses the OrderBook directly. This module handles all other
+cases, including icebergs and self-trade prevention. See docs/trading-rules.md.
 """
 
 from __future__ import annotations
@@ -39,10 +38,10 @@ BookEvent: TypeAlias = Executed | ReserveExecuted | Refreshed | Prevented | OutO
 
 
 class InstrumentBooks(RestingOrders[O]):
-    """The displayed and the hidden orders of one instrument.
+    """The displayed and hidden orders of one instrument.
 
-    `next_number` gives order reference numbers, `next_display` says how many shares an order shows
-    next when what it showed has traded; both are the owner's, because they count for all books.
+    `next_number` assigns order reference numbers. `next_display` returns the size of an iceberg's
+    next displayed part. The owner supplies both because all books share them.
     """
 
     __slots__ = ("_match_numbers", "_next_display", "_next_number")
@@ -65,23 +64,22 @@ class InstrumentBooks(RestingOrders[O]):
         limit: int | None,
         free_range: FreeRange | None = None,
     ) -> Iterator[BookEvent]:
-        """Trade an incoming order with whatever it meets within `limit` (None: at any price).
+        """Match an incoming order up to `limit` (None: any price), yielding one event at a time.
 
-        The first trade that would be out of `free_range` (None: any price is free) ends the sweep
-        with OutOfRange, unless it is with an order that wants many shares at once: such a one is
-        passed over. Yields what happens, one by one: while the caller has an event, the orders are
-        as they were right after it, and nothing may be changed. Does not ask whether the order
-        wants so many shares or none (`tradable_qty`), and does not let it rest. Each resting order
-        trades twice at most, with what it shows and with what it does not.
+        The first trade outside `free_range` (None: unbounded) ends the sweep with OutOfRange,
+        unless the resting order has a minimum quantity; such an order is skipped. While the caller
+        holds an event, the orders show the state right after it and must not be changed. The sweep
+        neither checks the incoming order's minimum quantity (see `tradable_qty`) nor rests the
+        order. Each resting order trades at most twice: displayed part, then reserve.
         """
         side = opposite_side(order.side)
         queue = self.demanding.queue(side)
         demanding = next(queue, None) if self.demanding.accept(side, order.leaves_qty) else None
-        # Orders of one price that have traded all they showed: they stand outside of the book until
-        # the sweep has had the rest of them, or ends.
+        # Icebergs of one price whose displayed part has traded. They stay out of the book until the
+        # sweep has taken their reserve or ends.
         reserves: deque[O] = deque()
         while order.leaves_qty > 0:
-            # Fewer shares than a resting order wants: it is passed over, now and from now on.
+            # Skip resting orders whose minimum exceeds the leaves, for the rest of the sweep.
             while (
                 demanding is not None
                 and is_within(demanding.price, order.side, limit)
@@ -97,7 +95,7 @@ class InstrumentBooks(RestingOrders[O]):
             if resting is demanding:
                 demanding = next(queue, None)
                 if is_out_of_range(resting.price, free_range):
-                    continue  # it may stand where a trade would halt for as long as it likes
+                    continue  # it may rest indefinitely at a price that would cause a halt
             if are_of_one_group(order, resting):
                 yield self._prevent(order, resting)
             elif is_out_of_range(resting.price, free_range):
@@ -115,7 +113,7 @@ class InstrumentBooks(RestingOrders[O]):
             yield Refreshed(resting)
 
     def rest(self, order: O) -> None:
-        """Let an order that has traded what it can wait last in the level of its price."""
+        """Append an order that has finished matching to its price level."""
         self._count_group(order, 1)
         if order.is_demanding:
             self.demanding.add(order)
@@ -129,7 +127,7 @@ class InstrumentBooks(RestingOrders[O]):
         self.displayed.add_resting((order,))
 
     def remove(self, order: O) -> None:
-        """Take out an order that rests; its `leaves_qty` stays, for the caller to report."""
+        """Remove a resting order. Its `leaves_qty` is unchanged, for the caller to report."""
         self._count_group(order, -1)
         if not order.is_demanding:
             self.demanding.note_offer(order, -order.leaves_qty)
@@ -139,12 +137,12 @@ class InstrumentBooks(RestingOrders[O]):
             self.displayed.cancel(order)
 
     def pool_of(self, order: O) -> OrderPool[O]:
-        """Where an order rests that is not displayed."""
+        """Return the pool of an undisplayed order."""
         return self.demanding if order.is_demanding else self.hidden
 
     def reduce(self, order: O, quantity: int) -> int:
-        """Take shares off a resting order, which keeps its place and has some left: first those
-        that it does not show. Return how many fewer it shows."""
+        """Reduce a resting order in place, reserve first; some shares must remain. Return the
+        decrease of its displayed quantity."""
         if not order.is_demanding:
             self.demanding.note_offer(order, -quantity)
         if order.is_hidden:
@@ -158,8 +156,8 @@ class InstrumentBooks(RestingOrders[O]):
         return shown_before - order.shown_qty
 
     def check_invariants(self, is_bounded: bool = False) -> None:
-        """Assert what must be true between two commands of continuous trading. `is_bounded`: not
-        every price may be traded at."""
+        """Assert the invariants that hold between two commands in continuous trading. `is_bounded`
+        means that trade prices are restricted to a range."""
         self.displayed.check_invariants()
         self.hidden.check_invariants()
         self.demanding.check_invariants()
@@ -186,7 +184,7 @@ class InstrumentBooks(RestingOrders[O]):
             assert waiting is None, f"{waiting} rests although it could trade"
 
     def take_from(self, resting: O, quantity: int) -> None:
-        """Lower a resting order by a trade, first what it shows; without leaves it is out."""
+        """Deduct a trade from a resting order, displayed part first. Remove the order if filled."""
         if quantity == resting.leaves_qty:
             self._remove_all(resting)
             return
@@ -200,21 +198,21 @@ class InstrumentBooks(RestingOrders[O]):
                 resting.shown_qty -= quantity
 
     def _remove_all(self, order: O) -> None:
-        """Take out an order that has nothing left."""
+        """Remove an order that has no shares left."""
         self.remove(order)
         order.leaves_qty = 0
         if order.display_qty:
             order.shown_qty = 0
 
     def _lower(self, order: O, quantity: int) -> None:
-        """Take shares off a displayed order in its place."""
+        """Reduce a displayed order in place."""
         self.displayed.replace(
             order, order.order_reference_number, order.price, order.leaves_qty - quantity
         )
 
     def _meet_reserve(self, order: O, reserves: deque[O]) -> ReserveExecuted | Prevented:
-        """Trade with what the first of `reserves` does not show; without leaves it is gone. One of
-        the own group can only be there because both lose what would trade."""
+        """Trade with the reserve of the first order in `reserves`, and remove it if filled. An
+        order of the same self-trade group can be there only if the action decrements both."""
         resting = reserves[0]
         quantity = min(order.leaves_qty, resting.leaves_qty)
         resting.leaves_qty -= quantity
@@ -226,7 +224,7 @@ class InstrumentBooks(RestingOrders[O]):
         return ReserveExecuted(self._executed(order, resting, quantity))
 
     def _executed(self, order: O, resting: O, quantity: int) -> Executed:
-        """Lower the incoming order by a trade and give that its number."""
+        """Deduct a trade from the incoming order and assign the match number."""
         order.leaves_qty -= quantity
         match_number, price = self._match_numbers.next(), resting.price
         leaves = resting.leaves_qty, order.leaves_qty
@@ -237,7 +235,7 @@ class InstrumentBooks(RestingOrders[O]):
         self.rest(order)
 
     def _prevent(self, order: O, resting: O) -> Prevented:
-        """Carry out what the incoming order wants done instead of a trade with `resting`."""
+        """Apply the incoming order's self-trade action instead of trading with `resting`."""
         action = order.self_trade_action
         quantity = min(order.leaves_qty, resting.shown_qty or resting.leaves_qty)
         incoming_qty = resting_qty = shown_qty = 0

@@ -1,11 +1,10 @@
-"""The keys of the price levels of one side, sorted.
+"""The sorted keys of the price levels of one side.
 
-Prices come and go where the market is, and many levels have but one order, so keys are added and
-removed nearly as often as orders. In a list of some hundred integers, one block of memory, bisect
-does that in a tenth of a microsecond; a SortedList takes ten times as long and touches a dozen
-objects. But in a list of hundreds of thousands each new key moves those behind it, and whoever
-enters orders at so many prices must not make everybody wait. So a list has the first keys,
-NEAR_MAX at most, and a SortedList those behind them, where there are any.
+Many levels near the market hold a single order, so keys are added and removed almost as often as
+orders. For a few hundred keys, bisect on a contiguous list is much faster than a SortedList. In a
+very long list, however, each insertion moves all later keys, and a client that uses that many
+prices must not delay the others. So a list holds the first keys, at most NEAR_MAX, and a SortedList
+holds any others.
 """
 
 from __future__ import annotations
@@ -20,13 +19,13 @@ from sortedcontainers import SortedList
 NEAR_MAX: Final = 512
 _KEPT: Final = NEAR_MAX // 2
 _TOO_FEW: Final = NEAR_MAX // 8
-"""When the list is full all but _KEPT keys leave it; when _TOO_FEW are left it is filled up to
-_KEPT: between two such moves lie hundreds of keys that come or go."""
+"""A full list is cut to _KEPT keys, and a list of _TOO_FEW keys is refilled to _KEPT. Hundreds of
+insertions or removals therefore separate two such moves."""
 
 
 class LevelKeys:
-    """Keys in rising order, each once. `near` has the first of them, and all unless there are many:
-    it is empty only when there are none."""
+    """Unique keys in ascending order. `near` holds the first keys, usually all of them. It is empty
+    only if there are no keys."""
 
     __slots__ = ("_far", "near")
 
@@ -35,7 +34,7 @@ class LevelKeys:
         self._far: SortedList[int] | None = None
 
     def add(self, key: int) -> None:
-        """Add a key that is not here."""
+        """Add a key, which must be absent."""
         near, far = self.near, self._far
         if far is not None and key > near[-1]:
             far.add(key)
@@ -48,7 +47,7 @@ class LevelKeys:
             del near[_KEPT:]
 
     def remove(self, key: int) -> None:
-        """Remove a key that is here."""
+        """Remove a key, which must be present."""
         near, far = self.near, self._far
         place = bisect_left(near, key)
         if place < len(near):
@@ -61,7 +60,7 @@ class LevelKeys:
             self._fill_up(far)
 
     def after(self, key: int) -> int | None:
-        """The first key above `key`, which need not be here; None when there is none."""
+        """Return the first key above `key`, or None. `key` need not be present."""
         near, far = self.near, self._far
         place = bisect_right(near, key)
         if place < len(near):

@@ -1,8 +1,7 @@
-"""Hidden orders that trade many shares at once or none, and who of them could have what it wants.
+"""Resting hidden orders with a minimum quantity, and the search for one that can trade.
 
-To play for each of them, after each command, whom it would meet would cost orders times orders. So
-they have only what orders offer that take any number of shares; and how much that is, is counted
-for each of them while such orders come and go.
+Simulating a match for each of them after each command would be quadratic. So they trade only with
+orders that have no minimum, and the quantity available to each is updated incrementally.
 """
 
 from __future__ import annotations
@@ -20,17 +19,18 @@ O = TypeVar("O", bound=BookOrder)  # noqa: E741  the caller's own class of order
 
 _ANY_NUMBER: Final = 2**63 - 1
 _NOTED_MAX: Final = 100
-"""After so many changes in one command what is offered is counted anew, once."""
+"""After this many changes in one command, the available quantities are dropped and recounted
+once."""
 
 
 class MinimumQuantityOrders(OrderPool[O]):
-    """A pool of such orders of both sides.
+    """A pool of the minimum-quantity orders of both sides.
 
-    `_offered` is what was found for an order when it was last looked for, and how that has changed
-    since: by its reference number, the worst price at which it may trade and the shares up to
-    there. `_searched` are the sides of which nobody could have what it wants, with all else that
-    this depends on; one leaves when it may have changed. So most commands need not look. `_fewest`
-    is the smallest number of shares that an order of a side takes at once, where it is known.
+    `_offered` maps an order's reference number to its worst allowed price and the shares available
+    up to that price, as found by the last search and updated since. `_searched` maps each side on
+    which no order could trade to the circumstances of that search. The entry is dropped when the
+    result may have changed, so most commands need no search. `_fewest` caches the smallest minimum
+    quantity of each side.
     """
 
     __slots__ = ("_fewest", "_noted", "_offered", "_searched")
@@ -43,34 +43,34 @@ class MinimumQuantityOrders(OrderPool[O]):
         self._fewest: dict[int, int] = {}
 
     def add(self, order: O) -> None:
-        """Put an order last in the level of its price."""
+        """Append an order to its price level."""
         super().add(order)
         self.note_change()
 
     def remove(self, order: O) -> None:
-        """Take an order out."""
+        """Remove an order."""
         super().remove(order)
         self._offered.pop(order.order_reference_number, None)
         self.note_change()
 
     def reduce(self, order: O, quantity: int) -> None:
-        """Take shares off an order that keeps its place; it may want fewer at once by it."""
+        """Reduce an order in place. This may lower its minimum quantity."""
         super().reduce(order, quantity)
         self.note_change()
 
     def note_change(self) -> None:
-        """One of these orders has changed: it may have what it wants, or be no longer in the way of
-        those on the other side."""
+        """Invalidate the caches after an order in this pool has changed. It may now be able to
+        trade, or no longer block orders of the other side."""
         self._searched.clear()
         self._fewest.clear()
 
     def note_chance(self, side: int) -> None:
-        """Somebody on this side may have what it waits for."""
+        """Record that an order of this side may now be able to trade."""
         self._searched.pop(BUY if side == BUY else SELL, None)
 
     def note_offer(self, order: BookOrder, quantity: int) -> None:
-        """An order that takes any number of shares offers so many more, or fewer if negative.
-        O(orders that wait and would trade at its price), for the first ones of a command."""
+        """Record a signed change in the quantity of an order without a minimum. O(waiting orders
+        that would trade at its price), for the first _NOTED_MAX changes of a command."""
         if not self._offered:
             return
         self._noted += 1
@@ -91,7 +91,7 @@ class MinimumQuantityOrders(OrderPool[O]):
                     self.note_chance(side)
 
     def accept(self, side: int, quantity: int) -> bool:
-        """Whether any order of a side would trade so few shares; O(orders) after a change."""
+        """Whether any order of a side accepts a trade this small. O(orders) after a change."""
         fewest = self._fewest.get(side)
         if fewest is None:
             fewest = min((order.least_qty for order in self.queue(side)), default=_ANY_NUMBER)
@@ -99,7 +99,7 @@ class MinimumQuantityOrders(OrderPool[O]):
         return fewest <= quantity
 
     def start_search(self) -> None:
-        """What changes from now on is another command's, or another turn's."""
+        """Reset the count of changes for the next command or turn."""
         self._noted = 0
 
     def find(
@@ -110,12 +110,12 @@ class MinimumQuantityOrders(OrderPool[O]):
         offers: AvailableQuantity[O],
         is_held_up: Callable[[O], bool],
     ) -> O | None:
-        """The first order of a side that could have what it wants now; None when there is none,
-        also without a look if nothing has changed since the last one, `circumstances` included.
+        """Return the first order of a side that can trade now, or None. Skips the search if
+        nothing, including `circumstances`, has changed since the last unsuccessful one.
 
-        `reach` gives the worst price at which an order may trade, `offers` are all there are,
-        `is_held_up` says who must not trade. O(orders of the side); O(levels) for those that are
-        new, and when they may trade at other prices.
+        `reach` returns an order's worst allowed price, `offers` is the opposite side's quantity,
+        and `is_held_up` identifies orders that must not trade. O(orders of the side), plus
+        O(levels) for orders that are new or whose worst price has changed.
         """
         if self._searched.get(side) == circumstances:
             return None
@@ -140,7 +140,7 @@ class MinimumQuantityOrders(OrderPool[O]):
         return shares
 
     def check_offers(self, side: int, offers: AvailableQuantity[O]) -> None:
-        """Assert that the orders of a side know what is offered to them."""
+        """Assert that the cached available quantities of a side are correct."""
         for order in self.queue(side):
             limit, shares = self._offered.get(order.order_reference_number, (0, 0))
             if limit:

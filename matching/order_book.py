@@ -1,14 +1,13 @@
 """The order book of one instrument: continuous trading in strict price-time priority.
 
-Both sides are kept by one piece of code. A level's key is its price on the sell side and its
-negated price on the buy side, so on either side a smaller key is a better price, the best level
-comes first, and an incoming order crosses exactly the levels whose key is not above its own limit
-key. Orders of a level form a doubly linked list in time order; their links live in the orders
-themselves, so resting and leaving a level cost O(1), and only the first and the last order of a
-price touch the sorted levels, in O(log levels).
+Both sides share one implementation. A level's key is its price on the sell side and its negated
+price on the buy side. On either side a smaller key is therefore a better price, the best level
+comes first, and an incoming order crosses exactly the levels whose key does not exceed its limit
+key. The orders of a level form an intrusive doubly linked list in time order. Joining or leaving a
+level is O(1); creating or removing a level is O(log levels).
 
-What a client may ask wrongly is refused before it gets here; a wrong call is a bug and asserts
-before anything has changed.
+The caller rejects invalid client requests. An invalid call is a bug and fails an assertion before
+any state changes.
 """
 
 from __future__ import annotations
@@ -22,8 +21,7 @@ from matching.types import BookOrder, Executed, OrderType, Side, TimeInForce
 
 O = TypeVar("O", bound=BookOrder)  # noqa: E741  the caller's own class of orders
 
-# Plain integers, also as keys: looking a member up in its enumeration costs as much as the
-# comparison that it is for, and a key that is a member is compared at four times the price.
+# Plain integers, also as dict keys: looking up or comparing an enumeration member is slower.
 _MARKET: Final = int(OrderType.MARKET)
 _LIMIT: Final = int(OrderType.LIMIT)
 _DAY: Final = int(TimeInForce.DAY)
@@ -34,7 +32,7 @@ _MAY_REST: Final = {
     int(TimeInForce.IOC): False,
     int(TimeInForce.FOK): False,
 }
-"""Whether what is left of a limit order waits in the book, by its time in force."""
+"""By time in force: whether the remainder of a limit order rests."""
 
 _BUY: Final = int(Side.BUY)
 _SALES: Final = frozenset(int(side) for side in Side if side != Side.BUY)
@@ -46,10 +44,10 @@ _new_tuple: Final = tuple.__new__
 
 
 class MatchNumbers:
-    """The next match number; one instance serves all books of the exchange.
+    """The match number counter. One instance serves all books of the exchange.
 
-    `last` is the number given last, 0 before the first: numbers are contiguous from 1, and setting
-    `last` restores a snapshot.
+    `last` is the last number assigned, initially 0. Numbers are contiguous from 1. Set `last` to
+    restore a snapshot.
     """
 
     __slots__ = ("last",)
@@ -58,15 +56,15 @@ class MatchNumbers:
         self.last = last
 
     def next(self) -> int:
-        """Give the next number."""
+        """Assign the next number."""
         self.last += 1
         return self.last
 
 
 class PriceLevel:
-    """Orders of one side at one price, `first` the oldest. `quantity` is the sum of their leaves.
+    """The orders of one side at one price. `first` is the oldest; `quantity` sums their leaves.
 
-    A level without orders does not exist in a book.
+    A book has no empty levels.
     """
 
     __slots__ = ("first", "key", "last", "order_count", "price", "quantity", "side")
@@ -81,17 +79,16 @@ class PriceLevel:
         self.order_count = 1
 
     def orders(self) -> Iterator[BookOrder]:
-        """Its orders, the oldest first."""
+        """Yield the orders, oldest first."""
         order: BookOrder | None = self.first
         while order is not None:
             yield order
             order = order._next
 
     def unlink(self, order: BookOrder) -> None:
-        """Take an order out, and the level out of its side when it was the only one.
+        """Remove an order and subtract its leaves. Remove the level from its side if it is empty.
 
-        Leaves no link behind, so that an order that is gone keeps no other alive. Lowers the
-        quantity of the level by what the order has left.
+        Clears the order's links, so that a removed order keeps no other order alive.
         """
         before, after = order._prev, order._next
         order.level = order._prev = order._next = None
@@ -111,8 +108,8 @@ class PriceLevel:
 
 
 class BookSide:
-    """Levels of one side by their price, and their keys, `sign * price`, sorted; `best` is the
-    level of the first key."""
+    """The levels of one side by price, and their sorted keys (`sign * price`). `best` is the level
+    of the first key."""
 
     __slots__ = ("best", "keys", "levels", "sign")
 
@@ -123,7 +120,7 @@ class BookSide:
         self.best: PriceLevel | None = None
 
     def append(self, order: BookOrder) -> None:
-        """Put an order last in the level of its price, which is made when missing."""
+        """Append an order to its price level, creating the level if necessary."""
         level = self.levels.get(order.price)
         if level is None:
             self.levels[order.price] = level = PriceLevel(self, order)
@@ -146,7 +143,7 @@ class BookSide:
             yield level.price, level.quantity, level.order_count
 
     def remove(self, level: PriceLevel) -> None:
-        """Take a level out whose only order has left."""
+        """Remove a level that has become empty."""
         del self.levels[level.price]
         self.keys.remove(level.key)
         if level is self.best:
@@ -164,15 +161,15 @@ class BookSide:
         return False
 
     def level_at(self, key: int) -> PriceLevel:
-        """The level with one of `keys`."""
+        """Return the level of a key in `keys`."""
         return self.levels[self.sign * key]
 
 
 class OrderBook(Generic[O]):
-    """Resting orders of one instrument, and the only code that trades them.
+    """The resting orders of one instrument, and the only code that matches them.
 
-    Executions are at the price of the resting order, best price first, then the oldest order.
-    The book lowers `leaves_qty` of both orders; an order whose leaves reach 0 has left the book.
+    Orders execute at the resting order's price: best price first, then oldest first. The book
+    reduces `leaves_qty` of both orders and removes an order whose leaves reach 0.
     """
 
     __slots__ = ("_asks", "_bids", "_match_numbers", "_orders")
@@ -186,11 +183,12 @@ class OrderBook(Generic[O]):
     def enter(
         self, order: O, order_type: int, time_in_force: int, collar_price: int | None = None
     ) -> list[Executed]:
-        """Match a new order and let a LIMIT order of DAY or GTC rest with what is left of it.
+        """Match a new order. The remainder of a DAY or GTC LIMIT order rests.
 
-        A MARKET order takes any price, but none worse than `collar_price`, and never rests. An IOC
-        order never rests. A FOK order trades in full or not at all. `collar_price` has no effect on
-        a LIMIT order, whose own price bounds it. Afterwards `order.is_resting` tells whether it
+        A MARKET order takes any price up to `collar_price` and never rests. An IOC order never
+        rests. A FOK order trades in full or not at all. `collar_price` has no effect on a LIMIT
+        order, which is bounded by its own price. After the call, `order.is_resting` shows whether
+        the order
         rests; leaves of an order that does not rest are for the caller to cancel.
         """
         reference = order.order_reference_number
@@ -228,9 +226,9 @@ class OrderBook(Generic[O]):
         return executions
 
     def cancel(self, order: O) -> int:
-        """Take a resting order out, in O(1) of its level. Returns the shares taken out.
+        """Remove a resting order and return its open shares. O(1) within its level.
 
-        `leaves_qty` of the order is left as it was, for the caller to report.
+        The order's `leaves_qty` is unchanged, for the caller to report.
         """
         orders, reference = self._orders, order.order_reference_number
         assert orders.get(reference) is order, f"order {reference} does not rest here"
@@ -246,13 +244,12 @@ class OrderBook(Generic[O]):
         leaves_qty: int,
         may_keep_place: bool = True,
     ) -> list[Executed] | None:
-        """Give a resting order another price or quantity still open.
+        """Change the price or open quantity of a resting order.
 
-        Less quantity at the same price: the order keeps its place and its reference number, the
-        new number is unused, and the result is None. Anything else, also no change at all, and
-        whatever it is when the order may not keep its place: it
-        leaves the book, takes the new number, price and quantity, is matched like a new DAY limit
-        order, and what is left rests last in its level.
+        If only the quantity decreases and `may_keep_place` is set, the order keeps its priority and
+        reference number, the new number is unused, and the result is None. Otherwise, even if
+        nothing changes, the order leaves the book, takes the new number, price and quantity, and is
+        matched like a new DAY limit order. Its remainder rests last in its level.
         """
         reference = order.order_reference_number
         assert leaves_qty > 0, f"order {reference}: replaced with quantity {leaves_qty}"
@@ -272,9 +269,9 @@ class OrderBook(Generic[O]):
         return self.enter(order, _LIMIT, _DAY)
 
     def add_resting(self, orders: Iterable[O]) -> None:
-        """Append orders to their levels without matching: restores a book from a snapshot.
+        """Append orders to their levels without matching, to restore a book from a snapshot.
 
-        They must come in the order in which they came to rest: that of iterating over a book.
+        The orders must be in the sequence in which they came to rest, as `__iter__` yields them.
         """
         known = self._orders
         for order in orders:
@@ -300,18 +297,18 @@ class OrderBook(Generic[O]):
         return self._orders.get(order_reference_number)
 
     def __contains__(self, order: O) -> bool:
-        """Whether this very order rests here."""
+        """Whether this order object rests in the book."""
         return self._orders.get(order.order_reference_number) is order
 
     @property
     def best_bid(self) -> int | None:
-        """Highest price at which somebody buys; None when nobody does."""
+        """Highest buy price, or None."""
         best = self._bids.best
         return None if best is None else best.price
 
     @property
     def best_ask(self) -> int | None:
-        """Lowest price at which somebody sells; None when nobody does."""
+        """Lowest sell price, or None."""
         best = self._asks.best
         return None if best is None else best.price
 
@@ -324,11 +321,11 @@ class OrderBook(Generic[O]):
         return self._side(side).totals()
 
     def orders_at(self, side: int, price: int) -> Iterator[O]:
-        """Resting orders of the level with this price, which exists, the oldest first."""
+        """Resting orders at a price, oldest first. The level must exist."""
         return cast(Iterator[O], self._side(side).levels[price].orders())
 
     def orders(self, side: int) -> Iterator[O]:
-        """Resting orders of a side in the order in which they would trade."""
+        """Resting orders of a side in priority order."""
         book_side = self._side(side)
         for key in book_side.keys:
             order: BookOrder | None = book_side.level_at(key).first
@@ -337,7 +334,7 @@ class OrderBook(Generic[O]):
                 order = order._next
 
     def __iter__(self) -> Iterator[O]:
-        """Resting orders in the order in which they came to rest, or did again in another place."""
+        """Resting orders in the sequence in which they were added or last requeued."""
         return iter(self._orders.values())
 
     def __len__(self) -> int:
@@ -345,7 +342,7 @@ class OrderBook(Generic[O]):
         return len(self._orders)
 
     def check_invariants(self) -> None:
-        """Assert everything that must be true of a book between two calls, in O(orders)."""
+        """Assert the invariants that hold between two calls. O(orders)."""
         counted = sum(self._check_side(side) for side in (Side.BUY, Side.SELL))
         assert counted == len(self._orders), f"{counted} in levels, {len(self._orders)} known"
         arrivals = {reference: place for place, reference in enumerate(self._orders)}
@@ -365,7 +362,7 @@ class OrderBook(Generic[O]):
     def _match(
         self, order: O, opposite: BookSide, limit_key: int, executions: list[Executed]
     ) -> int:
-        """Trade an order up to a limit; return what it has left."""
+        """Match an order up to a limit and return its leaves."""
         leaves_qty = order.leaves_qty
         match_number = self._match_numbers.last
         while leaves_qty > 0:
@@ -396,7 +393,7 @@ class OrderBook(Generic[O]):
                 resting_leaves_qty,
                 leaves_qty,
             )
-            # Executed(*execution) without its Python-level constructor: 0.07 us instead of 0.17.
+            # Executed(*execution), without the cost of its Python-level constructor.
             executions.append(_new_tuple(Executed, execution))
         order.leaves_qty = leaves_qty
         self._match_numbers.last = match_number

@@ -1,7 +1,7 @@
-"""Orders of one instrument that stand in price-time order and wait; nothing here trades.
+"""Waiting orders of one instrument in price-time priority, without matching.
 
-The same levels as those of an order book, but the two sides may overlap: hidden orders whose
-condition nobody meets, and the orders that an auction collects.
+A pool has the same levels as an order book, but its sides may cross. It holds hidden orders whose
+condition is not met, and the orders collected for an auction.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class OrderPool(Generic[O]):
         self._asks = BookSide(1)
 
     def add(self, order: O) -> None:
-        """Put an order last in the level of its price."""
+        """Append an order to its price level."""
         reference = order.order_reference_number
         assert reference not in self._orders, f"order {reference} is already in the pool"
         assert order.level is None, f"order {reference} stands elsewhere"
@@ -35,14 +35,15 @@ class OrderPool(Generic[O]):
         self._side(order.side).append(order)
 
     def remove(self, order: O) -> None:
-        """Take an order out, in O(1) of its level; its `leaves_qty` must be that of the level."""
+        """Remove an order, in O(1) within its level. The level must have counted its
+        `leaves_qty`."""
         reference = order.order_reference_number
         assert self._orders.get(reference) is order, f"order {reference} is not in the pool"
         del self._orders[reference]
         order.level.unlink(order)
 
     def reduce(self, order: O, quantity: int) -> None:
-        """Take shares off an order that keeps its place and has some left."""
+        """Reduce an order in place. Some shares must remain."""
         assert 0 < quantity < order.leaves_qty, f"{quantity} off {order.leaves_qty}"
         level = order.level
         assert isinstance(level, PriceLevel)
@@ -50,13 +51,13 @@ class OrderPool(Generic[O]):
         order.leaves_qty -= quantity
 
     def best_price(self, side: int) -> int | None:
-        """The price of the first order of a side; None when there is none."""
+        """The best price of a side, or None."""
         best = self._side(side).best
         return None if best is None else best.price
 
     def queue(self, side: int) -> Iterator[O]:
-        """Orders of a side in the order in which they would trade; O(log levels) per level. The
-        order that was yielded last may leave the pool meanwhile; none may come to it."""
+        """Yield the orders of a side in priority order; O(log levels) per level. During iteration
+        the order last yielded may be removed, but no order may be added."""
         book_side = self._side(side)
         key = next(iter(book_side.keys), None)
         while key is not None:
@@ -68,7 +69,7 @@ class OrderPool(Generic[O]):
             key = book_side.keys.after(key)  # the level itself may be gone
 
     def first(self, side: int) -> O | None:
-        """The first order of a side to trade."""
+        """The order of a side with the highest priority."""
         best = self._side(side).best
         return None if best is None else cast(O, best.first)
 
@@ -77,11 +78,11 @@ class OrderPool(Generic[O]):
         return self._side(side).totals()
 
     def orders_at(self, side: int, price: int) -> Iterator[O]:
-        """Orders of the level with this price, which exists, the oldest first."""
+        """Orders at a price, oldest first. The level must exist."""
         return cast(Iterator[O], self._side(side).levels[price].orders())
 
     def __iter__(self) -> Iterator[O]:
-        """Orders in the order in which they came."""
+        """Orders in arrival order."""
         return iter(self._orders.values())
 
     def __len__(self) -> int:
@@ -89,11 +90,11 @@ class OrderPool(Generic[O]):
         return len(self._orders)
 
     def __contains__(self, order: O) -> bool:
-        """Whether this very order waits here."""
+        """Whether this order object is in the pool."""
         return self._orders.get(order.order_reference_number) is order
 
     def check_invariants(self) -> None:
-        """Assert that levels and orders tell the same, in O(orders)."""
+        """Assert that levels and orders agree. O(orders)."""
         arrivals = {reference: place for place, reference in enumerate(self._orders)}
         counted = 0
         for side in (self._bids, self._asks):

@@ -1,4 +1,4 @@
-"""Where a pegged order stands: a pure function of the best displayed prices."""
+"""The price of a pegged order: a pure function of the best displayed prices."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from matching.types import PegType, Side
 def peg_price(
     peg: int, side: int, offset: int, limit: int, best: tuple[int | None, int | None], tick: int
 ) -> int | None:
-    """Return the price of a pegged order in 1/10,000; None while there is nothing to follow.
+    """Return the price of a pegged order in 1/10,000, or None if there is no price to follow.
 
-    `best` is the best displayed (bid, ask), `offset` is added to the price that is followed, and
-    `limit` (0: none) is the worst price that the order may have. The price never reaches the best
-    displayed price of the other side: it stops one `tick` before. A midpoint may lie between two
-    ticks, and is rounded to 1/10,000 away from the other side.
+    `best` is the best displayed (bid, ask). `offset` is added to the followed price. `limit` (0:
+    none) is the order's worst allowed price. The result stays one `tick` short of the best
+    displayed opposite price. A midpoint may lie between two ticks; it is rounded to 1/10,000 away
+    from the opposite side.
     """
     bid, ask = best
     own, other = (bid, ask) if side == Side.BUY else (ask, bid)
@@ -22,7 +22,7 @@ def peg_price(
     if peg == PegType.MIDPOINT:
         if bid is None or ask is None:
             return None
-        # Floor division rounds down: for a buyer away from the sellers, for a seller once negated.
+        # Floor division rounds away from the opposite side; for a sell the sum is negated first.
         followed = (bid + ask) // 2 if side == Side.BUY else -(-(bid + ask) // 2)
     if followed is None:
         return None

@@ -1,8 +1,8 @@
-"""What rests in an instrument, and what an order would find there: questions that change nothing.
+"""The resting orders of an instrument, and queries about how an order would trade with them.
 
-The displayed orders stand in an OrderBook, the hidden ones in an OrderPool. Those that trade many
-shares at once or none have a pool of their own; there may be only a few of them, because everybody
-whom they refuse has to look past them. The rules are those of docs/trading-rules.md.
+Displayed orders rest in an OrderBook and hidden orders in an OrderPool. Minimum-quantity orders
+have their own pool. Their number must be small, because each incoming order that is too small for
+them has to skip them. See docs/trading-rules.md.
 """
 
 from __future__ import annotations
@@ -23,19 +23,20 @@ from matching.types import BookOrder, SelfTradeAction
 O = TypeVar("O", bound=BookOrder)  # noqa: E741  the caller's own class of orders
 
 Offer: TypeAlias = tuple[int, int, OrderBook[O] | OrderPool[O], O | None]
-"""Price, shares, where they are, and the order that wants to trade many at once; None: all orders
-that stand there at this price."""
+"""(price, shares, book or pool, minimum-quantity order). If the order is None, the entry covers all
+orders of that book or pool at the price."""
 
 FreeRange: TypeAlias = Callable[[int | None], PriceRange]
-"""The lowest and the highest price at which may be traded without a halt, if the next trade is at
-the price that it is asked for; None: by the trades that were."""
+"""Returns the lowest and highest price that can trade without a halt, assuming that the next trade
+is at the given price. With None, only past trades count."""
 
 _FEW_ORDERS: Final = 500
-"""So many are looked at one by one before the self-trade groups of all are counted."""
+"""Up to this many orders are examined individually; beyond it, all self-trade groups are
+counted."""
 
 
 class RestingOrders(Generic[O]):
-    """The displayed, the hidden and the demanding orders of one instrument."""
+    """The displayed, hidden and minimum-quantity (`demanding`) orders of one instrument."""
 
     __slots__ = ("_groups", "_uncrossed", "demanding", "displayed", "hidden")
 
@@ -45,17 +46,17 @@ class RestingOrders(Generic[O]):
         self.demanding: MinimumQuantityOrders[O] = MinimumQuantityOrders()
         self._groups = SelfTradeGroups()
         self._uncrossed: dict[int, Hashable] = {}
-        """Sides of which no hidden order could trade, and under which circumstances."""
+        """Sides on which no hidden order could trade, with the circumstances of that search."""
 
     def best_price(self, side: int) -> int | None:
-        """The best price of a side, hidden orders included; None when nobody is there."""
+        """The best price of a side, including hidden orders, or None."""
         best, demanding = self._best_of_any(side), self.demanding.best_price(side)
         if best is None or (demanding is not None and is_better(demanding, best, side)):
             return demanding
         return best
 
     def _best_of_any(self, side: int) -> int | None:
-        """The best price of those who take any number of shares."""
+        """The best price among orders without a minimum quantity."""
         best = self.displayed.best_bid if side == BUY else self.displayed.best_ask
         hidden = self.hidden.best_price(side)
         if best is None or (hidden is not None and is_better(hidden, best, side)):
@@ -63,7 +64,7 @@ class RestingOrders(Generic[O]):
         return best
 
     def _first_to_trade(self, side: int, demanding: O | None) -> O | None:
-        """The first order of a side, of those who want many at once only `demanding`."""
+        """The first order of a side. Of the minimum-quantity orders, only `demanding` counts."""
         first = next(self.displayed.orders(side), None)
         for other in (self.hidden.first(side), demanding):
             if first is None or (other is not None and is_better(other.price, first.price, side)):
@@ -71,21 +72,21 @@ class RestingOrders(Generic[O]):
         return first
 
     def tradable_qty(self, order: O, limit: int | None, free_range: FreeRange | None = None) -> int:
-        """How many shares of an order `sweep` would execute now, if `limit` is within its `reach`.
-        O(levels, and orders that want many at once, that it would meet, and all orders of levels
-        where its own group stands).
+        """Return the shares that `sweep` would execute now, if `limit` is within the order's
+        `reach`. O(levels and minimum-quantity orders met, plus all orders of levels that contain
+        its self-trade group).
 
-        An order of its own group counts for nothing; and unless that one would be canceled, nothing
-        behind it counts either.
+        An order of the same group does not count. Unless that order would be canceled, the orders
+        behind it do not count either.
         """
         side = opposite_side(order.side)
         sign = 1 if side == SELL else -1
-        own_prices: Collection[int] | None = None  # not known: look at each order
+        own_prices: Collection[int] | None = None  # unknown: check each order
         if order.self_trade_group is None:
             own_prices = ()
         elif self._groups.is_known or self._meets_many(order, limit):
             own_prices = self._prices_of_group(side, order.self_trade_group)
-        # Of equal prices the first of these come first: merge keeps the order of its arguments.
+        # At equal prices the earlier source comes first, because merge is stable.
         demanding_queue = self.demanding.queue(side)
         queue: Iterator[Offer[O]] = merge(
             _offers_of(self.displayed, side),
@@ -113,7 +114,7 @@ class RestingOrders(Generic[O]):
         return order.leaves_qty - left
 
     def _meets_many(self, order: O, limit: int | None) -> bool:
-        """Whether an order would meet so many others that it is better to count the groups of all;
+        """Whether an order would meet so many orders that counting all groups is cheaper.
         O(levels)."""
         side, count = opposite_side(order.side), 0
         for place in (self.displayed, self.hidden):
@@ -124,8 +125,8 @@ class RestingOrders(Generic[O]):
         return count > _FEW_ORDERS
 
     def would_take(self, order: O, limit: int, free_range: FreeRange | None = None) -> bool:
-        """Whether an order would trade at all if it came in now; O(orders that it passes over, or
-        of its own group, until then)."""
+        """Whether an order would trade if it arrived now. O(orders skipped, or of its own group,
+        before the first trade)."""
         left = order.leaves_qty
         for resting in self._queue(opposite_side(order.side)):
             if not is_within(resting.price, order.side, limit):
@@ -145,7 +146,7 @@ class RestingOrders(Generic[O]):
         return False
 
     def _queue(self, side: int) -> Iterator[O]:
-        """All orders of a side in the order in which they would trade, reserves aside."""
+        """All orders of a side in priority order, ignoring reserves."""
         sign = 1 if side == SELL else -1
         return merge(
             self.displayed.orders(side),
@@ -155,8 +156,8 @@ class RestingOrders(Generic[O]):
         )
 
     def reach(self, order: O, limit: int, free_range: FreeRange | None) -> int | None:
-        """The worst price, `limit` at most, at which an order may trade that trades many shares at
-        once or none, counted from the first one that it would trade with; None: it can not."""
+        """Return the worst price, up to `limit`, at which a minimum-quantity order may trade, given
+        the price of its first trade. None if it cannot trade."""
         side = opposite_side(order.side)
         first = self._best_of_any(side)
         for demanding in self.demanding.queue(side):
@@ -177,11 +178,13 @@ class RestingOrders(Generic[O]):
         return min(limit, highest) if order.side == BUY else max(limit, lowest)
 
     def find_waiting(self, free_range: FreeRange | None = None) -> O | None:
-        """An order that rests and could trade now with those who take any number of shares: one
-        that waits for many at once, or a hidden one that an auction has left across from a pegged
-        one. Of those who buy the one with the best price, then of those who sell; at one price
-        hidden ones that take any number first, then the oldest. None that has one of its own group
-        on the other side. `free_range`: see `reach`."""
+        """Return a resting order that can now trade with orders that have no minimum quantity.
+
+        It is a minimum-quantity order, or a hidden order that an auction left crossed with a pegged
+        order. Buys come before sells, each by best price. At one price, hidden orders without a
+        minimum come first, then the oldest. Orders with their own self-trade group on the opposite
+        side are excluded. For `free_range`, see `reach`.
+        """
         self.demanding.start_search()
         for side in (BUY, SELL):
             best = self._best_of_any(opposite_side(side))
@@ -199,9 +202,9 @@ class RestingOrders(Generic[O]):
     def _find_crossing(
         self, side: int, best: int, circumstances: Hashable, free_range: FreeRange | None
     ) -> O | None:
-        """The first hidden order of a side that takes any number of shares and could trade. Who
-        comes trades at once, so it takes an auction to leave one. Of those who must not, because
-        one of their own group stands on the other side, only a few hundred are looked at."""
+        """Return the first hidden order of a side that has no minimum quantity and can trade.
+        Incoming orders trade at once, so only an auction leaves such an order. The search examines
+        at most a few hundred orders that are blocked by their own self-trade group."""
         if self._uncrossed.get(side) == circumstances:
             return None
         held_up = 0
@@ -222,7 +225,7 @@ class RestingOrders(Generic[O]):
     def _find_minimum_quantity_order(
         self, side: int, best: int, circumstances: Hashable, free_range: FreeRange | None
     ) -> O | None:
-        """The first order of a side that waits for many shares at once and could have them."""
+        """Return the first minimum-quantity order of a side that can trade."""
         first = self.demanding.best_price(side)
         if first is None or not is_within(best, side, first):
             return None
@@ -238,14 +241,13 @@ class RestingOrders(Generic[O]):
         )
 
     def invalidate_search(self) -> None:
-        """What `find_waiting` has found out counts no more: orders have come to rest that have not
-        met the pegged ones, or other prices may be traded at by other rules."""
+        """Discard the cached results of `find_waiting`. Call this when orders have come to rest
+        without meeting the pegged orders, or when the rules for allowed prices change."""
         self.demanding.note_change()
         self._uncrossed.clear()
 
     def _prices_of_group(self, side: int, group: tuple[str, int] | None) -> Collection[int]:
-        """The prices at which orders of a group stand on a side; O(orders) when the groups have to
-        be counted anew."""
+        """The prices at which a group has orders on a side. O(orders) if a recount is needed."""
         if group is None:
             return ()
         if not self._groups.is_known:
@@ -253,8 +255,8 @@ class RestingOrders(Generic[O]):
         return self._groups.prices_of(side, group)
 
     def _count_group(self, order: O, change: int) -> None:
-        """An order comes to rest (1), or leaves (-1): the last one of its group on a side may have
-        been in the way of one that waits."""
+        """Count an order that comes to rest (1) or leaves (-1). The last order of a group on a side
+        may have blocked a waiting order."""
         if self._groups.count(order, change):
             self.demanding.note_chance(opposite_side(order.side))
             self._uncrossed.clear()
@@ -262,7 +264,8 @@ class RestingOrders(Generic[O]):
             self._uncrossed.clear()
 
     def forget_groups(self) -> None:
-        """The displayed orders will come and go without this object."""
+        """Drop the group counts, because displayed orders will change without notifying this
+        object."""
         self._groups.forget()
 
 
@@ -274,8 +277,8 @@ def _offers_of(place: OrderBook[O] | OrderPool[O], side: int) -> Iterator[Offer[
 def _beside_own_group(
     order: BookOrder, others: Iterable[BookOrder], cancels_resting: bool
 ) -> tuple[int, bool]:
-    """What an order would trade with those of a level where its own group may be among them, and
-    whether that stops it. What an order has in reserve trades after all that is shown."""
+    """Return the shares that an order would trade in a level that may contain its own group, and
+    whether that group stops it. Reserves trade after all displayed shares."""
     total = shown = 0
     for resting in others:
         if not are_of_one_group(order, resting):
@@ -287,12 +290,12 @@ def _beside_own_group(
 
 
 def is_passed_over(quantity: int, resting: BookOrder) -> bool:
-    """Whether so many shares are fewer than a resting order wants at once."""
+    """Whether a quantity is below a resting order's minimum."""
     return min(quantity, resting.leaves_qty) < resting.least_qty
 
 
 def is_out_of_range(price: int, free_range: FreeRange | None) -> bool:
-    """Whether a trade at a price would be too far from those that were."""
+    """Whether a trade at this price would be too far from earlier trades."""
     if free_range is None:
         return False
     lowest, highest = free_range(None)

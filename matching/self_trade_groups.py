@@ -1,4 +1,4 @@
-"""Where the orders of each self-trade group stand in an instrument."""
+"""The prices at which each self-trade group has resting orders in an instrument."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ GroupOfSide: TypeAlias = tuple[int, tuple[str, int]]
 
 
 class SelfTradeGroups:
-    """Counts the resting orders of each group, by their prices. O(1) for each that comes or goes,
-    once `is_known`; before that, and after `forget`, `count_all` has to count them."""
+    """Counts the resting orders of each group by price. An update is O(1) while `is_known`.
+    Initially, and after `forget`, `count_all` must be called."""
 
     __slots__ = ("_prices", "is_known")
 
@@ -26,18 +26,18 @@ class SelfTradeGroups:
         self.is_known = False
 
     def count_all(self, orders: Iterable[BookOrder]) -> None:
-        """Begin anew with these orders."""
+        """Rebuild the counts from these orders."""
         self._prices = _counted(orders)
         self.is_known = True
 
     def forget(self) -> None:
-        """Orders will come and go without being told."""
+        """Drop the counts, because orders will change without being counted."""
         self._prices = {}
         self.is_known = False
 
     def count(self, order: BookOrder, change: int) -> bool:
-        """An order comes to rest (1), or leaves (-1). Return whether it was the last one of its
-        group on its side."""
+        """Count an order that comes to rest (1) or leaves (-1). Return whether it was the last of
+        its group on its side."""
         if not self.is_known or order.self_trade_group is None:
             return False
         key = _key_of(order)
@@ -51,12 +51,12 @@ class SelfTradeGroups:
         return True
 
     def prices_of(self, side: int, group: tuple[str, int]) -> Collection[int]:
-        """The prices at which orders of a group stand on a side."""
+        """The prices at which a group has orders on a side."""
         assert self.is_known, "the groups are not counted"
         return self._prices.get((side, group), ())
 
     def check_invariants(self, orders: Iterable[BookOrder]) -> None:
-        """Assert that these orders are those that are counted."""
+        """Assert that the counts match these orders."""
         if self.is_known:
             groups = _counted(orders)
             assert groups == self._prices, f"{self._prices} are the groups of {groups}"

@@ -1,4 +1,4 @@
-"""Buyers and sellers: who stands against whom, and which price is the better one."""
+"""Opposite sides, and price comparison by side."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""Stop orders of one instrument, waiting for the trade that triggers them.
+"""The untriggered stop orders of one instrument.
 
-A buy stop is triggered by a trade at its stop price or above, a sell stop by one at its stop price
-or below. The stop price of a trailing order follows the trades that go the other way, at the
-distance `trail_amount`; it never goes back.
+A trade at or above its stop price triggers a buy stop; a trade at or below it triggers a sell stop.
+A trailing stop price follows trades in the other direction at the distance `trail_amount` and never
+moves back.
 
-Every trade moves the stop price of many orders, and a sweep makes many trades. So the trailing
-orders that have seen the same best trade share it (`Trail`): to move them all is to move one
-number. Two such groups that come to trail the same trade become one.
+One trade can move many stop prices, and a sweep makes many trades. Trailing orders with the same
+best trade therefore share a `Trail`, so that one assignment moves them all. Trails that reach the
+same trade are merged.
 """
 
 from __future__ import annotations
@@ -21,9 +21,8 @@ from matching.types import Side
 
 
 class Trail:
-    """The best trade that some trailing orders of a side have seen: `key` is its price times the
-    side's sign. `orders` are these, (trail_amount, reference number), the first to be triggered
-    first; it has at least one."""
+    """Trailing orders of one side that share a best trade. `key` is its price times the side's
+    sign. `orders` holds (trail_amount, reference number) in trigger order and is never empty."""
 
     __slots__ = ("key", "orders", "sign")
 
@@ -33,7 +32,7 @@ class Trail:
         self.orders: SortedList[tuple[int, int]] = SortedList()
 
     def stop_price(self, trail_amount: int) -> int:
-        """Where an order stands that trails by so much."""
+        """The stop price of an order with this trail amount."""
         return self.sign * (self.key + trail_amount)
 
     def first(self) -> tuple[int, int]:
@@ -43,8 +42,8 @@ class Trail:
 
 
 class StopOrder(Protocol):
-    """What has to be known of a stop order; `level` is not None while it waits. While `trail` is
-    not None, `stop_price` follows from it."""
+    """The fields that a stop order needs here. `level` is set while it waits. If `trail` is set, it
+    determines `stop_price`."""
 
     order_reference_number: int
     side: int
@@ -54,18 +53,18 @@ class StopOrder(Protocol):
 
     @property
     def trail_amount(self) -> int:
-        """How far the stop price stays behind the trades, 0 if it does not move."""
+        """Distance of the stop price from the best trade; 0 for a fixed stop price."""
 
 
 O = TypeVar("O", bound=StopOrder)  # noqa: E741  the caller's own class of orders
 
 
 class _StopSide(Generic[O]):
-    """One side. Keys are prices times `sign`: a trade triggers the stop prices whose keys are not
-    above its own, the smallest first.
+    """The stop orders of one side. Keys are prices times `sign`. A trade triggers the stop prices
+    whose keys do not exceed its own, smallest first.
 
-    `next_stops` are (key of the stop price, reference number) of the orders whose stop price stays,
-    and of the first order of each trail. `trails` are in the order of their keys, each once.
+    `next_stops` holds (key of the stop price, reference number) for each fixed stop and for the
+    first order of each trail. `trails` is sorted by key, without duplicates.
     """
 
     __slots__ = ("next_stops", "orders", "sign", "trails")
@@ -117,7 +116,7 @@ class _StopSide(Generic[O]):
             yield order
 
     def follow(self, price: int) -> None:
-        """Move the trails whose best trade is not as good as this one."""
+        """Move the trails whose best trade is worse than this price."""
         key = self.sign * price
         if not self.trails or self.trails[-1].key <= key:
             return
@@ -125,8 +124,7 @@ class _StopSide(Generic[O]):
         while self.trails and self.trails[-1].key >= key:
             moved.append(self.trails.pop())
             self.next_stops.remove(moved[-1].first())
-        # The largest takes the others in, so that no order changes its trail more often than their
-        # number can double.
+        # Merge into the largest trail, so that an order changes trails O(log n) times.
         largest = max(moved, key=_size_of)
         for trail in moved:
             if trail is not largest:
@@ -138,7 +136,7 @@ class _StopSide(Generic[O]):
         self.next_stops.add(largest.first())
 
     def in_order(self) -> list[O]:
-        """All orders, the first to be triggered first; O(n log n)."""
+        """All orders in trigger order. O(n log n)."""
         stops = sorted((self.sign * order.stop_price, n) for n, order in self.orders.items())
         return [self.orders[number] for _, number in stops]
 
@@ -173,8 +171,8 @@ def _size_of(trail: Trail) -> int:
 
 
 class StopOrders(Generic[O]):
-    """Waiting stop orders of both sides. O(log orders) for each that comes or goes; a trade that
-    triggers none costs O(log orders), however many trail it."""
+    """Waiting stop orders of both sides. Adding or removing an order is O(log orders). So is a
+    trade that triggers none, regardless of how many orders trail it."""
 
     __slots__ = ("_buys", "_sells")
 
@@ -183,19 +181,19 @@ class StopOrders(Generic[O]):
         self._sells: _StopSide[O] = _StopSide(-1)
 
     def add(self, order: O) -> None:
-        """Let an order wait; its time is that of its reference number."""
+        """Add an order. Its reference number determines its time priority."""
         assert order.level is None, f"order {order.order_reference_number} stands elsewhere"
         order.level = self
         self._side(order).add(order)
 
     def remove(self, order: O) -> None:
-        """Take a waiting order out; its stop price stays where it is."""
+        """Remove a waiting order. Its stop price keeps its current value."""
         order.level = None
         self._side(order).remove(order)
 
     def on_trade(self, price: int) -> list[O]:
-        """Take out what a trade triggers: buyers from the lowest stop price, then sellers from the
-        highest, at equal prices the older first. Trailing stops follow the price."""
+        """Remove and return the orders that a trade triggers: buys from the lowest stop price, then
+        sells from the highest, oldest first at equal prices. Trailing stops follow the price."""
         triggered = [*self._buys.take_triggered(price), *self._sells.take_triggered(price)]
         for order in triggered:
             order.level = None
@@ -204,11 +202,11 @@ class StopOrders(Generic[O]):
         return triggered
 
     def __contains__(self, order: O) -> bool:
-        """Whether this very order waits."""
+        """Whether this order object is waiting."""
         return self._side(order).orders.get(order.order_reference_number) is order
 
     def __iter__(self) -> Iterator[O]:
-        """Buyers, then sellers, in the order in which rising or falling prices trigger them."""
+        """Buys, then sells, each in trigger order."""
         for side in (self._buys, self._sells):
             yield from side.in_order()
 
@@ -217,7 +215,7 @@ class StopOrders(Generic[O]):
         return len(self._buys.orders) + len(self._sells.orders)
 
     def check_invariants(self) -> None:
-        """Assert that what is sorted is what is known."""
+        """Assert that the sorted indexes match the orders."""
         for side in (self._buys, self._sells):
             side.check_invariants()
             for order in side.orders.values():

@@ -1,7 +1,7 @@
-"""Words of the order book: sides, times in force, resting orders, book events.
+"""Types of the order book: sides, times in force, resting orders and book events.
 
-Prices are Price(4) integers (1/10,000), quantities are shares. The enumerations have the values
-that FIX gives them, so that they need no translation on their way through the log.
+Prices are Price(4) integers (1/10,000) and quantities are shares. The enumerations use the FIX
+values, so they need no translation on the way through the log.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class Side(IntEnum):
 
 
 class OrderType(IntEnum):
-    """Order type (FIX 40; those that FIX says with a letter have its ASCII code)."""
+    """Order type (FIX 40). Letter values are stored as their ASCII codes."""
 
     MARKET = 1
     LIMIT = 2
@@ -43,7 +43,7 @@ class TimeInForce(IntEnum):
 
 
 class PegType(IntEnum):
-    """What the price of a pegged order follows."""
+    """The price that a pegged order follows."""
 
     PRIMARY = 1  # the best displayed price of its own side
     MARKET = 2  # the best displayed price of the other side
@@ -51,7 +51,7 @@ class PegType(IntEnum):
 
 
 class SelfTradeAction(IntEnum):
-    """What is done instead of a trade between two orders of one group; the incoming one says it."""
+    """The action that replaces a trade within one self-trade group. The incoming order sets it."""
 
     CANCEL_NEWEST = 1
     CANCEL_OLDEST = 2
@@ -60,18 +60,19 @@ class SelfTradeAction(IntEnum):
 
 
 class BookOrder:
-    """What the book needs to know of an order; the owner of orders derives its own class from it.
+    """The fields of an order that the book needs. The owner of the orders subclasses it.
 
-    `price` is the limit in 1/10,000. `leaves_qty` is what is still open; the book lowers it with
-    each execution. An order rests while the book has set `level`, the price level that it stands
-    in (or whatever else it waits in); the private links are the book's own.
+    `price` is the limit in 1/10,000. `leaves_qty` is the open quantity, which the book reduces with
+    each execution. An order rests while `level` is set to its price level or to another container
+    in which it waits. The private links belong to the book.
 
-    A class of orders that want more than a limit has its own values of the attributes below:
-    `display_qty` is how much of it is shown at a time (0: all) and `shown_qty` what is left of
-    that; `is_hidden` says that nothing is; `is_demanding` that it trades many shares at once or
-    none, `least_qty` how many;
-    two orders with the same `self_trade_group` do not trade with each other, but what
-    `self_trade_action` of the incoming one says is done.
+    Subclasses for special order types override these attributes:
+
+    * `display_qty`: the shares displayed at a time (0: all). `shown_qty` is the remainder of them.
+    * `is_hidden`: no shares are displayed.
+    * `is_demanding`: the order has a minimum quantity, `least_qty`.
+    * `self_trade_group`: two orders of one group do not trade with each other. The incoming order's
+      `self_trade_action` applies instead.
     """
 
     __slots__ = (
@@ -102,12 +103,12 @@ class BookOrder:
 
     @property
     def least_qty(self) -> int:
-        """The fewest shares that the order trades at once."""
+        """The minimum quantity that the order trades at once."""
         return 1
 
     @property
     def is_resting(self) -> bool:
-        """True while the order stands in a book."""
+        """True while the order rests in a book."""
         return self.level is not None
 
 
@@ -124,30 +125,30 @@ class Executed(NamedTuple):
 
 
 class ReserveExecuted(NamedTuple):
-    """A trade with shares that an order does not show, after those that it showed."""
+    """A trade with an order's reserve, after its displayed shares."""
 
     trade: Executed
 
 
 class Refreshed(NamedTuple):
-    """The part of an order that is shown has traded, and the next part stands last in its level
-    under a new order reference number."""
+    """An iceberg's displayed part has traded. The next part rests last in its level under a new
+    order reference number."""
 
     order: BookOrder
 
 
 class OutOfRange(NamedTuple):
-    """The incoming order would trade with `resting` next, at a price at which it must not."""
+    """The incoming order's next trade, with `resting`, would be at a price that is not allowed."""
 
     resting: BookOrder
 
 
 class Prevented(NamedTuple):
-    """What was done instead of a trade between two orders of one group.
+    """The result of self-trade prevention.
 
     `quantity` shares would have traded at `price`. `resting_qty` and `incoming_qty` are the shares
-    that were taken off each; an order with none left is out. `shown_qty` is how many fewer of the
-    resting order are shown.
+    removed from each order; an order with none left is removed. `shown_qty` is the decrease of the
+    resting order's displayed quantity.
     """
 
     resting: BookOrder

@@ -1,10 +1,10 @@
-"""The exchange as one function: a command goes in, events come out, the same on every replica.
+"""The exchange as a deterministic function from commands to events.
 
     machine.apply(command, now_ns) -> events
 
-There is no clock, no I/O, no randomness and no float in it: time comes with the command, numbers
-come from counters in the state. Whatever a client can say wrongly is answered with a rejected
-event; a command that no gateway makes (unknown kind, wrong number of fields) is a bug and raises.
+It uses no clock, I/O, randomness or float. Time arrives with the command, and numbers come from
+counters in the state. An invalid client request produces a reject event. A command that no gateway
+creates (unknown kind, wrong number of fields) is a bug and raises.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ from oms.trading.stops import watch_limits
 
 
 def _approve_change(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ApproveChange: that of what was proposed."""
+    """Apply ApproveChange, using the handler of the proposed command."""
     return approve_change(state, command, lambda state, given: HANDLERS[given[0]](state, given))
 
 
@@ -120,57 +120,57 @@ HANDLERS: Final[dict[int, Callable[[ExchangeState, Command], list[Event]]]] = {
     CommandKind.REVOKE_USER_KEY: user_commands.revoke_user_key,
     CommandKind.QUERY_USERS: user_commands.query_users,
 }
-"""Who carries out a command: a function that changes the state and returns what happened."""
+"""The handler of each command kind: it changes the state and returns the events."""
 
 _FIRST_COMPILED_RULES: Final = 4
-"""The compiled core does not know earlier rules."""
+"""The compiled core does not implement earlier rules."""
 
 _HANDLER_OF: Final = {int(kind): handler for kind, handler in HANDLERS.items()}
-"""The same by plain integers: to find a key that is a member of an enumeration takes four times as
-long, and there is one for each command."""
+"""HANDLERS keyed by plain integers, which are faster to look up than enumeration members."""
 
 
 class ExchangeStateMachine:
-    """The rules of the exchange over an ExchangeState. One instance lives in each node."""
+    """Applies the rules of the exchange to an ExchangeState. Each node has one instance."""
 
     __slots__ = ("state",)
 
     def __init__(self, state: ExchangeState | None = None) -> None:
-        """Start with an empty exchange, or go on with `state`."""
+        """Start with an empty exchange, or continue from `state`."""
         self.state = ExchangeState() if state is None else state
 
     @classmethod
     def restore(cls, parts: Iterable[Part]) -> ExchangeStateMachine:
-        """Return a machine that goes on where `parts` were taken; lists pass for tuples.
+        """Return a machine restored from snapshot `parts`. Lists are accepted for tuples.
 
-        Takes its own parts of an iterator and no more. Raises ValueError when they have a version
-        that this program does not read, or make no sense.
+        Consumes only its own parts from an iterator. Raises ValueError if the parts are invalid or
+        have an unsupported version.
         """
         return cls(restore_parts(parts))
 
     def apply(self, command: Command, now_ns: int, first_event_seq: int = 1) -> list[Event]:
-        """Carry out a command at the time `now_ns` (ns since the epoch); return what happened.
+        """Apply a command at `now_ns` (ns since the epoch) and return its events.
 
-        Time never runs backwards: an earlier `now_ns` counts as the latest one seen. Raises
-        ValueError for an unknown kind or a wrong number of fields, and AssertionError when the
-        state turns out to be wrong: either is a bug, and the node must stop.
+        Time never runs backwards: an earlier `now_ns` counts as the latest time seen. Raises
+        ValueError for an unknown kind or a wrong number of fields, and AssertionError for an
+        inconsistent state. Both are bugs, and the node must stop.
         """
         return self.apply_all((command,), now_ns, first_event_seq)
 
     def apply_all(
         self, commands: Iterable[Command], now_ns: int, first_event_seq: int = 1
     ) -> list[Event]:
-        """Carry out commands one after the other, all at one time, as `apply` does. The first event
-        has the number `first_event_seq`: whoever numbers events says it, because the bust of a
-        trade names the events that told it."""
+        """Apply commands in order, all at the same time. The caller numbers the events and passes
+        the first number as `first_event_seq`, because a bust refers to the events that reported the
+        trade."""
         self._set_time(now_ns)
         return self._carry_out(commands, first_event_seq)
 
     def apply_packed(
         self, commands: bytes, now_ns: int, first_event_seq: int, events: PackedEvents
     ) -> None:
-        """As `apply_all`, from a msgpack array of commands to the end of `events`. The compiled
-        core carries out plain orders, their replaces and cancels, and calls back for the rest."""
+        """Like `apply_all`, but read a msgpack array of commands and append to `events`. The
+        compiled core applies plain orders, their replaces and cancels, and calls back for the
+        rest."""
         state = self.state
         self._set_time(now_ns)
         if state.store is None or state.rules < _FIRST_COMPILED_RULES:
@@ -190,7 +190,7 @@ class ExchangeStateMachine:
         events.extend(self._carry_out((unpack(command),), event_seq))
 
     def _watch_limits(self, events: PackedEvents, event_seq: int, place: int, traded: int) -> None:
-        """End a command of the compiled core as `_carry_out` ends one."""
+        """Finish a command of the compiled core as `_carry_out` does."""
         state = self.state
         events.extend(watch_limits(state))
         if state.match_numbers.last != traded:
@@ -229,7 +229,7 @@ class ExchangeStateMachine:
         return self.state.last_time_ns
 
     def most_orders_of_an_instrument(self) -> int:
-        """How many orders the fullest instrument has, roughly. O(instruments)."""
+        """Approximate number of orders in the largest book. O(instruments)."""
         listings = self.state.listings.values()
         return max(
             (len(each.book) + len(each.special) + len(each.collected) for each in listings),
@@ -237,17 +237,17 @@ class ExchangeStateMachine:
         )
 
     def snapshot_parts(self) -> Iterator[Part]:
-        """Yield the whole state in pieces of plain values (oms/state/snapshot.py).
+        """Yield the whole state in parts made of plain values (oms/state/snapshot.py).
 
-        No command may be applied until the last one was taken. Equal states have equal parts.
+        No command may be applied until the last part is consumed. Equal states yield equal parts.
         """
         return snapshot_parts(self.state)
 
     def state_hash(self) -> str:
-        """Return a SHA-256 of the whole state in hexadecimal. Costs the less, the fewer names were
-        used since the last call."""
+        """Return the SHA-256 of the whole state in hexadecimal. The cost grows with the number of
+        names used since the last call."""
         return hash_state(self.state)
 
     def check_invariants(self) -> None:
-        """Assert everything that must be true between two commands, in O(state)."""
+        """Assert the invariants that hold between two commands. O(state)."""
         self.state.check_invariants()
