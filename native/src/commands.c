@@ -41,7 +41,7 @@ static void read_memo(Reader *reader, Command *command)
     command->memo = read_bin(reader);
 }
 
-static void read_named(const Store *store, Reader *reader, Command *command)
+static void read_named(const Store *store, Reader *reader, Command *command, bool has_order_id)
 {
     command->number = read_unsigned(reader);
     if (command->kind == ENTER_ORDER) {
@@ -59,6 +59,18 @@ static void read_named(const Store *store, Reader *reader, Command *command)
         command->side = read_unsigned(reader);
     else
         read_terms(reader, command);
+    if (!has_order_id)
+        return;
+    if (command->kind == REPLACE_ORDER && read_big(reader, 1) != NIL) /* no terms */
+        fail(reader);
+    command->order_id = read_str(reader);
+}
+
+bool agrees_with_order_id(const Command *command, uint64_t order_id)
+{
+    uint8_t digits[LONGEST_NUMBER_NAME];
+    return command->order_id.size == 0 ||
+           texts_equal(command->order_id, number_name(digits, 0, order_id));
 }
 
 static void read_numbered(const Store *store, Reader *reader, Command *command)
@@ -94,14 +106,16 @@ static bool has_original(const Command *command)
 
 static bool read_plain(const Store *store, Reader *reader, Command *command)
 {
-    /* A command with more fields has terms. */
+    /* A command with more fields has terms, or names an order_id. */
     static const size_t fields_of[] = {
         [ENTER_ORDER] = 11,          [REPLACE_ORDER] = 11,          [CANCEL_ORDER] = 7,
         [ENTER_NUMBERED_ORDER] = 14, [REPLACE_NUMBERED_ORDER] = 12, [REDUCE_NUMBERED_ORDER] = 5,
     };
     size_t fields = read_array(reader);
     uint64_t kind = read_unsigned(reader);
-    if (fields == 0 || kind > REDUCE_NUMBERED_ORDER || fields != fields_of[kind])
+    bool has_order_id =
+        (kind == CANCEL_ORDER && fields == 8) || (kind == REPLACE_ORDER && fields == 13);
+    if (fields == 0 || kind > REDUCE_NUMBERED_ORDER || (fields != fields_of[kind] && !has_order_id))
         return false;
     command->kind = (int)kind;
     command->is_numbered = kind >= ENTER_NUMBERED_ORDER;
@@ -110,8 +124,11 @@ static bool read_plain(const Store *store, Reader *reader, Command *command)
         return false;
     command->book = NO_BOOK;
     command->group_id = 0;
-    command->name = command->original = command->memo = NO_TEXT;
-    (command->is_numbered ? read_numbered : read_named)(store, reader, command);
+    command->name = command->original = command->memo = command->order_id = NO_TEXT;
+    if (command->is_numbered)
+        read_numbered(store, reader, command);
+    else
+        read_named(store, reader, command, has_order_id);
     if (reader->failed || command->number > INT64_MAX)
         return false;
     const Names *names = &store->sessions[command->session]->names;

@@ -17,12 +17,16 @@ typedef struct {
     uint64_t number, channel, days_before;
     uint64_t side, order_type, time_in_force, quantity, price, group_id;
     Text name, original, memo; /* `name` is new, `original` names an order; either may be empty */
+    Text order_id;             /* by which a named request may name its order, too */
     uint64_t name_hash, original_hash;
     uint8_t digits[2][LONGEST_NUMBER_NAME];
 } Command;
 
 /* Read the next command. The reader fails only if the bytes are not msgpack. */
 void read_command(const Store *store, Reader *reader, Command *command);
+
+/* Whether a request names no order_id, or this one. */
+bool agrees_with_order_id(const Command *command, uint64_t order_id);
 
 /* Start to fetch the memory that commands will need. With many open orders most of it is in no
  * cache, and the processor can wait for many lines at once. */

@@ -15,6 +15,8 @@ typedef struct {
 /* The most bytes of an integer, or of the head of a text or an array. */
 enum { LONGEST_HEAD = 9 };
 
+enum { NIL = 0xc0 };
+
 static inline Reader reader_of(Text text)
 {
     return (Reader){text.at, text.at + text.size, false};

@@ -458,7 +458,7 @@ static Outcome change(Run *run, const Command *command)
     }
     const Record *order = record_at(store, slot);
     Market market = market_of(store->books[order->book]);
-    if (market.service == SERVES_NOTHING ||
+    if (market.service == SERVES_NOTHING || !agrees_with_order_id(command, order->order_id) ||
         (!command->is_numbered && (command->book != order->book || command->side != order->side)))
         return LEFT_TO_PYTHON;
     if (command->kind == REDUCE_NUMBERED_ORDER)

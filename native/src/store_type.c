@@ -352,6 +352,17 @@ OF_SESSION(closed_order, 1)
     return thaw(store, session->closed[session->closed_first + place]);
 }
 
+OF_SESSION(find_closed, 1)
+{
+    bool fits = true;
+    wide order_id = number_of(args[0], &fits);
+    for (size_t i = session->closed_first; i < session->closed_used; i++)
+        if (NUMBER_OF_ORDER(record_at(store, session->closed[i]), order_id, order_id) == order_id &&
+            fits)
+            return thaw(store, session->closed[i]);
+    Py_RETURN_NONE;
+}
+
 OF_SESSION(pop_closed, 0)
 {
     if (session->closed_first == session->closed_used)
@@ -647,7 +658,8 @@ PyTypeObject StoreType = {
         FAST(use_name), FAST(has_name), FAST(meaning), FAST(let_stand), FAST(name_count),
         FAST(meaning_bytes), FAST(names_from), FAST(next_day),
         FAST(open_order), FAST(set_open), FAST(pop_open), FAST(open_count), FAST(open_ids),
-        FAST(append_closed), FAST(closed_order), FAST(pop_closed), FAST(closed_count),
+        FAST(append_closed), FAST(closed_order), FAST(find_closed), FAST(pop_closed),
+        FAST(closed_count),
         FAST(rest), FAST(take_out), FAST(lower), FAST(rests), FAST(resting_count), FAST(best_price),
         FAST(level_behind), FAST(first_order), FAST(order_behind), FAST(slots_by_arrival),
         FAST(resting_order),

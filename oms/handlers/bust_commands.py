@@ -13,7 +13,6 @@ from oms.commands import Command, ExecutedSide
 from oms.events import BustRefusal, Event, EventKind, OrderExecuted, OrdStatus
 from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
 from oms.state.trades import Bust
 from oms.state.trading_state import HIGHEST_VALUE, Listing
 from oms.trading import reports
@@ -95,7 +94,7 @@ def _is_possible(state: ExchangeState, side: ExecutedSide) -> bool:
         return False
     value = side.last_qty * side.last_price
     cum_qty, cum_value = side.cum_qty, side.cum_value
-    order = _known_order(state, side)
+    order = state.sessions[side.owner].known_order(side.order_id)
     if order is None:
         quantity, taken_off = state.trades.taken_off(side.order_id, side.last_match_number)
         cum_qty, cum_value = cum_qty - quantity, cum_value - taken_off
@@ -109,7 +108,7 @@ def _is_possible(state: ExchangeState, side: ExecutedSide) -> bool:
 def _remembered_side(state: ExchangeState, event_seq: int, side: OrderExecuted) -> ExecutedSide:
     """What BustTrades would say of an execution that is remembered."""
     last = side
-    if _known_order(state, side) is None:
+    if state.sessions[side.owner].known_order(side.order_id) is None:
         last = state.trades.of_order(side.order_id)[-1]
     return ExecutedSide(
         event_seq,
@@ -131,16 +130,6 @@ def _remembered_side(state: ExchangeState, event_seq: int, side: OrderExecuted) 
         side.last_price,
         side.match_number,
     )
-
-
-def _known_order(state: ExchangeState, side: ExecutedSide | OrderExecuted) -> Order | None:
-    """The order of an execution, as long as its session has not forgotten it."""
-    session = state.sessions[side.owner]
-    order = session.open_orders.get(side.order_id)
-    if order is None:
-        closed = (each for each in session.closed_orders if each.order_id == side.order_id)
-        order = next(closed, None)
-    return order
 
 
 def _bust(state: ExchangeState, sides: list[ExecutedSide], reason: str) -> list[Event]:
@@ -172,7 +161,7 @@ def _bust_side(state: ExchangeState, side: ExecutedSide) -> Event:
         quantity = security.shares_now(side.last_qty, side.match_number)
         value = side.last_qty * side.last_price
         position.bust(side.side == Side.BUY, quantity, value, is_of_today)
-    order = _known_order(state, side)
+    order = state.sessions[side.owner].known_order(side.order_id)
     if order is None:
         return _report_of_forgotten(state, side, end)
     order.record_bust(side.last_qty, side.last_price)

@@ -346,3 +346,15 @@ class CompactSession(Session):
         if side not in _SIDES:
             return []
         return self._store.open_ids(self._number, 0, sys.maxsize, symbol, side)
+
+    def open_orders_after(self, order_id: int, symbol: str) -> Iterator[Order]:
+        while order_ids := self._store.open_ids(self._number, order_id, _PIECE, symbol, 0):
+            yield from map(partial(self._store.open_order, self._number), order_ids)
+            order_id = order_ids[-1]
+
+    def known_order(self, order_id: int) -> Order | None:
+        store, number = self._store, self._number
+        order: Order | None = store.open_order(number, order_id) or store.find_closed(
+            number, order_id
+        )
+        return order

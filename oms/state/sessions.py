@@ -110,6 +110,17 @@ class Session:
             if symbol in ("", order.symbol) and (not side or (order.side == _BUY) == (side == _BUY))
         ]
 
+    def open_orders_after(self, order_id: int, symbol: str) -> Iterator[Order]:
+        """Yield the open orders for `symbol` ("": all) that were entered after `order_id`."""
+        for later_id, order in self.open_orders.items():
+            if later_id > order_id and symbol in ("", order.symbol):
+                yield order
+
+    def known_order(self, order_id: int) -> Order | None:
+        """Return an order that is open, or closed and still remembered."""
+        closed = (order for order in self.closed_orders if order.order_id == order_id)
+        return self.open_orders.get(order_id) or next(closed, None)
+
     def close(self, order: Order) -> None:
         """Move an order that has left its book from the open to the closed ones."""
         del self.open_orders[order.order_id]

@@ -189,12 +189,11 @@ def _fitting(state: ExchangeState, cancel: Cancel) -> Iterator[Order]:
         sessions = dropwhile(lambda session: session.name != cancel.session, sessions)
     for session in sessions:
         after = cancel.after if session.name == cancel.session else 0
-        open_orders = session.open_orders
-        for order_id in open_orders:
-            if order_id > cancel.through:
+        for order in session.open_orders_after(after, cancel.symbol):
+            if order.order_id > cancel.through:
                 break
-            if order_id > after and cancel.fits(open_orders[order_id]):
-                yield open_orders[order_id]
+            if cancel.fits(order):
+                yield order
 
 
 def _with_turns(state: ExchangeState, cancel: Cancel) -> Iterator[SpecialOrder]:

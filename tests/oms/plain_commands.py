@@ -163,7 +163,8 @@ class PlainCommands:
             if random.random() < 0.9:
                 del self._orders[place]
             if isinstance(name, str):
-                return Kind.CANCEL_ORDER, session, self._count, self._name(), name, symbol, side
+                head = (Kind.CANCEL_ORDER, session, self._count, self._name(), name)
+                return *head, symbol, side, *random.choice(((), (), ("",), ("7",)))
             return Kind.REDUCE_NUMBERED_ORDER, session, *name, random.choice((0, 0, 0, 50, 150))
         quantity = random.choice((quantity, max(10, quantity - 50), self._quantity()))
         price = random.choice((price, self._price(symbol, side)))
@@ -171,6 +172,14 @@ class PlainCommands:
         asked = (symbol, side, order_type, time_in_force, quantity, price)
         self._orders[place] = (session, new, *asked)
         if isinstance(name, str):
-            return Kind.REPLACE_ORDER, session, self._count, new, name, *asked
+            return (
+                Kind.REPLACE_ORDER,
+                session,
+                self._count,
+                new,
+                name,
+                *asked,
+                *random.choice(((), (), (None, ""), (None, "7"))),
+            )
         head = (Kind.REPLACE_NUMBERED_ORDER, session, *name, self._count)
         return *head, time_in_force, quantity, price, order_type, 0, "", b"U" * 20

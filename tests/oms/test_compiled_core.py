@@ -91,6 +91,16 @@ def test_orders_that_python_has_read_become_records_again():
     assert machine.left_to_python == 3
 
 
+def test_a_request_may_name_the_order_id():
+    twins = Twins()
+    twins.apply_all([LOAD, OPEN], 1)
+    replace = (2, "S", 2, "R", "N1", "AAPL", 1, 2, 0, 50, 98_0000, None, "1")
+    cancels = [(3, "S", 3, f"C{said}", "R", "AAPL", 1, said) for said in ("2", "01", "1")]
+    events = twins.apply_all([order(1, 1, 100, 99_0000), replace, *cancels], 2)
+    assert [event[0] for event in events] == [1, 30, 4, 33, 6, 6, 3, 32]
+    assert twins.compiled.left_to_python == 2 + 2, "the opening, and the two refusals"
+
+
 def test_sums_beyond_64_bits():
     twins = Twins()
     dear = (30, (("AAPL", 1, 1, 1, 199_999_9900, 9_000, 2**32 - 1),), *LOAD[2:])
