@@ -62,6 +62,9 @@ class Store:
     def compact(self) -> None:
         """Make all plain orders compact that Python does not hold."""
 
+    def most_orders(self) -> int:
+        """ExchangeStateMachine.most_orders_of_an_instrument"""
+
     def record_counts(self) -> tuple[int, int]:
         """How many orders there are, and how many of them are Python objects. O(orders)."""
 

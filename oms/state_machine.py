@@ -230,6 +230,8 @@ class ExchangeStateMachine:
 
     def most_orders_of_an_instrument(self) -> int:
         """Approximate number of orders in the largest book. O(instruments)."""
+        if self.state.store is not None:
+            return self.state.store.most_orders()
         listings = self.state.listings.values()
         return max(
             (len(each.book) + len(each.special) + len(each.collected) for each in listings),

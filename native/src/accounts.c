@@ -43,8 +43,7 @@ static wide sum_of_sector(PyObject *account, PyObject *sector, bool *fits)
     return sum ? number_of(sum, fits) : 0;
 }
 
-/* --- checks ------------------------------------------------------------------------------------
- */
+/* --- checks ----------------------------------------------------------------------------------- */
 
 /* _refusal_of_margin */
 static bool margin_passes(PyObject *position, int side, wide shares)
@@ -220,8 +219,9 @@ bool replace_passes(PyObject *guard, PyObject *position, int side, int64_t more_
     return true;
 }
 
-/* --- changes: each reads all its numbers first, and calls the Python method if one is too large -
- */
+/* --- changes ---------------------------------------------------------------------------------- */
+
+/* Each reads all its numbers first, and calls the Python method if one is too large. */
 
 static bool touch(PyObject *account)
 {

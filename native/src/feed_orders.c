@@ -152,8 +152,7 @@ static bool apply_message(FeedOrders *self, Text message)
     return true;
 }
 
-/* --- methods -----------------------------------------------------------------------------------
- */
+/* --- methods ---------------------------------------------------------------------------------- */
 
 static Text message_at(PyObject *messages, Py_ssize_t place)
 {

@@ -1,22 +1,58 @@
 #include "listings.h"
 
-#include "wire.h"
+/* 0 for an empty side. */
+static uint32_t best_displayed(const Store *store, const Book *book, bool is_buy)
+{
+    uint32_t level = book->sides[is_buy].best;
+    return level == NO_LEVEL ? 0 : store->levels.all[level].price;
+}
 
-Market market_of(const Book *book)
+static uint32_t price_or_zero(PyObject *price, bool *fits)
+{
+    wide value = price == Py_None ? 0 : number_of(price, fits);
+    *fits &= price == Py_None || (value > 0 && value <= HIGHEST_PRICE);
+    return (uint32_t)value;
+}
+
+static uint32_t best_hidden(PyObject *side, bool *fits)
+{
+    PyObject *level = FIELD(side, BookSide, best);
+    return level == Py_None ? 0 : price_or_zero(FIELD(level, PriceLevel, price), fits);
+}
+
+/* Whether SpecialTrading.settle would give no order a turn: nothing crosses, pegged orders have
+ * followed the best prices, and no order waits for a quantity. */
+static bool is_at_rest(const Store *store, const Book *book, Market *market)
+{
+    bool fits = true;
+    PyObject *listing = book->object, *pegged_to = FIELD(listing, Listing, pegged_to);
+    PyObject *hidden = FIELD(FIELD(listing, Listing, books), InstrumentBooks, hidden);
+    uint32_t bid = best_displayed(store, book, true), ask = best_displayed(store, book, false);
+    market->hidden[true] = best_hidden(FIELD(hidden, OrderPool, _bids), &fits);
+    market->hidden[false] = best_hidden(FIELD(hidden, OrderPool, _asks), &fits);
+    market->has_pegs = HAS_ITEMS(listing, Listing, pegs);
+    if (market->has_pegs &&
+        (pegged_to == Py_None || price_or_zero(PyTuple_GET_ITEM(pegged_to, 0), &fits) != bid ||
+         price_or_zero(PyTuple_GET_ITEM(pegged_to, 1), &fits) != ask))
+        return false;
+    uint32_t highest_bid = Py_MAX(bid, market->hidden[true]);
+    return fits && !HAS_ITEMS(listing, Listing, demanding) && (!ask || highest_bid < ask) &&
+           (!market->hidden[false] || highest_bid < market->hidden[false]);
+}
+
+Market market_of(const Store *store, const Book *book)
 {
     bool fits = true;
     PyObject *listing = book->object;
-    Market market = {SERVES_TRADING, true, NULL, (uint64_t)NUMBER(listing, Listing, stock_locate)};
-    if (IS_TRUE(listing, Listing, is_plain))
+    Market market = {.service = SERVES_TRADING,
+                     .is_plain = IS_TRUE(listing, Listing, is_plain),
+                     .stock_locate = (uint64_t)NUMBER(listing, Listing, stock_locate)};
+    if (market.is_plain)
         return market;
     PyObject *protection = FIELD(listing, Listing, protection);
-    market.is_plain = false;
     market.protection = protection == Py_None ? NULL : protection;
-    /* Pegged, hidden and demanding orders may get a turn after any change of the book. */
-    PyObject *hidden = FIELD(FIELD(listing, Listing, books), InstrumentBooks, hidden);
     if (NUMBER(listing, Listing, trading_state) != TRADING ||
-        HAS_ITEMS(listing, Listing, leaving) || HAS_ITEMS(listing, Listing, pegs) ||
-        HAS_ITEMS(listing, Listing, demanding) || HAS_ITEMS(hidden, OrderPool, _orders))
+        HAS_ITEMS(listing, Listing, leaving) || !is_at_rest(store, book, &market))
         market.service = SERVES_NOTHING;
     else if (HAS_ITEMS(listing, Listing, special) ||
              (market.protection && NUMBER(protection, PriceProtection, volatility_bps) != 0) ||
@@ -102,19 +138,18 @@ bool record_sweep(const Book *book, Sweep sweep)
            record_last_price(book->object, sweep.last_price);
 }
 
-bool settle_protection(const Store *store, const Book *book, int64_t now_ns)
+bool settle_protection(const Store *store, const Book *book, const Market *market, int64_t now_ns)
 {
     bool fits = true;
     PyObject *listing = book->object, *protection = FIELD(listing, Listing, protection);
-    uint32_t bid = book->sides[true].best, ask = book->sides[false].best;
-    bool is_at_an_edge =
-        (bid != NO_LEVEL && store->levels.all[bid].price == NUMBER(listing, Listing, band_high)) ||
-        (ask != NO_LEVEL && store->levels.all[ask].price == NUMBER(listing, Listing, band_low));
+    bool is_at_an_edge = best_displayed(store, book, true) == NUMBER(listing, Listing, band_high) ||
+                         best_displayed(store, book, false) == NUMBER(listing, Listing, band_low);
+    bool is_empty = book->count == 0 && !market->hidden[true] && !market->hidden[false];
     if (!is_at_an_edge || NUMBER(protection, PriceProtection, luld_bps) == 0)
         SET_NUMBER(protection, PriceProtection, limit_since_ns, 0);
     else if (NUMBER(protection, PriceProtection, limit_since_ns) == 0 && fits)
         SET_NUMBER(protection, PriceProtection, limit_since_ns, now_ns);
     /* It asks for the range of free prices if any order rests, and that drops old trades. */
-    return book->count == 0 || NUMBER(protection, PriceProtection, volatility_bps) == 0 ||
+    return is_empty || NUMBER(protection, PriceProtection, volatility_bps) == 0 ||
            returned(PyObject_CallMethod(protection, "forget_old", "L", (long long)now_ns));
 }

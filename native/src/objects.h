@@ -24,7 +24,8 @@
     X(Listing, leaving) X(Listing, lot_size) X(Listing, max_quantity) X(Listing, pegs)             \
     X(Listing, protection) X(Listing, short_sale_days) X(Listing, special)                         \
     X(Listing, stock_locate) X(Listing, symbol) X(Listing, tick_size) X(Listing, trading_state)    \
-    X(InstrumentBooks, hidden) X(OrderPool, _orders)                                               \
+    X(Listing, collected) X(Listing, pegged_to) X(InstrumentBooks, hidden) X(OrderPool, _asks)     \
+    X(OrderPool, _bids) X(OrderPool, _orders) X(BookSide, best) X(PriceLevel, price)               \
     X(DayStatistics, high_price) X(DayStatistics, low_price) X(DayStatistics, open_price)          \
     X(DayStatistics, trade_count) X(DayStatistics, value) X(DayStatistics, volume)                 \
     X(PriceProtection, limit_since_ns) X(PriceProtection, luld_bps)                                \

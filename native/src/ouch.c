@@ -30,8 +30,7 @@ static int index_in(Text text, size_t from)
     return -1;
 }
 
-/* --- requests ----------------------------------------------------------------------------------
- */
+/* --- requests --------------------------------------------------------------------------------- */
 
 static int side_of(uint8_t code)
 {
@@ -155,9 +154,10 @@ PyObject *ouch_commands(PyObject *Py_UNUSED(module), PyObject *args)
     Py_RETURN_NONE;
 }
 
-/* --- answers: each returns the end of its message, `at` if there is none, NULL to leave the event
- * to Python. None has changed anything when it returns NULL. --------------------------------------
- */
+/* --- answers ---------------------------------------------------------------------------------- */
+
+/* Each returns the end of its message, `at` if there is none, or NULL to leave the event to Python.
+ * None has changed anything when it returns NULL. */
 
 enum { LONGEST_ANSWER = 96 };
 

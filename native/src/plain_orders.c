@@ -56,8 +56,7 @@ static bool save(Run *run)
            PyList_SetSlice(run->traded, 0, PY_SSIZE_T_MAX, NULL) == 0;
 }
 
-/* --- sessions ----------------------------------------------------------------------------------
- */
+/* --- sessions --------------------------------------------------------------------------------- */
 
 static bool is_used(const SessionOrders *session, const Command *command)
 {
@@ -143,8 +142,7 @@ static void close_order(Run *run, uint32_t slot)
     }
 }
 
-/* --- matching ----------------------------------------------------------------------------------
- */
+/* --- matching --------------------------------------------------------------------------------- */
 
 /* Whether an order with this limit would trade at once. */
 static bool crosses(const Book *book, bool is_buy, uint32_t price)
@@ -152,13 +150,16 @@ static bool crosses(const Book *book, bool is_buy, uint32_t price)
     return ladder_is_within(&book->sides[!is_buy], !is_buy, price);
 }
 
-/* Whether all orders that this one would trade with are plain. They are compact afterwards. */
-static bool meets_plain_orders(Store *store, const Book *book, Market market, bool is_buy,
+/* Whether all orders that this one would trade with, or move, are plain. They are compact
+ * afterwards. */
+static bool meets_plain_orders(Store *store, const Book *book, const Market *market, bool is_buy,
                                uint32_t price, int64_t shares)
 {
+    if (!disturbs_nobody(book, market, is_buy, price))
+        return false;
     if (!crosses(book, is_buy, price))
         return true;
-    if (market.service != SERVES_TRADING)
+    if (market->service != SERVES_TRADING)
         return false;
     const Ladder *opposite = &book->sides[!is_buy];
     for (uint32_t level = opposite->best;
@@ -189,7 +190,7 @@ static bool execute(Store *store, uint32_t slot, PyObject *position, bool is_hel
 }
 
 /* Trade an order that stands in no book with all that is within its limit. */
-static bool sweep(Run *run, Market market, uint32_t slot, PyObject *position, bool is_held)
+static bool sweep(Run *run, const Market *market, uint32_t slot, PyObject *position, bool is_held)
 {
     Store *store = run->store;
     const Record *order = record_at(store, slot);
@@ -217,8 +218,8 @@ static bool sweep(Run *run, Market market, uint32_t slot, PyObject *position, bo
                         LIQUIDITY_REMOVED);
         if (leaves_of(resting) == 0)
             close_order(run, resting_slot);
-        if (market.protection &&
-            !returned(PyObject_CallMethod(market.protection, "record_trade", "LI",
+        if (market->protection &&
+            !returned(PyObject_CallMethod(market->protection, "record_trade", "LI",
                                           (long long)run->now_ns, price)))
             return false;
         done = (Sweep){done.count ? done.first_price : price, price, done.volume + quantity,
@@ -227,22 +228,22 @@ static bool sweep(Run *run, Market market, uint32_t slot, PyObject *position, bo
     return done.count == 0 || record_sweep(book, done);
 }
 
-static void rest(Run *run, Market market, uint32_t slot)
+static void rest(Run *run, const Market *market, uint32_t slot)
 {
     const Record *order = record_at(run->store, slot);
     add_to_book(run->store, order->book, slot, order->side == BUY, order->price, leaves_of(order));
-    REPORT_PUBLIC(run->events, BOOK_ADDED, market.stock_locate, order->reference,
+    REPORT_PUBLIC(run->events, BOOK_ADDED, market->stock_locate, order->reference,
                   order->side == BUY ? BUY : SELL, leaves_of(order), order->price);
 }
 
 /* The end of every command that has changed a book. */
-static Outcome settled(const Run *run, const Book *book, Market market)
+static Outcome settled(const Run *run, const Book *book, const Market *market)
 {
-    return !market.protection || settle_protection(run->store, book, run->now_ns) ? DONE : RAISED;
+    return !market->protection || settle_protection(run->store, book, market, run->now_ns) ? DONE
+                                                                                           : RAISED;
 }
 
-/* --- commands ----------------------------------------------------------------------------------
- */
+/* --- commands --------------------------------------------------------------------------------- */
 
 static const Text *memo_of(const Command *command)
 {
@@ -254,9 +255,9 @@ static Outcome enter(Run *run, const Command *command)
     Store *store = run->store;
     SessionOrders *session = store->sessions[command->session];
     const Book *book = store->books[command->book];
-    Market market = market_of(book);
+    const Market found = market_of(store, book), *market = &found;
     bool may_rest = command->time_in_force == DAY || command->time_in_force == GTC;
-    if (market.service == SERVES_NOTHING || command->order_type != LIMIT ||
+    if (market->service == SERVES_NOTHING || command->order_type != LIMIT ||
         command->group_id > UINT16_MAX || !(may_rest || command->time_in_force == IOC) ||
         !IS_TRUE(session->object, Session, takes_orders) ||
         !passes_checks(session, book, command->side, command->quantity, command->price) ||
@@ -285,7 +286,7 @@ static Outcome enter(Run *run, const Command *command)
     report_accepted(run->events, store, slot, command->name, memo_of(command));
 
     /* SpecialTrading lets the position hold an order before it trades, match_new_order after. */
-    bool is_held = !market.is_plain;
+    bool is_held = !market->is_plain;
     if ((position && !count_order(position)) ||
         (is_held && !hold(position, order, order->quantity)) ||
         !sweep(run, market, slot, position, is_held))
@@ -310,7 +311,7 @@ static Outcome enter(Run *run, const Command *command)
 }
 
 /* Cancel a resting order; the names are those of OrderCanceled. */
-static Outcome cancel(Run *run, Market market, uint32_t slot, Text name, Text original)
+static Outcome cancel(Run *run, const Market *market, uint32_t slot, Text name, Text original)
 {
     Store *store = run->store;
     Record *order = record_at(store, slot);
@@ -320,7 +321,7 @@ static Outcome cancel(Run *run, Market market, uint32_t slot, Text name, Text or
     remove_from_book(store, slot, leaves_of(order));
     order->status = CANCELED;
     report_canceled(run->events, store, slot, name, original, CANCELED_BY_USER);
-    REPORT_PUBLIC(run->events, BOOK_DELETED, market.stock_locate, order->reference);
+    REPORT_PUBLIC(run->events, BOOK_DELETED, market->stock_locate, order->reference);
     close_order(run, slot);
     return settled(run, book, market);
 }
@@ -335,7 +336,7 @@ static uint32_t take_off(Store *store, Record *order, uint32_t quantity)
     return hold(position_holding(store, order), order, -(int64_t)canceled_qty) ? canceled_qty : 0;
 }
 
-static Outcome reduce(Run *run, const Command *command, Market market, uint32_t slot)
+static Outcome reduce(Run *run, const Command *command, const Market *market, uint32_t slot)
 {
     Record *order = record_at(run->store, slot);
     if (command->quantity >= order->quantity)
@@ -346,7 +347,7 @@ static Outcome reduce(Run *run, const Command *command, Market market, uint32_t 
     if (canceled_qty == 0)
         return RAISED;
     report_reduced(run->events, run->store, slot, command->original, canceled_qty);
-    REPORT_PUBLIC(run->events, BOOK_REDUCED, market.stock_locate, order->reference, canceled_qty);
+    REPORT_PUBLIC(run->events, BOOK_REDUCED, market->stock_locate, order->reference, canceled_qty);
     return settled(run, run->store->books[order->book], market);
 }
 
@@ -358,7 +359,7 @@ static void rename_order(Store *store, const Command *command, uint32_t slot)
 }
 
 /* A replace that takes the order's place: it trades like a new order, and rests last. */
-static Outcome move(Run *run, const Command *command, Market market, uint32_t slot)
+static Outcome move(Run *run, const Command *command, const Market *market, uint32_t slot)
 {
     Store *store = run->store;
     Record *order = record_at(store, slot);
@@ -379,11 +380,11 @@ static Outcome move(Run *run, const Command *command, Market market, uint32_t sl
     report_replaced(run->events, store, slot, command->name, command->original, memo_of(command));
     if (!crosses(book, is_buy, order->price)) {
         add_to_book(store, order->book, slot, is_buy, order->price, leaves_of(order));
-        REPORT_PUBLIC(run->events, BOOK_REPLACED, market.stock_locate, original_reference,
+        REPORT_PUBLIC(run->events, BOOK_REPLACED, market->stock_locate, original_reference,
                       order->reference, leaves_of(order), order->price);
         return settled(run, book, market);
     }
-    REPORT_PUBLIC(run->events, BOOK_DELETED, market.stock_locate, original_reference);
+    REPORT_PUBLIC(run->events, BOOK_DELETED, market->stock_locate, original_reference);
     if (!sweep(run, market, slot, position, true))
         return RAISED;
     if (leaves_of(order))
@@ -393,7 +394,7 @@ static Outcome move(Run *run, const Command *command, Market market, uint32_t sl
     return settled(run, book, market);
 }
 
-static Outcome replace(Run *run, const Command *command, Market market, uint32_t slot)
+static Outcome replace(Run *run, const Command *command, const Market *market, uint32_t slot)
 {
     Store *store = run->store;
     SessionOrders *session = store->sessions[command->session];
@@ -410,7 +411,7 @@ static Outcome replace(Run *run, const Command *command, Market market, uint32_t
             return RAISED;
         rename_order(store, command, slot);
         report_replaced(run->events, store, slot, command->name, command->original, NULL);
-        REPORT_PUBLIC(run->events, BOOK_REDUCED, market.stock_locate, order->reference,
+        REPORT_PUBLIC(run->events, BOOK_REDUCED, market->stock_locate, order->reference,
                       canceled_qty);
         return settled(run, book, market);
     }
@@ -457,8 +458,9 @@ static Outcome change(Run *run, const Command *command)
         return slot == NAMES_NO_ORDER ? LEFT_TO_PYTHON : refuse_as_too_late(run, command, slot);
     }
     const Record *order = record_at(store, slot);
-    Market market = market_of(store->books[order->book]);
-    if (market.service == SERVES_NOTHING || !agrees_with_order_id(command, order->order_id) ||
+    const Market found = market_of(store, store->books[order->book]), *market = &found;
+    if (market->service == SERVES_NOTHING || !leaves_unnoticed(store, market, order) ||
+        !agrees_with_order_id(command, order->order_id) ||
         (!command->is_numbered && (command->book != order->book || command->side != order->side)))
         return LEFT_TO_PYTHON;
     if (command->kind == REDUCE_NUMBERED_ORDER)
@@ -469,8 +471,7 @@ static Outcome change(Run *run, const Command *command)
     return cancel(run, market, slot, command->name, command->original);
 }
 
-/* --- a batch -----------------------------------------------------------------------------------
- */
+/* --- a batch ---------------------------------------------------------------------------------- */
 
 /* Note what Trades.remember keeps of a command that has made so many trades: its executions as
  * ((place, event), ...). */

@@ -128,8 +128,7 @@ static inline PyObject *thawed_order(const Store *store, const Record *record)
     return store->thawed[record->thawed_place].order;
 }
 
-/* --- store.c: records and their places ---------------------------------------------------------
- */
+/* --- store.c: records and their places -------------------------------------------------------- */
 
 /* A record of zeros. Records never move. */
 uint32_t new_slot(Store *store);
@@ -160,8 +159,7 @@ void remove_from_book(Store *store, uint32_t slot, uint32_t leaves_qty);
 /* Session.begin_day: only open orders keep their names, and closed ones are forgotten. */
 void begin_day(Store *store, uint32_t session);
 
-/* --- thaw.c: between records and Python objects ------------------------------------------------
- */
+/* --- thaw.c: between records and Python objects ----------------------------------------------- */
 
 /* The Order of a record, as a new reference. */
 PyObject *thaw(Store *store, uint32_t slot);
@@ -185,7 +183,6 @@ static inline bool is_compact(Store *store, uint32_t slot)
     return !(record_at(store, slot)->flags & THAWED) || make_compact(store, slot);
 }
 
-/* --- plain_orders.c ----------------------------------------------------------------------------
- */
+/* --- plain_orders.c --------------------------------------------------------------------------- */
 
 PyObject *store_apply(Store *store, PyObject *args);

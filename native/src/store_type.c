@@ -6,8 +6,7 @@
 /* What a name means in a snapshot when it stands for an order. */
 enum { AN_ORDER = 1 };
 
-/* --- arguments: each function returns false with an exception ----------------------------------
- */
+/* --- arguments: each function returns false with an exception --------------------------------- */
 
 static bool has_arguments(Py_ssize_t count, Py_ssize_t needed)
 {
@@ -62,8 +61,7 @@ static PyObject *order_or_none(Store *store, uint32_t slot)
 #define NUMBER_OF_ORDER(record, member, name)                                                      \
     ((record)->flags & THAWED ? NUMBER(thawed_order(store, record), Order, name) : (record)->member)
 
-/* --- sessions and books come -------------------------------------------------------------------
- */
+/* --- sessions and books come ------------------------------------------------------------------ */
 
 /* `*keeper` owns the bytes of `*text`. */
 static bool copy_text(PyObject *str, Text *text, PyObject **keeper)
@@ -123,8 +121,7 @@ static PyObject *add_book(Store *store, PyObject *object)
     return enlist(&store->symbols, book.symbol);
 }
 
-/* --- names -------------------------------------------------------------------------------------
- */
+/* --- names ------------------------------------------------------------------------------------ */
 
 /* The entry of a name, NO_ENTRY if it is not used. With `adds` it is used afterwards. */
 static bool look_up(Names *names, PyObject *name, bool adds, uint32_t *entry)
@@ -243,8 +240,7 @@ static PyObject *free_some_names(Store *store, PyObject *Py_UNUSED(ignored))
     return PyBool_FromLong(store->retired_count > 0);
 }
 
-/* --- open and closed orders --------------------------------------------------------------------
- */
+/* --- open and closed orders ------------------------------------------------------------------- */
 
 /* NO_SLOT for anything that is not the order_id of an open order. */
 static uint32_t open_slot(const SessionOrders *session, PyObject *argument)
@@ -378,8 +374,7 @@ OF_SESSION(closed_count, 0)
     return new_unsigned(session->closed_used - session->closed_first);
 }
 
-/* --- books -------------------------------------------------------------------------------------
- */
+/* --- books ------------------------------------------------------------------------------------ */
 
 /* The slot of an Order that rests in this book, else NO_SLOT. */
 static uint32_t slot_in_book(const Store *store, uint32_t book, PyObject *order)
@@ -551,13 +546,27 @@ OF_BOOK(resting_order, 1)
     return thaw(store, (uint32_t)slot);
 }
 
-/* --- the store ---------------------------------------------------------------------------------
- */
+/* --- the store -------------------------------------------------------------------------------- */
 
 static PyObject *compact(Store *store, PyObject *Py_UNUSED(ignored))
 {
     compact_all(store);
     Py_RETURN_NONE;
+}
+
+static PyObject *most_orders(Store *store, PyObject *Py_UNUSED(ignored))
+{
+    size_t most = 0;
+    for (size_t i = 0; i < store->symbols.count; i++) {
+        PyObject *listing = store->books[i]->object;
+        size_t count = store->books[i]->count;
+        if (!IS_TRUE(listing, Listing, is_plain))
+            count += (size_t)(PyDict_GET_SIZE(FIELD(listing, Listing, special)) +
+                              PyDict_GET_SIZE(
+                                  FIELD(FIELD(listing, Listing, collected), OrderPool, _orders)));
+        most = Py_MAX(most, count);
+    }
+    return new_unsigned(most);
 }
 
 static PyObject *record_counts(Store *store, PyObject *Py_UNUSED(ignored))
@@ -654,6 +663,7 @@ PyTypeObject StoreType = {
         {"add_book", METHOD(add_book), METH_O, NULL},
         {"free_some_names", METHOD(free_some_names), METH_NOARGS, NULL},
         {"compact", METHOD(compact), METH_NOARGS, NULL},
+        {"most_orders", METHOD(most_orders), METH_NOARGS, NULL},
         {"record_counts", METHOD(record_counts), METH_NOARGS, NULL},
         FAST(use_name), FAST(has_name), FAST(meaning), FAST(let_stand), FAST(name_count),
         FAST(meaning_bytes), FAST(names_from), FAST(next_day),

@@ -9,7 +9,7 @@ from typing import Final
 
 import native
 from matching.instrument_books import InstrumentBooks
-from matching.order_book import MatchNumbers
+from matching.order_book import BookSide, MatchNumbers, PriceLevel
 from matching.order_pool import OrderPool
 from matching.types import BookOrder, OrderType, TimeInForce
 from oms.accounts import ledger
@@ -351,7 +351,8 @@ class ExchangeState:
 if native.IS_COMPILED:
     _READ_BY_THE_CORE = (
         *(ExchangeState, MatchNumbers, Order, Session, Account),
-        *(Listing, Instrument, InstrumentBooks, OrderPool, DayStatistics, PriceProtection),
+        *(Listing, Instrument, DayStatistics, PriceProtection),
+        *(InstrumentBooks, OrderPool, BookSide, PriceLevel),
         *(Ledger, SessionGuard, Security, Limits),
         *(ledger.DaySums, ledger.AccountState, ledger.Position, ledger.Meter),
     )

@@ -135,6 +135,8 @@ class PlainCommands:
             order_type, terms = random.choice(
                 (
                     (2, Terms(display_qty=100)),
+                    (2, Terms(instructions=1)),
+                    (80, Terms(peg=random.choice((1, 3)))),
                     (2, Terms(self_trade_group=1, self_trade_action=1)),
                     (4, Terms(stop_price=self._price(symbol, 1 + (side == 1)))),
                 )

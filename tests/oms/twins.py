@@ -93,6 +93,8 @@ class Twins:
     def check_invariants(self):
         self.compiled.check_invariants()
         self.snapshot_parts()
+        most = self.compiled.most_orders_of_an_instrument()
+        assert most == self.reference.most_orders_of_an_instrument()
         assert self.compiled.state_hash() == self.reference.state_hash()
 
 
@@ -143,7 +145,7 @@ def main() -> None:
     for seed in range(first, last + 1):
         try:
             played, of_python = play(seed, count)
-        except AssertionError as error:
+        except Exception as error:
             error.add_note(f"seed {seed}")
             raise
         total, left = total + played, left + of_python
