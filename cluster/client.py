@@ -153,7 +153,7 @@ class ClientQueue:
 
     def answer(self, number: int) -> list[SubmitFrame]:
         """The commands up to `number` have an answer; returns the frames that this completes."""
-        assert number < self._next_number, f"command {number} has an answer and was never sent"
+        assert number < self._next_number, f"command {number} was answered but never sent"
         self._answered = max(self._answered, number)
         frames, completed = self._frames, []
         while frames and frames[0].last_number <= self._answered:
@@ -197,7 +197,7 @@ class NodeLink(asyncio.Protocol):
             for body in self._reader.feed(data):
                 self._client.received(self, decode_node_frame(body, self._client.keeps_packed))
         except CodecError as error:
-            logger.error("node %d sent nonsense: %s", self.node_id, error)
+            logger.error("node %d sent an invalid frame: %s", self.node_id, error)
             self.turned_away(error)
 
     @reports_disk_errors
@@ -408,7 +408,7 @@ class ClusterClient:
         if self._state is ConnectionState.REFUSED:
             raise ClientRefused(self.refusal)
         if self.pending + len(commands) > self._max_pending:
-            raise QueueFull(f"{self.pending} commands wait for an answer")
+            raise QueueFull(f"{self.pending} commands are waiting for an answer")
         if not self._flush_scheduled:
             self._flush_scheduled = True
             self._call_soon(self._flush)
@@ -511,7 +511,9 @@ class ClusterClient:
             del self._links[link.node_id]
         for asked, future in self._queries.values():
             if asked is link and not future.done():
-                future.set_exception(TimeoutError(f"node {link.node_id} went away"))
+                future.set_exception(
+                    TimeoutError(f"the connection to node {link.node_id} was lost")
+                )
         if self._leader is link:
             self._lose_leader()
 
@@ -557,7 +559,7 @@ class ClusterClient:
         again = self._queue.frames_after(logged)
         if again:
             count = again[-1].last_number - max(logged, again[0].first_number - 1)
-            logger.info("node %d leads: %d commands are sent again", node_id, count)
+            logger.info("node %d is the leader: resending %d commands", node_id, count)
         self._send(link, again + self._queue.pack())
         self._set_state(ConnectionState.READY)
         if self._first_leader is not None and not self._first_leader.done():
@@ -570,7 +572,7 @@ class ClusterClient:
             return
         if self.pending:
             self._refused(
-                "the cluster has forgotten this client while commands had no answer", term
+                "the cluster dropped this client's record while commands were unanswered", term
             )
             return
         self._opened = False
@@ -578,7 +580,7 @@ class ClusterClient:
 
     def _has_no_place(self, link: NodeLink, text: str) -> None:
         """One node, at the moment. The others may have one, and it may have one again."""
-        self.refusal = f"node {link.node_id} has no place for this client: {text}"
+        self.refusal = f"node {link.node_id} temporarily refused this client: {text}"
         link.turned_away(NotWelcome(text))
 
     def _refused(self, text: str, term: int) -> None:
@@ -597,7 +599,8 @@ class ClusterClient:
         passed = self.last_event_seq
         if passed < THE_OLDEST and last_event_seq > 0:
             logger.warning(
-                "events 1 to %d are not kept any more: nobody here is told of them", last_event_seq
+                "events 1 to %d are no longer stored: this client will not receive them",
+                last_event_seq,
             )
         events: Sequence[tuple[int, Event]]
         if type(flat) is NumberedEvents:

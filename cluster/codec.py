@@ -337,7 +337,7 @@ def decode_client_frame(body: bytes) -> Hello | Submit | Query:
         if not 0 <= opens_at < 1 << 62:
             raise CodecError(f"commands are numbered from 1, not {opens_at}")
         if more and type(more[0]) is not str:
-            raise CodecError(f"the id of an exchange is a text, not {told(more[0])}")
+            raise CodecError(f"the id of an exchange must be a string, not {told(more[0])}")
         return Hello(client_id, incarnation, opens_at, owners, from_event_seq, *more)
     raise CodecError(f"frame kind {told(kind)} with fields of types {[t.__name__ for t in types]}")
 

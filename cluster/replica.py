@@ -253,7 +253,7 @@ class Replica:
         elif command[0] == GRANT:
             self._grant(command)
         else:
-            assert command[0] == IDENTIFY, f"no command has the kind {command[0]}"
+            assert command[0] == IDENTIFY, f"unknown command kind {command[0]}"
             _, cluster_id, members = command
             if not self.identity.cluster_id:
                 self.identity = Identity(cluster_id, members)

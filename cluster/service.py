@@ -74,7 +74,7 @@ class Service(ABC):
 
     def follow_rules(self, version: int) -> None:
         """Apply what comes next by the rules of this version, one of those above."""
-        assert version == self.rules_version, f"rules {version} need a follow_rules of their own"
+        assert version == self.rules_version, f"rules {version} require an override of follow_rules"
 
     def operator_events(self, operator: str, reason: str, command: Command) -> list[Event]:
         """Return the events that record what an operator does, before the command is applied."""

@@ -35,7 +35,7 @@ class FeedDates:
 
     def append(self, entry: DatedMessage) -> None:
         """Add an entry behind all others."""
-        assert not self._entries or entry.number > self._entries[-1].number, f"{entry} is no news"
+        assert not self._entries or entry.number > self._entries[-1].number, f"{entry} is not new"
         self._entries.append(entry)
         del self._entries[:-DATES_KEPT]
 

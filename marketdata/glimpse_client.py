@@ -100,7 +100,9 @@ async def _receive(stream: asyncio.StreamReader, silence_s: float) -> Snapshot:
         async with asyncio.timeout(silence_s):
             data = await stream.read(READ_BYTES)
         if not data:
-            raise GlimpseError(f"the server ended after {len(messages)} messages, without a G")
+            raise GlimpseError(
+                f"the server ended after {len(messages)} messages, without End of Snapshot (G)"
+            )
         for packet_type, payload in packets.feed(data):
             if packet_type == soupbintcp.LOGIN_REJECTED:
                 reason = soupbintcp.decode_login_rejected(payload)
@@ -116,7 +118,9 @@ async def _receive(stream: asyncio.StreamReader, silence_s: float) -> Snapshot:
                 itch50.check(payload)
                 messages.append(payload)
             elif packet_type == soupbintcp.END_OF_SESSION:
-                raise GlimpseError(f"the session ended after {len(messages)} messages, without a G")
+                raise GlimpseError(
+                    f"the session ended after {len(messages)} messages, without End of Snapshot (G)"
+                )
 
 
 class BooksFromSnapshot:
@@ -177,7 +181,7 @@ class BooksFromSnapshot:
             try:
                 self.depth.apply(snapshot.messages)
             except (FeedError, ItchError) as error:
-                raise GlimpseError(f"the snapshot contradicts itself: {error}") from error
+                raise GlimpseError(f"the snapshot is inconsistent: {error}") from error
         except BaseException:
             await self.close()
             raise

@@ -127,8 +127,11 @@ class TradeHistory:
                     break
                 if time.monotonic() > patient_until_s:
                     facts = (self._path, stored, answer.next_sequence_number)
-                    log.warning("%s has candles up to message %d and the feed is at %d:"
-                                " it is another feed, and candles start again", *facts)  # fmt: skip
+                    log.warning(
+                        "%s has candles up to message %d but the feed is at %d: the feed is a "
+                        "different one, so the candles are cleared",
+                        *facts,
+                    )
                     await self._do(store.clear)
                     break
             await asyncio.sleep(INTERVAL_S)
@@ -138,7 +141,10 @@ class TradeHistory:
         if len(self._waiting) > MAX_WAITING:
             end = self._seen
             self._waiting.clear()
-            log.error("%d trades wait for their date or the disk: they are read again", MAX_WAITING)
+            log.error(
+                "%d trades are waiting for their date or the disk: they will be read again",
+                MAX_WAITING,
+            )
             await self._do(lambda: store.skip(end))
         if not self._waiting and time.monotonic() < self._written_s + QUIET_S:
             return
@@ -182,7 +188,7 @@ class TradeHistory:
                 try:
                     await self._read(store, gap, start)
                 except (FeedError, ItchError) as error:
-                    log.warning("candles: messages %d to %d are left out: %s", first, end, error)
+                    log.warning("candles: messages %d to %d are skipped: %s", first, end, error)
                     break
                 return
         await self._do(lambda: store.fill((), (), (), gap, end))  # no node can date or send them

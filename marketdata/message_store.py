@@ -143,7 +143,10 @@ class MessageStore:
                 self._files.append(block.first, count, block.payload)
             except OSError as error:
                 self.failed = f"{self._directory}: {error.strerror}"
-                log.error("message store fails, re-requests reach back less far: %s", self.failed)
+                log.error(
+                    "the message store failed, so fewer old messages can be re-requested: %s",
+                    self.failed,
+                )
         self._recent.append(block)
         self._open = _Block(self.next_sequence_number)
 
@@ -249,6 +252,6 @@ def scan(path: Path) -> Iterator[tuple[int, bytes]]:
     if path.is_dir():
         paths = [found for found in path.iterdir() if MESSAGE_FILES.first(found.name) is not None]
         if not paths:
-            raise DayFileError(f"{path}: no message store has a file in this folder")
+            raise DayFileError(f"{path}: this folder contains no message store file")
     for block in read_files(MESSAGE_FILES, _REAL_DISK, paths):
         yield from enumerate(unframe(block.payload)[: block.end - block.first], block.first)

@@ -86,11 +86,11 @@ class Nodes:
             try:
                 depth = await self._books_of(node_id, trades_kept)
             except (FeedError, ItchError) as error:
-                log.error("node %d gives books that contradict themselves: %s", node_id, error)
+                log.error("node %d sent inconsistent books: %s", node_id, error)
                 depth = None
             if depth is not None:
                 found = (node_id, depth.order_count, depth.next_sequence_number)
-                log.info("node %d gave the books: %d orders; message %d comes next", *found)
+                log.info("node %d sent the books: %d orders; the next message is %d", *found)
                 return depth
             await asyncio.sleep(RETRY_S)
         raise AssertionError("there are no nodes")
@@ -135,7 +135,7 @@ class Nodes:
             return understand(answer)
         except (TypeError, ValueError, LookupError):
             self.failures += 1
-            log.warning("query %s: the answer is %.100r", request[0], answer)
+            log.warning("query %s: invalid answer %.100r", request[0], answer)
             return None
 
 
@@ -144,7 +144,7 @@ class Nodes:
 
 def _number(answer: Any) -> int:
     if not isinstance(answer, int) or answer < 1:
-        raise ValueError("no message number")
+        raise ValueError("not a message number")
     return answer
 
 
@@ -166,6 +166,6 @@ def _piece(answer: Any) -> Piece:
     next_key, next_number, messages, totals = answer
     messages = _messages(messages)
     if not itch50.are_well_formed(messages) or not isinstance(next_key, int):
-        raise ValueError("no piece of books")
+        raise ValueError("not a piece of a snapshot")
     triples = [(int(locate), int(price), int(volume)) for locate, price, volume in totals]
     return Piece(next_key, _number(next_number), messages, triples)

@@ -141,8 +141,8 @@ class ItchPublisher:
                 return self._status()
         # It is not repeated here: arrays may stand in one another so deep that repr raises.
         raise ValueError(
-            "no such query: known are ['messages', session, first, count], "
-            "['books', session, key], ['dates', first], ['position'], ['status']"
+            "no such query; supported are ['messages', session, first, count], ['books', "
+            "session, key], ['dates', first], ['position'], ['status']"
         )
 
     def day_files(self) -> tuple[Path, list[tuple[str, int]]]:

@@ -155,8 +155,8 @@ class QuotePages:
         found = await history.candles(*key)
         if found is None:
             raise web.HTTPServiceUnavailable(
-                text="The candles cannot be read at the moment; the log of the market-data process"
-                " has the reason."
+                text="The candles are temporarily unavailable; see the log of the market-data "
+                "process."
             )
         candles, following = found
         body = json.dumps(

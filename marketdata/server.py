@@ -188,7 +188,7 @@ class MarketDataServer:
         """Why the books are not to be relied on at the moment, None when they are."""
         silent_ns = self.receiver.silent_ns()
         if silent_ns is None:
-            return "nothing was heard on either line yet"
+            return "nothing has been received on either line yet"
         if silent_ns > self._settings.silent_after_ms * 1_000_000:
             return f"both lines have been silent for {silent_ns // 1_000_000} ms"
         if not self.has_books:

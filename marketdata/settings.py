@@ -61,9 +61,9 @@ class PublisherSettings:
     heartbeat_ms: Annotated[int, Meta(ge=10, le=60_000)] = 1_000
     """Interval of the MoldUDP64 heartbeats on an idle line."""
     ttl: Annotated[int, Meta(ge=0, le=255)] = 1
-    """Time to live of datagrams; 0: they stay on this machine, 1: in the local network."""
+    """Time to live of datagrams: 0 keeps them on this machine, 1 in the local network."""
     max_payload: Annotated[int, Meta(ge=100, le=LARGEST_PAYLOAD)] = moldudp64.MAX_PAYLOAD
-    """Largest payload of a datagram; above the network's MTU less 28 datagrams are fragmented."""
+    """Largest payload of a datagram; a payload above the network's MTU minus 28 is fragmented."""
     memory_bytes: Annotated[int, Meta(ge=1 << 16, le=1 << 32)] = 8 << 20
     """Recent messages kept in memory for re-requests; older ones are read from the file."""
 
@@ -74,16 +74,16 @@ class ServerSettings(PublisherSettings):
 
     http_max_connections: Annotated[int, Meta(ge=4, le=100_000)] = 1_000
     """HTTP connections open at once, at most a quarter of them from one address. At a limit a new
-    one replaces the oldest of the address with most."""
+    one replaces the oldest of the address with the most connections."""
     trades_kept: Annotated[int, Meta(ge=1, le=1_000_000)] = 1_000
-    """Trades per symbol that /trades/SYMBOL remembers."""
+    """Trades per symbol kept for /trades/SYMBOL."""
     rerequests_per_s: Annotated[int, Meta(ge=1, le=1_000_000)] = 1_000
     """Re-requests answered per second and source host."""
     rerequest_bytes_per_s: Annotated[int, Meta(ge=10_000, le=10_000_000_000)] = 10_000_000
-    """Bytes per second of all answers to re-requests together."""
+    """Total bytes per second of all answers to re-requests."""
     rerequest_networks: tuple[IPv4Network | IPv6Network, ...] = ()
     """Networks whose re-requests are answered; an empty list means all. The source of a datagram
-    can be forged, so name the networks of members where the port is reached from others."""
+    can be forged, so list the members' networks if other networks can reach the port."""
     silent_after_ms: Annotated[int, Meta(ge=100, le=600_000)] = 3_000
     """The market-data process is not ready when both lines have been silent for longer than
     this."""

@@ -64,7 +64,7 @@ class SnapshotPieces:
         a key that is not known."""
         reader = self._readers.pop(key, None) if key else _Reader(state)
         if reader is None:
-            raise ValueError(f"nobody reads on at {key}: begin again, with 0")
+            raise ValueError(f"no snapshot is being read with key {key}: start again with key 0")
         messages, totals, is_last = reader.read(state.last_time_ns)
         if is_last:
             return Piece(0, next_number, messages, totals)

@@ -133,7 +133,7 @@ class CaptureWriter:
     def write(self, messages: Sequence[bytes]) -> None:
         """Append messages. An empty one cannot be told from the end and raises BinaryFileError."""
         if not all(messages):
-            raise BinaryFileError("an empty message cannot stand in a BinaryFILE: it is its end")
+            raise BinaryFileError("a BinaryFILE cannot hold an empty message: that marks its end")
         self._file.write(frame(messages))
 
     def flush(self) -> None:

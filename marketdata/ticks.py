@@ -251,6 +251,6 @@ def _refuse_foreign_pages(request: web.Request) -> None:
     origin = request.headers.get("Origin")
     if origin is not None and urlsplit(origin).netloc != request.host:
         raise web.HTTPForbidden(
-            text=f"Origin {origin[:80]!r} is another site than {request.host!r}; pages of other"
-            " sites may not read this stream."
+            text=f"Origin {origin[:80]!r} does not match {request.host!r}; pages of other sites "
+            "may not read this stream."
         )

@@ -114,7 +114,9 @@ class StreamValidator:
         if self._number > expected:
             self._find(Check.SEQUENCE, f"number {expected} was expected: messages are missing")
         elif self._number < expected:
-            self._find(Check.SEQUENCE, f"number {expected} was expected: it goes back")
+            self._find(
+                Check.SEQUENCE, f"number {expected} was expected: the sequence goes backwards"
+            )
         self._last_number = max(self._last_number, self._number)
         try:
             decoded = itch50.decode(message)
@@ -211,7 +213,8 @@ class StreamValidator:
         left = self._orders if self._stayed is None else self._stayed
         if self._is_morning and left and not (self._goes_on and self._stayed is None):
             text = (
-                f"{len(left)} orders stay in the books and were not added again, {min(left)} first"
+                f"{len(left)} orders remain in the books and were not added again, {min(left)} "
+                "first"
             )
             self._find(Check.NOT_NAMED, text)
         self._is_morning = False
@@ -268,11 +271,13 @@ class StreamValidator:
         if stayed is None:
             self._orders_added += 1
             if not self._used_references.add(reference):
-                self._find(Check.DUPLICATE_REFERENCE, f"order {reference} was there before")
+                self._find(
+                    Check.DUPLICATE_REFERENCE, f"order reference {reference} was already used"
+                )
                 if reference in self._orders:
                     return
         elif stayed.terms != (stock, side, shares, price):
-            text = f"order {reference} has stayed over night and has other terms than before"
+            text = f"order {reference} was carried overnight and its terms have changed"
             self._find(Check.DUPLICATE_REFERENCE, text)
         if shares == 0:
             return

@@ -225,21 +225,27 @@ class _MetricsOfView(Collector):
         view, counters = self._view, self._view.receiver.counters
         gauges = {
             "next_sequence_number": ("Next message number", view.receiver.next_sequence_number),
-            "missing_messages": ("Messages known and missing", view.receiver.missing),
-            "ready": ("1 when the books are to be relied on", int(view.not_ready() is None)),
+            "missing_messages": ("Messages known to be missing", view.receiver.missing),
+            "ready": ("1 when the books are complete and current", int(view.not_ready() is None)),
             "orders": ("Orders in all books", view.depth.order_count),
-            "waiting_readers": ("Requests for pages that wait", self._share.waiting),
+            "waiting_readers": ("HTTP requests waiting in the queue", self._share.waiting),
             "tick_readers": ("WebSocket readers", view.ticks.readers),
         }
         for name, (text, value) in gauges.items():
             yield GaugeMetricFamily(f"exchange_marketdata_{name}", text, value)
         totals = {
-            "gaps": ("Gaps in both lines together", counters.gaps),
+            "gaps": ("Gaps that neither line filled", counters.gaps),
             "gap_requests": ("Requests to the nodes for missing messages", counters.requests),
-            "filled_messages": ("Messages that came by request", counters.filled),
-            "overflowed_messages": ("Messages ahead without room", counters.overflowed),
-            "query_failures": ("Questions to nodes without an answer", view.query_failures),
-            "refused_readers": ("Requests for pages beyond the queue", self._share.refused),
+            "filled_messages": ("Messages received by request", counters.filled),
+            "overflowed_messages": (
+                "Out-of-order messages dropped because the buffer was full",
+                counters.overflowed,
+            ),
+            "query_failures": ("Queries to nodes that got no answer", view.query_failures),
+            "refused_readers": (
+                "HTTP requests refused because the queue was full",
+                self._share.refused,
+            ),
             "dropped_tick_readers": ("WebSocket readers that were too slow", view.ticks.dropped),
         }
         for name, (text, value) in totals.items():
@@ -262,13 +268,13 @@ class _MetricsOfView(Collector):
 
     def _lines(self) -> Iterable[Metric]:
         texts = {
-            "datagrams": "Datagrams of a line",
-            "heartbeats": "Heartbeats of a line",
-            "malformed": "Datagrams of a line that are no packet of ours",
+            "datagrams": "Datagrams received on a line",
+            "heartbeats": "Heartbeats received on a line",
+            "malformed": "Malformed datagrams received on a line",
             "other_session": "Datagrams of another session",
-            "received": "Messages of a line",
-            "duplicates": "Messages of a line that were there already",
-            "missed": "Message numbers that a line left out",
+            "received": "Messages received on a line",
+            "duplicates": "Duplicate messages received on a line",
+            "missed": "Message numbers missed on a line",
         }
         for name, text in texts.items():
             family = CounterMetricFamily(f"exchange_marketdata_line_{name}", text, labels=["line"])

@@ -169,7 +169,7 @@ def decode_downstream(data: bytes) -> DownstreamPacket:
     except BinaryFileError as error:
         raise MoldUDP64Error(f"packet {sequence_number}: {error}") from error
     if len(messages) != count:
-        raise MoldUDP64Error(f"packet says {count} messages and has {len(messages)}")
+        raise MoldUDP64Error(f"packet declares {count} messages but contains {len(messages)}")
     if sequence_number + count - 1 > MAX_SEQUENCE_NUMBER:
         raise MoldUDP64Error(f"packet {sequence_number}: numbers beyond 64 bits")
     return DataPacket(session, sequence_number, messages)

@@ -162,9 +162,9 @@ class ClientConnection(asyncio.Protocol):
                     return
         except CodecError as error:
             if self.hello is not None:
-                logger.warning("client port: %s cut off: %s", self.hello.client_id, error)
+                logger.warning("client port: %s disconnected: %s", self.hello.client_id, error)
             else:
-                _of_strangers.warning("client port: an unknown client cut off: %s", error)
+                _of_strangers.warning("client port: unidentified client disconnected: %s", error)
                 self.write((FrameKind.REFUSED, str(error), self._host.term))
             self.close()
         if self._is_behind:
@@ -278,7 +278,7 @@ class ClientConnection(asyncio.Protocol):
         if not self._writable or self._transport.get_write_buffer_size() > _WRITE_BUFFER_BYTES:
             self._refused += 1
             if self._refused > _REFUSALS_MAX:
-                raise CodecError("asks on and on, and does not read the answers")
+                raise CodecError("the client keeps sending queries without reading the answers")
             raise ValueError("read the answers to earlier queries first")
         if self.names is not None and self._port.has_roles:
             check_query(
@@ -305,7 +305,7 @@ class ClientConnection(asyncio.Protocol):
                 f"the certificate of {found} is not that of client {hello.client_id!r}"
             )
         if not self._writable:
-            raise CodecError("says hello again, and does not read what it was told")
+            raise CodecError("the client repeated HELLO without reading the earlier frames")
         if self.names is not None and has_roles:
             try:
                 check_introduction(hello.client_id, self._grant(hello.client_id), hello.owners)
@@ -313,7 +313,7 @@ class ClientConnection(asyncio.Protocol):
                 # The leader knows who has which role, and an operator waits for the answer. For all
                 # others it is for now: somebody may grant it.
                 if not host.grants:
-                    self.give_way("the exchange has no roles yet; its first leader gives them")
+                    self.give_way("the exchange has no roles yet; its first leader assigns them")
                 elif hello.client_id.startswith(TOOL_PREFIX) and host.is_ready:
                     self._refuse(str(denied))
                 else:
@@ -387,9 +387,9 @@ class ClientConnection(asyncio.Protocol):
         if self.hello.from_event_seq > last_event_seq + 1:
             self._refuse(
                 f"event {self.hello.from_event_seq - 1} {NOT_YET}, the last one is "
-                f"{last_event_seq}: the client has seen more than this exchange knows. An "
-                "exchange that starts empty needs empty folders of gateways, too "
-                "(docs/runbooks.md, Reset the exchange)"
+                f"{last_event_seq}: the client is ahead of this exchange. After a reset of the "
+                "exchange, the gateways' folders must be empty too (docs/runbooks.md, Reset the "
+                "exchange)"
             )
             return
         self.welcomed = True
@@ -437,14 +437,15 @@ class ClientConnection(asyncio.Protocol):
         if self._next_event_seq < min(events.first_event_seq, events.next_event_seq):
             self._refuse(
                 f"event {self._next_event_seq} {NOT_KEPT}, the oldest one is "
-                f"{events.first_event_seq}; let another node lead, if it has that"
+                f"{events.first_event_seq}; if another node has the event, make that node the "
+                "leader"
             )
             return
         try:
             self._send_from_store(events, wanted)
         except EventStoreError as error:  # whoever reads there must not stop a leader
             logger.error("%s", error)
-            self._refuse(f"{error}; or let another node lead")
+            self._refuse(f"{error}; or make another node the leader")
             return
         if self._next_event_seq >= events.next_event_seq:
             self._live = True

@@ -56,8 +56,7 @@ class Places:
         displaced = self._strangers.enter(connection, _crowd_of(connection))
         if displaced is not None:
             displaced.give_way(
-                "too many connections have not said whose they are, and this was the oldest: try "
-                "again"
+                "too many unidentified connections, and this was the oldest: try again"
             )
 
     def introduce(self, connection: ClientConnection, client_id: str) -> bool:
@@ -70,16 +69,16 @@ class Places:
             displaced = self._tools.enter(connection, _crowd_of(connection))
             if displaced is not None:
                 displaced.give_way(
-                    "too many tools are connected, and this one came first: try again"
+                    "too many tools are connected, and this was the oldest: try again"
                 )
         elif len(namesakes) >= NAMESAKES_MAX or (namesakes and is_full):
             next(iter(namesakes)).give_way(
-                f"client {client_id!r} has newer connections to this node: is there another "
-                "process with its name?"
+                f"client {client_id!r} has newer connections to this node: check whether another "
+                "process uses its name"
             )
         elif is_full and not self._make_room_for(connection):
             connection.give_way(
-                f"{CLIENTS_MAX} connections of other clients take all places: end some of them"
+                f"other clients use all {CLIENTS_MAX} connection slots: disconnect some of them"
             )
             return False
         if connection not in self._tools:
@@ -93,7 +92,9 @@ class Places:
         if count <= CLIENTS_MAX // 2 or host == newcomer.host:
             return False
         oldest = next(each for each in self._clients if each.host == host)
-        oldest.give_way(f"{host} has more than half of all places, and another client needs one")
+        oldest.give_way(
+            f"{host} uses more than half of all connection slots, and another client needs one"
+        )
         return True
 
     def leave(self, connection: ClientConnection) -> None:

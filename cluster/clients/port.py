@@ -193,7 +193,7 @@ class ClientPort:
     def cut(self, client_id: str) -> None:
         """End the connections of a client: something of it was lost on the way."""
         for connection in list(self._places.named(client_id)):
-            logger.warning("client port: commands of %s are missing: connection cut", client_id)
+            logger.warning("client port: commands of %s are missing: connection closed", client_id)
             connection.abort()
 
     def stop_reading(self) -> None:
@@ -271,7 +271,7 @@ class ClientPort:
         while True:
             await asyncio.sleep(1)
             if self._given_way:
-                text = "client port: %d connections had to give way; the last one: %s"
+                text = "client port: %d connections were refused or displaced; last reason: %s"
                 logger.warning(text, self._given_way, self._why)
                 self._given_way = 0
             for connection in self.connections:

@@ -75,10 +75,10 @@ def reader_of(service: type[Service]) -> ReadCommands:
             commands: list[Any] = read(blob)
         except (msgspec.MsgspecError, ValueError, TypeError, RecursionError) as error:
             # Older versions of msgspec raise plain errors for a text that is not UTF-8.
-            raise CodecError(f"a command that cannot be submitted: {error}") from error
+            raise CodecError(f"invalid command in a submission: {error}") from error
         if not own.isdisjoint(map(type, commands)) and not (is_tool and len(commands) == 1):
             raise CodecError(
-                "marks and what operators do are put into the log by tools, one at a time"
+                "only tools may submit state marks and operator actions, one at a time"
             )
         return commands
 

@@ -135,8 +135,8 @@ class EventStore:
             )
         except OSError as error:
             raise EventStoreError(
-                f"{directory}: cannot be opened: {error}. Repair that, or move the folder away: "
-                "the node starts without the events in it, and other nodes have them"
+                f"{directory}: cannot be opened: {error}. Repair the folder or move it away: the "
+                "node then starts without these events, which other nodes still have"
             ) from error
 
     @property
@@ -157,7 +157,7 @@ class EventStore:
             return
         seq = batch.first_event_seq
         assert seq == self.next_event_seq, (
-            f"log entry {batch.log_index} brings event {seq}, {self.next_event_seq} comes next"
+            f"log entry {batch.log_index} starts at event {seq}; expected {self.next_event_seq}"
         )
         for at in range(0, len(events), _EVENTS_PER_RECORD):
             end = min(at + _EVENTS_PER_RECORD, len(events))
@@ -202,7 +202,7 @@ class EventStore:
         except OSError as error:
             raise EventStoreError(
                 f"{self._directory}: cannot be written: {error}. Free space or replace the disk, "
-                "then start this node again; what is missing is made anew from the journal"
+                "then restart this node; it rebuilds the missing events from the journal"
             ) from error
         self._buffer.clear()
         self._buffered_bytes = 0
@@ -227,7 +227,7 @@ class EventStore:
     def _check_is_here(self, event_seq: int) -> None:
         if event_seq < self.first_event_seq:
             raise ValueError(
-                f"event {event_seq} is not here; the first one is {self.first_event_seq}"
+                f"event {event_seq} is not stored; the first one is {self.first_event_seq}"
             )
 
     def _read(self, seq: int, end: int, limit: int) -> Iterator[AppliedBatch]:
@@ -250,8 +250,8 @@ class EventStore:
             block = self._files.read(seq)
         except (OSError, DayFileError) as error:
             raise EventStoreError(
-                f"{error}. Start this node again: it checks its files and goes on without those "
-                "that are damaged; other nodes have the events"
+                f"{error}. Restart this node: it checks its files and continues without the "
+                "damaged ones; other nodes have the events"
             ) from error
         payload, at = block.payload, 0
         while seq < block.end:

@@ -107,7 +107,7 @@ class ClientSession:
         self, connection: Connection, request: LoginRequest, now_ns: int
     ) -> None:
         """Who is logged in to today's session stays, and the cluster need not know."""
-        assert self.stream_before is not None, "there was a day before"
+        assert self.stream_before is not None, "the previous day has a stream"
         before, self.reader = self.reader, connection
         if before is not None:
             before.finish("this user has logged in again")
@@ -127,10 +127,13 @@ class ClientSession:
         self.is_shut_out = True
         name = self.settings.username
         logger.critical(
-            "%s is shut out: event %d makes no message", name, event_seq, exc_info=error
+            "session %s is disabled: event %d cannot be converted to a message",
+            name,
+            event_seq,
+            exc_info=error,
         )
         if self.connection is not None:
-            self.connection.finish("the exchange cannot serve this session; call its operator")
+            self.connection.finish("the exchange cannot serve this session; contact the operator")
 
     def begin_day(self, now_ns: int) -> None:
         """The SoupBinTCP session ends once its client has read it, and another one begins. The
@@ -138,12 +141,12 @@ class ClientSession:
         connection, self.connection = self.connection, None
         reader, self.reader = self.reader, None
         if reader is not None:
-            reader.finish("the session is over since yesterday")
+            reader.finish("the session expired: it is two trading days old")
         if connection is not None:
             self.close_is_owed = True
             self.close_due_ns = now_ns + EXPECTED_BACK_NS
             if connection.state is ConnectionState.OPENING:
-                text = "another trading day has begun"
+                text = "a new trading day has started"
                 connection.reject(LoginRejectReason.SESSION_NOT_AVAILABLE, text)
             else:
                 self.reader = connection
@@ -260,7 +263,7 @@ class Logins:
             self._check(connection, name, stored, given, problem)
             return None
         if user.is_shut_out:
-            text = "the session cannot be served; the gateway's log says why"
+            text = "the session is disabled; see the gateway's log"
             raise LoginRefused(LoginRejectReason.SESSION_NOT_AVAILABLE, text)
         return user
 

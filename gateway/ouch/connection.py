@@ -40,7 +40,7 @@ _BYTES_PER_TURN = 8_192
 _PACKETS_PER_TURN = 200
 _BYTES_BEFORE_LOGIN = 4_096
 """A Login Request is 54 bytes; what strangers send must cost nothing."""
-NOT_REACHED = "the exchange is not reached at the moment"
+NOT_REACHED = "the exchange is temporarily unavailable"
 CLOSE_TIMEOUT_NS = 2_000 * NS_PER_MS
 
 
@@ -322,7 +322,7 @@ class Connection(asyncio.Protocol):
             if now_ns - self.since_ns > settings.login_timeout_ms * NS_PER_MS:
                 self.timed_out()
         elif self.missed > settings.max_backlog_messages:
-            self.finish(f"the client reads too slowly: {self.missed} messages wait for it")
+            self.finish(f"the client reads too slowly: {self.missed} messages are waiting")
         elif not self._is_reading_paused and (now_ns - self.heard_ns > self.silence_ms * NS_PER_MS):
             self.finish(f"the client was silent for {self.silence_ms} ms")
         elif not self._is_writing_paused and (
@@ -333,7 +333,7 @@ class Connection(asyncio.Protocol):
     def timed_out(self) -> None:
         """No Login Request came, or no answer of the cluster to it, or no room for it there."""
         self.turn_away()
-        self.finish("no Login Request came in time")
+        self.finish("no Login Request was received in time")
 
     def turn_away(self) -> None:
         """The exchange is not reached: the end for who is logged in, or waits for that."""

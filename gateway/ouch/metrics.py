@@ -9,16 +9,16 @@ from gateway.process import GatewayMetrics, Gauge
 
 _HELP: Final = {
     "connections": "TCP connections accepted",
-    "connections_refused": "Connections closed at once because there were too many",
+    "connections_refused": "Connections closed because of the connection limit",
     "logins": "Logins accepted",
     "logins_rejected": "Logins rejected",
-    "disconnects": "Connections of a session that ended, however",
+    "disconnects": "Session connections that ended, for any reason",
     "messages_in": "OUCH messages received",
-    "messages_out": "OUCH messages numbered, whether a client was there or not",
-    "malformed": "Connections that ended because of a packet or message that cannot be read",
+    "messages_out": "OUCH messages sequenced, whether or not a client was connected",
+    "malformed": "Connections closed because of a malformed packet or message",
     "batches": "Event batches received from the cluster",
     "events": "Events received from the cluster",
-    "pauses": "Times that a client was not read from because too many commands waited",
+    "pauses": "Times that reading from a client paused because too many commands were pending",
 }
 
 
@@ -32,7 +32,7 @@ def show(metrics: GatewayMetrics, order_entry: OuchOrderEntry) -> None:
     gauges = {
         "sessions_active": Gauge("Users that are logged in", lambda: order_entry.active_sessions),
         "event_seq": Gauge(
-            "Number of the last event that this gateway has passed",
+            "Number of the last event that this gateway has processed",
             lambda: order_entry.last_event_seq,
         ),
     }

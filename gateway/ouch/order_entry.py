@@ -139,7 +139,7 @@ class OuchOrderEntry:
                     session.event_seq = until
                 return session
             except (StreamLost, OSError) as error:
-                logger.warning("%s: its events are read again: %s", user.username, error)
+                logger.warning("%s: rebuilding the session from events: %s", user.username, error)
         before = first.sessions.get(user.username)
         session = ClientSession(user, self._directory, first.day, before)
         session.event_seq = first.event_seq - 1
@@ -558,11 +558,11 @@ class OuchOrderEntry:
             raise Refused(f"there is no user {name}")
         if session.connection is None:
             raise Refused(f"{name} is not connected to this gateway")
-        session.connection.finish("the operator ends this connection")
+        session.connection.finish("disconnected by the operator")
 
     def reset(self, name: str) -> None:
         """Never possible. Raises Refused."""
-        raise Refused(f"{name} is an OUCH user: its numbers begin anew with each trading day")
+        raise Refused(f"{name} is an OUCH user: its sequence numbers restart with each trading day")
 
     def session_facts(self) -> list[dict[str, Any]]:
         """What ClientSession.facts tells of each."""

@@ -80,11 +80,11 @@ def _read(path: Path) -> Any:
     except FileNotFoundError:
         return None
     except OSError as error:
-        logger.warning("%s is not used, events are read instead: %s", path, error)
+        logger.warning("%s is ignored, events are read instead: %s", path, error)
         return None
     size = len(_head_of(b""))
     if data[:size] != _head_of(data[size:]):
-        logger.warning("%s is damaged or of another program: events are read instead", path)
+        logger.warning("%s is damaged or has another format: events are read instead", path)
         return None
     return marshal.loads(data[size:])
 

@@ -21,8 +21,8 @@ class OuchGateway(GatewayProcess):
 
     protocol = "OUCH"
     if_events_are_gone = (
-        "It numbers its messages from the day before on: copy the file `day` from the folder of "
-        "another OUCH gateway into its own, and start it again"
+        "It needs the events since the start of the previous trading day to number its messages: "
+        "copy the file `day` from another OUCH gateway's folder into its folder, and restart it"
     )
 
     def __init__(

@@ -68,7 +68,7 @@ class MessageStream:
     def _restore(self, saved: SavedStream) -> None:
         ends = self._content_of_ends.read_at(0, 8 * saved.messages)
         if len(ends) != 8 * saved.messages or crc32c(ends) != saved.checksum_of_ends:
-            raise StreamLost(f"{self._path} has other messages than were saved")
+            raise StreamLost(f"{self._path} does not match the saved messages")
         self._ends.frombytes(ends)
         size = self._offset(saved.messages)
         for place in range(0, size, _WRITE_BACK_BYTES):
@@ -119,7 +119,7 @@ class MessageStream:
                 high = middle - 1
         size = self._offset(low) - start
         piece = self._content.read_at(start, size)
-        assert len(piece) == size, "nobody else writes this file"
+        assert len(piece) == size, "this process is the only writer of the file"
         return piece, low + 1
 
     def _offset(self, count: int) -> int:
@@ -156,5 +156,5 @@ def _open(path: Path, is_new: bool) -> int:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
         os.close(descriptor)
-        raise StreamLost(f"{path} belongs to another process") from error
+        raise StreamLost(f"{path} is locked by another process") from error
     return descriptor

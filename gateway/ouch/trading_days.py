@@ -64,14 +64,14 @@ class DayFile:
         except FileNotFoundError:
             return DayBeginning()
         except (OSError, UnicodeDecodeError) as error:
-            logger.warning("%s is not used, the whole log is read instead: %s", self._path, error)
+            logger.warning("%s is ignored, the whole log is read instead: %s", self._path, error)
             return DayBeginning()
         if head != _head_of(text):
             logger.warning("%s is damaged: the whole log is read instead", self._path)
             return DayBeginning()
         content = json.loads(text)
         if content["session"] != session or not set(users) <= set(content["sessions"]):
-            logger.info("%s is of other sessions: the whole log is read instead", self._path)
+            logger.info("%s belongs to other sessions: the whole log is read instead", self._path)
             return DayBeginning()
         sessions = {
             name: SessionBefore(

@@ -54,6 +54,6 @@ def test_a_client_that_takes_the_oldest_events_is_told_with_which_it_begins(
 ):
     with caplog.at_level(logging.WARNING):
         client, told = connected_client(THE_OLDEST)
-    assert "events 1 to 9 are not kept any more" in caplog.text
+    assert "events 1 to 9 are no longer stored" in caplog.text
     assert [number for batch in told for number, _ in batch.events] == list(range(10, 20))
     assert client.last_event_seq == 19

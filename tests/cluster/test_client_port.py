@@ -138,7 +138,7 @@ def test_who_says_nothing_gives_way_to_newer_connections_and_to_nobody_else():
     newcomer = Client(lab.port)
     assert [client.closed for client in silent[:2]] == [True, False]
     ((why, term),) = silent[0].heard(FrameKind.REFUSED)
-    assert "have not said whose they are" in why
+    assert "unidentified connections" in why
     assert term == FOR_NOW
     newcomer.hello("fix-2")
     Client(lab.port)
@@ -183,7 +183,7 @@ def test_when_all_places_are_taken_clients_come_back_and_operators_get_in():
     gateways = lab.connect(*(f"fix-{number}" for number in range(CLIENTS_MAX)))
     (one_more,) = lab.connect("fix-new")
     assert one_more.closed
-    assert "take all places" in one_more.heard(FrameKind.REFUSED)[0][0]
+    assert "other clients use all" in one_more.heard(FrameKind.REFUSED)[0][0]
     (back,) = lab.connect("fix-7")
     assert back.heard(FrameKind.WELCOME)
     assert [n for n, client in enumerate(gateways) if client.is_gone] == [7]
@@ -217,7 +217,7 @@ def test_one_address_with_many_connections_keeps_no_other_one_out():
     (gateway,) = lab.connect("fix-1", host="10.0.0.2")
     assert gateway.heard(FrameKind.WELCOME)
     assert [n for n, client in enumerate(names) if client.is_gone] == [0]
-    assert "more than half of all places" in names[0].heard(FrameKind.REFUSED)[0][0]
+    assert "more than half of all connection slots" in names[0].heard(FrameKind.REFUSED)[0][0]
 
 
 def test_clients_of_many_addresses_are_not_replaced_by_new_ones():
@@ -226,7 +226,7 @@ def test_clients_of_many_addresses_are_not_replaced_by_new_ones():
         quarter = range(number * CLIENTS_MAX // 4, (number + 1) * CLIENTS_MAX // 4)
         lab.connect(*(f"fix-{each}" for each in quarter), host=f"10.0.1.{number}")
     (newcomer,) = lab.connect("fix-new", host="10.0.0.2")
-    assert "take all places" in newcomer.heard(FrameKind.REFUSED)[0][0]
+    assert "other clients use all" in newcomer.heard(FrameKind.REFUSED)[0][0]
 
 
 def test_a_connection_that_is_gone_leaves_its_place():
@@ -279,7 +279,9 @@ def test_who_has_to_go_hears_why_and_so_does_the_log(
         )
         with pytest.raises(admin.Unreachable, match=r"!$"):
             await admin.query(address, "node", ("ping",), node_id=1, tls=context)
-        await until(lambda: "had to give way; the last one: !" in caplog.text, "the log says so")
+        await until(
+            lambda: "refused or displaced; last reason: !" in caplog.text, "the log says so"
+        )
         for _, writer in readers:
             writer.transport.abort()
         await until(lambda: not port.connections, "all are gone")

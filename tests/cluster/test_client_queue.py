@@ -77,7 +77,7 @@ def test_something_else_may_stand_for_what_has_no_answer():
 def test_an_answer_to_what_was_never_sent_is_a_bug():
     queue = ClientQueue()
     queue.add([command(1)])
-    with pytest.raises(AssertionError, match="command 2 has an answer and was never sent"):
+    with pytest.raises(AssertionError, match="command 2 was answered but never sent"):
         queue.answer(2)
 
 
@@ -162,7 +162,7 @@ def test_a_new_leader_gets_what_its_log_has_not_and_then_what_is_new():
 def test_a_full_queue_takes_all_of_some_commands_or_none():
     client, _ = new_client(max_pending=3)
     client.submit_all([command(1), command(2)])
-    with pytest.raises(QueueFull, match="2 commands wait"):
+    with pytest.raises(QueueFull, match="2 commands are waiting"):
         client.submit_all([command(3), command(4)])
     assert client.submit(command(3)) == 3
     with pytest.raises(QueueFull):

@@ -231,7 +231,9 @@ def test_a_tool_for_which_there_is_no_place_says_so() -> None:
     async def run() -> None:
         server = await asyncio.start_server(full_node, "127.0.0.1", 0)
         nodes = {1: address(server.sockets[0].getsockname()[1])}
-        with pytest.raises(admin.NoQuorum, match="node 1 has no place for this client: all places"):
+        with pytest.raises(
+            admin.NoQuorum, match="node 1 temporarily refused this client: all places"
+        ):
             await admin.submit_operator_command(
                 nodes, ClockTick(CommandKind.CLOCK_TICK), operator="alice", timeout_s=0.3
             )

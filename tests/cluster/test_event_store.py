@@ -180,7 +180,7 @@ def test_a_read_ends_where_the_store_ended_when_it_began(tmp_path: Path) -> None
 def test_a_gap_in_the_numbers_is_a_bug(tmp_path: Path) -> None:
     store = EventStore(tmp_path)
     filled(store, [2, 0, 3])
-    with pytest.raises(AssertionError, match="log entry 9 brings event 7, 6 comes next"):
+    with pytest.raises(AssertionError, match="log entry 9 starts at event 7; expected 6"):
         store.append(AppliedBatch(9, 1, 0, 7, events_of(1)))
     store.close()
 
@@ -192,7 +192,7 @@ def test_an_event_before_the_first_is_refused_and_one_to_come_gives_nothing(
     assert "the oldest item is now 100" in caplog.text
     assert store.first_event_seq == 100
     batches = filled(store, [2])
-    with pytest.raises(ValueError, match="event 99 is not here; the first one is 100"):
+    with pytest.raises(ValueError, match="event 99 is not stored; the first one is 100"):
         store.read_from(99)
     assert list(store.read_from(101)) == batches
     assert list(store.read_from(102)) == []

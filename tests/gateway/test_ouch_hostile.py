@@ -79,7 +79,7 @@ async def test_idle_connections_keep_nobody_out_and_are_closed(tmp_path):
         gateway._ouch.clock_ns = lambda: time.monotonic_ns() + 31 * 10**9
         for client in idle:
             await client.ended()
-            assert client.debugs == ["no Login Request came in time"]
+            assert client.debugs == ["no Login Request was received in time"]
         await trades_on(one, 2, two, 2)
         await until(lambda: len(gateway._ouch._connections) == 2, "nothing is kept of them")
         one.close()
@@ -199,7 +199,7 @@ def test_an_event_that_makes_no_message_costs_its_session_and_no_other(tmp_path,
     gateway.on_batch(batch)
     assert player.clients["1"].transport.protocol.state is ConnectionState.CLOSING
     assert player.clients["2"].transport.protocol.state is ConnectionState.ACTIVE
-    assert "OUCH1 is shut out" in caplog.text
+    assert "OUCH1 is disabled" in caplog.text
 
 
 def test_what_comes_before_an_event_that_makes_no_message_is_numbered(tmp_path):

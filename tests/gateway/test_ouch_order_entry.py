@@ -137,7 +137,7 @@ def test_to_ask_for_a_whole_day_is_not_to_be_slow(player):
     assert connection.state is ConnectionState.ACTIVE
     player.play([f"-> {enter.format(13)}", "advance 1"])
     assert player.output[-2:] == [
-        "<- debug the client reads too slowly: 4 messages wait for it",
+        "<- debug the client reads too slowly: 4 messages are waiting",
         "disconnected",
     ]
 

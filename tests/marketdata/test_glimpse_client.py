@@ -253,7 +253,7 @@ END = soupbintcp.encode_sequenced_data(itch50.encode_end_of_snapshot(7))
     ("data", "says"),
     [
         (b"", "ended after 0 messages"),
-        (ACCEPTED + DELETE, "ended after 1 messages, without a G"),
+        (ACCEPTED + DELETE, "ended after 1 messages, without End of Snapshot"),
         (ACCEPTED + DELETE + soupbintcp.END_OF_SESSION_PACKET, "session ended after 1 messages"),
         (DELETE, "data before Login Accepted"),
         (b"HTTP/1.1 400 Bad Request", "length|bytes|type"),

@@ -454,7 +454,7 @@ def test_before_anything_was_heard_it_is_alive_and_not_ready(tmp_path: Path) -> 
             assert (await get(server, "/healthz"))[0] == 200
             assert await get(server, "/readyz") == (
                 503,
-                {"status": "not ready", "reason": "nothing was heard on either line yet"},
+                {"status": "not ready", "reason": "nothing has been received on either line yet"},
             )
 
     run(test)

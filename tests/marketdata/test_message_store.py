@@ -184,7 +184,7 @@ def test_the_files_of_a_closed_store_have_every_message(tmp_path: Path) -> None:
 
 
 def test_a_folder_without_a_message_is_told(tmp_path: Path) -> None:
-    with pytest.raises(DayFileError, match="no message store has a file"):
+    with pytest.raises(DayFileError, match="no message store file"):
         list(scan(tmp_path))
 
 

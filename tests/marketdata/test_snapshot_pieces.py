@@ -127,12 +127,12 @@ def test_readers_who_give_up_or_are_too_many_keep_nothing_alive() -> None:
         return pieces.read(key, node.machine.state, node.position, now_s).next_key
 
     keys = [read(0, 0.0) for _ in range(READERS + 1)]
-    with pytest.raises(ValueError, match="begin again"):
+    with pytest.raises(ValueError, match="start again"):
         read(keys[0], 0.0)
     key = read(keys[-1], IDLE_S)
-    with pytest.raises(ValueError, match="begin again"):
+    with pytest.raises(ValueError, match="start again"):
         read(keys[-1], IDLE_S)  # each piece is read once
     pieces.forget_idle(IDLE_S + 1)
-    with pytest.raises(ValueError, match="begin again"):
+    with pytest.raises(ValueError, match="start again"):
         read(keys[1], IDLE_S + 1)
     read(key, IDLE_S + 1)

@@ -196,7 +196,7 @@ DAMAGED: list[tuple[Check, str, list[Message | bytes]]] = [
     (Check.AFTER_END, "end of messages", [event("C"), add(9, "B", 1, 90)]),
     (Check.NOT_NAMED, "4 orders", [event("C"), event("O", time=LATER), state("T", time=LATER)]),
     (Check.NOT_NAMED, "3 orders", [*NIGHT, add(1, "B", 100, 99), state("T")]),
-    (Check.DUPLICATE_REFERENCE, "other terms", [*NIGHT, *STAYING[1:], add(1, "B", 99, 99)]),
+    (Check.DUPLICATE_REFERENCE, "terms have changed", [*NIGHT, *STAYING[1:], add(1, "B", 99, 99)]),
     (Check.DUPLICATE_REFERENCE, "order 2", [*NIGHT, *STAYING, add(2, "B", 50, 100)]),
     (Check.DIRECTORY, "stock locate 3", [m.AddOrder(3, 0, NOON, 9, "B", 1, "NVDA", 5)]),
     (Check.DIRECTORY, "stock locate 3", [m.StockTradingAction(3, 0, NOON, "NVDA", "T", "", "")]),

@@ -107,7 +107,7 @@ def test_random_bytes_raise_our_error_and_nothing_else(data: bytes) -> None:
         (b" " * 10 + bytes(7) + b"\x01\x00\x00", "letters and digits"),
         (SESSION + b"\xff" * 8 + b"\x00\x02" + bytes(4), "beyond 64 bits"),
         (SESSION + bytes(7) + b"\x01\x00\x00x", "after a packet of no messages"),
-        (SESSION + bytes(7) + b"\x01\x00\x02\x00\x00", "says 2 messages and has 1"),
+        (SESSION + bytes(7) + b"\x01\x00\x02\x00\x00", "declares 2 messages but contains 1"),
         (SESSION + bytes(7) + b"\x01\x00\x01\x00\x02x", "cut short"),
         (SESSION + bytes(7) + b"\x01\x00\x01\x00", "cut short"),
     ],
