@@ -11,7 +11,7 @@ from collections.abc import Container, Iterable, Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from cluster.codec import TOOL_PREFIX, told
+from cluster.codec import TOOL_PREFIX, safe_repr
 
 Names = frozenset[str]
 """The DNS names in a certificate."""
@@ -144,7 +144,7 @@ def check_query(
         return
     if grant_of(grants, certificate, TOOL_PREFIX).role != Role.OPERATOR:
         who = ", ".join(sorted(certificate))
-        raise Denied(f"{who} may not ask for {told(asked)}: that is for operators")
+        raise Denied(f"{who} may not ask for {safe_repr(asked)}: that is for operators")
 
 
 def _without_role(name: str) -> Denied:

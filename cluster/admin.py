@@ -16,11 +16,11 @@ from typing import Any, Final
 
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
 from cluster.codec import (
+    FROM_OLDEST_EVENT,
     MARK_STATE,
     MAX_FRAME_BYTES,
     NO_ROOM,
     OPERATE,
-    THE_OLDEST,
     TOOL_PREFIX,
     CodecError,
     FrameKind,
@@ -154,7 +154,7 @@ async def _submit(
         on_batch=on_batch,
         on_state=on_state,
         owners=None,
-        from_event_seq=0 if history is None else THE_OLDEST,
+        from_event_seq=0 if history is None else FROM_OLDEST_EVENT,
         tls=tls,
     )
     await _answers(addresses, "ping", tls)  # fails at once instead of at the timeout

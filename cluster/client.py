@@ -22,10 +22,10 @@ from typing import Any, Final, NamedTuple, cast
 
 import native
 from cluster.codec import (
-    FOR_NOW,
+    FROM_OLDEST_EVENT,
     MAX_FRAME_BYTES,
     PROTOCOL_VERSION,
-    THE_OLDEST,
+    TEMPORARY,
     CodecError,
     FrameKind,
     FrameReader,
@@ -39,7 +39,7 @@ from cluster.resolver import Resolver
 from cluster.service import Command, Event
 from cluster.settings import Address
 from cluster.timings import Timings
-from cluster.tls import NotWelcome, PeerWarnings, dial_options
+from cluster.tls import PeerRefused, PeerWarnings, dial_options
 from native.events import NumberedEvents
 
 _COMMANDS_PER_FRAME: Final = 1000
@@ -198,7 +198,7 @@ class NodeLink(asyncio.Protocol):
                 self._client.received(self, decode_node_frame(body, self._client.keeps_packed))
         except CodecError as error:
             logger.error("node %d sent an invalid frame: %s", self.node_id, error)
-            self.turned_away(error)
+            self.fail(error)
 
     @reports_disk_errors
     def connection_lost(self, exc: Exception | None) -> None:
@@ -207,7 +207,7 @@ class NodeLink(asyncio.Protocol):
         self.closed.set()
         self._client.disconnected(self)
 
-    def turned_away(self, error: Exception) -> None:
+    def fail(self, error: Exception) -> None:
         """This connection is of no use: end it, and rest before the next attempt."""
         self.lost_by = error
         self.has_answered = False
@@ -252,7 +252,7 @@ class ClusterClient:
     ) -> None:
         """`owners`: the sessions whose events are wanted; None means every event, market events
         included; () means none. `from_event_seq`: first event number that is wanted, 0 for those
-        after the first leader has answered, or cluster.codec.THE_OLDEST. `incarnation`: for
+        after the first leader has answered, or cluster.codec.FROM_OLDEST_EVENT. `incarnation`: for
         simulations; drawn otherwise. `tls`: of cluster.tls.client_context; its certificate must
         carry the name `client_id`. `cluster_id`: the exchange that is meant, nodes of another one
         refuse us; "": whichever is at these addresses. `on_cluster_id(id)` says which one it is
@@ -529,8 +529,8 @@ class ClusterClient:
             self._not_leader(link, value[1])
         elif kind == FrameKind.WELCOME:
             self._welcome(link, *value[1:])
-        elif kind == FrameKind.REFUSED and value[2] == FOR_NOW:
-            self._has_no_place(link, str(value[1]))
+        elif kind == FrameKind.REFUSED and value[2] == TEMPORARY:
+            self._refused_temporarily(link, str(value[1]))
         elif kind == FrameKind.REFUSED:
             self._refused(str(value[1]), value[2])
         elif kind == FrameKind.UNKNOWN:
@@ -578,10 +578,10 @@ class ClusterClient:
         self._opened = False
         self._hello(link)
 
-    def _has_no_place(self, link: NodeLink, text: str) -> None:
+    def _refused_temporarily(self, link: NodeLink, text: str) -> None:
         """One node, at the moment. The others may have one, and it may have one again."""
         self.refusal = f"node {link.node_id} temporarily refused this client: {text}"
-        link.turned_away(NotWelcome(text))
+        link.fail(PeerRefused(text))
 
     def _refused(self, text: str, term: int) -> None:
         if term < self._leader_term:
@@ -597,7 +597,7 @@ class ClusterClient:
         self, time_ns: int, last_event_seq: int, answered: int, flat: Sequence[Any]
     ) -> None:
         passed = self.last_event_seq
-        if passed < THE_OLDEST and last_event_seq > 0:
+        if passed < FROM_OLDEST_EVENT and last_event_seq > 0:
             logger.warning(
                 "events 1 to %d are no longer stored: this client will not receive them",
                 last_event_seq,

@@ -33,7 +33,7 @@ MAX_OWNERS: Final = 10_000
 """A node needs 10 ms to note so many, or to forget them."""
 TOOL_PREFIX: Final = "admin-"
 """Names of clients that ask once and are gone begin with this."""
-FOR_NOW: Final = -1
+TEMPORARY: Final = -1
 """Stands for the term in a REFUSED frame that speaks for one node: it has no place for the
 connection at the moment. Clients that do not know this go on, as with an old leader's refusal."""
 MARK_STATE: Final = 0
@@ -92,7 +92,7 @@ def unpack(data: bytes | memoryview) -> Any:
         raise CodecError(f"not msgpack: {error}") from error
 
 
-def told(value: Any) -> str:
+def safe_repr(value: Any) -> str:
     """A value in a sentence: arrays may stand in one another so deep that repr raises."""
     return repr(value) if isinstance(value, int | str | bytes) else f"a {type(value).__name__}"
 
@@ -245,7 +245,9 @@ def _of_another_program(what: str, found: Any, known: int) -> CodecError:
         advice = (
             "apply it with the program that wrote it, up to a snapshot (docs/runbooks.md, Upgrade)"
         )
-    return CodecError(f"log entry with {what} {told(found)}; this program has {known}: {advice}")
+    return CodecError(
+        f"log entry with {what} {safe_repr(found)}; this program has {known}: {advice}"
+    )
 
 
 def batch_payload(command: bytes) -> bytes | None:
@@ -257,7 +259,7 @@ def batch_payload(command: bytes) -> bytes | None:
 # --- client frames --------------------------------------------------------------------------------
 
 
-THE_OLDEST: Final = -1
+FROM_OLDEST_EVENT: Final = -1
 """Instead of an event number: the oldest event that the node still has."""
 
 
@@ -275,7 +277,7 @@ class Hello(NamedTuple):
     """A client introduces itself. `opens_at` asks the leader to make this incarnation the current
     one, its commands numbered from there; 0 when it has been made so already. `owners` None means
     all events, () none; `from_event_seq` is the first event that is wanted, 0 for those from now
-    on, or THE_OLDEST. `cluster_id`: the exchange that the client belongs to, "" if it does not
+    on, or FROM_OLDEST_EVENT. `cluster_id`: the client's exchange, "" if it does not
     know; None: it does not speak of exchanges, nor want to hear of one."""
 
     client_id: str
@@ -329,17 +331,19 @@ def decode_client_frame(body: bytes) -> Hello | Submit | Query:
                 f"{len(owners)} sessions on one connection; {MAX_OWNERS} are allowed: divide them "
                 "among more gateways"
             )
-        if type(from_event_seq) is not int or from_event_seq < THE_OLDEST:
+        if type(from_event_seq) is not int or from_event_seq < FROM_OLDEST_EVENT:
             raise CodecError(
                 "events are numbered from 1 (0: from now on, -1: from the oldest on), not "
-                f"{told(from_event_seq)}"
+                f"{safe_repr(from_event_seq)}"
             )
         if not 0 <= opens_at < 1 << 62:
             raise CodecError(f"commands are numbered from 1, not {opens_at}")
         if more and type(more[0]) is not str:
-            raise CodecError(f"the id of an exchange must be a string, not {told(more[0])}")
+            raise CodecError(f"the id of an exchange must be a string, not {safe_repr(more[0])}")
         return Hello(client_id, incarnation, opens_at, owners, from_event_seq, *more)
-    raise CodecError(f"frame kind {told(kind)} with fields of types {[t.__name__ for t in types]}")
+    raise CodecError(
+        f"frame kind {safe_repr(kind)} with fields of types {[t.__name__ for t in types]}"
+    )
 
 
 def decode_node_frame(body: bytes, keeps_packed: bool = False) -> tuple[Any, ...]:
@@ -412,7 +416,7 @@ def decode_raft_message(body: bytes) -> dict[str, Any]:
     kind = message.get("type")
     fields = _RAFT_FIELDS.get(kind) if type(kind) is str else None
     if fields is None:
-        raise CodecError(f"raft message type {told(kind)} is not allowed")
+        raise CodecError(f"raft message type {safe_repr(kind)} is not allowed")
     assert isinstance(kind, str)
     optional = _OPTIONAL.get(kind, {})
     for name, value in message.items():

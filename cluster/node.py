@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import native
 from cluster.clients.port import ClientPort
-from cluster.codec import told
+from cluster.codec import safe_repr
 from cluster.core import NodeCore
 from cluster.disk_space import DiskSpace
 from cluster.failures import handle_failures
@@ -226,7 +226,7 @@ class Node:
         if kind in queries and all(type(value) in (int, str) for value in values):
             return queries[kind](self.state, *values)
         raise ValueError(
-            f"unknown node query {told(kind)} with {len(values)} values; there are "
+            f"unknown node query {safe_repr(kind)} with {len(values)} values; there are "
             f"{known_queries(self._service)}"
         )
 

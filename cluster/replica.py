@@ -48,7 +48,7 @@ _COUNTERS: Final = (
 )
 
 
-_NUMBERS_TOLD: Final = 16
+_SUMMARY_NUMBERS_MAX: Final = 16
 
 
 @dataclass(slots=True)
@@ -68,13 +68,15 @@ class StateMark:
     state_hash: str
 
 
-def _told(field: Any) -> Any:
+def _summary_of(field: Any) -> Any:
     """A field of an operator's command as it is remembered: a few numbers, or a table of one row,
     as they are; of all other lists the length."""
     if type(field) is not tuple:
         return field
-    is_short = len(field) <= _NUMBERS_TOLD and all(type(each) is int for each in field)
-    is_one_row = len(field) == 1 and type(field[0]) is tuple and len(field[0]) <= _NUMBERS_TOLD
+    is_short = len(field) <= _SUMMARY_NUMBERS_MAX and all(type(each) is int for each in field)
+    is_one_row = (
+        len(field) == 1 and type(field[0]) is tuple and len(field[0]) <= _SUMMARY_NUMBERS_MAX
+    )
     return field if is_short or is_one_row else len(field)
 
 
@@ -234,9 +236,9 @@ class Replica:
             record = ClientRecord(incarnation, first_number - 1)
         self.clients[client_id] = record
         if len(self.clients) > CLIENTS_MAX:
-            del self.clients[self._dispensable(client_id)]
+            del self.clients[self._client_to_evict(client_id)]
 
-    def _dispensable(self, newest: str) -> str:
+    def _client_to_evict(self, newest: str) -> str:
         """The quietest tool, or else the quietest client: a tool asks once and is gone."""
         others = [client_id for client_id in self.clients if client_id != newest]
         tools = (client_id for client_id in others if client_id.startswith(TOOL_PREFIX))
@@ -262,9 +264,9 @@ class Replica:
     def _operate(self, command: Command, now_ns: int, next_event_seq: int) -> list[Event]:
         """Note who gave a command and why, and carry it out."""
         _, operator, reason, given = command
-        told = tuple(map(_told, given))
-        self.actions.append(Action(now_ns, operator, reason, told))
-        events = self.service.operator_events(operator, reason, told)
+        summary = tuple(map(_summary_of, given))
+        self.actions.append(Action(now_ns, operator, reason, summary))
+        events = self.service.operator_events(operator, reason, summary)
         if given[0] == GRANT:
             self._grant(given)
             return events

@@ -43,7 +43,7 @@ class TlsError(OSError):
     """A certificate, key or authority cannot be used; the text names the file."""
 
 
-class NotWelcome(Exception):
+class PeerRefused(Exception):
     """The peer is authenticated but may not connect, or not now; the text says why."""
 
 
@@ -189,7 +189,7 @@ class PeerWarnings:
         if error is None or isinstance(error, ConnectionResetError):
             # A handshake that fails ends like that: asyncio and uvloop send no alert.
             text = "the peer closed the connection at once; see its log"
-        elif isinstance(error, ssl.SSLError | NotWelcome):
+        elif isinstance(error, ssl.SSLError | PeerRefused):
             text = reason(error)
         else:
             return
@@ -211,7 +211,7 @@ class PeerWarnings:
 
 class Listener:
     """A port. `make(names)` gives the protocol of a new connection; `names` are those in the peer's
-    certificate, None without TLS. It may raise NotWelcome.
+    certificate, None without TLS. It may raise PeerRefused.
 
     With TLS at most `handshakes_max` connections are in their handshake at a time: a newer one
     replaces the oldest of the address with most, so that idle connections cannot exhaust the limit.
@@ -336,7 +336,7 @@ class _Gate(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         try:
             protocol = self._listener.make(names_of(transport))
-        except NotWelcome as error:
+        except PeerRefused as error:
             self.objection = str(error)
             cast(asyncio.Transport, transport).abort()
             return

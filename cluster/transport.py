@@ -20,7 +20,7 @@ from typing import Any, Final, Protocol, cast
 
 from cluster.access import Names
 from cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
-from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, told, unpack
+from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, unpack
 from cluster.connection_slots import ConnectionSlots
 from cluster.failures import report_failure
 from cluster.identity import Introduction, PeerMismatch, read_introduction
@@ -30,7 +30,7 @@ from cluster.settings import Address, TlsSettings
 from cluster.timings import PEER_STALL_FACTOR
 from cluster.tls import (
     Listener,
-    NotWelcome,
+    PeerRefused,
     PeerWarnings,
     client_context,
     dial_options,
@@ -158,9 +158,9 @@ class PeerNetwork:
         link.transport.write(data)
 
     def _accept(self, names: Names | None) -> _Link:
-        """The protocol of a connection that a peer made. Raises NotWelcome."""
+        """The protocol of a connection that a peer made. Raises PeerRefused."""
         if names is not None and not any(node_name(peer) in names for peer in self._peers):
-            raise NotWelcome(
+            raise PeerRefused(
                 f"the certificate of {', '.join(sorted(names))} does not belong to a peer"
             )
         return _Link(self, None, 0, names)
@@ -254,7 +254,7 @@ class PeerNetwork:
             raise CodecError(f"it claims to be node {peer_id}, its certificate names {found}")
         if value.get("version") != _VERSION:
             raise PeerMismatch(
-                f"its raft protocol has version {told(value.get('version'))}, this node's has "
+                f"its raft protocol has version {safe_repr(value.get('version'))}, this node's has "
                 f"{_VERSION}: run the same release on all nodes"
             )
         if to != self.node_id:
@@ -396,10 +396,10 @@ class _Link(asyncio.Protocol):
         try:
             peer_id, epoch, self.process = self._network.check_hello(hello, self._names)
         except PeerMismatch as stranger:
-            self._network.refused(hello["from"], NotWelcome(str(stranger)))
+            self._network.refused(hello["from"], PeerRefused(str(stranger)))
             why = f"node {self._network.node_id} refuses it: {stranger}"
             self.transport.write(frame({"type": "refused", "why": why}))
-            self.lost_by = NotWelcome(str(stranger))
+            self.lost_by = PeerRefused(str(stranger))
             self.transport.close()
             return
         if self.dials is None:
@@ -415,7 +415,7 @@ class _Link(asyncio.Protocol):
         """Handle a refusal by the peer."""
         peer_id = self.dials or self._greeted
         assert peer_id is not None
-        self.lost_by = NotWelcome(why)
+        self.lost_by = PeerRefused(why)
         self._network.refused(peer_id, self.lost_by)
         self.abort()
 

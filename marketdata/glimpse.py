@@ -148,7 +148,7 @@ class GlimpseServer:
         way."""
         if len(self._connections) >= self.settings.max_connections:
             self.counters.too_many += 1
-            other = self._gives_way(connection.origin)
+            other = self._to_displace(connection.origin)
             if other is None:
                 return False
             other.abort()
@@ -156,7 +156,7 @@ class GlimpseServer:
         self.counters.connections = len(self._connections)
         return True
 
-    def _gives_way(self, newcomer: str) -> _Connection | None:
+    def _to_displace(self, newcomer: str) -> _Connection | None:
         """Who makes room for a client from an address: one that has not logged in, else one that
         does not read, else one of an address that would still have as many as the newcomer's. Of
         these the oldest one of the address that has the most."""

@@ -22,7 +22,7 @@ from typing import Final, NamedTuple, TypeVar
 from marketdata.candle_store import CandleStore
 from marketdata.candles import Candle, DatedTrade
 from marketdata.depth import TAPE_MESSAGES, FeedError, MarketDepth, TapeEntry, TapeKind
-from marketdata.feed_dates import FeedDates
+from marketdata.feed import FeedDates
 from marketdata.nodes import Nodes
 from marketdata.publisher import MAX_QUERY_MESSAGES
 from protocols import itch50
@@ -37,7 +37,7 @@ ATTEMPTS: Final = 30
 """To get the next messages of a gap."""
 QUIET_S: Final = 60.0
 """Without trades the position is written so often: a restart reads less again."""
-PATIENCE_S: Final = 10.0
+FEED_WAIT_S: Final = 10.0
 """A node that is behind the stored candles for longer has another feed."""
 
 T = TypeVar("T")
@@ -118,14 +118,14 @@ class TradeHistory:
     async def _find_place(self, store: CandleStore, first: int) -> None:
         """Make what the process has missed a gap."""
         stored = await self._do(lambda: store.next_number) or 1
-        patient_until_s = time.monotonic() + PATIENCE_S
+        deadline_s = time.monotonic() + FEED_WAIT_S
         while True:
             answer = await self._nodes.dates(1)
             if answer is not None:
                 self._dates.merge(answer.dates)
                 if answer.next_sequence_number >= stored:
                     break
-                if time.monotonic() > patient_until_s:
+                if time.monotonic() > deadline_s:
                     facts = (self._path, stored, answer.next_sequence_number)
                     log.warning(
                         "%s has candles up to message %d but the feed is at %d: the feed is a "

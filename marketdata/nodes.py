@@ -9,7 +9,7 @@ from itertools import cycle
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from marketdata.depth import FeedError, MarketDepth
-from marketdata.feed_dates import DatedMessage
+from marketdata.feed import DatedMessage
 from marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
 from marketdata.snapshot_pieces import BooksFromPieces, Piece
 from protocols import itch50

@@ -14,6 +14,8 @@ receivers ask for it.
 from __future__ import annotations
 
 import asyncio
+import errno
+import socket
 import time
 from pathlib import Path
 from typing import Any
@@ -21,7 +23,6 @@ from typing import Any
 from cluster.interface import AppliedBatch, NodeRole
 from cluster.settings import Address
 from marketdata.feed import ItchFeed
-from marketdata.lines import LineSender
 from marketdata.message_store import MessageStore
 from marketdata.settings import FeedSettings
 from marketdata.snapshot_pieces import SnapshotPieces
@@ -34,6 +35,40 @@ MAX_QUERY_MESSAGES = 2_000
 MAX_QUERY_BYTES = 256 << 10
 
 
+class LineSender:
+    """Sends datagrams to multicast groups without ever waiting.
+
+    A full socket buffer, a missing route or any other refusal of the kernel drops the datagram and
+    counts it: receivers recover from a lost datagram, while a node must not wait for its network.
+    """
+
+    def __init__(self, interface: str, ttl: int) -> None:
+        """Raises OSError when `interface` is not an address of this machine."""
+        self.sent = 0
+        self.dropped: dict[str, int] = {}
+        """Datagrams dropped, by the kernel's reason (EAGAIN, ENOBUFS, ...)."""
+        self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self._socket.setblocking(False)
+        options = self._socket.setsockopt
+        options(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(interface))
+        options(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, ttl)
+        options(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 1)
+        options(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
+
+    def send(self, datagram: bytes, line: Address) -> None:
+        """Send one datagram, or count it as dropped."""
+        try:
+            self._socket.sendto(datagram, line)
+        except OSError as error:
+            reason = errno.errorcode.get(error.errno or 0, "unknown")
+            self.dropped[reason] = self.dropped.get(reason, 0) + 1
+        else:
+            self.sent += 1
+
+    def close(self) -> None:
+        self._socket.close()
+
+
 class ItchPublisher:
     """An EventSink. Register it under SINK_NAME.
 
@@ -42,7 +77,7 @@ class ItchPublisher:
     MAX_QUERY_MESSAGES and MAX_QUERY_BYTES, empty when `first` is not there yet, or any more;
     ["books", session, key] -> a marketdata.snapshot_pieces.Piece of the books as they are now;
     ["dates", first] -> number of the next message, time of this node's clock in ns since 1970, and
-    the marketdata.feed_dates.DatedMessages that date the messages from `first` on;
+    the marketdata.feed.DatedMessages that date the messages from `first` on;
     ["position"] -> number of the next message; ["status"] -> dict of counts.
     """
 

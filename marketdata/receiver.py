@@ -7,8 +7,8 @@ import socket
 import time
 from collections.abc import Callable
 
+from cluster.settings import Address
 from marketdata.arbitrator import Arbitrator, GapTiming, StreamCounters
-from marketdata.lines import open_line
 from marketdata.settings import LineSettings
 from protocols import itch50
 
@@ -25,6 +25,27 @@ OnMessages = Callable[[int, list[bytes]], None]
 Request = Callable[[int, int, int], None]
 """First number, count, attempt: get these messages and give them to `FeedReceiver.fill`. Must
 return at once. Called again, with growing pauses, for as long as they are missing."""
+
+
+def open_line(line: Address, interface: str, receive_buffer_bytes: int) -> socket.socket:
+    """A non-blocking socket that has joined the group of a line; several may join on one machine.
+
+    Raises OSError when the group cannot be joined on that interface. The kernel caps the buffer at
+    net.core.rmem_max.
+    """
+    line_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    try:
+        line_socket.setblocking(False)
+        line_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        line_socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer_bytes)
+        # Bound to the group, not to any address: other groups on this port stay out.
+        line_socket.bind(line)
+        membership = socket.inet_aton(line.host) + socket.inet_aton(interface)
+        line_socket.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
+    except OSError as error:
+        line_socket.close()
+        raise OSError(error.errno, f"{error.strerror}: UDP {line} on {interface}") from error
+    return line_socket
 
 
 class FeedReceiver:

@@ -23,7 +23,7 @@ from cluster.failures import handle_failures, report_failure
 from cluster.http_server import HttpServer
 from cluster.settings import Address
 from marketdata.depth import FeedError, MarketDepth
-from marketdata.feed_dates import FeedDates
+from marketdata.feed import FeedDates
 from marketdata.glimpse import GlimpseCounters, GlimpseServer
 from marketdata.history import TradeHistory
 from marketdata.message_store import MessageStore

@@ -20,7 +20,7 @@ from oms.price import format_price
 
 INTERVAL_S: Final = 0.1
 HEARTBEAT_S: Final = 5.0
-PATIENCE_S: Final = 10.0
+SEND_TIMEOUT_S: Final = 10.0
 """A reader that takes nothing for so long is disconnected."""
 BOOK_DEPTH: Final = 20
 MAX_REQUEST_BYTES: Final = 64 << 10
@@ -60,7 +60,7 @@ class Reader:
             self._wake.clear()
             waiting, self._waiting = self._waiting, {}
             for message, sequence in waiting.values():
-                async with asyncio.timeout(PATIENCE_S):
+                async with asyncio.timeout(SEND_TIMEOUT_S):
                     await self.socket.send_frame(message, aiohttp.WSMsgType.TEXT)
                 self.last_sequence = max(self.last_sequence, sequence)
 

@@ -289,12 +289,12 @@ class StreamValidator:
 
     def _check_crossed(self, stock: StockInBooks) -> None:
         crossed = stock.crossed()
-        if crossed is not None and not stock.crossed_told:
+        if crossed is not None and not stock.crossed_reported:
             bid, offer = crossed
             how = "locked" if bid == offer else "crossed"
             text = f"the book of {stock.symbol} is {how}: bid {bid}, offer {offer}, in 1/10,000"
             self._find(Check.CROSSED, text)
-        stock.crossed_told = crossed is not None
+        stock.crossed_reported = crossed is not None
 
     def _check_opened_books(self) -> None:
         """Books that were crossed when they opened must be cleared by now."""
@@ -327,8 +327,8 @@ class StreamValidator:
     def _remove(self, order: OrderInBook) -> None:
         del self._orders[order.reference]
         order.book.sides[order.side].remove(order)
-        if order.book.crossed_told and not order.book.crossed():
-            order.book.crossed_told = False
+        if order.book.crossed_reported and not order.book.crossed():
+            order.book.crossed_reported = False
 
     def _cancel(self, message: m.OrderCancel) -> None:
         order = self._order_of(message, message.order_reference_number)

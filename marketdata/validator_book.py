@@ -74,7 +74,7 @@ class _Side:
 class StockInBooks:
     """One stock: its name, its state, both sides of its book."""
 
-    __slots__ = ("crossed_told", "locate", "sides", "state", "symbol")
+    __slots__ = ("crossed_reported", "locate", "sides", "state", "symbol")
 
     def __init__(self, locate: int, symbol: str) -> None:
         self.locate = locate
@@ -86,7 +86,7 @@ class StockInBooks:
     def clear(self) -> None:
         """Begin with empty books."""
         self.sides = {"B": _Side(-1), "S": _Side(1)}
-        self.crossed_told = False
+        self.crossed_reported = False
         """True from the finding that it is crossed until it is so no more."""
 
     def crossed(self) -> tuple[int, int] | None:

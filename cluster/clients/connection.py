@@ -28,11 +28,11 @@ from cluster.clients.host import Events, Host
 from cluster.clients.submission import ReadCommands
 from cluster.clients.turns import SLICE_S, Turns
 from cluster.codec import (
-    FOR_NOW,
+    FROM_OLDEST_EVENT,
     MAX_CLIENT_FRAME_BYTES,
     NOT_KEPT,
     NOT_YET,
-    THE_OLDEST,
+    TEMPORARY,
     TOOL_PREFIX,
     ClientFrame,
     CodecError,
@@ -60,7 +60,7 @@ session: what it would save in the caches with short frames it would spend on th
 _CATCH_UP_EVENTS: Final = 2000
 
 logger = logging.getLogger(__name__)
-_of_strangers = LimitedLog(logger)
+_unidentified_log = LimitedLog(logger)
 
 
 class Port(Protocol):
@@ -80,7 +80,7 @@ class Port(Protocol):
     def leader_elsewhere(self) -> int | None: ...
     def joined(self, connection: ClientConnection) -> None: ...
     def introduced(self, connection: ClientConnection, client_id: str) -> bool: ...
-    def complain(self, why: str) -> None: ...
+    def note_refusal(self, reason: str) -> None: ...
     def leaving(self, connection: ClientConnection) -> None: ...
     def left(self, connection: ClientConnection) -> None: ...
     def subscribe(self, connection: ClientConnection) -> None: ...
@@ -164,7 +164,9 @@ class ClientConnection(asyncio.Protocol):
             if self.hello is not None:
                 logger.warning("client port: %s disconnected: %s", self.hello.client_id, error)
             else:
-                _of_strangers.warning("client port: unidentified client disconnected: %s", error)
+                _unidentified_log.warning(
+                    "client port: unidentified client disconnected: %s", error
+                )
                 self.write((FrameKind.REFUSED, str(error), self._host.term))
             self.close()
         if self._is_behind:
@@ -220,10 +222,10 @@ class ClientConnection(asyncio.Protocol):
             self._transport.pause_reading()
             self._transport.close()
 
-    def give_way(self, why: str) -> None:
-        """There is no place for this connection at the moment: say why, and close."""
-        self._port.complain(why)
-        self.write((FrameKind.REFUSED, why, FOR_NOW))
+    def refuse_temporarily(self, reason: str) -> None:
+        """There is no place for this connection at the moment: say reason, and close."""
+        self._port.note_refusal(reason)
+        self.write((FrameKind.REFUSED, reason, TEMPORARY))
         self.close()
 
     # --- frames in ---
@@ -313,16 +315,18 @@ class ClientConnection(asyncio.Protocol):
                 # The leader knows who has which role, and an operator waits for the answer. For all
                 # others it is for now: somebody may grant it.
                 if not host.grants:
-                    self.give_way("the exchange has no roles yet; its first leader assigns them")
+                    self.refuse_temporarily(
+                        "the exchange has no roles yet; its first leader assigns them"
+                    )
                 elif hello.client_id.startswith(TOOL_PREFIX) and host.is_ready:
                     self._refuse(str(denied))
                 else:
-                    self.give_way(str(denied))
+                    self.refuse_temporarily(str(denied))
                 return
         ours = self._host.cluster_id
         if hello.cluster_id and ours and hello.cluster_id != ours:
             # For now: the addresses may be wrong of this one node only.
-            self.give_way(
+            self.refuse_temporarily(
                 f"this is a node of exchange {ours}, the client {hello.client_id} belongs to "
                 f"exchange {hello.cluster_id}: see cluster.id and addresses.node_client in "
                 "exchange.toml, and the data folder of the client"
@@ -343,7 +347,7 @@ class ClientConnection(asyncio.Protocol):
         elif hello.opens_at:
             self._propose(opening_frame(hello.client_id, hello.incarnation, hello.opens_at))
         else:
-            self._turn_away(record)
+            self._refuse_incarnation(record)
 
     def check_access(self) -> None:
         """Somebody's role has changed."""
@@ -352,7 +356,7 @@ class ClientConnection(asyncio.Protocol):
             try:
                 check_introduction(client_id, self._grant(client_id), self.hello.owners)
             except Denied as denied:
-                self.give_way(str(denied))
+                self.refuse_temporarily(str(denied))
 
     # --- serving ---
 
@@ -365,9 +369,9 @@ class ClientConnection(asyncio.Protocol):
             if not self.welcomed:
                 self._welcome(record)
         elif self.welcomed:
-            self._turn_away(record)
+            self._refuse_incarnation(record)
 
-    def _turn_away(self, record: ClientRecord | None) -> None:
+    def _refuse_incarnation(self, record: ClientRecord | None) -> None:
         """Our incarnation is not the current one: another one is, or the record was dispensed
         with, and the client may open again if nothing of it is unanswered."""
         assert self.hello is not None
@@ -397,8 +401,8 @@ class ClientConnection(asyncio.Protocol):
         self._live = False
         self._answered_sent = 0
         self._next_event_seq = self.hello.from_event_seq or last_event_seq + 1
-        takes_the_oldest = self._next_event_seq == THE_OLDEST
-        if takes_the_oldest:
+        from_oldest = self._next_event_seq == FROM_OLDEST_EVENT
+        if from_oldest:
             self._next_event_seq = min(self._port.events.first_event_seq, last_event_seq + 1)
         welcome = (
             FrameKind.WELCOME,
@@ -407,9 +411,9 @@ class ClientConnection(asyncio.Protocol):
             record.last_number,
             last_event_seq,
         )
-        speaks_of_exchanges = self.hello.cluster_id is not None
-        self.write((*welcome, self._host.cluster_id) if speaks_of_exchanges else welcome)
-        if takes_the_oldest:  # say which one that is
+        sends_cluster_id = self.hello.cluster_id is not None
+        self.write((*welcome, self._host.cluster_id) if sends_cluster_id else welcome)
+        if from_oldest:  # say which one that is
             self._write_events(0, self._next_event_seq - 1, 0, [])
         self._catch_up_later()
 

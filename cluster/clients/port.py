@@ -10,26 +10,36 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Hashable, Sequence
 from typing import Any, Final
 
 from cluster.access import Names
 from cluster.clients.connection import ClientConnection
 from cluster.clients.host import Events, Host
-from cluster.clients.places import Places
 from cluster.clients.submission import reader_of
 from cluster.clients.turns import Turns
-from cluster.codec import FrameKind
+from cluster.codec import TOOL_PREFIX, FrameKind
+from cluster.connection_slots import ConnectionSlots
 from cluster.failures import report_failure
 from cluster.interface import AppliedBatch
 from cluster.runtime import Runtime
 from cluster.service import Event
 from cluster.settings import Address, TlsSettings
-from cluster.tls import Listener, NotWelcome, is_client, node_name, server_context
+from cluster.tls import Listener, PeerRefused, is_client, node_name, server_context
 from native.events import PackedEvents
 
+UNIDENTIFIED_MAX: Final = 256
+"""More than may come in two turns of the loop: where everybody connects at once, after a failure of
+the network, nobody has to go before he was heard."""
+TOOLS_MAX: Final = 32
+CLIENTS_MAX: Final = 512
+SAME_NAME_MAX: Final = 4
 _SILENCE_S: Final = 10.0
 _LEAVING_MAX: Final = 64
+
+_Connections = dict[ClientConnection, None]
+"""Connections, oldest first."""
 
 logger = logging.getLogger(__name__)
 
@@ -52,6 +62,101 @@ def sort_by_owner(
         for flat in lists:
             flat.append(event_seq)
             flat.append(event)
+
+
+class ClientSlots:
+    """Connection limits of a client port. No I/O, no clock.
+
+    Each kind has its own slots, so exhausting one kind does not block the others. Unidentified and
+    tool connections are short-lived, so a new one is always accepted. A displaced connection is
+    sent the reason and has left before the method returns.
+
+    | connection | slots | at the limit |
+    |---|---|---|
+    | unidentified | 256 | the oldest of the largest origin is closed |
+    | tool, `admin-...` | 32 | the oldest of the largest origin is closed |
+    | other client | 4 per name | the oldest is closed, since the newest is the reconnect |
+    | | 512 in all | the client's oldest is closed; a client with none is refused (*) |
+
+    (*) Unless another address has more than half of the slots: then its oldest is closed.
+
+    An origin is a certificate or, without TLS, an address. With TLS a name must match the
+    certificate, and `admin-...` requires an operator's (cluster/tls.py). Without TLS any name is
+    accepted.
+    """
+
+    def __init__(self) -> None:
+        self._unidentified: ConnectionSlots[ClientConnection] = ConnectionSlots(UNIDENTIFIED_MAX)
+        self._tools: ConnectionSlots[ClientConnection] = ConnectionSlots(TOOLS_MAX)
+        self._clients: _Connections = {}
+        self._by_name: dict[str, _Connections] = {}
+
+    def named(self, client_id: str) -> Collection[ClientConnection]:
+        """The connections of a client."""
+        return self._by_name.get(client_id, ())
+
+    def enter(self, connection: ClientConnection) -> None:
+        """There is a connection, and nobody knows whose."""
+        displaced = self._unidentified.enter(connection, _origin_of(connection))
+        if displaced is not None:
+            displaced.refuse_temporarily(
+                "too many unidentified connections, and this was the oldest: try again"
+            )
+
+    def introduce(self, connection: ClientConnection, client_id: str) -> bool:
+        """A connection says whose it is, perhaps not for the first time. False if there is no place
+        for it."""
+        self.leave(connection)
+        same_name = self._by_name.get(client_id, {})
+        is_full = len(self._clients) >= CLIENTS_MAX
+        if client_id.startswith(TOOL_PREFIX):
+            displaced = self._tools.enter(connection, _origin_of(connection))
+            if displaced is not None:
+                displaced.refuse_temporarily(
+                    "too many tools are connected, and this was the oldest: try again"
+                )
+        elif len(same_name) >= SAME_NAME_MAX or (same_name and is_full):
+            next(iter(same_name)).refuse_temporarily(
+                f"client {client_id!r} has newer connections to this node: check whether another "
+                "process uses its name"
+            )
+        elif is_full and not self._make_room_for(connection):
+            connection.refuse_temporarily(
+                f"other clients use all {CLIENTS_MAX} connection slots: disconnect some of them"
+            )
+            return False
+        if connection not in self._tools:
+            self._clients[connection] = None
+        self._by_name.setdefault(client_id, {})[connection] = None
+        return True
+
+    def _make_room_for(self, newcomer: ClientConnection) -> bool:
+        """Take a place from an address that has more than half of them; False if none has."""
+        ((host, count),) = Counter(each.host for each in self._clients).most_common(1)
+        if count <= CLIENTS_MAX // 2 or host == newcomer.host:
+            return False
+        oldest = next(each for each in self._clients if each.host == host)
+        oldest.refuse_temporarily(
+            f"{host} uses more than half of all connection slots, and another client needs one"
+        )
+        return True
+
+    def leave(self, connection: ClientConnection) -> None:
+        """A connection gives up its place, if it has one."""
+        self._unidentified.leave(connection)
+        self._tools.leave(connection)
+        self._clients.pop(connection, None)
+        if connection.hello is not None:
+            client_id = connection.hello.client_id
+            same_name = self._by_name.get(client_id, {})
+            same_name.pop(connection, None)
+            if not same_name:
+                self._by_name.pop(client_id, None)
+
+
+def _origin_of(connection: ClientConnection) -> Hashable:
+    """What the connections of a crowd have in common."""
+    return connection.host if connection.names is None else connection.names
 
 
 class ClientPort:
@@ -83,12 +188,12 @@ class ClientPort:
         self._connections: dict[ClientConnection, None] = {}
         self._leaving: dict[ClientConnection, None] = {}
         """Those that have been told to go, and perhaps do not read it."""
-        self._places = Places()
+        self._slots = ClientSlots()
         self._by_owner: dict[str, list[ClientConnection]] = {}
-        self._of_everything: list[ClientConnection] = []
+        self._all_events_subscribers: list[ClientConnection] = []
         self._reading = True
-        self._given_way = 0
-        self._why = ""
+        self._refusals = 0
+        self._last_refusal = ""
         self._watch_task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -99,13 +204,15 @@ class ClientPort:
         self._watch_task.add_done_callback(report_failure)
 
     def connection(self, names: Names | None = None) -> asyncio.Protocol:
-        """The protocol of a new connection, whose certificate has these names. Raises NotWelcome
+        """The protocol of a new connection, whose certificate has these names. Raises PeerRefused
         when they are neither a member's nor a client's."""
         if names is not None and not is_client(names):
             members = [node_name(node_id) for node_id in self.host.settings.client_addresses]
             if names.isdisjoint(members):
                 found = ", ".join(sorted(names))
-                raise NotWelcome(f"the certificate of {found} is neither a member's nor a client's")
+                raise PeerRefused(
+                    f"the certificate of {found} is neither a member's nor a client's"
+                )
         return ClientConnection(self, names)
 
     async def close(self) -> None:
@@ -141,7 +248,7 @@ class ClientPort:
     def lost_leadership(self) -> None:
         """Tell everybody at once, so that nobody waits for an answer that will not come."""
         self._by_owner.clear()
-        self._of_everything.clear()
+        self._all_events_subscribers.clear()
         for connection in self._connections:
             if connection.hello is not None:
                 connection.stop_serving()
@@ -161,7 +268,7 @@ class ClientPort:
         concerned: dict[ClientConnection, list[Any]] = {}
         named: list[ClientConnection] = []
         for client_id in client_ids:
-            for connection in self._places.named(client_id):
+            for connection in self._slots.named(client_id):
                 if connection.welcomed:
                     concerned[connection] = []
                 named.append(connection)
@@ -173,10 +280,10 @@ class ClientPort:
                     concerned.setdefault(each, []) for each in self._by_owner.get(owner, ())
                 ],
             )
-        if self._of_everything:
+        if self._all_events_subscribers:
             everything: list[Any] = []
             sort_by_owner(batch.events, batch.first_event_seq, lambda owner: (everything,))
-            for connection in self._of_everything:
+            for connection in self._all_events_subscribers:
                 concerned[connection] = everything
         for connection, flat in concerned.items():
             connection.send_live(batch, flat)
@@ -192,7 +299,7 @@ class ClientPort:
 
     def cut(self, client_id: str) -> None:
         """End the connections of a client: something of it was lost on the way."""
-        for connection in list(self._places.named(client_id)):
+        for connection in list(self._slots.named(client_id)):
             logger.warning("client port: commands of %s are missing: connection closed", client_id)
             connection.abort()
 
@@ -215,16 +322,16 @@ class ClientPort:
     def joined(self, connection: ClientConnection) -> None:
         """There is a new connection."""
         self._connections[connection] = None
-        self._places.enter(connection)
+        self._slots.enter(connection)
 
     def introduced(self, connection: ClientConnection, client_id: str) -> bool:
         """A connection says whose it is. False if it has been turned away."""
-        return self._places.introduce(connection, client_id)
+        return self._slots.introduce(connection, client_id)
 
-    def complain(self, why: str) -> None:
+    def note_refusal(self, reason: str) -> None:
         """A connection gives way. The log has a line a second for all of them."""
-        self._given_way += 1
-        self._why = why
+        self._refusals += 1
+        self._last_refusal = reason
 
     def leaving(self, connection: ClientConnection) -> None:
         """A connection ends once its client has read what was written. Of many that do not the
@@ -240,7 +347,7 @@ class ClientPort:
         """A connection ended."""
         self._connections.pop(connection, None)
         self._leaving.pop(connection, None)
-        self._places.leave(connection)
+        self._slots.leave(connection)
         self.unsubscribe(connection)
         if connection.welcomed and connection.hello is not None:
             self.host.client_left(connection.hello.client_id)
@@ -249,15 +356,15 @@ class ClientPort:
         """Live events from now on."""
         assert connection.hello is not None
         if connection.hello.owners is None:
-            self._of_everything.append(connection)
+            self._all_events_subscribers.append(connection)
         else:
             for owner in dict.fromkeys(connection.hello.owners):
                 self._by_owner.setdefault(owner, []).append(connection)
 
     def unsubscribe(self, connection: ClientConnection) -> None:
         """No live events any more."""
-        if connection in self._of_everything:
-            self._of_everything.remove(connection)
+        if connection in self._all_events_subscribers:
+            self._all_events_subscribers.remove(connection)
         if connection.hello is not None:
             for owner in connection.hello.owners or ():
                 listeners = self._by_owner.get(owner, [])
@@ -270,10 +377,10 @@ class ClientPort:
         """Cut off connections that are silent: their other end is gone."""
         while True:
             await asyncio.sleep(1)
-            if self._given_way:
+            if self._refusals:
                 text = "client port: %d connections were refused or displaced; last reason: %s"
-                logger.warning(text, self._given_way, self._why)
-                self._given_way = 0
+                logger.warning(text, self._refusals, self._last_refusal)
+                self._refusals = 0
             for connection in self.connections:
                 connection.send_position()
                 if self._reading and self.runtime.time() - connection.last_received_s > _SILENCE_S:

@@ -29,7 +29,7 @@ from urllib.parse import quote
 
 from cluster.admission.password_checks import PasswordChecks, RunAside, a_turn_later
 from cluster.client import EventBatch, QueueFull
-from cluster.codec import THE_OLDEST
+from cluster.codec import FROM_OLDEST_EVENT
 from gateway.control import Refused
 from gateway.fix.admission import ConnectionAdmission
 from gateway.fix.application.open_requests import (
@@ -160,7 +160,7 @@ class OrderEntry:
     def from_event_seq(self) -> int:
         """The first event that may be missing from the stores. A new folder starts with the oldest
         event kept; stores copied into it skip the events that they have."""
-        return self._progress.event_seq + 1 if self._progress.event_seq else THE_OLDEST
+        return self._progress.event_seq + 1 if self._progress.event_seq else FROM_OLDEST_EVENT
 
     @property
     def queue_capacity(self) -> int:

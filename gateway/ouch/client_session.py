@@ -16,18 +16,18 @@ from gateway.ouch.outbound import Outbound, rejection_text
 from gateway.ouch.saved_sessions import SavedSession, write_session
 from gateway.ouch.settings import OuchUserSettings
 from gateway.ouch.stream import MessageStream
-from gateway.ouch.trading_days import SessionBefore, session_of_day
+from gateway.ouch.trading_days import SessionAtDayStart, session_of_day
 from oms.events import Event
 from protocols.soupbintcp import LoginRejectReason, LoginRequest, normalized_credential
 
 logger = logging.getLogger(__name__)
 
-_of_clients = LimitedLog(logger)
+_rejection_log = LimitedLog(logger)
 
 MESSAGES: Final = ".messages"
 SESSION: Final = ".session"
 
-EXPECTED_BACK_NS: Final = 10_000_000_000
+RECONNECT_GRACE_NS: Final = 10_000_000_000
 """So long has a client whose session ended with the trading day, or that was turned away while the
 exchange was not reached, to log in again, before that counts as a disconnect: orders that live on
 must not be canceled for it."""
@@ -41,7 +41,7 @@ class ClientSession:
         settings: OuchUserSettings,
         directory: Path,
         day: int,
-        before: SessionBefore | None,
+        before: SessionAtDayStart | None,
         saved: SavedSession | None = None,
     ) -> None:
         """`day` is the trading day that it is in, `before` what is known of days that are not read
@@ -57,15 +57,15 @@ class ClientSession:
         """What that file says, which is older when nothing has changed since."""
         self.has_changed = False
         """Since it was saved."""
-        self.stream_before: MessageStream | None = None
+        self.previous_stream: MessageStream | None = None
         """All messages of the day before, for who has not read them to the end."""
-        if saved is not None and saved.stream_before is not None:
-            self.stream_before = MessageStream(self._path_of(self.day - 1), saved.stream_before)
+        if saved is not None and saved.previous_stream is not None:
+            self.previous_stream = MessageStream(self._path_of(self.day - 1), saved.previous_stream)
         try:
             self.stream = MessageStream(self._path_of(self.day), saved and saved.stream)
         except BaseException:
-            if self.stream_before is not None:
-                self.stream_before.close()
+            if self.previous_stream is not None:
+                self.previous_stream.close()
             raise
         self.outbound = Outbound(None if before is None else before.orders)
         if saved is not None:
@@ -81,10 +81,10 @@ class ClientSession:
         """Gateway at which the session is open, as far as the events tell; "" for none."""
         self.reader: Connection | None = None
         """Who reads the rest of the day before."""
-        self.close_is_owed = False
+        self.close_pending = False
         self.close_due_ns = 0
         """Not before then: the client is expected back."""
-        self.is_shut_out = False
+        self.is_disabled = False
         """A bug has struck it: it is served no more."""
         self.last_rejection = "" if saved is None else saved.last_rejection
         """The latest Rejected of the day, in words."""
@@ -97,34 +97,34 @@ class ClientSession:
         if request.heartbeat_timeout_ms:  # a client may want less patience, not more
             connection.silence_ms = min(connection.silence_ms, request.heartbeat_timeout_ms)
 
-    def let_wait(self, connection: Connection) -> None:
+    def queue_login(self, connection: Connection) -> None:
         """One waiting login per user, the latest: so the users bound what waits behind logins."""
         before, self.waiting = self.waiting, connection
         if before is not None and before is not connection:
             before.finish("this user has logged in again")
 
-    def tell_the_day_before(
+    def serve_previous_day(
         self, connection: Connection, request: LoginRequest, now_ns: int
     ) -> None:
         """Who is logged in to today's session stays, and the cluster need not know."""
-        assert self.stream_before is not None, "the previous day has a stream"
+        assert self.previous_stream is not None, "the previous day has a stream"
         before, self.reader = self.reader, connection
         if before is not None:
             before.finish("this user has logged in again")
         self.take(connection, request)
         connection.enter(ConnectionState.READING, now_ns)
-        connection.begin(request.session, self.stream_before)
+        connection.begin(request.session, self.previous_stream)
 
     def note_rejection(self, event: Event) -> None:
         """Remember why a request was rejected, and log it while its client is there: OUCH has one
         code, 000F, for most reasons."""
         self.last_rejection = text = rejection_text(event)
         if self.connection is not None:
-            _of_clients.warning("%s: %s", self.settings.username, text)
+            _rejection_log.warning("%s: %s", self.settings.username, text)
 
-    def shut_out(self, event_seq: int, error: Exception) -> None:
+    def disable(self, event_seq: int, error: Exception) -> None:
         """Nobody can say any more what the next message is."""
-        self.is_shut_out = True
+        self.is_disabled = True
         name = self.settings.username
         logger.critical(
             "session %s is disabled: event %d cannot be converted to a message",
@@ -143,8 +143,8 @@ class ClientSession:
         if reader is not None:
             reader.finish("the session expired: it is two trading days old")
         if connection is not None:
-            self.close_is_owed = True
-            self.close_due_ns = now_ns + EXPECTED_BACK_NS
+            self.close_pending = True
+            self.close_due_ns = now_ns + RECONNECT_GRACE_NS
             if connection.state is ConnectionState.OPENING:
                 text = "a new trading day has started"
                 connection.reject(LoginRejectReason.SESSION_NOT_AVAILABLE, text)
@@ -152,19 +152,19 @@ class ClientSession:
                 self.reader = connection
                 connection.end_session()
         self.day += 1
-        if self.stream_before is not None:
-            self.stream_before.close()
-            self.stream_before.remove()
-        self.stream_before, self.stream = self.stream, MessageStream(self._path_of(self.day))
+        if self.previous_stream is not None:
+            self.previous_stream.close()
+            self.previous_stream.remove()
+        self.previous_stream, self.stream = self.stream, MessageStream(self._path_of(self.day))
         self.outbound = Outbound(self.outbound.live_orders)
         self.last_rejection = ""
 
     @property
     def streams(self) -> list[MessageStream]:
         """Those of today and of the day before, as far as it is known."""
-        return [each for each in (self.stream, self.stream_before) if each is not None]
+        return [each for each in (self.stream, self.previous_stream) if each is not None]
 
-    def not_in_it(self, events: Iterable[tuple[int, Event]]) -> list[tuple[int, Event]]:
+    def unsaved_events(self, events: Iterable[tuple[int, Event]]) -> list[tuple[int, Event]]:
         """Those of the events behind which it was not saved."""
         return [numbered for numbered in events if numbered[0] > self.event_seq]
 
@@ -179,7 +179,7 @@ class ClientSession:
     def save(self, first: str, event_seq: int) -> None:
         """Write down all that the next process needs of it, behind the event `event_seq`. Raises
         OSError."""
-        before = self.stream_before
+        before = self.previous_stream
         saved = SavedSession(
             first,
             max(self.event_seq, event_seq),
@@ -213,8 +213,8 @@ class ClientSession:
     def close(self) -> None:
         """Close the files; the next process goes on with what was saved."""
         self.stream.close()
-        if self.stream_before is not None:
-            self.stream_before.close()
+        if self.previous_stream is not None:
+            self.previous_stream.close()
 
 
 def _objection(user: ClientSession, connection: Connection) -> str:
@@ -262,7 +262,7 @@ class Logins:
         ):
             self._check(connection, name, stored, given, problem)
             return None
-        if user.is_shut_out:
+        if user.is_disabled:
             text = "the session is disabled; see the gateway's log"
             raise LoginRefused(LoginRejectReason.SESSION_NOT_AVAILABLE, text)
         return user
@@ -278,22 +278,22 @@ class Logins:
         """Look into a password. A `problem` has the answer of a wrong one, and as late: nobody
         learns which users there are."""
 
-        def tell(verdict: str) -> None:
+        def on_verdict(verdict: str) -> None:
             if verdict == RIGHT:
                 connection.drain()
             else:
                 text = f"{name}: {problem or verdict}"
                 connection.reject(LoginRejectReason.NOT_AUTHORIZED, text)
 
-        self._passwords.start(connection, name, connection.peer, stored, given, tell)
+        self._passwords.start(connection, name, connection.peer, stored, given, on_verdict)
 
-    def is_to_today(self, user: ClientSession, request: LoginRequest) -> bool:
+    def is_for_today(self, user: ClientSession, request: LoginRequest) -> bool:
         """Whether a login is to the session of today, not to that of the day before. Raises
         LoginRefused for any other."""
         today = session_of_day(self._first, user.day)
         if request.session in ("", today):
             return True
-        is_known = user.stream_before is not None
+        is_known = user.previous_stream is not None
         if is_known and request.session == session_of_day(self._first, user.day - 1):
             return False
         text = f"session {request.session!r} is not {today!r}"

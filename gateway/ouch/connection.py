@@ -40,7 +40,7 @@ _BYTES_PER_TURN = 8_192
 _PACKETS_PER_TURN = 200
 _BYTES_BEFORE_LOGIN = 4_096
 """A Login Request is 54 bytes; what strangers send must cost nothing."""
-NOT_REACHED = "the exchange is temporarily unavailable"
+EXCHANGE_UNAVAILABLE = "the exchange is temporarily unavailable"
 CLOSE_TIMEOUT_NS = 2_000 * NS_PER_MS
 
 
@@ -89,7 +89,7 @@ class Connection(asyncio.Protocol):
         """Those in the client's certificate, if it has shown one."""
         self.since_ns = 0
         """When the present state began."""
-        self.heard_ns = 0
+        self.last_received_ns = 0
         self.requested = 0
         """Sequence number of the Login Request."""
         self.silence_ms = gateway.settings.silence_ms
@@ -129,14 +129,14 @@ class Connection(asyncio.Protocol):
         if connected is not None:
             connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         stream.set_write_buffer_limits(high=self._gateway.settings.write_buffer_bytes)
-        self.since_ns = self.heard_ns = self._sent_ns = self._gateway.clock_ns()
+        self.since_ns = self.last_received_ns = self._sent_ns = self._gateway.clock_ns()
         self._gateway.connection_opened(self)
 
     @reports_disk_errors
     def data_received(self, data: bytes) -> None:
         if self.state is ConnectionState.CLOSING:
             return
-        self.heard_ns = self._received_ns = self._gateway.clock_ns()
+        self.last_received_ns = self._received_ns = self._gateway.clock_ns()
         self._raw = self._raw + data if self._raw else data  # one read, as it is paused after it
         self.drain()
 
@@ -203,7 +203,7 @@ class Connection(asyncio.Protocol):
             return
         if wanted and self._is_reading_paused:
             self._is_reading_paused = False
-            self.heard_ns = self._gateway.clock_ns()
+            self.last_received_ns = self._gateway.clock_ns()
             self._transport.resume_reading()
         elif not wanted and not self._is_reading_paused:
             self._is_reading_paused = True
@@ -242,7 +242,9 @@ class Connection(asyncio.Protocol):
         self._next = min(self.requested or next_number, next_number)
         self._end_at_login = next_number
         self._stream = stream
-        self.heard_ns = self._gateway.clock_ns()  # the wait for the cluster was no silence of its
+        self.last_received_ns = (
+            self._gateway.clock_ns()
+        )  # the wait for the cluster was no silence of its
         self._write(encode_login_accepted(session, self._next))
         self._is_catching_up = True
         self._catch_up()
@@ -323,7 +325,9 @@ class Connection(asyncio.Protocol):
                 self.timed_out()
         elif self.missed > settings.max_backlog_messages:
             self.finish(f"the client reads too slowly: {self.missed} messages are waiting")
-        elif not self._is_reading_paused and (now_ns - self.heard_ns > self.silence_ms * NS_PER_MS):
+        elif not self._is_reading_paused and (
+            now_ns - self.last_received_ns > self.silence_ms * NS_PER_MS
+        ):
             self.finish(f"the client was silent for {self.silence_ms} ms")
         elif not self._is_writing_paused and (
             now_ns - self._sent_ns >= settings.heartbeat_ms * NS_PER_MS
@@ -332,16 +336,16 @@ class Connection(asyncio.Protocol):
 
     def timed_out(self) -> None:
         """No Login Request came, or no answer of the cluster to it, or no room for it there."""
-        self.turn_away()
+        self.end_for_outage()
         self.finish("no Login Request was received in time")
 
-    def turn_away(self) -> None:
+    def end_for_outage(self) -> None:
         """The exchange is not reached: the end for who is logged in, or waits for that."""
         is_waiting = self.state is ConnectionState.CONNECTED and bool(self._inbox)
         if self.state is ConnectionState.ACTIVE:
-            self.finish(NOT_REACHED)
+            self.finish(EXCHANGE_UNAVAILABLE)
         elif self.state is ConnectionState.OPENING or is_waiting:
-            self.reject(LoginRejectReason.SESSION_NOT_AVAILABLE, NOT_REACHED)
+            self.reject(LoginRejectReason.SESSION_NOT_AVAILABLE, EXCHANGE_UNAVAILABLE)
 
     # ---- ending ----
 

@@ -21,18 +21,18 @@ from cluster.client import EventBatch, QueueFull
 from cluster.connection_slots import oldest_of_the_crowd
 from gateway.control import Refused
 from gateway.ouch.client_session import (
-    EXPECTED_BACK_NS,
+    RECONNECT_GRACE_NS,
     SESSION,
     ClientSession,
     LoginRefused,
     Logins,
 )
-from gateway.ouch.connection import NOT_REACHED, Connection, ConnectionState
+from gateway.ouch.connection import EXCHANGE_UNAVAILABLE, Connection, ConnectionState
 from gateway.ouch.counters import Counters
 from gateway.ouch.saved_sessions import read_positions, read_session, write_positions
 from gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
 from gateway.ouch.stream import StreamLost
-from gateway.ouch.trading_days import DayBeginnings, SessionBefore, session_of_day
+from gateway.ouch.trading_days import DayStarts, SessionAtDayStart, session_of_day
 from gateway.ouch.translate import translate
 from gateway.outage import OutageMonitor, expire_stale
 from gateway.process import CommandQueue
@@ -97,7 +97,7 @@ class OuchOrderEntry:
         self.last_event_seq = 0
         self._queue: CommandQueue | None = None
         self._connections: dict[Connection, None] = {}
-        self._strangers: dict[Connection, None] = {}
+        self._not_logged_in: dict[Connection, None] = {}
         """Those of them that have not logged in, in the order of their coming."""
         self._stalled: dict[Connection, None] = {}
         self._opening: dict[ClientSession, None] = {}
@@ -107,7 +107,7 @@ class OuchOrderEntry:
         self._is_abandoned = False
         self._outage = OutageMonitor()
         settings.data_dir.mkdir(parents=True, exist_ok=True)
-        self._days = DayBeginnings(settings.data_dir / "day", settings.session, settings.users)
+        self._days = DayStarts(settings.data_dir / "day", settings.session, settings.users)
         self._directory = settings.data_dir / "sessions"
         self._directory.mkdir(exist_ok=True)
         self._next_save_ns = 0
@@ -174,7 +174,7 @@ class OuchOrderEntry:
     def close_left_open(self) -> None:
         """An earlier process of this gateway may have died with sessions open."""
         for session in self.sessions.values():
-            self._pay_close(session)
+            self._submit_close(session)
 
     # ---- connections ----
 
@@ -188,19 +188,19 @@ class OuchOrderEntry:
         if len(self._connections) >= self.settings.max_connections:
             self.counters.connections_refused += 1
             is_checked = self._passwords.is_under_way  # that it waits is not its fault
-            waiting = (each for each in self._strangers if not is_checked(each))
+            waiting = (each for each in self._not_logged_in if not is_checked(each))
             oldest = oldest_of_the_crowd(waiting, lambda each: each.peer.rpartition(":")[0])
             if oldest is None:
                 connection.finish("too many connections")
                 return
-            del self._connections[oldest], self._strangers[oldest]
+            del self._connections[oldest], self._not_logged_in[oldest]
             oldest.abort()
-        self._connections[connection] = self._strangers[connection] = None
+        self._connections[connection] = self._not_logged_in[connection] = None
 
     def connection_ends(self, connection: Connection) -> None:
         """Nothing is read from it or written to it any more: its user is logged out. (Its socket
         may be open for a while: then nobody must take it for one that is logged in.)"""
-        self._strangers.pop(connection, None)
+        self._not_logged_in.pop(connection, None)
         self._passwords.forget(connection)
         session = self.sessions.get(connection.username)
         if session is not None and session.reader is connection:
@@ -209,9 +209,9 @@ class OuchOrderEntry:
             return
         session.connection = None
         self.counters.disconnects += 1
-        session.close_is_owed, session.close_due_ns = True, 0
+        session.close_pending, session.close_due_ns = True, 0
         if not self._outage.is_long:
-            self._pay_close(session)
+            self._submit_close(session)
 
     def connection_lost(self, connection: Connection) -> None:
         """The socket is gone."""
@@ -238,7 +238,7 @@ class OuchOrderEntry:
         room = self._room
         if room <= 0:
             if login is not None:
-                login[0].let_wait(connection)
+                login[0].queue_login(connection)
             self._stalled[connection] = None
             self.counters.pauses += 1
             return 0
@@ -300,12 +300,14 @@ class OuchOrderEntry:
             session = self._logins.user_of(connection, request)
             if session is None:
                 return None
-            if self._logins.is_to_today(session, request):
+            if self._logins.is_for_today(session, request):
                 if self._outage.is_long:
-                    raise LoginRefused(LoginRejectReason.SESSION_NOT_AVAILABLE, NOT_REACHED)
+                    raise LoginRefused(
+                        LoginRejectReason.SESSION_NOT_AVAILABLE, EXCHANGE_UNAVAILABLE
+                    )
                 return session, request
-            self._strangers.pop(connection, None)
-            session.tell_the_day_before(connection, request, self.clock_ns())
+            self._not_logged_in.pop(connection, None)
+            session.serve_previous_day(connection, request, self.clock_ns())
         except SoupBinTCPError as error:
             connection.malformed(str(error))
         except LoginRefused as refused:
@@ -319,7 +321,7 @@ class OuchOrderEntry:
         self._replace_connection(session, connection, "this user has logged in again")
         settings = session.settings
         session.waiting = None
-        self._strangers.pop(connection, None)
+        self._not_logged_in.pop(connection, None)
         session.take(connection, request)
         session.opening = self._queue.submit(
             OpenSession(
@@ -330,7 +332,7 @@ class OuchOrderEntry:
                 False,
             )
         )
-        session.close_is_owed = False
+        session.close_pending = False
         self._opening[session] = None
         connection.enter(ConnectionState.OPENING, self.clock_ns())
 
@@ -362,7 +364,7 @@ class OuchOrderEntry:
         connection.begin(session_of_day(self.settings.session, session.day), session.stream)
         self.call_soon(connection.drain)
 
-    def _pay_close(self, session: ClientSession) -> None:
+    def _submit_close(self, session: ClientSession) -> None:
         """Tell the cluster that a session ended; on_time() tries again when the queue is full."""
         assert self._queue is not None, "attach() comes first"
         name = session.settings.username
@@ -371,9 +373,9 @@ class OuchOrderEntry:
                 CloseSession(int(CommandKind.CLOSE_SESSION), name, self.settings.gateway_id)
             )
         except QueueFull:
-            session.close_is_owed = True
+            session.close_pending = True
             return
-        session.close_is_owed = False
+        session.close_pending = False
 
     # ---- events ----
 
@@ -386,10 +388,12 @@ class OuchOrderEntry:
         timestamp = batch.time_ns % NS_PER_DAY
         for owner, events in _by_owner(batch.events).items():
             session = self.sessions.get(owner)
-            if session is not None and not session.is_shut_out:
+            if session is not None and not session.is_disabled:
                 first = events.number(0) if type(events) is NumberedEvents else events[0][0]
                 is_new = first > session.event_seq  # as always but after a start
-                self._tell(session, events if is_new else session.not_in_it(events), timestamp)
+                self._deliver(
+                    session, events if is_new else session.unsaved_events(events), timestamp
+                )
         self.last_event_seq = batch.last_event_seq
         self._observe(batch.answered)
         for session in list(self._opening):
@@ -401,7 +405,7 @@ class OuchOrderEntry:
             for connection in stalled:
                 connection.drain()
 
-    def _tell(
+    def _deliver(
         self, session: ClientSession, events: Iterable[tuple[int, Event]], timestamp: int
     ) -> None:
         """Number the messages that the next events of a session make, and send them."""
@@ -418,7 +422,7 @@ class OuchOrderEntry:
                 message = make_message(event, timestamp)
             except Exception as error:
                 # A bug; every gateway would meet it at this event again. It must cost one session.
-                session.shut_out(event_seq, error)
+                session.disable(event_seq, error)
                 break
             if message is not None:
                 messages.append(message)
@@ -427,8 +431,8 @@ class OuchOrderEntry:
             elif event[0] == _TRADING_DAY_STARTED:
                 if messages:
                     self._send(session, messages)
-                before = SessionBefore(session.holder, session.outbound.live_orders)
-                self._days.note_beginning(owner, session.day, event_seq, before)
+                before = SessionAtDayStart(session.holder, session.outbound.live_orders)
+                self._days.note_start(owner, session.day, event_seq, before)
                 self.counters.disconnects += session.connection is not None
                 session.begin_day(self.clock_ns())
                 messages[:] = [session.outbound.begin_day(timestamp)]
@@ -479,14 +483,14 @@ class OuchOrderEntry:
             self._queue.change_pending(expire_stale)
         for connection in list(self._connections):
             if self._outage.is_long:
-                connection.turn_away()
+                connection.end_for_outage()
             connection.on_time(now_ns)
         for session in self.sessions.values():
             if self._outage.is_long:
-                session.close_due_ns = now_ns + EXPECTED_BACK_NS
-            is_due = session.close_is_owed and now_ns >= session.close_due_ns
+                session.close_due_ns = now_ns + RECONNECT_GRACE_NS
+            is_due = session.close_pending and now_ns >= session.close_due_ns
             if is_due and session.connection is None:
-                self._pay_close(session)
+                self._submit_close(session)
         if now_ns >= self._next_save_ns:
             self._save_some(now_ns)
 
@@ -499,7 +503,7 @@ class OuchOrderEntry:
         changed = [each for each in self.sessions.values() if each.has_changed]
         oldest = min(changed, key=attrgetter("event_seq"), default=None)
         try:
-            if oldest is not None and not oldest.is_shut_out:
+            if oldest is not None and not oldest.is_disabled:
                 self.save(oldest)
             self._save_positions()
         except OSError as error:
@@ -544,7 +548,7 @@ class OuchOrderEntry:
             connection.abort()
         try:
             for session in self.sessions.values():
-                if not (self._is_abandoned or session.is_shut_out):
+                if not (self._is_abandoned or session.is_disabled):
                     self.save(session)
         except OSError as error:
             logger.error("%s cannot be written: %s", self._directory, error)

@@ -35,12 +35,12 @@ class SavedSession(NamedTuple):
     orders: dict[str, bytes]
     last_rejection: str
     stream: SavedStream
-    stream_before: SavedStream | None
+    previous_stream: SavedStream | None
 
 
 def write_session(path: Path, saved: SavedSession) -> None:
     """Replace the content, so that it is whole after a crash. Raises OSError."""
-    before = None if saved.stream_before is None else tuple(saved.stream_before)
+    before = None if saved.previous_stream is None else tuple(saved.previous_stream)
     _write(path, (*saved[:-2], tuple(saved.stream), before))
 
 
@@ -50,8 +50,8 @@ def read_session(path: Path, first: str) -> SavedSession | None:
     saved = None if content is None else SavedSession._make(content)
     if saved is None or saved.first != first:
         return None
-    before = None if saved.stream_before is None else SavedStream(*saved.stream_before)
-    return saved._replace(stream=SavedStream(*saved.stream), stream_before=before)
+    before = None if saved.previous_stream is None else SavedStream(*saved.previous_stream)
+    return saved._replace(stream=SavedStream(*saved.stream), previous_stream=before)
 
 
 def write_positions(path: Path, positions: dict[str, tuple[int, int]]) -> None:

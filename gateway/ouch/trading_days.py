@@ -33,7 +33,7 @@ def session_of_day(first: str, day: int) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class SessionBefore:
+class SessionAtDayStart:
     """What is known of a session when a day begins: the gateway that holds it, "" for none, and the
     terms of the orders that live on (gateway/ouch/outbound.py)."""
 
@@ -42,13 +42,13 @@ class SessionBefore:
 
 
 @dataclass(slots=True)
-class DayBeginning:
+class DayStart:
     """Where a trading day begins in the log: at the event `event_seq`, the first that is to be
     read. `day` is the number of the day before it, in which all sessions are until then."""
 
     event_seq: int = 1
     day: int = 1
-    sessions: dict[str, SessionBefore] = field(default_factory=dict)
+    sessions: dict[str, SessionAtDayStart] = field(default_factory=dict)
 
 
 class DayFile:
@@ -57,32 +57,32 @@ class DayFile:
     def __init__(self, path: Path) -> None:
         self._path = path
 
-    def read(self, session: str, users: Collection[str]) -> DayBeginning:
+    def read(self, session: str, users: Collection[str]) -> DayStart:
         """Where a gateway with this first session and these users has to begin."""
         try:
             head, _, text = self._path.read_text(encoding="ascii").partition("\n")
         except FileNotFoundError:
-            return DayBeginning()
+            return DayStart()
         except (OSError, UnicodeDecodeError) as error:
             logger.warning("%s is ignored, the whole log is read instead: %s", self._path, error)
-            return DayBeginning()
+            return DayStart()
         if head != _head_of(text):
             logger.warning("%s is damaged: the whole log is read instead", self._path)
-            return DayBeginning()
+            return DayStart()
         content = json.loads(text)
         if content["session"] != session or not set(users) <= set(content["sessions"]):
             logger.info("%s belongs to other sessions: the whole log is read instead", self._path)
-            return DayBeginning()
+            return DayStart()
         sessions = {
-            name: SessionBefore(
+            name: SessionAtDayStart(
                 known["holder"],
                 {order: bytes.fromhex(terms) for order, terms in known["orders"].items()},
             )
             for name, known in content["sessions"].items()
         }
-        return DayBeginning(content["event_seq"], content["day"], sessions)
+        return DayStart(content["event_seq"], content["day"], sessions)
 
-    def write(self, session: str, beginning: DayBeginning) -> None:
+    def write(self, session: str, beginning: DayStart) -> None:
         """Replace the content, so that it is whole after a crash. When that cannot be done, the
         next start reads more of the log."""
         sessions = {
@@ -110,7 +110,7 @@ class DayFile:
             logger.error("%s cannot be written: %s", self._path, error)
 
 
-class DayBeginnings:
+class DayStarts:
     """Where the trading days begin in the log, for a gateway with these users: `first` is the one
     from which on it reads."""
 
@@ -120,36 +120,36 @@ class DayBeginnings:
         self._session = session
         self._users = users
         self.first = self._file.read(session, users)
-        self._beginnings: dict[int, DayBeginning] = {}
+        self._starts: dict[int, DayStart] = {}
         """Of the day that is under way, by its number."""
         self._is_saved = True
         today = self._file_of_today.read(session, ())
         if today.sessions:
-            self._beginnings[today.day + 1] = today
+            self._starts[today.day + 1] = today
 
     def knows(self, user: str, day: int) -> bool:
         """Whether it is known how this day of a user began: only then may a gateway begin to read
         in the middle of it."""
-        beginning = self._beginnings.get(day)
+        beginning = self._starts.get(day)
         return day == 1 or (beginning is not None and user in beginning.sessions)
 
     def save(self) -> None:
         """Write down how the day that is under way has begun, unless that was done."""
         if not self._is_saved:
             self._is_saved = True
-            self._file_of_today.write(self._session, self._beginnings[max(self._beginnings)])
+            self._file_of_today.write(self._session, self._starts[max(self._starts)])
 
-    def note_beginning(self, user: str, day: int, event_seq: int, before: SessionBefore) -> None:
+    def note_start(self, user: str, day: int, event_seq: int, before: SessionAtDayStart) -> None:
         """The next day of a user begins at this event. Write down where the present one, `day`, has
         begun: from there a gateway reads that starts from now on."""
-        beginning = self._beginnings.get(day + 1)
+        beginning = self._starts.get(day + 1)
         if beginning is None:
-            known = self._beginnings.pop(day, None)
+            known = self._starts.pop(day, None)
             if known is not None:
                 for name in self._users:  # the cluster may not know all of them
-                    known.sessions.setdefault(name, SessionBefore("", {}))
+                    known.sessions.setdefault(name, SessionAtDayStart("", {}))
                 self._file.write(self._session, known)
-            self._beginnings[day + 1] = beginning = DayBeginning(event_seq, day)
+            self._starts[day + 1] = beginning = DayStart(event_seq, day)
         self._is_saved = False
         beginning.event_seq = min(beginning.event_seq, event_seq)
         beginning.sessions[user] = before

@@ -137,7 +137,7 @@ class WebOrderEntry:
 
     @property
     def from_event_seq(self) -> int:
-        """The first event that is wanted; -1 (cluster.codec.THE_OLDEST) without a journal."""
+        """The first event wanted; -1 (cluster.codec.FROM_OLDEST_EVENT) without a journal."""
         return self.last_seq + 1 if self.last_seq else -1
 
     @property

@@ -24,7 +24,7 @@ from harness.bench.market import make_market
 from harness.bench.readers import Pages, read_slowly
 from harness.bench.state import feed_facts
 from harness.local import LocalExchange
-from marketdata.lines import open_line
+from marketdata.receiver import open_line
 from marketdata.settings import LineSettings
 from protocols import itch50, moldudp64
 

@@ -10,7 +10,7 @@ from test_snapshot_review import FakeHost, FakeTransport, store_with_a_hole
 
 from cluster.client import ClientRefused, ClusterClient, EventBatch, NodeLink
 from cluster.clients.port import ClientPort
-from cluster.codec import THE_OLDEST
+from cluster.codec import FROM_OLDEST_EVENT
 from cluster.settings import Address
 from oms.commands import CommandKind
 
@@ -53,7 +53,7 @@ def test_a_client_that_takes_the_oldest_events_is_told_with_which_it_begins(
     caplog: pytest.LogCaptureFixture,
 ):
     with caplog.at_level(logging.WARNING):
-        client, told = connected_client(THE_OLDEST)
+        client, told = connected_client(FROM_OLDEST_EVENT)
     assert "events 1 to 9 are no longer stored" in caplog.text
     assert [number for batch in told for number, _ in batch.events] == list(range(10, 20))
     assert client.last_event_seq == 19

@@ -18,10 +18,9 @@ from tls_lab import Certificates
 from cluster import admin
 from cluster.access import Grant, Role
 from cluster.clients import port as port_module
-from cluster.clients.places import CLIENTS_MAX, NAMESAKES_MAX, STRANGERS_MAX, TOOLS_MAX
-from cluster.clients.port import ClientPort
+from cluster.clients.port import CLIENTS_MAX, SAME_NAME_MAX, TOOLS_MAX, UNIDENTIFIED_MAX, ClientPort
 from cluster.clients.turns import SLICE_S
-from cluster.codec import FOR_NOW, NOT_YET, FrameKind, FrameReader, frame, unpack
+from cluster.codec import NOT_YET, TEMPORARY, FrameKind, FrameReader, frame, unpack
 from cluster.runtime import LiveRuntime
 from cluster.settings import Address
 from cluster.storage.event_store import EventStore
@@ -133,13 +132,13 @@ class Lab:
 def test_who_says_nothing_gives_way_to_newer_connections_and_to_nobody_else():
     lab = Lab()
     (gateway,) = lab.connect("fix-1")
-    silent = [Client(lab.port) for _ in range(STRANGERS_MAX)]
+    silent = [Client(lab.port) for _ in range(UNIDENTIFIED_MAX)]
     assert not any(client.is_gone for client in silent)
     newcomer = Client(lab.port)
     assert [client.closed for client in silent[:2]] == [True, False]
     ((why, term),) = silent[0].heard(FrameKind.REFUSED)
     assert "unidentified connections" in why
-    assert term == FOR_NOW
+    assert term == TEMPORARY
     newcomer.hello("fix-2")
     Client(lab.port)
     assert not silent[1].is_gone, "whoever has said its name has made room"
@@ -149,10 +148,10 @@ def test_who_says_nothing_gives_way_to_newer_connections_and_to_nobody_else():
 def test_of_many_connections_of_one_client_the_newest_stay_and_nobody_else_feels_them():
     lab = Lab()
     (gateway, *leaked) = lab.connect("fix-1", *["leaky"] * 600)
-    assert [client for client in leaked if not client.is_gone] == leaked[-NAMESAKES_MAX:]
+    assert [client for client in leaked if not client.is_gone] == leaked[-SAME_NAME_MAX:]
     ((why, term),) = leaked[0].heard(FrameKind.REFUSED)
     assert "'leaky' has newer connections" in why
-    assert term == FOR_NOW
+    assert term == TEMPORARY
     assert not gateway.is_gone
     (other,) = lab.connect("fix-2")
     assert other.heard(FrameKind.WELCOME)
@@ -175,7 +174,7 @@ def test_a_leader_tells_a_tool_at_once_that_it_may_do_nothing(
     client.hello(client_id, owners=None)
     ((_, term),) = client.heard(FrameKind.REFUSED)
     assert client.is_gone
-    assert (term != FOR_NOW) is is_final
+    assert (term != TEMPORARY) is is_final
 
 
 def test_when_all_places_are_taken_clients_come_back_and_operators_get_in():
@@ -199,16 +198,18 @@ def test_when_all_places_are_taken_clients_come_back_and_operators_get_in():
 def test_with_certificates_silent_connections_of_one_client_push_out_their_own_kind():
     lab = Lab()
     operator = Client(lab.port, frozenset({client_name("operator")}))
-    leaked = [Client(lab.port, frozenset({client_name("leaky")})) for _ in range(2 * STRANGERS_MAX)]
+    leaked = [
+        Client(lab.port, frozenset({client_name("leaky")})) for _ in range(2 * UNIDENTIFIED_MAX)
+    ]
     assert not operator.is_gone
-    assert sum(client.is_gone for client in leaked) == STRANGERS_MAX + 1
+    assert sum(client.is_gone for client in leaked) == UNIDENTIFIED_MAX + 1
 
 
 def test_one_address_with_many_connections_keeps_no_other_one_out():
     lab = Lab()
     asking = Client(lab.port, host="10.0.0.2")
-    silent = [Client(lab.port) for _ in range(2 * STRANGERS_MAX)]
-    assert sum(client.is_gone for client in silent) == STRANGERS_MAX + 1
+    silent = [Client(lab.port) for _ in range(2 * UNIDENTIFIED_MAX)]
+    assert sum(client.is_gone for client in silent) == UNIDENTIFIED_MAX + 1
     (tool,) = lab.connect("admin-1", host="10.0.0.2")
     lab.connect(*(f"admin-{number}" for number in range(2, 2 * TOOLS_MAX)))
     assert not asking.is_gone
@@ -239,9 +240,9 @@ def test_a_connection_that_is_gone_leaves_its_place():
 
 def test_of_those_that_were_told_to_go_and_do_not_read_it_the_oldest_are_cut_off():
     lab = Lab()
-    leaked = lab.connect(*["leaky"] * (NAMESAKES_MAX + port_module._LEAVING_MAX + 2))
+    leaked = lab.connect(*["leaky"] * (SAME_NAME_MAX + port_module._LEAVING_MAX + 2))
     assert [client.aborted for client in leaked[:3]] == [True, True, False]
-    assert len(lab.port.connections) == NAMESAKES_MAX + port_module._LEAVING_MAX
+    assert len(lab.port.connections) == SAME_NAME_MAX + port_module._LEAVING_MAX
 
 
 @pytest.mark.parametrize("secure", [False, True], ids=["plain", "TLS"])
@@ -268,14 +269,14 @@ def test_who_has_to_go_hears_why_and_so_does_the_log(
         context = certificates and client_context(certificates.of("client-fix-1"))
         options = {"ssl": context, "server_hostname": "node-1"} if context else {}
         readers = []
-        for _ in range(NAMESAKES_MAX + 1):
+        for _ in range(SAME_NAME_MAX + 1):
             reader, writer = await asyncio.open_connection(*address, **options)
             writer.write(frame(hello("fix-1")))
             readers.append((reader, writer))
             await reader.readexactly(4)
         assert b"has newer connections" in await readers[0][0].read()
         monkeypatch.setattr(
-            port, "answer", lambda sink, request: port.connections[-1].give_way("!")
+            port, "answer", lambda sink, request: port.connections[-1].refuse_temporarily("!")
         )
         with pytest.raises(admin.Unreachable, match=r"!$"):
             await admin.query(address, "node", ("ping",), node_id=1, tls=context)
@@ -394,7 +395,7 @@ def test_a_client_of_another_exchange_is_told_and_may_come_back() -> None:
     lab.runtime.advance(0)
     (why, until) = stranger.heard(FrameKind.REFUSED)[0]
     assert "node of exchange prod, the client fix-1 belongs to exchange test" in why
-    assert (until, stranger.is_gone, friend.is_gone) == (FOR_NOW, True, False)
+    assert (until, stranger.is_gone, friend.is_gone) == (TEMPORARY, True, False)
 
 
 def test_a_welcome_names_the_exchange_to_clients_that_know_of_such() -> None:

@@ -15,7 +15,7 @@ from node_process import address
 
 from cluster import admin, client, transport
 from cluster.client import ClusterClient, ConnectionState, NodeLink
-from cluster.codec import FOR_NOW, FrameKind, FrameReader, frame, unpack
+from cluster.codec import TEMPORARY, FrameKind, FrameReader, frame, unpack
 from cluster.transport import PeerNetwork
 from oms.commands import ClockTick, CommandKind
 
@@ -194,7 +194,7 @@ async def full_node(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) 
     while not writer.is_closing() and (data := await reader.read(1 << 16)):
         for kind, *fields in map(unpack, frames.feed(data)):
             if kind == FrameKind.HELLO:
-                writer.write(frame((FrameKind.REFUSED, "all places are taken", FOR_NOW)))
+                writer.write(frame((FrameKind.REFUSED, "all places are taken", TEMPORARY)))
                 writer.close()
                 break
             writer.write(frame((FrameKind.ANSWER, fields[0], True, "pong")))

@@ -9,7 +9,7 @@ from local_cluster import free_offset
 from node_process import node_settings
 
 from cluster import admin
-from cluster.clients.places import STRANGERS_MAX
+from cluster.clients.port import UNIDENTIFIED_MAX
 from cluster.node import Node
 from exchange.service import ExchangeService
 
@@ -44,7 +44,7 @@ def test_one_address_with_many_silent_connections_pushes_out_its_own(
         silent = [await asyncio.open_connection(*address) for _ in range(SILENT)]
         assert await is_open(other)
         still_open = sum(await asyncio.gather(*(is_open(reader) for reader, _ in silent)))
-        assert 0 < still_open < STRANGERS_MAX
+        assert 0 < still_open < UNIDENTIFIED_MAX
         assert (await admin.status(node.settings.client_bind, 5))["node_id"] == 1
         for each in (writer, *(writer for _, writer in silent)):
             each.close()

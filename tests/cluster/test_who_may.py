@@ -14,10 +14,10 @@ from test_client_port import Client, Lab
 from test_snapshot_review import FakeHost
 
 from cluster.access import Grant, Role
-from cluster.codec import FOR_NOW, GRANT, IDENTIFY, MARK_STATE, OPERATE, FrameKind, pack
+from cluster.codec import GRANT, IDENTIFY, MARK_STATE, OPERATE, TEMPORARY, FrameKind, pack
 from cluster.interface import AppliedBatch
 from cluster.node import known_queries
-from cluster.tls import NotWelcome
+from cluster.tls import PeerRefused
 from exchange.service import ExchangeService
 from oms import commands as oms_commands
 from oms.commands import CommandKind
@@ -281,11 +281,11 @@ def test_before_the_first_leader_has_given_the_roles_a_gateway_comes_back() -> N
     client.hello("fix-1")
     ((why, term),) = client.heard(FrameKind.REFUSED)
     assert "no roles yet" in why
-    assert term == FOR_NOW
+    assert term == TEMPORARY
 
 
 @pytest.mark.parametrize("certificate", ["members", "node-9", "localhost", "fix-1"])
 def test_other_certificates_of_the_authority_open_nothing(certificate: str) -> None:
     lab, _ = port()
-    with pytest.raises(NotWelcome):
+    with pytest.raises(PeerRefused):
         lab.port.connection(frozenset({certificate}))

@@ -130,7 +130,7 @@ def ouch_settings(data_dir, users=2, *, bind=ANY_PORT, cancel_on_disconnect=Fals
 def stream_of(order_entry, username, is_of_today=True):
     """All messages of a user's day as this gateway has numbered them, as packets."""
     session = order_entry.sessions[username]
-    stream = session.stream if is_of_today else session.stream_before
+    stream = session.stream if is_of_today else session.previous_stream
     first, packets = 1, b""
     if stream is None:
         return packets

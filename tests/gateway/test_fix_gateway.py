@@ -15,7 +15,7 @@ import pytest
 from fake_cluster import FakeCluster
 
 from cluster.client import ConnectionState
-from cluster.codec import THE_OLDEST
+from cluster.codec import FROM_OLDEST_EVENT
 from cluster.settings import Address
 from gateway.fix.server import FixGateway
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
@@ -343,7 +343,7 @@ async def test_a_gateway_with_an_empty_folder_begins_with_the_oldest_event_that_
         await gateway.start()
         begun_at.append(gateway._cluster.from_event_seq)
         await gateway.close()
-    assert begun_at == [THE_OLDEST, len(cluster.events) + 1]
+    assert begun_at == [FROM_OLDEST_EVENT, len(cluster.events) + 1]
 
 
 async def test_a_client_that_does_not_read_costs_no_memory_and_gets_everything_later(tmp_path):

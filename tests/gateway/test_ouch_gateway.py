@@ -172,7 +172,9 @@ async def test_a_dead_client_is_closed_at_last(tmp_path):
         await until(lambda: entry.sessions["OUCH1"].stream.count > 5_000, "it is far behind")
         (connection,) = connections
         assert connection.backlog > 0
-        connection.on_time(connection.heard_ns + gateway.settings.silence_ms * NS_PER_MS + 1)
+        connection.on_time(
+            connection.last_received_ns + gateway.settings.silence_ms * NS_PER_MS + 1
+        )
         assert entry.sessions["OUCH1"].connection is None, "it was silent"
         assert connection in connections, "what is in its socket may yet be read"
         connection.on_time(connection.since_ns + CLOSE_TIMEOUT_NS + 1)

@@ -46,14 +46,14 @@ def test_a_session_that_ended_while_the_queue_was_full_is_closed_later(player):
     take_again = refusing(client, (CLOSE,), QueueFull())
     player.play(["drop", "advance 1"])
     assert session_commands(player) == []
-    assert entry.sessions["OUCH1"].close_is_owed
+    assert entry.sessions["OUCH1"].close_pending
     take_again()
     player.play(["advance 0.1", "advance 5"])
     assert session_commands(player) == [CLOSE], "once"
     assert not player.cluster.machine.state.sessions["OUCH1"].is_open
 
 
-def test_a_close_that_is_owed_is_not_paid_after_the_next_login(player):
+def test_a_pending_close_is_dropped_at_the_next_login(player):
     player.play(["-> login"])
     _, client = player.gateway()
     player.cluster.commands.clear()
@@ -176,7 +176,7 @@ def test_an_empty_user_name_with_an_empty_password_is_refused(player):
 def test_the_log_and_the_session_say_in_words_why_a_request_was_rejected(
     player, caplog, monkeypatch
 ):
-    monkeypatch.setattr(client_session, "_of_clients", LimitedLog(client_session.logger))
+    monkeypatch.setattr(client_session, "_rejection_log", LimitedLog(client_session.logger))
     order = "side=B quantity=10 symbol=AAPL"
     player.play(
         [

@@ -6,12 +6,15 @@ import logging
 
 import pytest
 
-from gateway.ouch.trading_days import DayBeginning, DayFile, SessionBefore, session_of_day
+from gateway.ouch.trading_days import DayFile, DayStart, SessionAtDayStart, session_of_day
 
-BEGINNING = DayBeginning(
+BEGINNING = DayStart(
     1_000,
     7,
-    {"OUCH1": SessionBefore("ouch-1", {"3:5": b"\x00\xff"}), "OUCH2": SessionBefore("", {})},
+    {
+        "OUCH1": SessionAtDayStart("ouch-1", {"3:5": b"\x00\xff"}),
+        "OUCH2": SessionAtDayStart("", {}),
+    },
 )
 
 
@@ -30,7 +33,7 @@ def test_sessions_count_up(first, day, session):
 
 def test_what_was_written_is_read(tmp_path):
     file = DayFile(tmp_path / "day")
-    assert file.read("S1", ["OUCH1"]) == DayBeginning()
+    assert file.read("S1", ["OUCH1"]) == DayStart()
     file.write("S1", BEGINNING)
     assert file.read("S1", ["OUCH1"]) == BEGINNING
 
@@ -39,7 +42,7 @@ def test_what_was_written_is_read(tmp_path):
 def test_of_other_sessions_nothing_is_known(tmp_path, session, users):
     file = DayFile(tmp_path / "day")
     file.write("S1", BEGINNING)
-    assert file.read(session, users) == DayBeginning()
+    assert file.read(session, users) == DayStart()
 
 
 def test_damage_is_noticed_wherever_it_is(tmp_path, caplog):
@@ -50,9 +53,9 @@ def test_damage_is_noticed_wherever_it_is(tmp_path, caplog):
     with caplog.at_level(logging.WARNING):
         for place in range(len(whole)):
             path.write_bytes(whole[:place])
-            assert file.read("S1", ["OUCH1"]) == DayBeginning()
+            assert file.read("S1", ["OUCH1"]) == DayStart()
             path.write_bytes(whole[:place] + bytes([whole[place] ^ 0x81]) + whole[place + 1 :])
-            assert file.read("S1", ["OUCH1"]) == DayBeginning()
+            assert file.read("S1", ["OUCH1"]) == DayStart()
     assert len(caplog.records) == 2 * len(whole)
 
 

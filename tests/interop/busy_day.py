@@ -30,8 +30,8 @@ from harness.trading.ledger import Report
 from harness.trading.ouch_client import OuchClient
 from harness.trading.reconcile import check_sessions
 from harness.trading.traders import OuchTrader, Trader
-from marketdata.lines import LineSender, open_line
-from marketdata.publisher import ItchPublisher
+from marketdata.publisher import ItchPublisher, LineSender
+from marketdata.receiver import open_line
 from marketdata.settings import FeedSettings, LineSettings
 from marketdata.tape import CaptureWriter
 from oms.events import EventKind, SystemEvent, SystemEventCode

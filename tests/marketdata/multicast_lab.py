@@ -17,8 +17,7 @@ from order_flow import OrderFlow
 
 from cluster.interface import NodeRole
 from cluster.settings import Address
-from marketdata.lines import LineSender
-from marketdata.publisher import SINK_NAME, ItchPublisher
+from marketdata.publisher import SINK_NAME, ItchPublisher, LineSender
 from marketdata.server import MarketDataServer
 from marketdata.settings import (
     FeedSettings,

@@ -5,8 +5,7 @@ from __future__ import annotations
 from order_flow import START_NS, OrderFlow
 
 from cluster.interface import AppliedBatch
-from marketdata.feed import ItchFeed
-from marketdata.feed_dates import DATES_KEPT, DatedMessage, FeedDates
+from marketdata.feed import DATES_KEPT, DatedMessage, FeedDates, ItchFeed
 from oms import events as e
 from oms.events import EventKind, SystemEventCode
 from protocols.itch50 import NS_PER_DAY

@@ -19,12 +19,12 @@ from cluster.codec import pack, unpack
 from cluster.interface import AppliedBatch, Derivation, EventSink, NodeRole
 from cluster.settings import Address
 from marketdata.feed import ItchFeed
-from marketdata.lines import LineSender
 from marketdata.message_store import scan
 from marketdata.publisher import (
     MAX_QUERY_BYTES,
     MAX_QUERY_MESSAGES,
     ItchPublisher,
+    LineSender,
 )
 from marketdata.settings import DEFAULT_SESSION, LINE_A, LINE_B, FeedSettings
 from oms.state.exchange_state import ExchangeState

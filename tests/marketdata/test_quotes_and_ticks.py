@@ -154,7 +154,7 @@ def test_a_feed_that_starts_again_gets_new_candles(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(history, "INTERVAL_S", 0.05)
-    monkeypatch.setattr(history, "PATIENCE_S", 0.2)
+    monkeypatch.setattr(history, "FEED_WAIT_S", 0.2)
 
     async def test() -> None:
         for batches in (40, 10):
@@ -245,7 +245,7 @@ def test_wrong_requests_to_the_stream_are_explained(tmp_path: Path) -> None:
 def test_a_reader_that_reads_nothing_is_dropped_with_its_last_number(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(ticks, "PATIENCE_S", 0.3)
+    monkeypatch.setattr(ticks, "SEND_TIMEOUT_S", 0.3)
 
     async def test() -> None:
         async with (
