@@ -20,7 +20,7 @@ from typing import Any, Final, Protocol, cast
 
 from cluster.access import Names
 from cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
-from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, unpack
+from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, safe_repr, unpack
 from cluster.connection_slots import ConnectionSlots
 from cluster.failures import report_failure
 from cluster.identity import Introduction, PeerMismatch, read_introduction

@@ -271,9 +271,7 @@ class StreamValidator:
         if stayed is None:
             self._orders_added += 1
             if not self._used_references.add(reference):
-                self._find(
-                    Check.DUPLICATE_REFERENCE, f"order reference {reference} was already used"
-                )
+                self._find(Check.DUPLICATE_REFERENCE, f"order {reference} was already added")
                 if reference in self._orders:
                     return
         elif stayed.terms != (stock, side, shares, price):

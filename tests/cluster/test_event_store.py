@@ -343,7 +343,7 @@ def test_a_damaged_file_is_noticed_and_nothing_is_skipped(tmp_path: Path) -> Non
             damaged[offset] ^= 1 << bit
             path.write_bytes(damaged)
             found: list[AppliedBatch] = []
-            with pytest.raises(EventStoreError, match=rf"{path.name} at byte \d+: .*again"):
+            with pytest.raises(EventStoreError, match=rf"{path.name} at byte \d+: .*Restart"):
                 found.extend(store.read_from(1))
             assert found == batches[: len(found)]
     path.write_bytes(content[: len(content) // 2])
