@@ -35,7 +35,8 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
         _remembered_side(state, event_seq, OrderExecuted(*event))
         for event_seq, event in trades.find(match_number)
     ]
-    if not sides:
+    # A BustTrades with wrong facts may have taken the shares of this trade off an order.
+    if not sides or (state.rules >= 4 and not all(_is_possible(state, each) for each in sides)):
         return [(_BUST_REFUSED, "", match_number, int(BustRefusal.UNKNOWN_TRADE))]
     events = _bust(state, sides, reason)
     listing = state.listings[sides[0].symbol]
@@ -91,6 +92,8 @@ def _refusal(
 
 def _is_possible(state: ExchangeState, side: ExecutedSide) -> bool:
     if side.owner not in state.sessions or side.symbol not in state.listings:
+        return False
+    if state.ledger is not None and side.account != state.sessions[side.owner].account.account:
         return False
     value = side.last_qty * side.last_price
     cum_qty, cum_value = side.cum_qty, side.cum_value

@@ -486,7 +486,8 @@ class TestSnapshot:
 KNOWN_HASH = "83078e5240c72eaaec02ebaf36699ba033c75d49e5e6c967aba3196305454042"
 
 
-def test_no_wrong_fact_of_a_busted_trade_stops_the_exchange():
+@pytest.mark.parametrize("counts", [False, True])
+def test_no_wrong_fact_of_a_busted_trade_stops_the_exchange(counts):
     """Who looks trades up tells the exchange what it has forgotten."""
     sides = [
         (
@@ -532,7 +533,8 @@ def test_no_wrong_fact_of_a_busted_trade_stops_the_exchange():
     ]
     for position, right in enumerate(sides[0]):
         for value in HOSTILE_INTEGERS if type(right) is int else HOSTILE_STRINGS:
-            machine = open_exchange()
+            machine = ExchangeStateMachine()
+            machine.apply_all([LOAD, *[SAMPLES[45]] * counts, OPEN_MARKET], 2)
             machine.apply(enter("A1"), 3)
             machine.apply(enter("B1", side=2, session="S2"), 4)
             wrong = (*sides[0][:position], value, *sides[0][position + 1 :])
@@ -554,3 +556,18 @@ def test_a_bust_takes_no_more_off_the_day_than_was_counted():
     player.play(["bust 1 erroneous"])
     assert day.value == 0
     assert len(player.machine.state_hash()) == 64
+
+
+def test_a_bust_takes_no_shares_off_an_order_that_a_wrong_bust_has_emptied():
+    """An order with fewer than no executed shares would stop every node at the next state hash."""
+    machine = open_exchange()
+    for number in (1, 2):
+        machine.apply_all([enter(f"B{number}"), enter(f"S{number}", 2, "S2")], 3)
+    order = ("AAPL", 1, 2, 0, 10, 100_0000, 10, 1000_0000)
+    of_trade_2 = [
+        (1, owner, "", order_id, "", *order, order_id, 2, 10, 100_0000, 1)
+        for owner, order_id in (("S1", 3), ("S2", 4))
+    ]
+    assert kinds(machine.apply((42, of_trade_2, (), "as trade 1"), 4))[0] == EventKind.TRADE_BUSTED
+    assert kinds(machine.apply((41, 2, "again"), 5)) == [EventKind.BUST_REFUSED]
+    assert len(machine.state_hash()) == 64
