@@ -187,8 +187,7 @@ class OrderBook(Generic[O]):
 
         A MARKET order takes any price up to `collar_price` and never rests. An IOC order never
         rests. A FOK order trades in full or not at all. `collar_price` has no effect on a LIMIT
-        order, which is bounded by its own price. After the call, `order.is_resting` shows whether
-        the order
+        order, which is bounded by its own price. Afterwards `order.is_resting` shows whether it
         rests; leaves of an order that does not rest are for the caller to cancel.
         """
         reference = order.order_reference_number

@@ -1,28 +1,27 @@
-"""What may be asked of the exchange. A command is a tuple; its first field says which.
+"""The commands of the exchange. A command is a tuple whose first field is its kind.
 
-A command travels through the log as a plain tuple (msgpack array) of these fields in this order,
-so a handler unpacks it by position and a later version only ever appends fields. `session` is the
-name of the trading session (a FIX CompID or an OUCH user name) that asks. `msg_seq_num` is the
-number of the message on that session which asked for it (FIX MsgSeqNum); the state machine
-remembers the highest one per session, so a gateway that comes back after a crash knows which
-messages have become commands. Prices are Price(4) integers, 0 where the order has no limit.
+The log carries a command as a plain tuple (msgpack array) with the fields in the order given here.
+Handlers unpack it by position, so later versions may only append fields. `session` names the
+requesting trading session (a FIX CompID or an OUCH user name). `msg_seq_num` is the number of the
+request on that session (FIX MsgSeqNum). The state machine stores the highest one per session, so a
+gateway that restarts after a crash knows which messages became commands. Prices are Price(4)
+integers; 0 means no limit.
 
-A protocol without message numbers of its own (OUCH) counts its requests instead: `number` (OUCH
-UserRefNum) must rise within (session, `channel`) (OUCH UserRefIdx, 0 to 255) with everything that
-creates something. It begins anew with each trading day, so the bits of `channel` above CHANNEL_BITS
-say how many days there were before the one that is meant: a request that comes late must not become
-another one, nor touch the order that has its number now. A number that is not above the last one
-used is a request sent again and is ignored without an event (handlers/numbered_commands.py).
-`refusal` is 0, or the RejectReason with which the gateway wants a request refused that it cannot
-express, and `found` the fact that goes with it. `memo` is anything that the gateway wants back in
-the answer.
+A protocol without message numbers (OUCH) numbers its requests instead. `number` (OUCH UserRefNum)
+must increase within (session, `channel`) (OUCH UserRefIdx, 0 to 255) with each request that creates
+something. A number not above the last one used marks a retransmission, which is ignored without an
+event (handlers/numbered_commands.py). Numbers restart each trading day, so the bits of `channel`
+above CHANNEL_BITS hold the count of days before the intended one. This prevents a late request from
+being taken for a new one, or from affecting the order that now has its number. `refusal` is 0, or
+the RejectReason for a request that the gateway cannot express; `found` is the offending value.
+`memo` is opaque data that the answer returns to the gateway.
 
-A command to enter or replace an order, numbered or not, may have one field more than its tuple
-here: its terms (oms.terms), themselves a tuple. Plain orders have none, and travel without.
+A command that enters or replaces an order, numbered or not, may have one extra field: the tuple of
+its terms (oms.terms). Plain orders omit it.
 
-A query goes through the log, so its answer is never stale. `request_id` is the gateway's name for
-it, which the answer repeats; it is not a ClOrdID and uses up none. A session that nobody defined
-gets no answer to a query other than QueryOrder.
+Queries go through the log, so their answers are never stale. `request_id` is the gateway's
+identifier, which the answer repeats. It is not a ClOrdID and uses none. An undefined session gets
+no answer to any query except QueryOrder.
 """
 
 from __future__ import annotations
@@ -33,13 +32,13 @@ from typing import Any, Final, NamedTuple, TypeAlias
 CHANNEL_BITS: Final = 8
 HIGHEST_CHANNEL: Final = (1 << CHANNEL_BITS) - 1
 NO_DAY: Final = (1 << 32) << CHANNEL_BITS
-"""Added to a `channel` it makes a request one of a day that there never is: it is ignored."""
+"""Added to a `channel`, it refers to a day that never occurs, so the request is ignored."""
 
 ALL_GROUPS: Final = -1
-"""The group of a MassCancel that takes out orders whatever their group."""
+"""The group of a MassCancel that cancels orders of all groups."""
 
 Command: TypeAlias = tuple[Any, ...]
-"""Any of the tuples below, or the plain tuple with the same fields that came out of the log."""
+"""Any of the tuples below, or the equivalent plain tuple from the log."""
 
 
 class CommandKind(IntEnum):
@@ -106,12 +105,12 @@ class CommandKind(IntEnum):
 CONFIGURATION_COMMANDS: Final = frozenset(
     {int(CommandKind.LOAD_REFERENCE_DATA), int(CommandKind.SET_PROTECTION)}
 )
-"""Those that change what oms.state.replicated_configuration has."""
+"""The commands that change the contents of oms.state.replicated_configuration."""
 
 
 class EnterOrder(NamedTuple):
-    """Enter an order. Answered by OrderAccepted (and what follows from it) or OrderRejected.
-    May end with terms."""
+    """Enter an order. May end with terms. Answered by OrderAccepted and the resulting events, or by
+    OrderRejected."""
 
     kind: int
     session: str
@@ -127,11 +126,13 @@ class EnterOrder(NamedTuple):
 
 
 class ReplaceOrder(NamedTuple):
-    """Change price or quantity of an open order. `quantity` is the new total, executed shares
-    included. A pure quantity decrease keeps priority, anything else loses it. May end with
-    terms, which take the place of those that the order has; without them (or with None) a pegged
-    order keeps its limit, too, when `price` is 0. Behind them may be an `order_id` (CancelOrder).
-    Answered by OrderReplaced (and what follows) or CancelRejected."""
+    """Change the price or quantity of an open order. `quantity` is the new total, including
+    executed shares. Only a pure quantity decrease keeps priority.
+
+    May end with terms, which replace the order's terms. Without them (or with None), a pegged order
+    also keeps its limit if `price` is 0. An `order_id` may follow the terms (see CancelOrder).
+    Answered by OrderReplaced and the resulting events, or by CancelRejected.
+    """
 
     kind: int
     session: str
@@ -148,12 +149,13 @@ class ReplaceOrder(NamedTuple):
 
 EnterLateOrder: TypeAlias = EnterOrder
 ReplaceByLateOrder: TypeAlias = ReplaceOrder
-"""An order, and a replace, that the exchange refuses because they have waited for too long."""
+"""An order and a replace that the exchange rejects because they waited too long."""
 
 
 class CancelOrder(NamedTuple):
-    """Cancel what is left of an order. May end with the `order_id` that the client has said: it is
-    refused when that is of another order. Answered by OrderCanceled or CancelRejected."""
+    """Cancel the remainder of an order. May end with the `order_id` that the client specified; the
+    cancel is rejected if it identifies another order. Answered by OrderCanceled or
+    CancelRejected."""
 
     kind: int
     session: str
@@ -165,9 +167,9 @@ class CancelOrder(NamedTuple):
 
 
 class CancelOrders(NamedTuple):
-    """Cancel the open orders of the session that fit all that is said (FIX OrderMassCancelRequest).
-    Uses up `cl_ord_id`. Answered by OrdersCanceled, and an OrderCanceled for each under its own
-    name, in the order of entry."""
+    """Cancel the session's open orders that match all filters (FIX OrderMassCancelRequest). Uses up
+    `cl_ord_id`. Answered by OrdersCanceled, and an OrderCanceled for each order under its own
+    ClOrdID, in entry order."""
 
     kind: int
     session: str
@@ -190,10 +192,9 @@ class QueryOrder(NamedTuple):
 
 
 class QueryOrders(NamedTuple):
-    """Ask for a page of the open orders of the session that fit all that is said, in the order of
-    order_id (FIX OrderMassStatusRequest). Answered by an OrderListed for each order of the page, at
-    most oms.handlers.query_commands.ORDERS_PER_PAGE; who wants more asks again from the last one
-    on."""
+    """Ask for a page of the session's open orders that match all filters, by order_id (FIX
+    OrderMassStatusRequest). Answered by an OrderListed per order, at most
+    oms.handlers.query_commands.ORDERS_PER_PAGE. The next page starts after the last order_id."""
 
     kind: int
     session: str
@@ -201,12 +202,12 @@ class QueryOrders(NamedTuple):
     request_id: str
     symbol: str  # "": all
     side: int  # 0: all; SELL: every kind of sale
-    after_order_id: int  # the page begins behind this one; 0: with the first
+    after_order_id: int  # the page starts after this one; 0: first page
 
 
 class QueryInstruments(NamedTuple):
-    """Ask for the instruments of the exchange (FIX SecurityListRequest). Answered by as many
-    InstrumentsListed as it takes."""
+    """Ask for the instruments of the exchange (FIX SecurityListRequest). Answered by one or more
+    InstrumentsListed."""
 
     kind: int
     session: str
@@ -216,7 +217,7 @@ class QueryInstruments(NamedTuple):
 
 
 class QueryInstrumentStatus(NamedTuple):
-    """Ask how an instrument trades (FIX SecurityStatusRequest). Answered by
+    """Ask for the status of an instrument (FIX SecurityStatusRequest). Answered by
     InstrumentStatusReported."""
 
     kind: int
@@ -227,7 +228,7 @@ class QueryInstrumentStatus(NamedTuple):
 
 
 class QueryMarketStatus(NamedTuple):
-    """Ask how the market trades (FIX TradingSessionStatusRequest). Answered by
+    """Ask for the status of the market (FIX TradingSessionStatusRequest). Answered by
     MarketStatusReported."""
 
     kind: int
@@ -239,7 +240,7 @@ class QueryMarketStatus(NamedTuple):
 class QueryBook(NamedTuple):
     """Ask for the price levels of an instrument (FIX MarketDataRequest, snapshot). Answered by
     BookReported with the best `depth` levels of each side, at most
-    oms.handlers.query_commands.BOOK_LEVELS_MAX; 0 or less: as many as that."""
+    oms.handlers.query_commands.BOOK_LEVELS_MAX. A `depth` of 0 or less requests that maximum."""
 
     kind: int
     session: str
@@ -250,12 +251,13 @@ class QueryBook(NamedTuple):
 
 
 class EnterNumberedOrder(NamedTuple):
-    """Enter an order on the account of the session; its name is that of its number. Answered by
-    OrderAccepted (and what follows from it) or OrderRejected, and either way the number is used.
+    """Enter an order for the session's account. Its name derives from its number. Answered by
+    OrderAccepted and the resulting events, or by OrderRejected; both use up the number.
 
-    With GTD `expire_time_ns` of its terms says for how long the order is to live: it becomes an
-    order for the day that may end before. A post-only order that would trade is accepted and
-    canceled. (In entries of rules 3 `expire_time_ns` is a time, and the other one is refused.)"""
+    With GTD, `expire_time_ns` in the terms is a duration: the order becomes a day order that may
+    expire earlier. A post-only order that would trade is accepted and canceled. Under rules 3,
+    `expire_time_ns` is an absolute time and such a post-only order is rejected.
+    """
 
     kind: int
     session: str
@@ -267,28 +269,29 @@ class EnterNumberedOrder(NamedTuple):
     time_in_force: int
     quantity: int
     price: int
-    group_id: int  # 0 to 65,535; what MassCancel can choose by, 0: no group
+    group_id: int  # 0 to 65,535; a filter for MassCancel; 0: no group
     refusal: int
     found: int | str
     memo: bytes
 
 
 class ReplaceNumberedOrder(NamedTuple):
-    """Replace the live order whose number is `orig_number` by one with the number `number` and this
-    quantity (the new total, executed shares included), price, type and time in force. It always
-    loses its place.
+    """Replace the live order `orig_number` by an order with `number` and this quantity (the new
+    total, including executed shares), price, type and time in force. It always loses priority.
 
-    Answered by OrderReplaced (and what follows), or by NumberRejected, which leaves the order as it
-    is. A quantity or price that no order may have cancels it instead (OrderCanceled,
-    REPLACE_INVALID), and leaves the new number unused; a total that is executed already cancels the
-    rest of it (USER). Ignored when no live order has the old number, or when the new one was used.
+    Answered by OrderReplaced and the resulting events, or by NumberRejected, which leaves the order
+    unchanged. A quantity or price that is invalid for any order cancels the order instead
+    (OrderCanceled, REPLACE_INVALID) and leaves the new number unused. A total that is already
+    executed cancels the remainder (USER). Ignored if no live order has the old number, or if the
+    new number was used.
 
-    Its terms are what changes (oms.terms.change_terms), and behind them may stand the new side.
-    Without any the order is displayed, and else as it was. A pegged order, or one for an auction,
-    stays one: `order_type` and `time_in_force` may then be those of a plain order.
+    The terms specify only the changes (oms.terms.change_terms) and may be followed by the new side.
+    Without terms, the order becomes displayed and is otherwise unchanged. A pegged or auction order
+    remains one; `order_type` and `time_in_force` may then be those of a plain order.
 
-    In entries of rules 3 another type or time in force cancels the order, as all does that is
-    refused, and an order that only gets smaller keeps its place."""
+    Under rules 3, any refusal cancels the order, as does a different type or time in force, and a
+    pure quantity decrease keeps priority.
+    """
 
     kind: int
     session: str
@@ -305,9 +308,9 @@ class ReplaceNumberedOrder(NamedTuple):
 
 
 class ReduceNumberedOrder(NamedTuple):
-    """Take shares off a live order, which keeps its place: `quantity` is the new total, executed
-    shares included. Answered by OrderReduced, or by OrderCanceled when nothing is left (0: all);
-    ignored when no live order has the number or it has no more shares than that."""
+    """Reduce a live order, keeping its priority. `quantity` is the new total, including executed
+    shares; 0 cancels the order. Answered by OrderReduced, or by OrderCanceled if nothing is left.
+    Ignored if no live order has the number, or if `quantity` is not a decrease."""
 
     kind: int
     session: str
@@ -317,10 +320,12 @@ class ReduceNumberedOrder(NamedTuple):
 
 
 class ModifyNumberedOrder(NamedTuple):
-    """Mark a sale as another kind of sale, or take shares off as ReduceNumberedOrder does, or both.
-    Answered by OrderModified, also when nothing changes, or by OrderCanceled when nothing is left;
-    ignored for another side, for more shares, when no live order has the number, and when a short
-    sale is to be one of shares that the account does not have."""
+    """Change the kind of a sale, reduce the order as ReduceNumberedOrder does, or both. Answered by
+    OrderModified, even if nothing changes, or by OrderCanceled if nothing is left.
+
+    Ignored for the opposite side, for a quantity increase, if no live order has the number, or if a
+    short sale would become a long sale of shares that the account does not hold.
+    """
 
     kind: int
     session: str
@@ -331,8 +336,8 @@ class ModifyNumberedOrder(NamedTuple):
 
 
 class MassCancel(NamedTuple):
-    """Cancel the open orders of the session that fit all that is said. Uses up a number. Answered
-    by MassCanceled and an OrderCanceled for each, in the order of entry, or by NumberRejected."""
+    """Cancel the session's open orders that match all filters. Uses up a number. Answered by
+    MassCanceled and an OrderCanceled for each order in entry order, or by NumberRejected."""
 
     kind: int
     session: str
@@ -348,7 +353,7 @@ class MassCancel(NamedTuple):
 
 
 class OpenSession(NamedTuple):
-    """A client has logged on. `reset` starts message numbers again at 1 (FIX 141=Y)."""
+    """A client has logged on. `reset` restarts message numbers at 1 (FIX 141=Y)."""
 
     kind: int
     session: str
@@ -367,16 +372,16 @@ class CloseSession(NamedTuple):
 
 
 class GatewayLost(NamedTuple):
-    """A gateway has been away for longer than the grace time: all its sessions are closed."""
+    """A gateway has been disconnected for longer than the grace time. Closes all its sessions."""
 
     kind: int
     gateway_id: str
 
 
 class SetOrderEntry(NamedTuple):
-    """Disable or enable order entry of a session: while it is disabled no order is entered and none
-    replaced, whatever the protocol. Uses up a number. Answered by OrderEntrySet or NumberRejected.
-    Stays so until said otherwise, whoever opens the session."""
+    """Disable or enable order entry for a session. While it is disabled, new orders and replaces
+    are rejected in all protocols. The setting persists across logons until it is changed. Uses up a
+    number. Answered by OrderEntrySet or NumberRejected."""
 
     kind: int
     session: str
@@ -389,7 +394,7 @@ class SetOrderEntry(NamedTuple):
 
 
 class QueryNumbers(NamedTuple):
-    """Ask which number comes next. Answered by NumbersReported."""
+    """Ask for the next unused number. Answered by NumbersReported."""
 
     kind: int
     session: str
@@ -397,14 +402,14 @@ class QueryNumbers(NamedTuple):
 
 
 class ClockTick(NamedTuple):
-    """Time passes although nobody trades."""
+    """Advance the time when no other command does."""
 
     kind: int
 
 
 class CancelMore(NamedTuple):
-    """The leader's command while cancels of many orders are under way: carry out their next part.
-    Nothing happens when there is none, so it may come once too often."""
+    """Leader command: process the next part of the pending mass cancels. Has no effect if none is
+    pending, so a surplus command is harmless."""
 
     kind: int
 
@@ -412,8 +417,9 @@ class CancelMore(NamedTuple):
 class LoadReferenceData(NamedTuple):
     """Instruments, accounts and sessions of a new cluster: the first command in its log.
 
-    The tuples are those of oms.state.reference_data. Ignored when reference data is already there,
-    so a configuration file that differs from node to node cannot make replicas differ."""
+    The tuples are those of oms.state.reference_data. Ignored if reference data is already loaded,
+    so replicas cannot diverge when the nodes' configuration files differ.
+    """
 
     kind: int
     instruments: tuple[tuple[Any, ...], ...]
@@ -422,12 +428,13 @@ class LoadReferenceData(NamedTuple):
 
 
 class AddReferenceData(NamedTuple):
-    """Operator command: instruments, accounts and sessions that the exchange does not have yet. An
-    instrument is closed until the schedule or an operator opens it.
+    """Operator command: add instruments, accounts and sessions. A new instrument is closed until
+    the schedule or an operator opens it.
 
-    The tuples are those of oms.state.reference_data, an instrument without its stock_locate. At its
-    end the command may have `funds`: (account, type, cash) with which new accounts begin where cash
-    and positions are counted. Without it they are house accounts without cash."""
+    The tuples are those of oms.state.reference_data; an instrument has no stock_locate. The command
+    may end with `funds`: rows of (account, type, initial cash), used if the ledger is enabled.
+    Without them, new accounts are house accounts without cash.
+    """
 
     kind: int
     instruments: tuple[tuple[str, int, int, int, int, int], ...]
@@ -436,17 +443,17 @@ class AddReferenceData(NamedTuple):
 
 
 class ChangeAccounts(NamedTuple):
-    """Operator command: rows of (account, max_order_quantity, max_order_value), the limits of one
-    order. Open orders stay. Without events, or answered by CommandRefused."""
+    """Operator command: set per-order limits, in rows of (account, max_order_quantity,
+    max_order_value). Open orders stay. Produces no events, or CommandRefused."""
 
     kind: int
     accounts: tuple[tuple[str, int, int], ...]
 
 
 class SplitShares(NamedTuple):
-    """Operator command: `new_shares` take the place of `old_shares` of a closed instrument. Its
-    open orders are canceled, and what the next day is measured by follows. Answered by
-    OrdersCanceled with owner "", for everyone; ignored while the instrument is not closed."""
+    """Operator command: `new_shares` replace `old_shares` of a closed instrument. Cancels its open
+    orders and adjusts the next day's reference prices. Answered by OrdersCanceled with owner ""
+    (all sessions). Ignored unless the instrument is closed."""
 
     kind: int
     symbol: str
@@ -455,9 +462,9 @@ class SplitShares(NamedTuple):
 
 
 class SetTradingState(NamedTuple):
-    """Operator command: put one instrument, or all (symbol ""), into a TradingState. What is halted
-    by it stays so, whatever the schedule says, until an operator puts it into another state; what
-    is closed, for the rest of the day."""
+    """Operator command: set the TradingState of one instrument, or of all (symbol ""). A halt
+    overrides the schedule until an operator sets another state. A close overrides it for the rest
+    of the day."""
 
     kind: int
     symbol: str
@@ -466,9 +473,9 @@ class SetTradingState(NamedTuple):
 
 
 class SetProtection(NamedTuple):
-    """Operator command: the rules that protect against prices which run away, from now on, in place
-    of those before. `rules` is a ProtectionRules, `instruments` has an InstrumentProtection for
-    each instrument that has any (oms.state.protection_rules)."""
+    """Operator command: replace the price protection rules. `rules` is a ProtectionRules;
+    `instruments` has an InstrumentProtection for each protected instrument
+    (oms.state.protection_rules)."""
 
     kind: int
     rules: tuple[int, ...]
@@ -476,8 +483,8 @@ class SetProtection(NamedTuple):
 
 
 class BustTrade(NamedTuple):
-    """Operator command: declare a trade void. Answered by TradeBusted and an ExecutionBusted for
-    each side, or by BustRefused. `reason` is any text, for the record."""
+    """Operator command: void a trade. Answered by TradeBusted and an ExecutionBusted for each side,
+    or by BustRefused. `reason` is free text for the record."""
 
     kind: int
     match_number: int
@@ -485,8 +492,8 @@ class BustTrade(NamedTuple):
 
 
 class ExecutedSide(NamedTuple):
-    """One side of a trade, for BustTrades: number and facts of its OrderExecuted, and the order as
-    it was after its last execution, which has `last_match_number`."""
+    """One side of a trade, for BustTrades: the number and fields of its OrderExecuted, and the
+    state of the order after its last execution (`last_match_number`)."""
 
     event_seq: int
     owner: str
@@ -509,12 +516,13 @@ class ExecutedSide(NamedTuple):
 
 
 class BustTrades(NamedTuple):
-    """Operator command: declare trades void that the state need not remember any more, of this day
-    or the day before. Answered for each as BustTrade.
+    """Operator command: void trades of the current or the previous day, which the state may no
+    longer hold. Each trade is answered as for BustTrade.
 
-    `sides` are the fields of an ExecutedSide each, two for a trade. `prices` are for the statistics
-    of the day: (symbol, match number up to which trades are counted, number of trades that are left
-    by then, price of the first, highest, lowest and last of them)."""
+    `sides` holds two ExecutedSide tuples per trade. `prices` corrects the day's statistics:
+    (symbol, last match number counted, number of trades remaining up to it, and their first,
+    highest, lowest and last price).
+    """
 
     kind: int
     sides: tuple[
@@ -529,21 +537,22 @@ class BustTrades(NamedTuple):
 
 
 class EndDay(NamedTuple):
-    """Operator command: close every instrument, and cancel what lives for the day."""
+    """Operator command: close every instrument and cancel the day orders."""
 
     kind: int
 
 
 class ScheduleTradingDay(NamedTuple):
-    """The leader's command: when the phases of a day begin; ClockTick then begins them, and the
-    last one does what EndDay does. The terms are those of oms.state.trading_day.
+    """Leader command: set the start times of a day's phases. ClockTick starts each phase; the last
+    one acts as EndDay. See oms.state.trading_day for the terminology.
 
-    A schedule that has not begun gives way to another; while a day is running, and for a day that
-    has been, the command is ignored. So a leader may say it again, and a configuration that differs
-    from node to node cannot make replicas differ.
+    The command replaces a schedule that has not started. It is ignored while a day is running, and
+    for a past day. A leader may therefore repeat it, and replicas cannot diverge when the nodes'
+    configurations differ.
 
-    `market_hours` are the times that protection counts from (oms.state.trading_day). Entries of
-    rules 3 do not have this field."""
+    `market_hours` are the times on which price protection is based (oms.state.trading_day). Entries
+    of rules 3 do not have this field.
+    """
 
     kind: int
     date: int  # YYYYMMDD
@@ -552,13 +561,14 @@ class ScheduleTradingDay(NamedTuple):
 
 
 class PostponePhases(NamedTuple):
-    """Phases of a day begin later. The leader's command after an outage, for auction calls to go on
-    for longer; and an operator's, for the close.
+    """Delay phases of a day. The leader uses it to extend auction calls after an outage; an
+    operator uses it to postpone the close.
 
-    `phases` are (number in the schedule, counted from 0; ns since the epoch before which neither it
-    nor a later one begins). Ignored for another day; and for a phase that has begun, or begins
-    later anyway, so the command may come twice, or late. `awaits_gateways`: the first of them is to
-    be postponed again when gateways are back."""
+    `phases` are (index in the schedule, from 0; earliest start of this and all later phases, in ns
+    since the epoch). The command is ignored for another day, and for a phase that has started or
+    already starts later, so it may be repeated or arrive late. With `awaits_gateways`, the first of
+    these phases is postponed again when gateways reconnect.
+    """
 
     kind: int
     date: int  # YYYYMMDD
@@ -567,8 +577,8 @@ class PostponePhases(NamedTuple):
 
 
 class ResumeTrading(NamedTuple):
-    """Operator command: put one instrument, or all (symbol ""), into the state that the trading day
-    is in now; without a schedule into TRADING."""
+    """Operator command: put one instrument, or all (symbol ""), into the state of the current
+    phase, or into TRADING if there is no schedule."""
 
     kind: int
     symbol: str
@@ -576,12 +586,13 @@ class ResumeTrading(NamedTuple):
 
 
 class StartLedger(NamedTuple):
-    """Cash and positions of all accounts are counted from now on, and their limits hold. Answered
-    by CommandRefused while any instrument is not closed; ignored when they are counted already.
+    """Start tracking the cash and positions of all accounts and enforcing their limits. Answered by
+    CommandRefused unless all instruments are closed. Ignored if the ledger is already enabled.
 
-    Accounts that `accounts` does not name, in rows of (account, AccountType, cash), are of type
-    HOUSE and begin with nothing. Positions count at the last price, which is taken again after each
-    `revalue_ns` in which it has changed."""
+    `accounts` has rows of (account, AccountType, cash). Other accounts have type HOUSE and start
+    empty. Positions are marked at the last price, which is refreshed every `revalue_ns` if it has
+    changed.
+    """
 
     kind: int
     revalue_ns: int
@@ -596,8 +607,9 @@ class SetAccountTypes(NamedTuple):
 
 
 class AdjustCash(NamedTuple):
-    """Operator command: a deposit, or with an amount below 0 a withdrawal, which may not take
-    what open orders and positions need. Answered by CashAdjusted or CommandRefused."""
+    """Operator command: a deposit, or a withdrawal if the amount is negative. A withdrawal must
+    leave the cash that open orders and positions need. Answered by CashAdjusted or
+    CommandRefused."""
 
     kind: int
     account: str
@@ -605,17 +617,17 @@ class AdjustCash(NamedTuple):
 
 
 class AdjustPositions(NamedTuple):
-    """Operator command: shares that come from elsewhere, or go there (below 0), and what they have
-    cost: rows of (account, symbol, quantity, cost). Cash stays as it is. Answered by
-    PositionsAdjusted or CommandRefused; with one row that is wrong all are."""
+    """Operator command: transfer shares in, or out if negative, in rows of (account, symbol,
+    quantity, cost). Cash is unchanged. Answered by PositionsAdjusted or CommandRefused; one invalid
+    row rejects all rows."""
 
     kind: int
     positions: tuple[tuple[str, str, int, int], ...]
 
 
 class SetLimits(NamedTuple):
-    """Operator command: the Limits of a firm or an account in place of those that `setter` has set
-    before. The lowest of all setters hold. Answered by LimitsSet or CommandRefused."""
+    """Operator command: replace the Limits that `setter` has set for a firm or an account. The
+    lowest limit of all setters applies. Answered by LimitsSet or CommandRefused."""
 
     kind: int
     setter: int
@@ -625,9 +637,10 @@ class SetLimits(NamedTuple):
 
 
 class SetStatus(NamedTuple):
-    """Operator command: what everybody, a firm, an account or a session may do, in one instrument
-    or in all (symbol ""). Only another SetStatus for the same ends it. HALTED also cancels the open
-    orders: none of them trades any more. Answered by StatusSet or CommandRefused."""
+    """Operator command: set the status of all participants, a firm, an account or a session, in one
+    instrument or in all (symbol ""). It lasts until another SetStatus for the same target. HALTED
+    also cancels the open orders, which stop trading at once. Answered by StatusSet or
+    CommandRefused."""
 
     kind: int
     scope: int
@@ -645,8 +658,8 @@ class SetSecurities(NamedTuple):
 
 
 class LocateShares(NamedTuple):
-    """Operator command: so many shares that are hard to borrow may an account sell short today, or
-    after the end of the day on the next one; in place of what was located before."""
+    """Operator command: set how many hard-to-borrow shares an account may sell short today, or on
+    the next day if this one has ended. Replaces the previous locate."""
 
     kind: int
     account: str
@@ -655,8 +668,8 @@ class LocateShares(NamedTuple):
 
 
 class QueryAccount(NamedTuple):
-    """Ask for cash and positions of the account of the session. Answered by as many AccountReported
-    as it takes."""
+    """Ask for the cash and positions of the session's account. Answered by one or more
+    AccountReported."""
 
     kind: int
     session: str
@@ -665,9 +678,8 @@ class QueryAccount(NamedTuple):
 
 
 class QueryPositions(NamedTuple):
-    """Ask for the positions of the account of the session. Answered by PositionListed: one says how
-    many there are, and one follows for each, at most
-    oms.handlers.account_commands.POSITIONS_LISTED."""
+    """Ask for the positions of the session's account. Answered by one PositionListed with the
+    count, then one per position, at most oms.handlers.account_commands.POSITIONS_LISTED."""
 
     kind: int
     session: str
@@ -677,14 +689,16 @@ class QueryPositions(NamedTuple):
 
 
 class ConvertShares(NamedTuple):
-    """Operator command: a corporate action between two trading days. Each holder of `old_shares` of
-    a closed instrument gets `new_shares` of the instrument `into`, and `cash` per share held; who
-    owes shares gives as much. Parts of a share are paid in cash. `keeps`: the old shares stay.
+    """Operator command: a corporate action on a closed instrument between two trading days. For
+    every `old_shares`, a holder receives `new_shares` of the instrument `into`, plus `cash` per
+    share held. Short positions deliver the same. Fractions are paid in cash. With `keeps`, the old
+    shares remain.
 
-    A dividend is 0 new shares and cash; a merger does not keep the old shares, which nobody can
-    trade any more; a spin-off and rights keep them; an expiry neither keeps nor gives any. Open
-    orders of the instrument are canceled, and its reference prices fall by what is paid out.
-    Answered by SharesConverted, then OrdersCanceled; or by CommandRefused."""
+    A dividend has cash and 0 new shares. A merger does not keep the old shares, which stop trading.
+    A spin-off and a rights issue keep them. An expiry neither keeps nor gives shares. The
+    instrument's open orders are canceled, and its reference prices fall by the payout. Answered by
+    SharesConverted and then OrdersCanceled, or by CommandRefused.
+    """
 
     kind: int
     symbol: str
@@ -696,8 +710,8 @@ class ConvertShares(NamedTuple):
 
 
 class ProtectQuotes(NamedTuple):
-    """Operator command: QuoteRules of an account in one instrument, or in all (symbol ""), in place
-    of those before; () ends them. Without events, or answered by CommandRefused."""
+    """Operator command: replace an account's QuoteRules in one instrument, or in all (symbol "").
+    () removes them. Produces no events, or CommandRefused."""
 
     kind: int
     account: str
@@ -707,24 +721,24 @@ class ProtectQuotes(NamedTuple):
 
 class ChangeInstruments(NamedTuple):
     """Operator command: rows of (symbol, tick_size, lot_size, price_band_bps, max_quantity) for
-    instruments that are closed. Open orders that are not on the new grid are canceled. Answered by
-    InstrumentAdded of each, or by CommandRefused."""
+    closed instruments. Open orders off the new tick grid are canceled. Answered by an
+    InstrumentAdded for each, or by CommandRefused."""
 
     kind: int
     instruments: tuple[tuple[str, int, int, int, int], ...]
 
 
 class SetApprovals(NamedTuple):
-    """Operator command: how many operators a command takes that adds risk, 1 or 2. Answered by
-    ApprovalsSet or CommandRefused; to lower it adds risk."""
+    """Operator command: set how many operators, 1 or 2, must agree to a command that adds risk.
+    Lowering the number itself adds risk. Answered by ApprovalsSet or CommandRefused."""
 
     kind: int
     approvals: int
 
 
 class ApproveChange(NamedTuple):
-    """Operator command: agree to a command that another operator has proposed, or drop it. Answered
-    by the events of that command, or by CommandRefused."""
+    """Operator command: approve or drop a command that another operator has proposed. Answered by
+    the events of that command, or by CommandRefused."""
 
     kind: int
     number: int
@@ -732,13 +746,13 @@ class ApproveChange(NamedTuple):
 
 
 class AddUser(NamedTuple):
-    """Operator command: somebody trades for an account, or looks on, over the web (UserRole). The
-    session of the account for that is made with its first user. A user who was revoked can be added
-    again. Answered by UsersReported or CommandRefused.
+    """Operator command: add a web user who trades for an account or views it (UserRole). The
+    account's web session is created with its first user. A revoked user can be added again.
+    Answered by UsersReported or CommandRefused.
 
-    `credentials` are (hash of the password, id of an API key, SHA-256 of its secret), each empty
-    for none. They are together in a tuple because reports of what operators did have only the
-    lengths of tuples."""
+    `credentials` are (password hash, API key id, SHA-256 of the key's secret), each empty if
+    absent. They form a tuple because reports of operator actions show only the length of a tuple.
+    """
 
     kind: int
     name: str
@@ -748,7 +762,7 @@ class AddUser(NamedTuple):
 
 
 class AddUserKey(NamedTuple):
-    """Operator command: a user gets another API key, (id, SHA-256 of the secret). Answered by
+    """Operator command: add an API key, (id, SHA-256 of the secret), to a user. Answered by
     UsersReported or CommandRefused."""
 
     kind: int
@@ -757,23 +771,22 @@ class AddUserKey(NamedTuple):
 
 
 class RevokeUser(NamedTuple):
-    """Operator command: the password and all keys of a user open nothing any more. Open orders
-    stay. Answered by UsersReported or CommandRefused."""
+    """Operator command: invalidate the password and all keys of a user. Open orders stay. Answered
+    by UsersReported or CommandRefused."""
 
     kind: int
     name: str
 
 
 class RevokeUserKey(NamedTuple):
-    """Operator command: an API key opens nothing any more. Answered by UsersReported or
-    CommandRefused."""
+    """Operator command: invalidate an API key. Answered by UsersReported or CommandRefused."""
 
     kind: int
     key_id: str
 
 
 class QueryUsers(NamedTuple):
-    """Ask for all users. Answered by as many UsersReported as it takes. `session` is that of the
+    """Ask for all users. Answered by one or more UsersReported. `session` is the session of the
     gateway's grant; it need not exist."""
 
     kind: int

@@ -1,7 +1,7 @@
 """The commands that a client may submit, and the types of their fields.
 
-The state machine is total over what has these types, and over nothing else. No field may be of type
-Any: what cannot be read from the log again stops every node.
+The state machine handles every value of these types, and only those. No field may have type Any,
+because a value that cannot be read back from the log stops every node.
 """
 
 from __future__ import annotations
@@ -71,13 +71,13 @@ _COMMAND_CLASSES: Final[dict[int, Any]] = {
     CommandKind.REVOKE_USER_KEY: oms_commands.RevokeUserKey,
     CommandKind.QUERY_USERS: oms_commands.QueryUsers,
 }
-"""Commands that a client may submit. LoadReferenceData, GatewayLost, CancelMore and
-ScheduleTradingDay are the leader's own."""
+"""Commands that a client may submit. Only the leader creates LoadReferenceData, GatewayLost,
+CancelMore and ScheduleTradingDay."""
 
 _LONGEST: Final = msgspec.Meta(max_length=1_024)
-"""What a client says is repeated in events, to everybody whom it concerns, and kept all day. The
-gateways allow 64 characters at most, and no memo of theirs has 200 bytes; a reason that an operator
-gives may be longer."""
+"""Client texts are bounded because events repeat them to all recipients and they are kept all day.
+The gateways allow at most 64 characters and their memos are below 200 bytes; an operator's reason
+may be longer."""
 _MOST_TERMS: Final = msgspec.Meta(max_length=len(Terms._fields))
 _TERMS: Final = Annotated[tuple[int, ...], _MOST_TERMS]
 _FUNDS: Final = tuple[tuple[Annotated[str, _LONGEST], int, int], ...]
@@ -90,7 +90,7 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.REPLACE_BY_LATE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID),
     CommandKind.ENTER_NUMBERED_ORDER: (("terms", _TERMS, ()),),
     CommandKind.ADD_REFERENCE_DATA: (("funds", _FUNDS, ()),),
-    # It says what changes, the side at the end: None is what stays as it is.
+    # The changed terms, followed by the side. None leaves a value unchanged.
     CommandKind.REPLACE_NUMBERED_ORDER: (
         (
             "terms",
@@ -99,12 +99,12 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
         ),
     ),
 }
-"""(name, type, default) of the fields more with which a command may end: the terms of an order
-(oms/terms.py), and the number by which a client has named it."""
+"""(name, type, default) of a command's optional trailing fields: the terms of an order
+(oms/terms.py) and the order_id that the client specified."""
 
 
 def _bounded(hint: Any) -> Any:
-    """A type with every text in it, and all opaque bytes, bounded."""
+    """Return the type with a length limit on each of its strings and byte strings."""
     if hint is str or hint is bytes:
         return Annotated[hint, _LONGEST]
     inner = tuple(_bounded(each) for each in get_args(hint))
@@ -118,7 +118,7 @@ def _one_of(*types: Any) -> Any:
 
 
 def _array_of(kind: int, command_class: Any) -> type[msgspec.Struct]:
-    """A command as it stands in a submission: an array that begins with its kind."""
+    """The type of a command in a submission: an array that starts with its kind."""
     hints = get_type_hints(command_class)
     fields: list[Any] = [(name, _bounded(hints[name])) for name in command_class._fields[1:]]
     fields += _MAY_END_WITH.get(kind, ())
@@ -142,4 +142,4 @@ OPERATOR_COMMANDS: Final = tuple(
     for kind, command_class in _COMMAND_CLASSES.items()
     if "session" not in command_class._fields and kind != CommandKind.CLOCK_TICK
 )
-"""Those of them that only operators give."""
+"""The commands that only operators may submit."""

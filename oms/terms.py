@@ -1,8 +1,8 @@
-"""What an order may want besides side, type, time in force, quantity and price.
+"""The optional attributes of an order beyond side, type, time in force, quantity and price.
 
-A command has its terms as one tuple at its end, and only when they say something: plain orders
-travel without. A shorter tuple means that the rest of it is as below. Prices and amounts are
-Price(4), quantities are shares, times are ns since the epoch.
+A command carries its terms as one trailing tuple, which plain orders omit. Fields missing from a
+shorter tuple take the defaults below. Prices and amounts are Price(4), quantities are shares, and
+times are ns since the epoch.
 """
 
 from __future__ import annotations
@@ -13,24 +13,24 @@ from typing import Final, NamedTuple
 
 
 class Instruction(IntFlag):
-    """What is on or off; the numbers are part of the log format."""
+    """Order flags. The numbers are part of the log format."""
 
     HIDDEN = 1  # not displayed
-    POST_ONLY = 2  # refused when it would trade at once
-    ALL_OR_NONE = 4  # trades in full or not at all, but waits; not displayed
+    POST_ONLY = 2  # rejected if it would trade at once
+    ALL_OR_NONE = 4  # rests until it can trade in full; not displayed
 
 
 class Terms(NamedTuple):
-    """Everything that an order may say beyond the fields of EnterOrder. 0: it does not say it."""
+    """The attributes of an order beyond the fields of EnterOrder. 0 means not specified."""
 
     stop_price: int = 0  # a trade at this price, or beyond, triggers the order
     trail_amount: int = 0  # the stop price follows the trades at this distance
-    display_qty: int = 0  # so many shares are displayed at a time
-    display_range: int = 0  # and each time up to so many more or fewer, at random
-    min_qty: int = 0  # the fewest shares that trade at once; not displayed
-    instructions: int = 0  # of Instruction
+    display_qty: int = 0  # shares displayed at a time
+    display_range: int = 0  # random variation of display_qty, up or down
+    min_qty: int = 0  # minimum shares per execution; not displayed
+    instructions: int = 0  # Instruction flags
     peg: int = 0  # a PegType
-    peg_offset: int = 0  # what is added to the price that is followed
+    peg_offset: int = 0  # added to the followed price
     self_trade_group: int = 0  # orders of one firm and group do not trade with each other
     self_trade_action: int = 0  # a SelfTradeAction
     expire_time_ns: int = 0  # of an order with GTD
@@ -39,13 +39,13 @@ class Terms(NamedTuple):
 NO_TERMS = Terms()
 
 KEPT: Final = 16
-"""In a change (change_terms) an Instruction, shifted by so many bits, stays as it is."""
+"""In a change (change_terms), an Instruction shifted by this many bits keeps its value."""
 
 
 def as_terms(fields: Sequence[int]) -> Terms:
-    """Terms of the last field of a command, which may be cut short.
+    """Return the Terms in the last field of a command, which may be truncated.
 
-    Raises ValueError for what is no sequence, or longer than terms are: no gateway makes that.
+    Raises ValueError if the field is not a sequence or is too long. No gateway sends that.
     """
     if not isinstance(fields, tuple | list) or len(fields) > len(NO_TERMS):
         raise ValueError(f"terms are at most {len(NO_TERMS)} values to unpack: {fields!r}")
@@ -53,8 +53,8 @@ def as_terms(fields: Sequence[int]) -> Terms:
 
 
 def change_terms(terms: Terms, change: Sequence[int | None]) -> Terms:
-    """Terms after the change that a numbered replace says: a field that is None, or not there,
-    stays, and so does each instruction that is KEPT. Raises ValueError as as_terms does."""
+    """Apply the change in a numbered replace. A field that is None or missing keeps its value, as
+    does each instruction marked KEPT. Raises ValueError as as_terms does."""
     said = as_terms([0 if field is None else field for field in change])
     names = [name for name, field in zip(Terms._fields, change, strict=False) if field is not None]
     changed = terms._replace(**{name: getattr(said, name) for name in names})

@@ -1,25 +1,24 @@
-"""What happened. An event is a tuple; its first field says which, its second whom it concerns.
+"""The events of the exchange. An event is a tuple that starts with its kind and its owner.
 
-Events are numbered (event_seq, from 1) by the order in which the state machine makes them, so the
-number of an event is a pure function of the log and serves as ExecID. `owner` is the trading
-session that must be told, "" for market events that concern everyone. All events of a batch
-happened at the batch's time stamp, which travels once with the batch. Prices are Price(4).
+Events are numbered (event_seq, from 1) in the order in which the state machine creates them. The
+number is therefore a pure function of the log and serves as ExecID. `owner` is the trading session
+that receives the event, or "" for market events. All events of a batch share the batch's timestamp,
+which is sent once. Prices are Price(4).
 
-Order events carry the whole state of the order after the event, in the same places (ORDER_FIELDS),
-because gateways hold no order state. Where a NamedTuple has a `memo`, it is that of the request for
-a numbered order (oms/commands.py); the plain tuples of other orders are shorter by this field.
-Where one has `terms`, they are oms.terms.Terms of an order that has any, the stop price as it is
-now; plain orders are shorter by this field, too. What says that an order was accepted or replaced,
-or answers a question, has them always; the others when there is a stop price or an expire time,
-which belong into each report of an order (FIX), and not by rules 3.
+Gateways hold no order state, so each order event carries the complete state of the order after the
+event, at fixed positions (ORDER_FIELDS). `memo` repeats the memo of a numbered request
+(oms/commands.py); the plain tuples of other orders omit it. `terms` holds the order's
+oms.terms.Terms with the current stop price; plain orders omit it. Accepts, replaces and query
+answers always carry the terms. Other events carry them, except under rules 3, if the order has a
+stop price or an expire time, which FIX requires in every report.
 
-    events/orders.py    one order of the session, whatever happened to it
+    events/orders.py    changes of one order of the session
     events/sessions.py  the session: opened, closed, its mass cancels, its order entry
-    events/answers.py   what the session asked
-    events/accounts.py  cash, positions, limits, and who may trade
-    events/users.py     who may use the web interfaces
-    events/market.py    everyone: instruments, trading states, the book
-    events/codes.py     the closed sets of values in them
+    events/answers.py   answers to the session's queries
+    events/accounts.py  cash, positions, limits and statuses
+    events/users.py     users of the web interfaces
+    events/market.py    market data: instruments, trading states, the book
+    events/codes.py     the enumerations used in events
 """
 
 from __future__ import annotations
@@ -183,7 +182,7 @@ __all__ = [
 ]
 
 Event: TypeAlias = tuple[Any, ...]
-"""Any of the tuples of these files, or the plain tuple with the same fields off the wire."""
+"""Any of the tuples of these modules, or the equivalent plain tuple from the wire."""
 
 
 class EventKind(IntEnum):
@@ -264,5 +263,5 @@ BEFORE_TERMS: Final[dict[int, tuple[Any, ...]]] = {
     int(kind): tuple(event._field_defaults.get(name) for name in event._fields[:-1])
     for kind, event in _REPORTS_WITH_LASTING_TERMS.items()
 }
-"""For the events that have terms only when these belong into each report: what stands in front of
-them, by place, where the event says nothing else."""
+"""For events that carry terms only when every report needs them: default values, by position, of
+the optional fields before the terms."""

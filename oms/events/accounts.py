@@ -1,4 +1,4 @@
-"""What accounts have and may do (oms/events/__init__.py). Amounts are in 1/10,000."""
+"""Events about accounts, limits and statuses (oms/events/__init__.py). Amounts are in 1/10,000."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ from typing import NamedTuple
 
 
 class AccountReported(NamedTuple):
-    """Answer to QueryAccount. `is_counted` is False while the exchange counts neither cash nor
-    positions; then all sums are 0, and the account has no bound. `equity_before` is the equity at
-    the end of the day before, with deposits since, so the result of the day is equity -
-    equity_before. `available` is what may be spent on more purchases, -1 without a bound.
+    """Answer to QueryAccount. `is_counted` is False while the ledger is disabled; all sums are then
+    0 and the account is unlimited. `equity_before` is the equity at the previous close plus
+    deposits since, so the day's result is equity - equity_before. `available` is the buying power,
+    or -1 if unlimited.
 
     `positions` are rows of (symbol, quantity, cost, paid, mark, shares of open buy orders, of open
-    sell orders, traded today); `remaining` more come in later events."""
+    sell orders, traded today). `remaining` more follow in later events.
+    """
 
     kind: int
     owner: str
@@ -35,8 +36,8 @@ class AccountReported(NamedTuple):
 
 
 class PositionListed(NamedTuple):
-    """One position of the answer to QueryPositions. The first event of an answer has no symbol, and
-    in `total` how many positions follow; -1 while the exchange counts none."""
+    """One position in the answer to QueryPositions. The first event has no symbol; its `total` is
+    the number of positions that follow, or -1 if the ledger is disabled."""
 
     kind: int
     owner: str
@@ -54,7 +55,7 @@ class PositionListed(NamedTuple):
 
 
 class CashAdjusted(NamedTuple):
-    """Cash came in, or went out; `cash` is what there is now."""
+    """Cash was deposited or withdrawn. `cash` is the new balance."""
 
     kind: int
     owner: str
@@ -64,7 +65,7 @@ class CashAdjusted(NamedTuple):
 
 
 class PositionsAdjusted(NamedTuple):
-    """Shares came in, or went out, in so many positions."""
+    """Shares were transferred in or out of this many positions."""
 
     kind: int
     owner: str
@@ -72,7 +73,7 @@ class PositionsAdjusted(NamedTuple):
 
 
 class LimitsSet(NamedTuple):
-    """These limits hold for a firm or an account now, whoever has set them."""
+    """The effective limits of a firm or an account, over all setters."""
 
     kind: int
     owner: str
@@ -82,9 +83,9 @@ class LimitsSet(NamedTuple):
 
 
 class StatusSet(NamedTuple):
-    """What somebody may do has changed: told with owner "" to everyone who follows all events, and
-    to each session that it concerns. `orders` open orders are being canceled by it; of a session's
-    own event, its own."""
+    """A status has changed. Sent with owner "" to subscribers of all events, and to each affected
+    session. `orders` is the number of open orders being canceled; a session's event counts only
+    that session's orders."""
 
     kind: int
     owner: str
@@ -96,8 +97,8 @@ class StatusSet(NamedTuple):
 
 
 class LimitNeared(NamedTuple):
-    """A firm or an account has used `percent` of a limit; `used` and `limit` are values, or numbers
-    of orders. Told to the first session of it."""
+    """A firm or an account has used `percent` of a limit. `used` and `limit` are values or order
+    counts. Sent to its first session."""
 
     kind: int
     owner: str
@@ -110,7 +111,7 @@ class LimitNeared(NamedTuple):
 
 
 class CommandRefused(NamedTuple):
-    """A command of an operator had no effect; the sentence says why."""
+    """An operator command had no effect. The text gives the reason."""
 
     kind: int
     owner: str
@@ -118,8 +119,8 @@ class CommandRefused(NamedTuple):
 
 
 class SharesConverted(NamedTuple):
-    """A corporate action is carried out on so many positions (ConvertShares). `cash` is per share,
-    `paid` the sum of it less what holders of short positions have paid."""
+    """A corporate action (ConvertShares) was applied to this many positions. `cash` is per share;
+    `paid` is the total, net of payments from short positions."""
 
     kind: int
     owner: str
@@ -134,7 +135,7 @@ class SharesConverted(NamedTuple):
 
 
 class ChangeProposed(NamedTuple):
-    """A command of an operator waits until another one approves it (ApproveChange)."""
+    """An operator command awaits approval by a second operator (ApproveChange)."""
 
     kind: int
     owner: str
@@ -143,7 +144,7 @@ class ChangeProposed(NamedTuple):
 
 
 class ApprovalsSet(NamedTuple):
-    """So many operators does a command take from now on that adds risk."""
+    """The number of operators now required for a command that adds risk."""
 
     kind: int
     owner: str

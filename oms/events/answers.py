@@ -1,4 +1,4 @@
-"""What a session is told because it asked; nothing changes by it (oms/events/__init__.py)."""
+"""Answers to a session's queries, which change no state (oms/events/__init__.py)."""
 
 from __future__ import annotations
 
@@ -28,11 +28,12 @@ class OrderStatusReported(NamedTuple):
 
 
 class OrderListed(NamedTuple):
-    """One order of the answer to QueryOrders. `total` open orders fit the question as a whole at
-    this moment, `remaining` of them come after this one: in this answer or on the next page.
+    """One order in the answer to QueryOrders. `total` open orders currently match the query;
+    `remaining` of them follow this one, in this answer or on later pages.
 
-    One with order_id 0, ord_status REJECTED, `total` and `remaining` 0, when none fits that is
-    above `after_order_id`; it has the symbol and side that were asked for."""
+    If no order above `after_order_id` matches, the answer is one event with the requested symbol
+    and side, ord_status REJECTED, and 0 in order_id, `total` and `remaining`.
+    """
 
     kind: int
     owner: str
@@ -57,7 +58,7 @@ class OrderListed(NamedTuple):
 
 
 class NumbersReported(NamedTuple):
-    """Answer to QueryNumbers: the lowest number of the channel that is not used up."""
+    """Answer to QueryNumbers: the next unused number of the channel."""
 
     kind: int
     owner: str
@@ -67,8 +68,8 @@ class NumbersReported(NamedTuple):
 
 class InstrumentsListed(NamedTuple):
     """Part of the answer to QueryInstruments: `rows` of (symbol, stock_locate, lot_size, tick_size,
-    reference_price, TradingState), in the order of loading. Of `total` rows that fit, `remaining`
-    come in later events. For an unknown symbol `total` is 0 and `rows` empty."""
+    reference_price, TradingState), in loading order. Of `total` matching rows, `remaining` follow
+    in later events. For an unknown symbol, `total` is 0 and `rows` is empty."""
 
     kind: int
     owner: str
@@ -79,10 +80,10 @@ class InstrumentsListed(NamedTuple):
 
 
 class InstrumentStatusReported(NamedTuple):
-    """Answer to QueryInstrumentStatus. `last_price` is 0 before the first trade; the limit of a
-    seller is `band_low` at least, that of a buyer `band_high` at most. `day` is what has traded in
-    the day: (open, high, low, volume, value, trades) of DayStatistics. All numbers are 0 and `day`
-    is () when the symbol is not known."""
+    """Answer to QueryInstrumentStatus. `last_price` is 0 before the first trade. `band_low` is the
+    lowest allowed sell limit and `band_high` the highest allowed buy limit. `day` is (open, high,
+    low, volume, value, trades) of DayStatistics. For an unknown symbol, all numbers are 0 and `day`
+    is ()."""
 
     kind: int
     owner: str
@@ -113,9 +114,9 @@ class MarketStatusReported(NamedTuple):
 
 
 class BookReported(NamedTuple):
-    """Answer to QueryBook: price levels of (price, shares, number of orders), best first.
-    `last_price` is 0 before the first trade; `day` as in InstrumentStatusReported. All is 0 and
-    empty when the symbol is not known."""
+    """Answer to QueryBook: levels of (price, shares, number of orders), best first. `last_price` is
+    0 before the first trade; `day` is as in InstrumentStatusReported. For an unknown symbol, all
+    values are 0 or empty."""
 
     kind: int
     owner: str

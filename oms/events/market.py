@@ -1,4 +1,4 @@
-"""What everyone is told: the market data. `owner` is "" (oms/events/__init__.py)."""
+"""Market data events. Their `owner` is "" (oms/events/__init__.py)."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ class TradingAction(NamedTuple):
 
 
 class PriceBandSet(NamedTuple):
-    """The limit-up-limit-down band of an instrument: nothing trades below `band_low` or above
-    `band_high`. It lies around `reference_price`. All are 0 when there is a band no more."""
+    """The limit-up-limit-down band around an instrument's `reference_price`. Nothing trades below
+    `band_low` or above `band_high`. All values are 0 when the band is removed."""
 
     kind: int
     owner: str
@@ -42,8 +42,8 @@ class PriceBandSet(NamedTuple):
 
 
 class AuctionCollarSet(NamedTuple):
-    """Where the next auction of an instrument may trade, both prices included, or its call goes on
-    (ITCH J). `extension` counts how often it did."""
+    """The inclusive price range of an instrument's next auction (ITCH J). Outside it, the call is
+    extended; `extension` counts the extensions."""
 
     kind: int
     owner: str
@@ -56,8 +56,8 @@ class AuctionCollarSet(NamedTuple):
 
 
 class CircuitBreakersSet(NamedTuple):
-    """The index at which the market-wide circuit breakers of the day trip (ITCH V). It was
-    1,000,000 at the close of the day before."""
+    """The index values that trip the day's market-wide circuit breakers (ITCH V). The index is
+    1,000,000 at the previous close."""
 
     kind: int
     owner: str
@@ -76,8 +76,8 @@ class CircuitBreakerTripped(NamedTuple):
 
 
 class ShortSalesRestricted(NamedTuple):
-    """Short sales do not trade at the best bid (ITCH Reg SHO Short Sale Price Test): for `days`
-    trading days, this one included; 0: they do again."""
+    """Short sales cannot trade at the best bid for `days` trading days, including the current one
+    (ITCH Reg SHO Short Sale Price Test). 0 lifts the restriction."""
 
     kind: int
     owner: str
@@ -87,7 +87,7 @@ class ShortSalesRestricted(NamedTuple):
 
 
 class TradeBusted(NamedTuple):
-    """A trade is declared void (ITCH Broken Trade)."""
+    """A trade was voided (ITCH Broken Trade)."""
 
     kind: int
     owner: str
@@ -100,7 +100,7 @@ class TradeBusted(NamedTuple):
 
 
 class BustRefused(NamedTuple):
-    """A trade was to be declared void, and is not. `refusal` is a BustRefusal."""
+    """A bust was refused. `refusal` is a BustRefusal."""
 
     kind: int
     owner: str
@@ -129,7 +129,7 @@ class BookAdded(NamedTuple):
 
 
 class BookReduced(NamedTuple):
-    """`canceled_qty` shares were taken off a resting order, which keeps its place (ITCH X)."""
+    """A resting order was reduced by `canceled_qty` and keeps its priority (ITCH X)."""
 
     kind: int
     owner: str
@@ -148,7 +148,8 @@ class BookDeleted(NamedTuple):
 
 
 class BookReplaced(NamedTuple):
-    """A resting order got a new reference number, price, quantity and the last place (ITCH U)."""
+    """A resting order has a new reference number, price and quantity, and lost priority (ITCH
+    U)."""
 
     kind: int
     owner: str
@@ -172,8 +173,8 @@ class BookExecuted(NamedTuple):
 
 
 class AuctionExecuted(NamedTuple):
-    """An auction is over; `quantity` shares traded at `price` (ITCH Q). Both are 0, and so is the
-    match number, when nothing did. `auction` is the TradingState that was the auction's."""
+    """An auction ended; `quantity` shares traded at `price` (ITCH Q). If nothing traded, both are
+    0, as is the match number. `auction` is the TradingState of the auction."""
 
     kind: int
     owner: str
@@ -186,8 +187,8 @@ class AuctionExecuted(NamedTuple):
 
 
 class AuctionIndicated(NamedTuple):
-    """What the auction would do now (ITCH I): `paired_qty` shares would trade at `price` (0: none),
-    and `imbalance_qty` more are wanted (below 0: offered)."""
+    """The indicative auction result (ITCH I): `paired_qty` shares would trade at `price` (0: none).
+    `imbalance_qty` is positive for excess buys and negative for excess sells."""
 
     kind: int
     owner: str
@@ -218,8 +219,8 @@ class InstrumentDayEnded(NamedTuple):
 
 
 class OperatorActed(NamedTuple):
-    """An operator gave a command, whose events follow. `command` has the lengths of its
-    tables, such as the sessions of a role, in their places."""
+    """An operator submitted a command, whose events follow. In `command`, each table, such as the
+    sessions of a role, is replaced by its length."""
 
     kind: int
     owner: str

@@ -1,4 +1,4 @@
-"""What a session is told of its orders, one event per order (oms/events/__init__.py)."""
+"""Events about one order, sent to its session (oms/events/__init__.py)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 
 class OrderAccepted(NamedTuple):
-    """The order is live (it may have traded at once: then executions follow)."""
+    """The order is live. If it traded at once, executions follow."""
 
     kind: int
     owner: str
@@ -21,7 +21,7 @@ class OrderAccepted(NamedTuple):
     price: int
     cum_qty: int
     leaves_qty: int
-    cum_value: int  # sum of last_qty * last_price: divided by cum_qty the average price
+    cum_value: int  # sum of last_qty * last_price; the average price is cum_value / cum_qty
     ord_status: int
     order_reference_number: int
     memo: bytes = b""
@@ -29,7 +29,7 @@ class OrderAccepted(NamedTuple):
 
 
 ORDER_FIELDS = OrderAccepted._fields[:-2]
-"""The fields that every order event begins with."""
+"""The leading fields of every order event."""
 
 
 class OrderExecuted(NamedTuple):
@@ -59,9 +59,9 @@ class OrderExecuted(NamedTuple):
 
 
 class ExecutionBusted(NamedTuple):
-    """One side of a trade that is declared void: the order as it is without it. `execution_seq` is
-    the event number of its OrderExecuted. `days_before` is 1 for a trade of the day before: a
-    number is another order's by now."""
+    """One side of a voided trade, with the state of the order without that trade. `execution_seq`
+    is the event number of its OrderExecuted. `days_before` is 1 for a trade of the previous day,
+    whose order's number may have been reused."""
 
     kind: int
     owner: str
@@ -88,11 +88,13 @@ class ExecutionBusted(NamedTuple):
 
 
 class OrderCanceled(NamedTuple):
-    """The order is out. `orig_cl_ord_id` is "" when nobody asked for it; else `cl_ord_id` is the
-    request's and `orig_cl_ord_id` the order's. `canceled_qty` is what was taken out.
+    """The order was canceled; `canceled_qty` is the quantity removed. For a requested cancel,
+    `cl_ord_id` identifies the request and `orig_cl_ord_id` the order. Otherwise `orig_cl_ord_id` is
+    "".
 
-    `prevented` is there when it was canceled instead of a self-trade: the shares that would have
-    traded, at which price, the Liquidity of this side, and the SelfTradeAction."""
+    `prevented` is present after self-trade prevention: the shares that would have traded, their
+    price, the Liquidity of this side, and the SelfTradeAction.
+    """
 
     kind: int
     owner: str
@@ -118,7 +120,7 @@ class OrderCanceled(NamedTuple):
 
 
 class OrderReplaced(NamedTuple):
-    """The order has the new price and quantity, and `cl_ord_id` as its name from now on."""
+    """The order has the new price and quantity, and is now identified by `cl_ord_id`."""
 
     kind: int
     owner: str
@@ -142,9 +144,9 @@ class OrderReplaced(NamedTuple):
 
 
 class OrderRejected(NamedTuple):
-    """The order never lived. `order_reference_number` and `order_id` are 0; but of a copy, refused
-    as DUPLICATE_CL_ORD_ID, all fields up to there are those of the order whose name it has, while
-    the session remembers that."""
+    """The order was not accepted. `order_reference_number` and `order_id` are 0. For
+    DUPLICATE_CL_ORD_ID, however, all fields up to these describe the original order, as long as the
+    session remembers it."""
 
     kind: int
     owner: str
@@ -170,8 +172,8 @@ class OrderRejected(NamedTuple):
 
 
 class OrderReduced(NamedTuple):
-    """`canceled_qty` shares were taken off an order that lives on in its place. `prevented` is
-    there when it was done instead of a self-trade (OrderCanceled)."""
+    """The order was reduced by `canceled_qty` and keeps its priority. `prevented` is present after
+    self-trade prevention (see OrderCanceled)."""
 
     kind: int
     owner: str
@@ -195,8 +197,8 @@ class OrderReduced(NamedTuple):
 
 
 class OrderModified(NamedTuple):
-    """The order, in its place, has the side and total that were asked for; `canceled_qty` shares
-    (0: none) were taken off."""
+    """The order has the requested side and total, and keeps its priority. It was reduced by
+    `canceled_qty`, which may be 0."""
 
     kind: int
     owner: str
@@ -219,7 +221,7 @@ class OrderModified(NamedTuple):
 
 
 class CancelRejected(NamedTuple):
-    """A cancel or replace was refused; the order, if there is one, stays as `ord_status` says."""
+    """A cancel or replace was rejected. The order, if it exists, remains in `ord_status`."""
 
     kind: int
     owner: str
@@ -236,7 +238,7 @@ class CancelRejected(NamedTuple):
 
 
 class OrderTriggered(NamedTuple):
-    """A trade has triggered a stop order, which is a market or limit order from now on."""
+    """A trade triggered a stop order, which is now a market or limit order."""
 
     kind: int
     owner: str
@@ -258,8 +260,8 @@ class OrderTriggered(NamedTuple):
 
 
 class OrderRestated(NamedTuple):
-    """What the order displays has traded; it displays `shown_qty` shares now, last in its level,
-    under a new order reference number."""
+    """An iceberg's displayed part has traded. It now displays `shown_qty` shares, last in its
+    level, under a new order reference number."""
 
     kind: int
     owner: str

@@ -1,4 +1,4 @@
-"""What a session is told that is not about one order (oms/events/__init__.py)."""
+"""Events for a session that do not concern a single order (oms/events/__init__.py)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class SessionOpened(NamedTuple):
 
 
 class SessionClosed(NamedTuple):
-    """The session ended; `canceled` orders were taken out because of it."""
+    """The session ended, which canceled `canceled` orders."""
 
     kind: int
     owner: str
@@ -33,8 +33,8 @@ class SessionRefused(NamedTuple):
 
 
 class NumberRejected(NamedTuple):
-    """A numbered request that is not an order was refused, and its number is used up (unless nobody
-    defined the session). `number` is 0 for a request that has none. `reason` is a RejectReason."""
+    """A numbered request other than an order was rejected. Its number is used up, unless the
+    session is undefined. `number` is 0 if the request has none. `reason` is a RejectReason."""
 
     kind: int
     owner: str
@@ -46,8 +46,8 @@ class NumberRejected(NamedTuple):
 
 
 class MassCanceled(NamedTuple):
-    """`canceled` orders are out because of a MassCancel. An OrderCanceled of each follows, or
-    has come before where there were many (docs/trading-rules.md, "Cancel")."""
+    """A MassCancel canceled `canceled` orders. The OrderCanceled events follow, or precede this
+    event if there were many (docs/trading-rules.md, "Cancel")."""
 
     kind: int
     owner: str
@@ -59,10 +59,10 @@ class MassCanceled(NamedTuple):
 
 
 class OrdersCanceled(NamedTuple):
-    """Answer to CancelOrders; with owner "", for everyone, after an emergency close. With `reason`
-    0, `canceled` orders are out: an OrderCanceled of each follows, or has come before where there
-    were many. Else `reason` is the RejectReason for which none is, `found` and `limit` its
-    facts."""
+    """Answer to CancelOrders; also sent with owner "" (all sessions) after an emergency close. If
+    `reason` is 0, `canceled` orders were canceled; the OrderCanceled events follow, or precede this
+    event if there were many. Otherwise nothing was canceled, and `reason` is a RejectReason with
+    `found` and `limit`."""
 
     kind: int
     owner: str
@@ -87,15 +87,15 @@ class OrderEntrySet(NamedTuple):
 
 
 class TradingDayStarted(NamedTuple):
-    """Another trading day begins for the session (OUCH System Event S); not told of the first."""
+    """A new trading day starts for the session (OUCH System Event S). Omitted on the first day."""
 
     kind: int
     owner: str
 
 
 class EmergencyClosed(NamedTuple):
-    """The exchange closes an instrument, or all (symbol ""), in an emergency. Every session is
-    told, also one without orders."""
+    """Emergency close of one instrument, or of all (symbol ""). Sent to every session, including
+    those without orders."""
 
     kind: int
     owner: str

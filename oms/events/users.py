@@ -1,4 +1,4 @@
-"""Who may use the web interfaces (oms/events/__init__.py)."""
+"""Events about the users of the web interfaces (oms/events/__init__.py)."""
 
 from __future__ import annotations
 
@@ -6,30 +6,31 @@ from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
 TO_WEB_GATEWAYS: Final = "web=users"
-"""Owner of the events here: every web gateway asks for it. No session can have this name, since
-those of exchange.toml have no equals sign."""
+"""The owner of these events, to which every web gateway subscribes. It cannot collide with a
+session, because session names in exchange.toml have no equals sign."""
 
 
 class UserRole(IntEnum):
-    """What a user may do."""
+    """The permissions of a user."""
 
     NOBODY = 0
-    """Was revoked."""
+    """A revoked user."""
     VIEWER = 1
     """Sees orders and positions of the account."""
     TRADER = 2
     """Enters, changes and cancels orders as well."""
     OPERATOR = 3
-    """Runs the market on the operations page, and has no account. A viewer without an account only
-    looks at that page."""
+    """Runs the market from the operations page and has no account. A viewer without an account has
+    read-only access to that page."""
 
 
 class UsersReported(NamedTuple):
-    """Users as they are now: one that a command has changed (`request_id` is ""), or a part of the
-    answer to QueryUsers, of which `remaining` users come in later events.
+    """The current state of users: one user changed by a command (`request_id` is ""), or part of
+    the answer to QueryUsers, with `remaining` users in later events.
 
-    `users` are rows of (name, account, UserRole, generation, hash of the password, keys), the keys
-    rows of (id, SHA-256 of the secret). The generation rises whenever a login must end."""
+    `users` are rows of (name, account, UserRole, generation, password hash, keys). `keys` are rows
+    of (id, SHA-256 of the secret). The generation increases whenever a login must end.
+    """
 
     kind: int
     owner: str

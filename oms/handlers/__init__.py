@@ -1,1 +1,1 @@
-"""One function for each command: the state before it, and the events that follow."""
+"""One function per command: it changes the state and returns the resulting events."""

@@ -1,7 +1,7 @@
-"""Accounts, limits and statuses: what operators set, and what a session asks about its own.
+"""Operator commands for accounts, limits and statuses, and a session's account queries.
 
-A mistake of an operator is answered by CommandRefused with a sentence, and changes nothing.
-Each function with (state, command) carries out one command of oms.commands.
+An invalid operator command changes nothing and is answered by CommandRefused with an explanation.
+Each function with (state, command) applies one command of oms.commands.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from oms.trading.account_checks import available_cash, price_to_hold
 from oms.trading.stops import put_status
 
 POSITIONS_LISTED = 500
-"""Positions in one answer to QueryPositions; who has more asks by symbol."""
+"""Most positions in one answer to QueryPositions. An account with more must query by symbol."""
 POSITIONS_PER_EVENT = 200
 """Rows of one AccountReported: about 10 kB."""
 
@@ -52,7 +52,7 @@ NOT_COUNTED: Final = (
 
 
 def no_such(what: str, name: str) -> str:
-    """The sentence for a name that is not known, with the verb that lists those that are."""
+    """The refusal text for an unknown name, with the verb that lists the known names."""
     verb = {"instrument": "instruments list", "session": "sessions"}.get(what, "accounts list")
     return f"there is no {what} {name}: `exchange {verb}` shows those there are"
 
@@ -62,7 +62,7 @@ def _refused(problem: str) -> list[Event]:
 
 
 def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out StartLedger: no events; CommandRefused while anybody could trade."""
+    """Apply StartLedger: no events, or CommandRefused while trading is possible."""
     _, revalue_ns, rows = command
     if state.ledger is not None or not state.is_loaded:
         return []
@@ -86,7 +86,7 @@ def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def add_to_ledger(ledger: Ledger, account: Account, account_type: int, cash: int) -> None:
-    """Count an account from now on; what it may not begin with is left out."""
+    """Add an account to the ledger, ignoring invalid initial values."""
     if account_type not in tuple(AccountType):
         account_type = int(AccountType.HOUSE)
     cash = cash if abs(cash) <= HIGHEST_VALUE else 0
@@ -94,7 +94,7 @@ def add_to_ledger(ledger: Ledger, account: Account, account_type: int, cash: int
 
 
 def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out SetAccountTypes: no events, or CommandRefused."""
+    """Apply SetAccountTypes: no events, or CommandRefused."""
     _, rows = command
     ledger = state.ledger
     if ledger is None:
@@ -110,7 +110,7 @@ def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def adjust_cash(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out AdjustCash: CashAdjusted, or CommandRefused."""
+    """Apply AdjustCash: CashAdjusted, or CommandRefused."""
     _, name, amount = command
     account = _account(state, name)
     if not isinstance(account, AccountState):
@@ -118,7 +118,7 @@ def adjust_cash(state: ExchangeState, command: Command) -> list[Event]:
     if abs(account.cash + amount) > HIGHEST_VALUE:
         return _refused(f"{format_amount(amount)} is more than can be counted")
     available = available_cash(account)
-    if available < 0:  # nobody checks what a house account spends, but it can give only what it has
+    if available < 0:  # a house account may spend freely, but can withdraw only its cash
         available = max(account.cash, 0)
     if amount < 0 and available < -amount:
         return _refused(
@@ -130,7 +130,7 @@ def adjust_cash(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out AdjustPositions: PositionsAdjusted, or CommandRefused."""
+    """Apply AdjustPositions: PositionsAdjusted, or CommandRefused."""
     _, rows = command
     changes: list[tuple[Position, int, int]] = []
     for name, symbol, quantity, cost in rows:
@@ -151,7 +151,7 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def set_limits(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out SetLimits: LimitsSet with the limits that hold now, or CommandRefused."""
+    """Apply SetLimits: LimitsSet with the effective limits, or CommandRefused."""
     _, setter, scope, name, values = command
     ledger = state.ledger
     if ledger is None:
@@ -166,12 +166,12 @@ def set_limits(state: ExchangeState, command: Command) -> list[Event]:
         return _refused(no_such(Scope(scope).name.lower(), name))
     ledger.set_limits(int(scope), name, int(setter), Limits(*values))
     concerned = (each for each in ledger.accounts.values() if sums in (each, each.firm))
-    ledger.touched += islice(concerned, 1)  # more may be in use already than is allowed now
+    ledger.touched += islice(concerned, 1)  # usage may already exceed the new limit
     return [(_LIMITS_SET, "", int(scope), name, tuple(sums.limits))]
 
 
 def set_status(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out SetStatus: StatusSet and the cancels that follow, or CommandRefused."""
+    """Apply SetStatus: StatusSet and the cancels that follow, or CommandRefused."""
     _, scope, name, symbol, status = command
     if status not in tuple(Status) or scope not in tuple(Scope):
         return _refused(f"scope {scope} and status {status} do not exist")
@@ -191,7 +191,7 @@ def set_status(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def set_securities(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out SetSecurities: no events, or CommandRefused."""
+    """Apply SetSecurities: no events, or CommandRefused."""
     _, rows = command
     ledger = state.ledger
     if ledger is None:
@@ -212,7 +212,7 @@ def set_securities(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def locate_shares(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out LocateShares: no events, or CommandRefused."""
+    """Apply LocateShares: no events, or CommandRefused."""
     _, name, symbol, quantity = command
     account = _account(state, name)
     if not isinstance(account, AccountState):
@@ -228,7 +228,7 @@ def locate_shares(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def protect_quotes(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ProtectQuotes: no events, or CommandRefused."""
+    """Apply ProtectQuotes: no events, or CommandRefused."""
     _, name, symbol, rules = command
     account = _account(state, name)
     if not isinstance(account, AccountState):
@@ -248,14 +248,14 @@ def protect_quotes(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _account(state: ExchangeState, name: str) -> AccountState | list[Event]:
-    """The account of this name, or why there is none."""
+    """Return the account with this name, or the refusal text."""
     if state.ledger is None:
         return _refused(NOT_COUNTED)
     return state.ledger.accounts.get(name) or _refused(no_such("account", name))
 
 
 def query_account(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out QueryAccount: AccountReported, at least one."""
+    """Apply QueryAccount: AccountReported, at least one."""
     _, session_name, msg_seq_num, request_id = command
     session = state.session_that_asks(session_name, msg_seq_num)
     if session is None:
@@ -270,7 +270,7 @@ def query_account(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_positions(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out QueryPositions: PositionListed with their number, then one of each by symbol."""
+    """Apply QueryPositions: a PositionListed with the count, then one per position, by symbol."""
     _, session_name, msg_seq_num, request_id, symbol = command
     session = state.session_that_asks(session_name, msg_seq_num)
     if session is None:
@@ -296,12 +296,12 @@ def query_positions(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _clamped(value: int) -> int:
-    """A sum as an event carries it: 63 bits and a sign."""
+    """Clamp a sum to the signed 64-bit range of an event field."""
     return max(min(value, 2**63 - 1), -(2**63))
 
 
 def _account_report(head: Event, status: int, account: AccountState) -> list[Event]:
-    # Limits on exposure let an account know its need, but only one of this type has to cover it.
+    # Exposure limits also compute an account's need, but only this account type must cover it.
     margin = account.need if account.account_type == AccountType.MARGIN else 0
     facts = (
         account.account_type,
@@ -326,7 +326,7 @@ def _account_report(head: Event, status: int, account: AccountState) -> list[Eve
         for symbol, position in sorted(account.positions.items())
         if not position.is_empty
     ]
-    rows = [row for row in rows if any(row[1:4]) or any(row[5:])]  # shares may only be located
+    rows = [row for row in rows if any(row[1:4]) or any(row[5:])]  # a row may have only a locate
     return [
         (
             *head,

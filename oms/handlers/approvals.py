@@ -1,8 +1,9 @@
-"""Two persons for commands that add risk, where the exchange asks for that.
+"""Two-person approval of commands that add risk, if the exchange requires it.
 
-One operator can always lower a limit or stop somebody, at once. To raise a limit, to reinstate and
-to book cash or shares takes two: the command of the first is kept as a proposal until a second one
-approves it. Who they are is what the log says of each command (cluster.replica).
+One operator can always lower a limit or suspend a participant at once. Raising a limit,
+reinstating, and booking cash or shares need two: the first operator's command is kept as a proposal
+until a second operator approves it. The log identifies the operator of each command
+(cluster.replica).
 """
 
 from __future__ import annotations
@@ -42,11 +43,11 @@ _SUBJECT_LENGTHS: Final = {
     int(CommandKind.LOCATE_SHARES): 3,
     int(CommandKind.PROTECT_QUOTES): 3,
 }
-"""Commands that replace an earlier value, and how many of their fields say which value."""
+"""Commands that replace an earlier value, and how many of their fields identify that value."""
 
 
 def with_approval(handler: Handler, adds_risk: AddsRisk) -> Handler:
-    """A handler that proposes the commands which add risk, where a second operator must agree."""
+    """Wrap a handler so that commands which add risk become proposals if approval is required."""
 
     def carry_out(state: ExchangeState, command: Command) -> list[Event]:
         proposals = state.proposals
@@ -65,7 +66,7 @@ def with_approval(handler: Handler, adds_risk: AddsRisk) -> Handler:
 
 
 def _drop_outdated(state: ExchangeState, command: Command) -> None:
-    """Drop the proposals that would undo a command which came after them."""
+    """Drop the proposals that would undo a later command."""
     length = _SUBJECT_LENGTHS.get(command[0])
     if length is not None:
         subject = tuple(command[:length])
@@ -75,12 +76,12 @@ def _drop_outdated(state: ExchangeState, command: Command) -> None:
 
 
 def always(state: ExchangeState, command: Command) -> bool:
-    """Whether a command of a kind that always adds risk does."""
+    """The predicate for command kinds that always add risk."""
     return True
 
 
 def pays_in(state: ExchangeState, command: Command) -> bool:
-    """Whether cash comes in: it can be spent."""
+    """Whether the command deposits cash, which can then be spent."""
     return AdjustCash(*command).amount > 0
 
 
@@ -94,7 +95,7 @@ def funds_accounts(state: ExchangeState, command: Command) -> bool:
 
 
 def allows_larger_orders(state: ExchangeState, command: Command) -> bool:
-    """Whether one order of an account may be larger than before."""
+    """Whether the command raises a per-order limit of an account."""
     return any(
         quantity > known.max_order_quantity or value > known.max_order_value
         for name, quantity, value in command[1]
@@ -103,7 +104,7 @@ def allows_larger_orders(state: ExchangeState, command: Command) -> bool:
 
 
 def adds_an_operator(state: ExchangeState, command: Command) -> bool:
-    """Whether the new user could approve changes, those of the user's author included."""
+    """Whether the new user could approve changes, including those of the user's creator."""
     return AddUser(*command).role == UserRole.OPERATOR
 
 
@@ -125,7 +126,7 @@ def weakens_protection(state: ExchangeState, command: Command) -> bool:
 
 
 def _is_higher(old: int, new: int) -> bool:
-    """Compare two limits, of which 0 is none."""
+    """Compare two limits; 0 means unlimited."""
     return old > 0 and (new == 0 or new > old)
 
 
@@ -138,7 +139,7 @@ def locates_more(state: ExchangeState, command: Command) -> bool:
 
 
 def raises_a_limit(state: ExchangeState, command: Command) -> bool:
-    """Whether any limit of the setter is higher than before, or gone."""
+    """Whether the command raises or removes any limit of the setter."""
     _, setter, scope, name, values = SetLimits(*command)
     if state.ledger is None:
         return False
@@ -150,14 +151,14 @@ def raises_a_limit(state: ExchangeState, command: Command) -> bool:
 
 
 def reinstates(state: ExchangeState, command: Command) -> bool:
-    """Whether somebody may do more than before."""
+    """Whether the command relaxes a status."""
     _, scope, name, symbol, status = SetStatus(*command)
     return status < state.statuses.of(Party(scope, name, symbol))
 
 
 def approve_change(state: ExchangeState, command: Command, carry_out: Handler) -> list[Event]:
-    """Carry out ApproveChange: the events of the command that was proposed, or CommandRefused. With
-    `is_approved` False the proposal is dropped; who has made it may do that, too."""
+    """Apply ApproveChange: the events of the proposed command, or CommandRefused. If `is_approved`
+    is False, the proposal is dropped; its author may also drop it."""
     _, number, is_approved = command
     proposals = state.proposals
     proposal: Proposal | None = proposals.find(number, state.last_time_ns)
@@ -178,12 +179,12 @@ def approve_change(state: ExchangeState, command: Command, carry_out: Handler) -
 
 
 def lowers_approvals(state: ExchangeState, command: Command) -> bool:
-    """Whether fewer persons than now would be enough."""
+    """Whether the command lowers the number of required operators."""
     return bool(command[1] < state.proposals.approvals)
 
 
 def set_approvals(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out SetApprovals: ApprovalsSet, or CommandRefused."""
+    """Apply SetApprovals: ApprovalsSet, or CommandRefused."""
     _, approvals = command
     if not 1 <= approvals <= MOST_APPROVALS:
         return [(_COMMAND_REFUSED, "", f"{approvals} is not 1 or {MOST_APPROVALS}")]

@@ -1,6 +1,6 @@
-"""A trade is declared void: what an operator asks, and what it does to orders and statistics.
+"""Trade busts: the operator commands and their effect on orders and statistics.
 
-The rules are those of docs/trading-rules.md, "Busted trades".
+See docs/trading-rules.md, "Busted trades".
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ _SIDES: Final = 2
 
 
 def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out BustTrade: TradeBusted, ExecutionBusted of each side as they were executed; or
-    BustRefused alone."""
+    """Apply BustTrade: TradeBusted and an ExecutionBusted per side in execution order, or only
+    BustRefused."""
     _, match_number, reason = command
     trades = state.trades
     if match_number in trades.busted:
@@ -47,7 +47,7 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out BustTrades: for each trade what BustTrade does."""
+    """Apply BustTrades: the effect of BustTrade for each trade."""
     _, rows, prices, reason = command
     trades: dict[int, list[ExecutedSide]] = {}
     for fields in rows:
@@ -76,8 +76,8 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
 def _refusal(
     state: ExchangeState, match_number: int, sides: list[ExecutedSide]
 ) -> BustRefusal | None:
-    """Why a trade that an operator's program has looked up cannot be busted. What it says must be
-    possible: it is repeated in events."""
+    """Return why a trade that an operator's program looked up cannot be busted. Its values must be
+    plausible, because events repeat them."""
     if match_number in state.trades.busted:
         return BustRefusal.BUSTED_ALREADY
     last_number, _, _ = state.trades.last_numbers
@@ -109,7 +109,7 @@ def _is_possible(state: ExchangeState, side: ExecutedSide) -> bool:
 
 
 def _remembered_side(state: ExchangeState, event_seq: int, side: OrderExecuted) -> ExecutedSide:
-    """What BustTrades would say of an execution that is remembered."""
+    """Describe a remembered execution in the form that BustTrades uses."""
     last = side
     if state.sessions[side.owner].known_order(side.order_id) is None:
         last = state.trades.of_order(side.order_id)[-1]
@@ -150,8 +150,8 @@ def _bust(state: ExchangeState, sides: list[ExecutedSide], reason: str) -> list[
 
 
 def _bust_side(state: ExchangeState, side: ExecutedSide) -> Event:
-    """Take the trade off an order, and report it. An order that lives wants so many shares less in
-    all: those of the trade do not come back."""
+    """Remove the trade from an order and report it. The total of a live order falls by the busted
+    shares, which are not reopened."""
     end: tuple[int, ...] = (side.last_qty, side.last_price, side.match_number, side.event_seq)
     _, last_of_the_day_before, _ = state.trades.last_numbers
     if side.match_number <= last_of_the_day_before:
@@ -191,8 +191,7 @@ def _bust_side(state: ExchangeState, side: ExecutedSide) -> Event:
 
 
 def _report_of_forgotten(state: ExchangeState, side: ExecutedSide, end: tuple[int, ...]) -> Event:
-    """The order as it was after its last execution, less this trade and others that were busted
-    since."""
+    """Report the order as of its last execution, minus this trade and others busted since."""
     quantity, value = state.trades.taken_off(side.order_id, side.last_match_number)
     return (
         _EXECUTION_BUSTED,
@@ -207,10 +206,10 @@ def _report_of_forgotten(state: ExchangeState, side: ExecutedSide, end: tuple[in
 
 
 def _take_off_statistics(listing: Listing, trade: ExecutedSide) -> None:
-    """Volume, value and count of the day lose a trade."""
+    """Remove a trade from the day's volume, value and count."""
     day = listing.day
     day.volume -= trade.last_qty
-    # Not all of it may have been counted: HIGHEST_VALUE.
+    # The value may have been capped at HIGHEST_VALUE.
     day.value = max(day.value - trade.last_qty * trade.last_price, 0)
     day.trade_count -= 1
 
@@ -222,9 +221,9 @@ def _correct_prices(
     first: Sequence[int],
     prices: Sequence[int],
 ) -> None:
-    """Find the prices of the day anew when all `count` trades that are left are known: they begin
-    with `first`, and `prices` has the highest, the lowest and, as its last one, the last. Else only
-    the last price is. When the day is over its close is corrected, too."""
+    """Recompute the day's prices if all `count` remaining trades are known: `first` is the open,
+    and `prices` contains the high and the low and ends with the last price. Otherwise correct only
+    the last price. If the day has ended, also correct its close."""
     day = listing.day
     if count == day.trade_count:
         day.open_price = first[0] if first else 0

@@ -1,8 +1,8 @@
-"""Shares that become others between two trading days: splits, dividends, mergers, spin-offs,
-rights; and instruments whose rules change.
+"""Corporate actions between trading days (splits, dividends, mergers, spin-offs, rights), and
+changes of instrument parameters.
 
-Everything that the next day is measured by follows in the same command. With the old close a split
-would look like a fall of 50 % to bands and circuit breakers.
+The same command adjusts all reference prices of the next day. Otherwise bands and circuit breakers
+would treat a 2:1 split as a decline of 50 %.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from oms.trading.cancels import start_cancel
 from oms.trading.stops import put_status
 
 MOST_SHARES: Final = 10_000
-"""On either side of a split or a conversion."""
+"""The maximum on either side of a split or conversion ratio."""
 _ORDERS_CANCELED: Final = int(EventKind.ORDERS_CANCELED)
 _SHARES_CONVERTED: Final = int(EventKind.SHARES_CONVERTED)
 _COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)
@@ -38,10 +38,10 @@ _HALTED: Final = int(Status.HALTED)
 
 
 def split_shares(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out SplitShares: the open orders of the instrument are canceled, since they are for
-    other shares now, and so many prices follow that the next day does not begin with a fall.
-    OrdersCanceled comes with the last OrderCanceled. Nothing for an instrument that is unknown, or
-    not closed, and for a split that is none."""
+    """Apply SplitShares: cancel the instrument's open orders, which refer to the old shares, and
+    adjust its prices so that the next day does not start with a decline. OrdersCanceled accompanies
+    the last OrderCanceled. No events if the instrument is unknown or not closed, or if the ratio is
+    not a valid split."""
     _, symbol, new_shares, old_shares = command
     listing = state.listings.get(symbol)
     if listing is None or listing.trading_state not in _CLOSED:
@@ -64,8 +64,8 @@ def split_shares(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ConvertShares: SharesConverted, then StatusSet of an instrument that nobody can
-    trade any more, or OrdersCanceled with the last OrderCanceled; or CommandRefused."""
+    """Apply ConvertShares: SharesConverted, then StatusSet if the instrument stops trading, or
+    OrdersCanceled with the last OrderCanceled; or CommandRefused."""
     _, symbol, into, new_shares, old_shares, cash, keeps = command
     listing, other = state.listings.get(symbol), state.listings.get(into)
     problem = ""
@@ -106,7 +106,7 @@ def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
         _keep_results(results)
         return events + _cancel_all(state, symbol)
     _keep_results(results)
-    listing.held = (int(TradingState.HALTED), "")  # the next day shows it halted, and not open
+    listing.held = (int(TradingState.HALTED), "")  # it starts the next day halted
     listing.phase_ends_ns = 0
     return events + put_status(state, Party(_EVERYBODY, "", symbol), _HALTED)
 
@@ -119,13 +119,13 @@ def _not_closed(symbol: str) -> str:
 
 
 def _results(security: Security) -> dict[AccountState, int]:
-    """The result of the day until now of each account with a position in an instrument."""
+    """The day's result so far of each account with a position in an instrument."""
     accounts = [position.account for position in security.positions.values()]
     return {account: account.equity - account.equity_before for account in accounts}
 
 
 def _keep_results(results: dict[AccountState, int]) -> None:
-    """Let a corporate action be neither profit nor loss: only its prices are."""
+    """Keep a corporate action from counting as profit or loss; only price changes count."""
     for account, result in results.items():
         account.equity_before = account.equity - result
 
@@ -138,7 +138,7 @@ def _convert(
     cash: int,
     keeps: bool,
 ) -> tuple[int, int]:
-    """Give each holder what the action says. Return how many there are, and the cash in all."""
+    """Apply the action to each holder. Return the number of holders and the total cash."""
     count = paid = 0
     for position in list(security.positions.values()):
         quantity = position.quantity
@@ -148,7 +148,7 @@ def _convert(
         count += 1
         money = quantity * cash
         whole = share(quantity, new_shares, old_shares)
-        # The cost goes to the new shares; without any it counts against the cash as realized.
+        # The cost moves to the new shares. Without new shares it is realized against the cash.
         cost = position.cost if whole and not keeps else 0
         if not keeps:
             position.transfer(-quantity, -cost)
@@ -165,9 +165,8 @@ def _convert(
 
 
 def change_instruments(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ChangeInstruments: InstrumentAdded of each instrument, unless the day is over (the
-    next one begins with all of them), and OrdersCanceled of each whose tick changes; or
-    CommandRefused."""
+    """Apply ChangeInstruments: InstrumentAdded for each instrument, unless the day has ended (the
+    next day announces all), and OrdersCanceled for each whose tick changes; or CommandRefused."""
     _, rows = command
     changed = []
     for symbol, tick_size, lot_size, price_band_bps, max_quantity in rows:
@@ -198,7 +197,7 @@ def change_instruments(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _change_prices(state: ExchangeState, listing: Listing, changed: Callable[[int], int]) -> None:
-    """Change every price that the next day is measured by; 0 is none, and stays that."""
+    """Adjust all reference prices of the next day. A price of 0 means none and stays 0."""
     listing.instrument = listing.instrument._replace(
         reference_price=changed(listing.instrument.reference_price)
     )
@@ -213,7 +212,7 @@ def _change_prices(state: ExchangeState, listing: Listing, changed: Callable[[in
 
 
 def _cancel_all(state: ExchangeState, symbol: str) -> list[Event]:
-    """Cancel the open orders of an instrument, in parts. OrdersCanceled comes with the last."""
+    """Cancel an instrument's open orders in parts. OrdersCanceled accompanies the last part."""
     through = state.last_order_reference_number
     answer = (_ORDERS_CANCELED, "", "", symbol, 0, 0, 0, "", "")
     chosen = Cancel(_CORPORATE_ACTION, through, is_for_all=True, symbol=symbol, answer=answer)

@@ -1,7 +1,7 @@
-"""What was asked of the exchange while it was away, and is refused now that it is back.
+"""Rejection of requests that waited through an outage of the exchange.
 
-Story: (1) a client sends an order, and a majority of the nodes fails; (2) ten minutes later they
-are back, with the order still waiting at its gateway; (3) it trades at a price of before.
+Example: a client sends an order and a majority of the nodes fails. When they return ten minutes
+later, the order is still queued at its gateway and would trade at a stale price.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _AWAY: Final[Refusal] = (RejectReason.EXCHANGE_WAS_AWAY, "", "")
 
 
 def enter_late_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out what has the fields of an EnterOrder: OrderRejected, and its name is used up."""
+    """Reject a late EnterOrder with OrderRejected, and use up its ClOrdID."""
     plain = command[:-1] if len(command) > _PLAIN_FIELDS else command
     _, session_name, msg_seq_num, _, cl_ord_id, _, _, _, _, _, _ = plain
     session = state.session_that_asks(session_name, msg_seq_num)
@@ -38,7 +38,7 @@ def enter_late_order(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def replace_by_late_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out what has the fields of a ReplaceOrder: CancelRejected; the original stays."""
+    """Reject a late ReplaceOrder with CancelRejected. The original order is unchanged."""
     command, _, _ = taken_apart(command)
     _, session_name, msg_seq_num, cl_ord_id, orig_cl_ord_id, _, _, _, _, _, _ = command
     found = find_order_to_change(state, session_name, msg_seq_num, cl_ord_id, orig_cl_ord_id)

@@ -1,4 +1,4 @@
-"""What concerns the exchange as a whole: reference data, trading states, the passing of time."""
+"""Commands for the exchange as a whole: reference data, trading states and time."""
 
 from __future__ import annotations
 
@@ -54,22 +54,24 @@ _NO_ENTRY: Final = (
     int(TradingState.HALTED),
     int(TradingState.EMERGENCY_CLOSED),
 )
-"""States in which the schedule leaves an instrument that an operator has put into them."""
+"""If an operator sets one of these states, the schedule does not override it."""
 _AFTER_AUCTIONS: Final = (int(TradingState.TRADING), int(TradingState.CLOSED))
 
 _RULES_3: Final = 3
 _FIELDS_OF_RULES_3: Final = 3
-"""So many ScheduleTradingDay had there."""
+"""The number of fields of ScheduleTradingDay under rules 3."""
 
 StateChange: TypeAlias = Callable[[ExchangeState, Listing, int, str], list[Event]]
 
 
 def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ClockTick: apply has already moved the time. The phases of the trading day begin
-    whose time has come, one after the other however late it is; orders expire by it, by the time
-    that they said and then in the order of entry, and none is there in a phase that begins later,
-    but each is in the auctions that end when its own time does; what protects the exchange does
-    what is due; everyone is told what the auctions would do."""
+    """Apply ClockTick. The caller has already advanced the time.
+
+    All due phases start in sequence, however late the tick is. Due orders expire by expire time,
+    then in entry order. An order is gone before any phase that starts after its expire time, but
+    takes part in an auction that ends exactly then. Price protection performs its due actions, and
+    auction indications are published.
+    """
     (_,) = command
     now_ns = state.last_time_ns
     events: list[Event] = []
@@ -95,9 +97,9 @@ def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _indication_is_due(listing: Listing, now_ns: int, rules: int) -> bool:
-    """Whether everyone is to hear what the auction of an instrument would do: in each second once.
-    Ticks come a little after each full second, so the time between two of them may be shorter than
-    one; rules 3 left out such a tick."""
+    """Whether an instrument's auction indication is due, which is once in each clock second. Ticks
+    arrive shortly after each full second, so two can be less than a second apart. Rules 3 skip such
+    a tick."""
     if listing.trading_state not in AUCTIONS:
         return False
     if rules == _RULES_3:
@@ -106,8 +108,8 @@ def _indication_is_due(listing: Listing, now_ns: int, rules: int) -> bool:
 
 
 def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
-    """Whether a ClockTick at `now_ns` would do anything but move the time: the leader puts none
-    into the log otherwise, so a quiet exchange has a quiet log. O(instruments)."""
+    """Whether a ClockTick at `now_ns` would do more than advance the time. The leader appends a
+    tick only then, so the log of an idle exchange does not grow. O(instruments)."""
     now_ns = max(now_ns, state.last_time_ns)
     phase = state.trading_day.next_phase
     if phase is not None and phase[0] <= now_ns:
@@ -123,13 +125,13 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
 
 
 def _expire(state: ExchangeState, time_ns: int) -> list[Event]:
-    """OrderCanceled (EXPIRED) and BookDeleted of each order whose time has come by `time_ns`."""
+    """OrderCanceled (EXPIRED) and BookDeleted for each order that expires by `time_ns`."""
     orders, _ = take_expired(state, time_ns)
     return cancel_open_orders(state, orders, _EXPIRED)
 
 
 def _expire_in_parts(state: ExchangeState, time_ns: int) -> list[Event]:
-    """The same where no phase follows that must not find any of them."""
+    """Like `_expire`, but in parts. Used when no following phase needs the orders to be gone."""
     if state.rules == _RULES_3:
         return _expire(state, time_ns)
     _, is_none_due = take_expired(state, time_ns, 0)
@@ -139,13 +141,13 @@ def _expire_in_parts(state: ExchangeState, time_ns: int) -> list[Event]:
 
 
 def cancel_more(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out CancelMore: the next part of the cancels that are under way."""
+    """Apply CancelMore: the next part of the pending cancels."""
     (_,) = command
     return continue_cancels(state)
 
 
 def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out LoadReferenceData; no events when there is reference data already."""
+    """Apply LoadReferenceData. No events if reference data is already loaded."""
     _, instruments, accounts, sessions = command
     if state.is_loaded:
         return []
@@ -168,10 +170,10 @@ def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _start_system_hours(state: ExchangeState) -> list[Event]:
-    """The day begins for everyone: END_OF_MESSAGES of the one before, START_OF_MESSAGES,
-    START_OF_SYSTEM_HOURS, InstrumentAdded each, BookAdded of each order that is still displayed, by
-    instrument, side and priority; and for each session, whose names and numbers begin anew, unless
-    it is the very first day. Trades of the day before that can be busted no more."""
+    """Start the day: END_OF_MESSAGES of the previous day, START_OF_MESSAGES, START_OF_SYSTEM_HOURS,
+    InstrumentAdded for each instrument, and BookAdded for each order still displayed, by
+    instrument, side and priority. Except on the first day, each session also starts a new day and
+    resets its names and numbers. Trades older than the previous day can no longer be busted."""
     events: list[Event] = []
     if state.system_hours_ended:
         events.append((_SYSTEM_EVENT, "", int(SystemEventCode.END_OF_MESSAGES)))
@@ -204,13 +206,13 @@ def _start_system_hours(state: ExchangeState) -> list[Event]:
 
 
 def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out SetTradingState: TradingAction for each instrument whose state or reason changes,
-    after what trades in an auction that is over by it, before the turns of those who have waited.
+    """Apply SetTradingState: TradingAction for each instrument whose state or reason changes. It
+    follows the trades of an auction that ends, and precedes the turns of waiting orders.
 
-    The schedule does not put an instrument into another state that is halted or closed by this. Nor
-    does who opens all of them: he does not think of each that was halted on its own.
-    EmergencyClosed to each session comes first. No event for an unknown symbol or trading state: an
-    operator's slip must not stop the nodes.
+    The schedule does not override a halt or close set here. Neither does opening all instruments,
+    because the operator may overlook those halted individually. EmergencyClosed to each session
+    comes first. An unknown symbol or trading state produces no event: an operator's mistake must
+    not stop the nodes.
     """
     _, symbol, trading_state, reason = command
     listings = _listings_of(state, symbol)
@@ -238,8 +240,8 @@ def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def resume_trading(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ResumeTrading: as SetTradingState with the state of the phase that the trading day
-    is in; before a day that is scheduled that is CLOSED, without a schedule TRADING."""
+    """Apply ResumeTrading: SetTradingState with the state of the current phase. That is CLOSED
+    before a scheduled day, and TRADING without a schedule."""
     _, symbol, reason = command
     day = state.trading_day
     trading_state = day.phase
@@ -253,7 +255,7 @@ def resume_trading(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _listings_of(state: ExchangeState, symbol: str) -> list[Listing]:
-    """The listing of a symbol, all for ""; none for one that is not known."""
+    """The listing of a symbol; all listings for ""; none for an unknown symbol."""
     if symbol == "":
         return list(state.listings.values())
     return [state.listings[symbol]] if symbol in state.listings else []
@@ -266,8 +268,8 @@ def _put(
     reason: str,
     change: StateChange = change_state,
 ) -> list[Event]:
-    """Put instruments into another state, but those that are held into that in which they are
-    held. What begins by it for everyone comes first."""
+    """Put instruments into a new state; held instruments go into their held state. Market-wide
+    start events come first."""
     events: list[Event] = []
     if trading_state not in _NO_ENTRY:
         if state.system_hours_ended or any(cancel.ends_day for cancel in state.cancels.waiting):
@@ -290,8 +292,8 @@ def _put(
 
 
 def schedule_trading_day(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ScheduleTradingDay: no events, the phases come with ClockTick. Ignored while
-    another day is running, and for a day that has been."""
+    """Apply ScheduleTradingDay: no events; ClockTick starts the phases. Ignored while another day
+    is running, and for a past day."""
     if len(command) == _FIELDS_OF_RULES_3:
         command = (*command, ())
     _, date, phases, market_hours = command
@@ -304,8 +306,8 @@ def schedule_trading_day(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def postpone_phases(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out PostponePhases: no events, the phases come with ClockTick. Ignored for another day
-    than the one that is scheduled or running."""
+    """Apply PostponePhases: no events; ClockTick starts the phases. Ignored unless it is for the
+    scheduled or running day."""
     _, date, phases, awaits_gateways = command
     day = state.trading_day
     if date == day.date:
@@ -317,25 +319,29 @@ def postpone_phases(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def end_day(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out EndDay: what closing an instrument makes happen, for each that is not closed; then
-    OrderCanceled (EXPIRED) and BookDeleted for each order that lives for the day, in the order of
-    entry; then, if market hours had started, InstrumentDayEnded of each instrument and SystemEvent
-    END_OF_MARKET_HOURS; then, if the day had, TradingDayEnded of each session and SystemEvent
-    END_OF_SYSTEM_HOURS. Of the schedule nothing more comes that day."""
+    """Apply EndDay and drop the rest of the day's schedule. The events are, in order:
+
+    1. The events of closing each instrument that is not closed.
+    2. OrderCanceled (EXPIRED) and BookDeleted for each day order, in entry order.
+    3. If market hours had started: InstrumentDayEnded for each instrument, and SystemEvent
+       END_OF_MARKET_HOURS.
+    4. If the day had started: TradingDayEnded for each session, and SystemEvent
+       END_OF_SYSTEM_HOURS.
+    """
     (_,) = command
     state.trading_day.end()
     return _end_day(state, state.last_time_ns)
 
 
 def _end_day(state: ExchangeState, time_ns: int) -> list[Event]:
-    """See `end_day`; what expires by `time_ns` was in the closing auctions, and does now."""
+    """See `end_day`. Orders due by `time_ns` take part in the closing auctions and then expire."""
     events: list[Event] = []
     for listing in state.listings.values():
         is_paused = listing.phase_ends_ns > 0
         if listing.trading_state not in (TradingState.CLOSED, TradingState.EMERGENCY_CLOSED):
             events += change_state(state, listing, int(TradingState.CLOSED), "")
         if is_paused or (listing.held is not None and listing.held[0] == TradingState.CLOSED):
-            listing.held = None  # closed or paused for the day; an operator's halt outlives it
+            listing.held = None  # closed or paused for this day only; an operator's halt persists
     events += _expire(state, time_ns)
     if state.rules != _RULES_3:
         through = state.last_order_reference_number

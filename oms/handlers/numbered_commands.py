@@ -1,17 +1,17 @@
-"""What clients ask whose protocol counts requests instead of naming them (OUCH 5.0).
+"""Requests of protocols that number their requests instead of naming them (OUCH 5.0).
 
-The rules are those of OUCH 5.0, in words of no protocol. Within (session, channel) the numbers that
-create something rise, and a request under a number that is not above the last one used is ignored,
-without an event and without a trace, so that a client who reconnects may send everything again. A
-request about an order that is not live is ignored too: the client has read, or will, why it is not.
-So is one of another trading day, since numbers begin anew with each. (numbered_replaces.py has
-replaces.)
+The rules are those of OUCH 5.0 in protocol-neutral terms. Within (session, channel), the numbers of
+requests that create something must increase. A request whose number is not above the last one used
+is ignored without an event or a state change, so a client may resend everything after a reconnect.
+A request for an order that is not live is also ignored, because the client receives the event that
+ended the order. So is a request of another trading day, because numbers restart each day. Replaces
+are in numbered_replaces.py.
 
-Numbered orders and named ones are the same orders: a number is a name too (oms.state.names), and a
-session that speaks two protocols has one set of names for both.
+Numbered and named orders are the same orders. A number is also a name (oms.state.names), and a
+session that uses two protocols has one set of names for both.
 
-Each function with (state, command) carries out one command of oms.commands and returns the events
-in the order of docs/state-machine.md.
+Each function with (state, command) applies one command of oms.commands and returns the events in
+the order given in docs/state-machine.md.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ GOOD_TILL_TIME: Final = int(TimeInForce.GTD)
 POST_ONLY: Final = int(CancelReason.POST_ONLY_WOULD_TRADE)
 _DAY: Final = int(TimeInForce.DAY)
 _HIGHEST_NUMBER: Final = (1 << 64) - 1
-"""A log entry holds none above it."""
+"""The largest integer that a log entry can hold."""
 _SELL: Final = int(Side.SELL)
 SALES: Final = (_SELL, int(Side.SELL_SHORT), int(Side.SELL_SHORT_EXEMPT))
 _USER: Final = int(CancelReason.USER)
@@ -66,13 +66,13 @@ _MASS_CANCELED: Final = int(EventKind.MASS_CANCELED)
 _ORDER_ENTRY_SET: Final = int(EventKind.ORDER_ENTRY_SET)
 _NUMBERS_REPORTED: Final = int(EventKind.NUMBERS_REPORTED)
 _ENTRY: Final = 0
-"""Fills the places of an EnterOrder that no rejection reads."""
+"""Placeholder for the EnterOrder fields that no rejection reads."""
 
 _REASONS: Final = {int(reason): reason for reason in RejectReason}
 
 
 def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out EnterNumberedOrder: OrderAccepted and what follows from it, or OrderRejected."""
+    """Apply EnterNumberedOrder: OrderAccepted and what follows from it, or OrderRejected."""
     fields = None
     if len(command) > _ENTER_FIELDS:
         command, fields = command[:-1], command[-1]
@@ -98,7 +98,7 @@ def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
     if session is None:
         unknown = RejectReason.UNKNOWN_SESSION, session_name, ""
         return [_entry_refused(command, "", cl_ord_id, unknown)]
-    last_numbers = session.last_numbers  # what _use_up does, without the call
+    last_numbers = session.last_numbers  # _use_up, inlined
     if days_before != state.days_before or number <= last_numbers.get(channel, 0):
         return []
     last_numbers[channel] = number
@@ -144,7 +144,7 @@ def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
             fields = with_end_of_life(fields or (), state.last_time_ns)
         order = make_special(order, () if fields is None else fields, account.firm)
     if not session.names.use_number(channel, number, NAMES_NO_ORDER):
-        # An order has the same name without being numbered.
+        # A named order already has this name.
         refused = RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
     else:
         refused = _refusal_of_entry(state, session, order, refusal, found)
@@ -162,15 +162,15 @@ def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def with_end_of_life(fields: Sequence[Any], now_ns: int) -> Terms:
-    """Terms of an order good till a time, whose command says in `expire_time_ns` for how long it is
-    to live. Its other end is that of the trading day: numbers begin again with the next one."""
+    """Return the terms of a GTD order whose command gives a duration in `expire_time_ns`. The order
+    also ends with the trading day, because numbers restart on the next one."""
     terms = as_terms(fields)
     lifetime_ns = terms.expire_time_ns
     return terms._replace(expire_time_ns=now_ns + lifetime_ns if lifetime_ns else 0)
 
 
 def would_trade_as_post_only(state: ExchangeState, refused: Refusal) -> bool:
-    """Whether an order is accepted and canceled at once instead of being refused."""
+    """Whether an order is accepted and immediately canceled instead of rejected."""
     return refused[0] == RejectReason.POST_ONLY_WOULD_TRADE and state.rules >= 4
 
 
@@ -184,8 +184,7 @@ def _entry_refused(command: Command, account: str, cl_ord_id: str, refused: Refu
 def _refusal_of_entry(
     state: ExchangeState, session: Session, order: Order, refusal: int, found: int | str
 ) -> Refusal | None:
-    """Run the checks of a new order: those of an EnterOrder, with the gateway's own after those of
-    the session."""
+    """Run the checks of an EnterOrder, with the gateway's refusal after the session checks."""
     if not session.takes_orders:
         refused = refusal_of_session(state, session, order.symbol, order.side, order.quantity)
         if refused is not None:
@@ -201,9 +200,9 @@ def _refusal_of_entry(
 
 
 def reduce_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ReduceNumberedOrder: OrderReduced and BookReduced; or OrderCanceled and
-    BookDeleted; or nothing. Like any cancel it passes no check: it works in every trading state,
-    and what is left may be an odd lot."""
+    """Apply ReduceNumberedOrder: OrderReduced and BookReduced; or OrderCanceled and BookDeleted; or
+    nothing. Like any cancel it is not checked: it works in every trading state and may leave an odd
+    lot."""
     _, session_name, channel, number, quantity = command
     days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
     session = state.sessions.get(session_name)
@@ -220,9 +219,9 @@ def reduce_numbered_order(state: ExchangeState, command: Command) -> list[Event]
 
 
 def modify_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ModifyNumberedOrder: OrderModified, and BookReduced if shares were taken off; or
-    OrderCanceled and BookDeleted; or nothing. It passes no check, as ReduceNumberedOrder, but that
-    a short sale may become one of own shares."""
+    """Apply ModifyNumberedOrder: OrderModified, and BookReduced if the order was reduced; or
+    OrderCanceled and BookDeleted; or nothing. The only check is whether a short sale may become a
+    long sale."""
     _, session_name, channel, number, side, quantity = command
     days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
     session = state.sessions.get(session_name)
@@ -246,7 +245,7 @@ def modify_numbered_order(state: ExchangeState, command: Command) -> list[Event]
 
 
 def mass_cancel(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out MassCancel: MassCanceled, and OrderCanceled and BookDeleted for each order in the
+    """Apply MassCancel: MassCanceled, and OrderCanceled and BookDeleted for each order in the
     order of entry; or NumberRejected; or nothing."""
     (
         _,
@@ -295,7 +294,7 @@ def mass_cancel(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def set_order_entry(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out SetOrderEntry: OrderEntrySet, or NumberRejected, or nothing."""
+    """Apply SetOrderEntry: OrderEntrySet, or NumberRejected, or nothing."""
     _, session_name, channel, number, enabled, refusal, found, memo = command
     days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
     session = state.sessions.get(session_name)
@@ -314,7 +313,7 @@ def set_order_entry(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_numbers(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out QueryNumbers: NumbersReported, or NumberRejected for an unknown session."""
+    """Apply QueryNumbers: NumbersReported, or NumberRejected for an unknown session."""
     _, session_name, channel = command
     days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
     session = state.sessions.get(session_name)
@@ -327,7 +326,7 @@ def query_numbers(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _use_up(session: Session, channel: int, number: int) -> bool:
-    """Use up a number; False when it was used, or passed over, before."""
+    """Use up a number. Return False if it was already used or skipped."""
     if number <= session.last_numbers.get(channel, 0):
         return False
     session.last_numbers[channel] = number
@@ -335,7 +334,7 @@ def _use_up(session: Session, channel: int, number: int) -> bool:
 
 
 def find_live(session: Session, channel: int, number: int) -> Order | None:
-    """The live order that has this number now; None for one that a replace has superseded."""
+    """The live order with this number; None if a replace has superseded the number."""
     order = session.names.order_of_number(channel, number)
     return order if order is not None and order.level is not None else None
 
@@ -343,7 +342,7 @@ def find_live(session: Session, channel: int, number: int) -> Order | None:
 def _take_off(
     state: ExchangeState, order: Order, quantity: int, report: Callable[[Order, int], Event]
 ) -> list[Event]:
-    """Lower the total of a live order in its place, and tell: `report` makes the first event."""
+    """Reduce the total of a live order in place. `report` creates the first event."""
     listing = state.listings[order.symbol]
     canceled_qty = order.quantity - quantity
     trading = SpecialTrading(state, listing)
@@ -356,12 +355,13 @@ def _take_off(
 
 
 def cancel_numbered_order(state: ExchangeState, order: Order, reason: int) -> list[Event]:
-    """Take a live order out under its own name."""
+    """Cancel a live order under its own name."""
     return cancel_open_order(state, order, order.cl_ord_id, "", reason)
 
 
 def gateways_refusal(refusal: int, found: int | str) -> Refusal:
-    """A reason that this program does not know, from a later gateway, is INVALID_INSTRUCTION."""
+    """Convert a gateway's refusal. An unknown reason, from a newer gateway, becomes
+    INVALID_INSTRUCTION."""
     return _REASONS.get(refusal, RejectReason.INVALID_INSTRUCTION), found, ""
 
 

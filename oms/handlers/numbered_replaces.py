@@ -1,10 +1,10 @@
 """Replaces of numbered orders (OUCH 5.0, 2.2).
 
-A replace is a cancel and a new order in one: the order has a new order reference number, and stands
-behind those that were there. It may change everything but symbol, account and group, and between
-buying and selling. What it leaves out stays, as far as it goes together with what it says.
+A replace combines a cancel and a new order: the order gets a new order reference number and loses
+priority. It may change everything except symbol, account, group, and buy versus sell. Omitted terms
+are kept if they are compatible with the specified ones.
 
-`replace_numbered_order` carries out one command of oms.commands; see numbered_commands.py.
+`replace_numbered_order` applies one command of oms.commands; see numbered_commands.py.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ from oms.trading.account_checks import refusal_of_session
 from oms.trading.risk import Refusal, is_special_kind
 
 _FIELDS: Final = len(ReplaceNumberedOrder._fields)
-"""So many fields has the command; what changes of the terms would follow."""
+"""The number of fields before the optional changed terms."""
 _SIDE: Final = len(Terms._fields)
-"""Place of the side behind the terms."""
+"""Index of the side, which follows the terms."""
 _MEMO: Final = ReplaceNumberedOrder._fields.index("memo")
 _PEG: Final = Terms._fields.index("peg")
 _EXPIRY: Final = Terms._fields.index("expire_time_ns")
@@ -72,12 +72,12 @@ _INVALID_DETAILS: Final = frozenset(
         RejectReason.PRICE_OFF_GRID,
     }
 )
-"""A quantity or price that no order may have cancels the original. A replace that is refused for
-another reason leaves it as it is."""
+"""A quantity or price that is invalid for any order cancels the original. A replace rejected for
+another reason leaves it unchanged."""
 
 
 def replace_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ReplaceNumberedOrder: OrderReplaced and what follows; or OrderCanceled and
+    """Apply ReplaceNumberedOrder: OrderReplaced and what follows; or OrderCanceled and
     BookDeleted of the original; or NumberRejected; or nothing.
 
     The new number is used up by OrderReplaced and NumberRejected only.
@@ -152,7 +152,7 @@ def replace_numbered_order(state: ExchangeState, command: Command) -> list[Event
 
 
 def _refusal_of_side(order: Order, side: int) -> Refusal | None:
-    """Refuse to turn a purchase into a sale; one kind of sale may become another."""
+    """Reject a change between buy and sell. One kind of sale may become another."""
     if side == order.side or (side in SALES and order.side in SALES):
         return None
     return RejectReason.INVALID_SIDE, side, order.side
@@ -165,10 +165,11 @@ def _after(
     change: Sequence[Any] | None,
     now_ns: int,
 ) -> tuple[OrderKind, Sequence[Any] | None]:
-    """What an order becomes by a replace; None: its terms stay as they are.
+    """Return what an order becomes after a replace; the terms are None if unchanged.
 
-    For which auction it is cannot be said. It stays pegged unless the change says otherwise: the
-    price is then its limit, or none."""
+    A replace cannot specify an auction. A pegged order stays pegged unless the change says
+    otherwise; the price is then its limit, if any.
+    """
     side = order.side
     if change is None:
         change = _DISPLAYED
@@ -209,8 +210,8 @@ def _places_without_effect(order_type: int, time_in_force: int) -> set[int]:
 def _replace_by_rules_3(
     state: ExchangeState, order: Order, command: Command, change: Sequence[Any] | None
 ) -> list[Event]:
-    """As the release of rules 3 did: whatever may not be cancels the original, another order type
-    or time in force included, and a replace that only takes shares off keeps its place."""
+    """Replace under rules 3: any refusal cancels the original, as does a different order type or
+    time in force, and a pure quantity decrease keeps priority."""
     _, session_name, channel, _, number, time_in_force, quantity, price, order_type, refusal = (
         command[:10]
     )

@@ -1,9 +1,9 @@
-"""What clients ask of orders: enter, cancel one, cancel many. (replace_commands.py has replaces.)
+"""Order entry, cancel and mass cancel. Replaces are in replace_commands.py.
 
-Each function with (state, command) carries out one command of oms.commands and returns the events
-in the order of docs/state-machine.md; the others without an underscore are the steps that numbered
-orders have in common with them. A name (ClOrdID) is used up by whatever it is first said in,
-also when that is refused, so that a name means one thing, and has one outcome, for the whole day.
+Each function with (state, command) applies one command of oms.commands and returns the events in
+the order given in docs/state-machine.md. The other public functions are shared with numbered
+orders. The first request with a name (ClOrdID) uses it up, even if it is rejected, so each name has
+one meaning and one outcome for the whole day.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from oms.trading.special_trading import SpecialTrading
 from oms.trading.terms_checks import refusal_of_another, refusal_of_state, refusal_of_terms
 from oms.trading.turn_rules import residual_reason
 
-# Plain integers: events carry them, and looking a member up costs more than what it is for.
+# Plain integers: events carry them, and looking up an enumeration member is slower.
 _MARKET: Final = int(OrderType.MARKET)
 _BUY: Final = int(Side.BUY)
 _SELL: Final = int(Side.SELL)
@@ -55,11 +55,11 @@ _RULES_3: Final = 3
 
 _PLAIN_FIELDS: Final = len(EnterOrder._fields)
 _CANCEL_FIELDS: Final = len(CancelOrder._fields)
-"""So many fields have the commands to enter and to replace an order; the terms would follow."""
+"""The number of fields of each command, without its optional trailing fields."""
 
 
 def enter_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out EnterOrder: OrderAccepted and what follows from it, or OrderRejected."""
+    """Apply EnterOrder: OrderAccepted and what follows from it, or OrderRejected."""
     terms = None
     asked = command
     if len(command) > _PLAIN_FIELDS:
@@ -83,7 +83,7 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
         return [entry_refused(state, asked, unknown_session)]
     if msg_seq_num > session.last_msg_seq_num:  # noqa: PLR1730  a call of max is three times that
         session.last_msg_seq_num = msg_seq_num
-    # First of all: a client must not read the refusal of a copy as that of its live order.
+    # Checked first: a client must not mistake a duplicate's rejection for that of its live order.
     shard = session.names.use(cl_ord_id)
     if shard is None:
         return [duplicate_refused(state, session, asked, cl_ord_id)]
@@ -139,7 +139,7 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
 def refusal_of_entry(
     state: ExchangeState, order: Order, listing: Listing, session: Session
 ) -> Refusal | None:
-    """Run all checks of a new order that is not a plain one, or does not look like it."""
+    """Run all checks on a new order that is not plain or has failed the fast checks."""
     account, guard, now_ns = session.account, session.guard, state.last_time_ns
     refusal = first_refusal(CHECKS, order, listing, account)
     if refusal is None and state.rules != _RULES_3:
@@ -158,7 +158,7 @@ def refusal_of_entry(
 
 
 def refusal_of_trade(order: Order, listing: Listing, now_ns: int) -> Refusal | None:
-    """Refuse a post-only order that would trade at once, hidden orders included."""
+    """Reject a post-only order that would trade at once, including with hidden orders."""
     if not terms_of(order).instructions & Instruction.POST_ONLY:
         return None
     if not listing.books.would_take(order, order.price, listing.free_range_at(now_ns)):
@@ -169,8 +169,8 @@ def refusal_of_trade(order: Order, listing: Listing, now_ns: int) -> Refusal | N
 def duplicate_refused(
     state: ExchangeState, session: Session, command: Command, cl_ord_id: str
 ) -> Event:
-    """OrderRejected for an EnterOrder whose name is used up, with the state of the order that has
-    it while the session remembers that."""
+    """OrderRejected for an EnterOrder with a used name. It carries the state of the original order,
+    if the session still remembers it."""
     refusal = RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
     original = session.names.meaning(cl_ord_id)
     if isinstance(original, Order):
@@ -180,7 +180,7 @@ def duplicate_refused(
 
 
 def entry_refused(state: ExchangeState, command: Command, refusal: Refusal) -> Event:
-    """OrderRejected for an EnterOrder, with the terms that it says at its end."""
+    """OrderRejected for an EnterOrder, with the command's terms."""
     rejected = reports.order_rejected(command, refusal)
     if len(command) == _PLAIN_FIELDS or state.rules < 4:
         return rejected
@@ -194,8 +194,8 @@ def match_new_order(
     listing: Listing,
     memo: bytes | None = None,
 ) -> list[Event]:
-    """Accept a plain order that has passed all checks, trade it, and let it rest or end. The first
-    event is OrderAccepted, with `memo` at its end unless that is None."""
+    """Accept and match a plain order that has passed all checks; it then rests or ends. The first
+    event is OrderAccepted, with `memo` appended unless that is None."""
     if not listing.is_plain:
         return SpecialTrading(state, listing).accept(order, memo)
     events = [reports.order_accepted(order, memo)]
@@ -209,7 +209,7 @@ def match_new_order(
     executions = listing.book.enter(order, order_type, order.time_in_force, collar_price)
     if executions:
         report_executions(state, executions, listing, events)
-    if order.level is not None:  # it rests: asking the property costs five times as much
+    if order.level is not None:  # is_resting, without the cost of the property
         session.open_orders[order.order_id] = order
         if position is not None:
             quantity = order.held_qty = order.leaves_qty
@@ -226,7 +226,7 @@ def match_new_order(
 
 
 def cancel_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out CancelOrder: OrderCanceled and BookDeleted, or CancelRejected."""
+    """Apply CancelOrder: OrderCanceled and BookDeleted, or CancelRejected."""
     said_order_id = ""
     if len(command) == _CANCEL_FIELDS + 1:
         command, said_order_id = command[:-1], command[-1]
@@ -246,9 +246,8 @@ def cancel_order(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def cancel_orders(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out CancelOrders: OrdersCanceled, and unless it was refused OrderCanceled and
-    BookDeleted for each order in the order of entry. Of more than a few orders only the first ones:
-    oms.trading.cancels."""
+    """Apply CancelOrders: OrdersCanceled and, unless it is rejected, OrderCanceled and BookDeleted
+    for each order in entry order. Many orders are canceled in parts (oms.trading.cancels)."""
     _, session_name, msg_seq_num, cl_ord_id, symbol, side = command
     session = state.session_that_asks(session_name, msg_seq_num)
     if session is None:
@@ -278,10 +277,10 @@ def cancel_orders(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def refusal_of_choice(state: ExchangeState, symbol: str, side: int) -> Refusal | None:
-    """Refuse to choose orders by a symbol that is not listed ("": all), or by a side that is
-    neither 0 (all), BUY nor SELL."""
+    """Reject a filter with an unlisted symbol ("" means all), or with a side other than 0 (all),
+    BUY or SELL."""
     if symbol != "" and symbol not in state.listings:
-        # Whoever misspells it must not believe that the orders are out.
+        # A client that misspells the symbol must not believe that its orders are canceled.
         return RejectReason.UNKNOWN_SYMBOL, symbol, ""
     if side not in (0, _BUY, _SELL):
         return RejectReason.INVALID_SIDE, side, ""
@@ -295,10 +294,10 @@ def find_order_to_change(
     cl_ord_id: str,
     orig_cl_ord_id: str,
 ) -> Order | Refusal:
-    """Find the live order that a cancel or replace names, and use up the name of the request.
+    """Find the live order that a cancel or replace refers to, and use up the request's name.
 
-    Only the current name of an order finds it. One that an accepted replace has superseded does
-    not: who says it has not seen the replace yet and decides on what is no longer so.
+    Only the order's current name matches. A client that uses a superseded name has not yet seen the
+    replace and is acting on stale state.
     """
     session = state.sessions.get(session_name)
     if session is None:
@@ -319,7 +318,7 @@ def find_order_to_change(
 def change_refused(
     state: ExchangeState, command: Command, response_to: CancelRejectedResponseTo, refusal: Refusal
 ) -> Event:
-    """CancelRejected with what is known of the order that the request names."""
+    """CancelRejected with the known state of the order that the request refers to."""
     _, session_name, _, _, orig_cl_ord_id, *_ = command
     session = state.sessions.get(session_name)
     order = None if session is None else session.names.meaning(orig_cl_ord_id)
@@ -329,9 +328,9 @@ def change_refused(
 def report_executions(
     state: ExchangeState, executions: list[Executed], listing: Listing, events: list[Event]
 ) -> None:
-    """Count the trades of a plain order on both sides and report them; one that is filled by
-    resting leaves its session's open orders, the incoming one is for the caller to close."""
-    # The book's own type of trade knows its orders only as BookOrder; ours are all Orders.
+    """Record and report the trades of a plain order on both sides. A filled resting order leaves
+    its session's open orders; the caller closes the incoming order."""
+    # Executed types its orders as BookOrder; here they are all Orders.
     trades: list[tuple[Order, Order, int, int, int, int, int]] = executions  # type: ignore[assignment]
     report = reports.order_executed
     volume = value = 0
@@ -364,8 +363,8 @@ def report_executions(
 
 
 def mismatch(*fields: tuple[str, int | str, int | str]) -> Refusal | None:
-    """Refuse a request that describes another order than the one it names. Each field is (name,
-    what the request says, what the order says); the first that differs is reported."""
+    """Reject a request whose fields differ from those of the order it refers to. Each field is
+    (name, request value, order value). The first difference is reported."""
     for name, said, actual in fields:
         if said != actual:
             return RejectReason.ORDER_MISMATCH, f"{name} {said}", f"{name} {actual}"

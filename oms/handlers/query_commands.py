@@ -1,11 +1,11 @@
-"""What clients ask to be told: their orders, the instruments, the market, a book.
+"""Client queries for orders, instruments, the market and books.
 
-A query changes nothing but the highest message number of the session, and is answered from the
-state at its place in the log. One answer has a bound, because it is made while matching waits and
-because the events of a log entry travel together.
+A query changes only the session's highest message number, and is answered from the state at its
+position in the log. Answers are bounded, because matching waits while one is built and because the
+events of a log entry travel together.
 
-Each function with (state, command) carries out one command of oms.commands and returns the events
-of the answer: none for a session that nobody defined, unless it says otherwise.
+Each function with (state, command) applies one command of oms.commands and returns the answer.
+Unless stated otherwise, an undefined session gets no events.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ ORDERS_PER_PAGE = 500
 """OrderListed events in one answer to QueryOrders: about 30 kB."""
 
 INSTRUMENTS_PER_EVENT = 50
-"""Rows of one InstrumentsListed: what a gateway can put into one message."""
+"""Rows of one InstrumentsListed: as many as fit into one gateway message."""
 
 BOOK_LEVELS_MAX = 500
 """Price levels of each side in one BookReported."""
@@ -39,8 +39,8 @@ _BOOK_REPORTED: Final = int(EventKind.BOOK_REPORTED)
 
 
 def query_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out QueryOrder. The name alone finds the order; what else the query says is echoed
-    when there is none, also to a session that nobody defined."""
+    """Apply QueryOrder. Only the name identifies the order. If there is none, the other fields are
+    echoed, even to an undefined session."""
     _, session_name, msg_seq_num, cl_ord_id, symbol, side = command
     session = state.session_that_asks(session_name, msg_seq_num)
     if session is not None:
@@ -51,11 +51,11 @@ def query_order(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_orders(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out QueryOrders: an OrderListed for each order of the page, or one without an order.
+    """Apply QueryOrders: an OrderListed for each order of the page, or one without an order.
 
-    All that fit are collected for every page, since `total` and `remaining` count them: of 100,000
-    open orders a page takes 0.6 ms without and 6 ms with a symbol or a side, wherever it begins. An
-    index would cost every order that is entered, for what is asked after a disconnect.
+    Each page collects all matching orders, because `total` and `remaining` count them: O(open
+    orders), with a larger constant if filtered by symbol or side. An index would slow every order
+    entry for a query that is used after a disconnect.
     """
     _, session_name, msg_seq_num, request_id, symbol, side, after_order_id = command
     session = state.session_that_asks(session_name, msg_seq_num)
@@ -74,7 +74,7 @@ def query_orders(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_instruments(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out QueryInstruments: InstrumentsListed, at least one, in the order of loading."""
+    """Apply QueryInstruments: InstrumentsListed, at least one, in the order of loading."""
     _, session_name, msg_seq_num, request_id, symbol = command
     if state.session_that_asks(session_name, msg_seq_num) is None:
         return []
@@ -103,7 +103,7 @@ def query_instruments(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_instrument_status(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out QueryInstrumentStatus: InstrumentStatusReported."""
+    """Apply QueryInstrumentStatus: InstrumentStatusReported."""
     _, session_name, msg_seq_num, request_id, symbol = command
     if state.session_that_asks(session_name, msg_seq_num) is None:
         return []
@@ -116,7 +116,7 @@ def query_instrument_status(state: ExchangeState, command: Command) -> list[Even
 
 
 def query_market_status(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out QueryMarketStatus: MarketStatusReported."""
+    """Apply QueryMarketStatus: MarketStatusReported."""
     _, session_name, msg_seq_num, request_id = command
     if state.session_that_asks(session_name, msg_seq_num) is None:
         return []
@@ -126,7 +126,7 @@ def query_market_status(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_book(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out QueryBook: BookReported, in O(levels that it shows)."""
+    """Apply QueryBook: BookReported. O(levels returned)."""
     _, session_name, msg_seq_num, request_id, symbol, depth = command
     if state.session_that_asks(session_name, msg_seq_num) is None:
         return []

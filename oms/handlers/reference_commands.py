@@ -1,4 +1,4 @@
-"""Instruments, accounts and sessions that come, or change, while the exchange runs."""
+"""Adding and changing instruments, accounts and sessions while the exchange runs."""
 
 from __future__ import annotations
 
@@ -21,9 +21,8 @@ _COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)
 
 
 def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out AddReferenceData: InstrumentAdded of each new instrument, unless the day is over:
-    the next one begins with all of them. What is there already stays as it is, and what no
-    configuration may say is left out."""
+    """Apply AddReferenceData: InstrumentAdded for each new instrument, unless the day has ended
+    (the next day announces all). Existing entries are unchanged, and invalid ones are skipped."""
     _, instruments, accounts, sessions, funded = command if len(command) > 4 else (*command, ())
     funds = {name: (kind, cash) for name, kind, cash in funded}
     for fields in accounts:
@@ -47,7 +46,7 @@ def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def change_accounts(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ChangeAccounts: no events, or CommandRefused. O(sessions)."""
+    """Apply ChangeAccounts: no events, or CommandRefused. O(sessions)."""
     _, rows = command
     changed: dict[str, Account] = {}
     for name, max_order_quantity, max_order_value in rows:

@@ -1,6 +1,6 @@
-"""What clients ask about orders: replace.
+"""Order replaces.
 
-The functions without an underscore are the steps that numbered orders have in common with others.
+The public helper functions are shared with numbered orders.
 """
 
 from __future__ import annotations
@@ -50,12 +50,12 @@ _RULES_3: Final = 3
 _PEGGED: Final = int(OrderType.PEGGED)
 _USER: Final = int(CancelReason.USER)
 _PLAIN_FIELDS: Final = len(ReplaceOrder._fields)
-"""So many fields has the command; the terms would follow."""
+"""The number of fields before the optional terms."""
 
 
 def replace_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out ReplaceOrder: OrderReplaced and what follows from it, or CancelRejected. An order
-    whose new total is executed already is filled."""
+    """Apply ReplaceOrder: OrderReplaced and the resulting events, or CancelRejected. An order whose
+    new total is already executed is filled."""
     command, terms, said_order_id = taken_apart(command)
     (
         _,
@@ -96,8 +96,8 @@ def replace_order(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def taken_apart(command: Command) -> tuple[Command, Sequence[Any] | None, str]:
-    """A ReplaceOrder without what it may end with, its terms (None: it says none), and the number
-    of the order that it has said, "" for none."""
+    """Split a ReplaceOrder into its fixed fields, its terms (None if absent) and the specified
+    order_id ("" if absent)."""
     if len(command) == _PLAIN_FIELDS:
         return command, None, ""
     if len(command) > _PLAIN_FIELDS + 2:
@@ -109,7 +109,7 @@ def taken_apart(command: Command) -> tuple[Command, Sequence[Any] | None, str]:
 def _mismatch(
     order: Order, symbol: str, side: int, order_type: int, time_in_force: int
 ) -> Refusal | None:
-    """Refuse a replace that describes another order than the one it names."""
+    """Reject a replace whose fields differ from those of the order it refers to."""
     if (
         symbol == order.symbol
         and side == order.side
@@ -126,8 +126,8 @@ def _mismatch(
 
 
 def terms_that_change(order: Order, fields: Sequence[Any] | None) -> Sequence[Any] | None:
-    """The terms of a replace, or None when they are what the order has, as it said them or as they
-    are now: a client that must repeat them does not ask for another turn by it."""
+    """Return the terms of a replace, or None if they equal the order's original or current terms. A
+    client that must repeat the terms does not lose priority by doing so."""
     if fields is None:
         return None
     terms = as_terms(fields)
@@ -154,9 +154,9 @@ def refusal_of_replace(
     fields: Sequence[Any] | None = None,
     kind: OrderKind | None = None,
 ) -> Refusal | None:
-    """Run the checks of a replace on the order as it would be. `fields` are its new terms, None
-    when it keeps those that it has; `kind` is what it becomes when it loses its place anyway, None
-    when it stays of its kind and may keep its place."""
+    """Check the order as it would be after a replace. `fields` are the new terms, or None if
+    unchanged. `kind` is the new kind of an order that always loses priority, or None if the kind is
+    unchanged and the order may keep priority."""
     listing, account = state.listings[order.symbol], state.accounts[order.account]
     has_kind = order.side, order.order_type, order.time_in_force
     side, order_type, time_in_force = has_kind if kind is None else kind
@@ -196,7 +196,7 @@ def refusal_of_replace(
 
 
 def _only_reduces(order: Order, quantity: int, price: int, fields: Sequence[Any] | None) -> bool:
-    """Whether a replace takes shares off and changes nothing else."""
+    """Whether a replace only reduces the quantity."""
     return price == limit_of(order) and quantity < order.quantity and fields is None
 
 
@@ -207,7 +207,7 @@ def _refusal_of_changed(
     fields: Sequence[Any] | None,
     kind: OrderKind | None,
 ) -> Refusal | None:
-    """Run the checks on `changed`, which `order` would become."""
+    """Check `changed`, the state of `order` after the replace."""
     listing, account = state.listings[order.symbol], state.accounts[order.account]
     quantity, price = changed.quantity, changed.price
     has_kind = order.order_type, order.time_in_force
@@ -249,12 +249,14 @@ def replace_open_order(
     kind: OrderKind | None = None,
     ends_because: int = 0,
 ) -> list[Event]:
-    """Give a live order another name (`number_key`: see Names.rename), total quantity and price,
-    and other terms unless `fields` is None; it may trade and even fill. The first event is
-    OrderReplaced, with `memo` at its end unless that is None.
+    """Give a live order a new name (`number_key`: see Names.rename), total quantity and price, and
+    new terms unless `fields` is None. The order may trade and fill. The first event is
+    OrderReplaced, with `memo` appended unless that is None.
 
-    `kind` is what it becomes, and it loses its place; None: it stays of its kind, and keeps its
-    place when it only gets smaller. With `ends_because`, a CancelReason, it is canceled at once."""
+    With `kind`, the order takes that kind and loses priority. With None it keeps its kind, and
+    keeps priority on a pure quantity decrease. With `ends_because`, a CancelReason, it is canceled
+    at once.
+    """
     listing = state.listings[order.symbol]
     is_plain = fields is None and not isinstance(order, SpecialOrder) and listing.is_plain
     if kind is not None and is_plain:
@@ -298,7 +300,7 @@ def _replace_plain_order(
     order.hold(leaves_qty, price)
     session.names.rename(order, cl_ord_id, number_key)
     events = [reports.order_replaced(order, leaves_qty, orig_cl_ord_id)]
-    if executions is None:  # it has kept its place
+    if executions is None:  # it kept its priority
         canceled_qty = original_leaves_qty - leaves_qty
         events.append(reports.book_reduced(order, stock_locate, canceled_qty))
         return events

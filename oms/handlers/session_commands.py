@@ -1,4 +1,4 @@
-"""What gateways say about sessions: opened, closed, gateway lost."""
+"""Session commands from gateways: opened, closed, gateway lost."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ _RULES_3: Final = 3
 
 
 def open_session(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out OpenSession: SessionOpened, or SessionRefused for a session that nobody defined.
+    """Apply OpenSession: SessionOpened, or SessionRefused for an undefined session.
 
-    Whoever opens a session that is open takes it over; the event tells the one before.
-    SessionClosed comes first when orders are still being canceled because the session has ended.
+    A gateway that opens an open session takes it over; the event notifies the previous gateway.
+    SessionClosed comes first if the cancels of the previous close are still pending.
     """
     _, session_name, gateway_id, cancel_on_disconnect, reset = command
     session = state.sessions.get(session_name)
@@ -43,7 +43,7 @@ def open_session(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def close_session(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out CloseSession; no event when this gateway does not hold the session open."""
+    """Apply CloseSession; no event when this gateway does not hold the session open."""
     _, session_name, gateway_id = command
     session = state.sessions.get(session_name)
     if session is None or not session.is_open or session.gateway_id != gateway_id:
@@ -52,7 +52,7 @@ def close_session(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def gateway_lost(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out GatewayLost: its open sessions end, in the order in which they were defined."""
+    """Apply GatewayLost: its open sessions end, in the order in which they were defined."""
     _, gateway_id = command
     events: list[Event] = []
     for session in state.sessions.values():
@@ -62,8 +62,8 @@ def gateway_lost(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _end_session(state: ExchangeState, session: Session) -> list[Event]:
-    """Close an open session; take its orders out first if that was agreed, but for those that
-    outlive a day: they were meant to outlive a connection."""
+    """Close an open session. With cancel on disconnect, first cancel its orders, except those that
+    outlive the day and are therefore meant to outlive a connection."""
     session.is_open = False
     session.decide_whether_it_takes_orders()
     if state.rules != _RULES_3:

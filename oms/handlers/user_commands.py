@@ -21,7 +21,7 @@ _USERS_REPORTED: Final = int(EventKind.USERS_REPORTED)
 
 
 def add_user(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out AddUser."""
+    """Apply AddUser."""
     _, name, account, role, (password, key_id, digest) = command
     before = state.users.get(name)
     if account and account not in state.accounts:
@@ -46,7 +46,7 @@ def add_user(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def add_user_key(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out AddUserKey."""
+    """Apply AddUserKey."""
     _, name, key = command
     user = _active(state, name)
     if user is None:
@@ -55,7 +55,7 @@ def add_user_key(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def revoke_user(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out RevokeUser."""
+    """Apply RevokeUser."""
     _, name = command
     user = _active(state, name)
     if user is None:
@@ -68,7 +68,7 @@ def revoke_user(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def revoke_user_key(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out RevokeUserKey."""
+    """Apply RevokeUserKey."""
     _, key_id = command
     user = state.users.owner_of(key_id)
     if user is None:
@@ -79,7 +79,7 @@ def revoke_user_key(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_users(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out QueryUsers: at least one event."""
+    """Apply QueryUsers: at least one event."""
     _, _, request_id = command
     rows = state.users.rows()
     return [
@@ -95,7 +95,7 @@ def _active(state: ExchangeState, name: str) -> User | None:
 
 
 def _put(state: ExchangeState, user: User) -> list[Event]:
-    """Store a user who has at most one key more than before, the last one."""
+    """Store a user. At most one key, the last, is new."""
     problem = user_problem(user)
     if not problem and user.keys:
         key_id, _ = user.keys[-1]
