@@ -81,7 +81,7 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
     if session is None:
         unknown_session = RejectReason.UNKNOWN_SESSION, session_name, ""
         return [entry_refused(state, asked, unknown_session)]
-    if msg_seq_num > session.last_msg_seq_num:  # noqa: PLR1730  a call of max is three times that
+    if msg_seq_num > session.last_msg_seq_num:  # noqa: PLR1730  calling max is slower
         session.last_msg_seq_num = msg_seq_num
     # Checked first: a client must not mistake a duplicate's rejection for that of its live order.
     shard = session.names.use(cl_ord_id)

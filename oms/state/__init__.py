@@ -1,1 +1,1 @@
-"""All that the exchange remembers, and how a snapshot says it."""
+"""The replicated state of the exchange and its snapshot format."""

@@ -1,8 +1,8 @@
-"""Cancels of many orders that are under way: a log entry carries out a part of them.
+"""Pending mass cancels. Each log entry processes one part of them.
 
-One request, a connection that ends or the end of a day may cancel 100,000 orders. All at once they
-would keep every node, and so everybody else, waiting for a second. So the orders of one moment are
-bounded, and what is left of each cancel is a part of the replicated state.
+One request, a disconnect or the end of a day may cancel 100,000 orders. Canceling them at once
+would stall every node, and so every client. The number of cancels per timestamp is therefore
+bounded, and the remainder of each mass cancel is part of the replicated state.
 """
 
 from __future__ import annotations
@@ -17,27 +17,26 @@ from oms.events import Event
 from oms.state.order_state import Order
 
 CANCELED_TOGETHER = 200
-"""Orders that cancels of many take out at one time, which is that of a log entry."""
+"""Most orders that mass cancels remove per timestamp, that is, per log entry."""
 
 SIDES_OF: Final = {
     0: (),
     int(Side.BUY): (int(Side.BUY),),
     int(Side.SELL): tuple(int(side) for side in Side if side != Side.BUY),
 }
-"""What a request may say of sides (0: all), as `Cancel.sides`."""
+"""Maps the side in a request (0: all) to `Cancel.sides`."""
 
 _OUTLIVE_A_DAY: Final = (int(TimeInForce.GTC), int(TimeInForce.GTD))
 
 
 class Cancel(NamedTuple):
-    """What is left of one cancel: the open orders that fit, up to the order_id `through`, which was
-    the last one when it was accepted.
+    """The remainder of one mass cancel: the matching open orders up to order_id `through`, the last
+    order_id when the cancel was accepted.
 
-    `session` is whose orders are next, and `after` the order_id behind which they are; with
-    `is_for_all` those of the sessions behind it follow. `expired_by_ns` chooses the orders whose
-    time is over then, and nothing else counts. `reason` is a CancelReason, `canceled` how many
-    orders are out, `answer` the event that says so in the end, () for none. With `ends_day` the
-    trading day is over when the last order is out.
+    Processing continues in `session` after order_id `after`; with `is_for_all`, the later sessions
+    follow. `expired_by_ns` selects the orders expired by then and overrides the other filters.
+    `reason` is a CancelReason, `canceled` counts the orders so far, and `answer` is the final
+    event, or (). With `ends_day`, the trading day ends when the last order is canceled.
     """
 
     reason: int
@@ -56,7 +55,7 @@ class Cancel(NamedTuple):
     answer: Event = ()
 
     def fits(self, order: Order) -> bool:
-        """Whether the order is one of those that are chosen."""
+        """Whether the order matches the filters."""
         return (
             self.symbol in ("", order.symbol)
             and (not self.sides or order.side in self.sides)
@@ -67,20 +66,20 @@ class Cancel(NamedTuple):
 
 
 def is_of_channel(order: Order, channel: int) -> bool:
-    """Whether an order was numbered in this channel; one that was only named counts to channel 0
-    unless its name looks like that of another."""
+    """Whether an order was numbered in this channel. A named order belongs to channel 0, unless its
+    name has the form of a number in another channel."""
     head, colon, _ = order.cl_ord_id.partition(":")
     return head == str(channel) if colon else channel == 0
 
 
 class Cancels:
-    """Cancels of many orders that are under way, the next one first, and how many orders such
-    cancels have taken out at the time of the last one."""
+    """The queue of pending mass cancels, and the count of orders that they removed at the latest
+    timestamp."""
 
     __slots__ = ("_taken", "_time_ns", "waiting")
 
     def __init__(self, values: Sequence[Any] = (0, 0, ())) -> None:
-        """Begin with nothing, or go on with what `values` gave; lists pass for tuples."""
+        """Start empty, or restore from `values`. Lists are accepted for tuples."""
         self._time_ns, self._taken, waiting = values
         self.waiting: deque[Cancel] = deque()
         for fields in waiting:
@@ -90,16 +89,16 @@ class Cancels:
             )
 
     def values(self) -> tuple[Any, ...]:
-        """What __init__ takes; () before the first cancel, as in states of rules 3."""
+        """The argument of __init__; () before the first cancel, as in states of rules 3."""
         if not self._time_ns:
             return ()
         return self._time_ns, self._taken, tuple(tuple(cancel) for cancel in self.waiting)
 
     def room(self, now_ns: int) -> int:
-        """How many more orders may be taken out at this time."""
+        """How many more orders may be canceled at this timestamp."""
         return CANCELED_TOGETHER - (self._taken if now_ns == self._time_ns else 0)
 
     def count(self, now_ns: int, orders: int) -> None:
-        """Orders were taken out."""
+        """Count canceled orders."""
         self._taken = orders + (self._taken if now_ns == self._time_ns else 0)
         self._time_ns = now_ns

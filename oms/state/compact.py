@@ -1,8 +1,8 @@
-"""Books, names and lists of orders whose content is in the compiled core's store.
+"""Books, names and order lists that are kept in the store of the compiled core.
 
-Each class has the interface of the Python class that it stands for, so the rules do not know which
-one they use. The store gives an Order object for an order when one is asked for, and the same one
-for as long as anybody holds it (native/src/store.h).
+Each class has the interface of the Python class that it replaces, so the rules work with either.
+The store creates an Order object on demand and returns the same object for as long as it is
+referenced (native/src/store.h).
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _DAY: Final = int(TimeInForce.DAY)
 _FOK: Final = int(TimeInForce.FOK)
 _RESTING_TIMES: Final = (_DAY, int(TimeInForce.GTC))
 _PIECE: Final = 256
-"""Names or order_ids that are fetched at a time."""
+"""Names or order_ids fetched at a time."""
 
 
 class CompactBook(OrderBook[Order]):
@@ -74,7 +74,7 @@ class CompactBook(OrderBook[Order]):
         return executions
 
     def _offers(self, order: Order, limit: int | None) -> bool:
-        """Whether the other side has all shares of an order within a limit."""
+        """Whether the opposite side can fill an order within a limit."""
         sign = 1 if order.side == _BUY else -1
         missing = order.leaves_qty
         for price, quantity, _ in self.levels(Side.SELL if order.side == _BUY else _BUY):
@@ -109,7 +109,7 @@ class CompactBook(OrderBook[Order]):
             self._store.rest(self._book, order)
 
     def find(self, order_reference_number: int) -> Order | None:
-        """O(orders): the rules know an order by its name."""
+        """O(orders); the rules look orders up by name instead."""
         found = (each for each in self if each.order_reference_number == order_reference_number)
         return next(found, None)
 
@@ -171,7 +171,7 @@ class CompactBook(OrderBook[Order]):
 
 
 class CompactNames(Names):
-    """The names of a session's day. Numbers are kept as their texts."""
+    """The names that a session has used today. Numbers are stored as text."""
 
     __slots__ = ("_place", "_session", "_store")
 
@@ -180,7 +180,7 @@ class CompactNames(Names):
         self._session = session
         self._digest = hashlib.sha256()
         self._place = 0
-        """Of the first name that is not in the digest."""
+        """Position of the first name that is not yet in the digest."""
 
     def __iter__(self) -> Iterator[str]:
         for names, _, _ in self.pieces(_PIECE):
@@ -202,7 +202,7 @@ class CompactNames(Names):
     __setitem__ = let_stand
 
     def is_text(self, name: str) -> bool:
-        """Whether it was used. The rules ask only for numbers that were not used as numbers."""
+        """Whether the name was used. The rules ask only about numbers not used as numbers."""
         return self._store.has_name(self._session, name)
 
     def use_number(self, channel: int, number: int, meaning: Order | int) -> int:
@@ -259,7 +259,7 @@ class CompactNames(Names):
                 let_stand(session, name, meaning)
 
     def free_some(self) -> int:
-        """Of all sessions, since the store has taken their names over."""
+        """Free names of any session, because the store owns all retired names."""
         return sys.maxsize if self._store.free_some_names() else 0
 
     def check_invariants(self) -> None:
@@ -269,7 +269,7 @@ class CompactNames(Names):
 
 
 class CompactOpenOrders(MutableMapping[int, Order]):
-    """The open orders of a session by order_id, in the order of entry."""
+    """The open orders of a session by order_id, in entry order."""
 
     __slots__ = ("_session", "_store")
 

@@ -1,4 +1,4 @@
-"""Everything that the exchange remembers, in one object: what a snapshot holds and no more."""
+"""The complete state of the exchange in one object: exactly what a snapshot holds."""
 
 from __future__ import annotations
 
@@ -39,28 +39,34 @@ _MEANINGS_WITHOUT_ORDER: Final = (*_FILLED, *_NOT_FILLED, NAMES_NO_ORDER)
 
 _MULTIPLIER: Final = 6_364_136_223_846_793_005
 _INCREMENT: Final = 1_442_695_040_888_963_407
-"""Knuth's linear congruential generator MMIX, modulo 2**64; its high bits are the good ones."""
+"""Knuth's MMIX linear congruential generator, modulo 2**64. Only its high bits are of good
+quality."""
 
 _EXPIRIES_SPARE: Final = 1_000
 
 
 class ExchangeState:
-    """The state of the exchange; two replicas are equal when these fields are.
+    """The state of the exchange. Two replicas are equal if these fields are.
 
-    `last_order_reference_number` and `match_numbers.last` are the numbers given last, 0 before the
-    first. The dictionaries are in the order of loading. `random_state` is that of the generator
-    which varies what an order displays: as much a part of the state as a counter. `expiries` are
-    (time, order_id, order reference number, order) of GTD orders, a heap; those that are gone are
-    in it for a while. `system_hours_ended` says that a day is over and the next one has not begun,
-    `days_before` how many there were before the last one that has. `protection` are the rules for
-    all instruments; `market_hours_since_ns` is when market hours have started last, `breaker_level`
-    the highest level of the circuit breakers since then. `ledger` is None while the exchange counts
-    neither cash nor positions; `statuses` say who may not trade.
+    * `last_order_reference_number`, `match_numbers.last`: the last numbers assigned, initially 0.
+    * The dictionaries are in loading order.
+    * `random_state`: the generator that varies iceberg display sizes, replicated like any counter.
+    * `expiries`: a heap of (time, order_id, order reference number, order) of GTD orders. Entries
+      of closed orders are removed lazily.
+    * `system_hours_ended`: a day has ended and the next has not started.
+    * `days_before`: the number of days before the one that started last.
+    * `protection`: the rules for all instruments.
+    * `market_hours_since_ns`: the last start of market hours.
+    * `breaker_level`: the highest circuit breaker level since then.
+    * `ledger`: cash and positions; None while they are not tracked.
+    * `statuses`: the participants that may not trade.
 
-    No part of the state are `rules`, the version of those under which the commands at hand were
-    proposed, `operator`, who has given the one at hand, and `retired_names`, those of days that
-    are over, whose memory is given back a little with each batch of commands. `store` is where the
-    compiled core keeps books, names and orders; without one they are Python objects.
+    These fields are not replicated:
+
+    * `rules`: the rules version under which the current commands were proposed.
+    * `operator`: the submitter of the current command.
+    * `retired_names`: names of past days, freed incrementally with each batch of commands.
+    * `store`: the compiled core's books, names and orders. Without it they are Python objects.
     """
 
     __slots__ = (
@@ -123,7 +129,7 @@ class ExchangeState:
         self.store = native.core.Store() if native.IS_COMPILED else None
 
     def add_session(self, name: str, account_name: str) -> Session:
-        """Define a session of an account that exists."""
+        """Define a session for an existing account."""
         account, store = self.accounts[account_name], self.store
         session = Session(name, account) if store is None else CompactSession(name, account, store)
         self.sessions[name] = session
@@ -142,8 +148,8 @@ class ExchangeState:
         return CompactBook(self.store, self.store.add_book(listing), self.match_numbers)
 
     def free_retired_names(self) -> None:
-        """Give back some of the names of days that are over: all of a day within so many batches of
-        commands as it had thousands of them, or the next day would come on top."""
+        """Free some names of past days. A day's names must be gone within one batch of commands per
+        thousand names, or those of the next day would accumulate on top."""
         freed = 0
         while self.retired_names and freed < NAMES_FREED:
             some = self.retired_names[0].free_some()
@@ -152,14 +158,14 @@ class ExchangeState:
             freed += some
 
     def take_order_number(self) -> int:
-        """Give the next order reference number."""
+        """Assign the next order reference number."""
         self.last_order_reference_number += 1
         return self.last_order_reference_number
 
     def next_display(self, order: BookOrder) -> int:
-        """How many shares an order displays next: `display_qty`, give or take up to `display_range`
-        in round lots, and no more than it has. Time is mixed in, or the next displays could be told
-        from those of before."""
+        """Return an iceberg's next display size: `display_qty` plus or minus up to `display_range`
+        in round lots, at most its leaves. The time is mixed in so that earlier sizes do not predict
+        later ones."""
         assert isinstance(order, SpecialOrder)
         shown_qty = order.display_qty
         lot_size = self.listings[order.symbol].lot_size
@@ -172,15 +178,15 @@ class ExchangeState:
 
     @property
     def market_hours_ns(self) -> Sequence[int]:
-        """From when the first times of protection count, and the last ones: as the trading day that
-        is running has it (TradingDay), else from the actual start of market hours."""
+        """The base times for the opening and closing periods of protection: those of the running
+        TradingDay, or else the actual start of market hours."""
         day = self.trading_day
         if day.is_running and day.market_hours:
             return day.market_hours
         return self.market_hours_since_ns, self.market_hours_since_ns
 
     def bands_are_wide(self, now_ns: int) -> bool:
-        """Whether the limit-up-limit-down bands are to be twice as wide."""
+        """Whether the limit-up-limit-down bands have double width."""
         if not self.market_hours_started:
             return False
         rules = self.protection
@@ -189,7 +195,7 @@ class ExchangeState:
         return is_late or now_ns - first_ns < rules.wide_until_ns
 
     def remember_expiry(self, order: Order) -> None:
-        """Take note of when an order expires, if it says so."""
+        """Record an order's expire time, if it has one."""
         if isinstance(order, SpecialOrder) and order.terms.expire_time_ns:
             if len(self.expiries) >= self._expiries_limit:
                 self._forget_expiries()
@@ -197,9 +203,8 @@ class ExchangeState:
             heappush(self.expiries, (order.terms.expire_time_ns, order.order_id, number, order))
 
     def _forget_expiries(self) -> None:
-        """Drop those of orders that are gone or expire at another time now, and all but one of an
-        order: whoever enters orders good till the end of the century, and cancels or replaces them,
-        must not fill memory."""
+        """Drop entries of closed orders, outdated times and duplicates. Otherwise a client could
+        exhaust memory by canceling or replacing orders that expire far in the future."""
         valid = {
             order.order_id: (expire_time_ns, order_id, number, order)
             for expire_time_ns, order_id, number, order in self.expiries
@@ -211,8 +216,7 @@ class ExchangeState:
         self._expiries_limit = 2 * len(self.expiries) + _EXPIRIES_SPARE
 
     def session_that_asks(self, name: str, msg_seq_num: int) -> Session | None:
-        """Return the session, which remembers its highest message number; None for one that nobody
-        defined."""
+        """Return the session and record its highest message number; None if it is undefined."""
         session = self.sessions.get(name)
         if session is not None:
             session.last_msg_seq_num = max(session.last_msg_seq_num, msg_seq_num)
@@ -221,14 +225,14 @@ class ExchangeState:
     # --- accounts ---------------------------------------------------------------------------------
 
     def watch_listing(self, listing: Listing) -> None:
-        """Count positions in an instrument, if the exchange counts any."""
+        """Track positions in an instrument, if the ledger is enabled."""
         if self.ledger is not None:
             security = Security(listing.symbol, listing.auction_reference)
             self.ledger.securities[listing.symbol] = security
 
     def guard_session(self, session: Session) -> None:
-        """Let the account of a session answer for its orders, if the exchange counts positions, and
-        the statuses that there are."""
+        """Subject a session's orders to the statuses and, if the ledger is enabled, to the limits
+        of its account."""
         account = session.account
         session.is_watched = self.statuses.touch(account.firm, account.account, session.name)
         session.decide_whether_it_takes_orders()
@@ -239,14 +243,14 @@ class ExchangeState:
             session.guard = SessionGuard(self.ledger, of_account)
 
     def tie_to_position(self, order: Order, price: int) -> None:
-        """Let the account of an open order hold what is left of it, at this price."""
+        """Hold the remainder of an open order against its account, at this price."""
         guard = self.sessions[order.owner].guard
         assert guard is not None, f"{order.owner} has no account in the ledger"
         order.position = guard.account.position_in(guard.ledger.securities[order.symbol])
         order.hold(order.leaves_qty, price)
 
     def note_leaving(self) -> None:
-        """Tell the instruments whose orders are being canceled because they are halted."""
+        """Record in each listing which orders are being canceled because their owner is halted."""
         everywhere: dict[str, int] = {}
         by_symbol: dict[str, dict[str, int]] = {}
         for cancel in self.cancels.waiting:
@@ -264,7 +268,7 @@ class ExchangeState:
                 listing.decide_whether_it_is_plain()
 
     def check_invariants(self) -> None:
-        """Assert everything that must be true between two commands, in O(state)."""
+        """Assert the invariants that hold between two commands. O(state)."""
         for symbol, listing in self.listings.items():
             self._check_listing(symbol, listing)
         for session in self.sessions.values():

@@ -1,4 +1,4 @@
-"""The sums of the ledger, added up again from open orders and positions."""
+"""Ledger invariants: its sums, recomputed from open orders and positions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from oms.state.sessions import Session
 
 
 def check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
-    """Assert that each sum is that of its parts. O(open orders, positions)."""
+    """Assert that each sum equals the total of its parts. O(open orders, positions)."""
     held: Counter[tuple[str, str, bool]] = Counter()
     held_values: Counter[tuple[str, bool]] = Counter()
     for session in sessions:
@@ -50,7 +50,7 @@ def check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
 
 
 def _check_weights(position: Position) -> None:
-    """Margin and exposure are those of the position as it is, or 0 where nobody looks at them."""
+    """Assert that margin and exposure are current, or 0 if the account does not track them."""
     weights = (0, 0)
     if position.account.weighs:
         worst = position.worst_quantity()

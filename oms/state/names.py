@@ -1,14 +1,13 @@
-"""Every name that a session has used on this day, and what each stands for.
+"""The names (ClOrdIDs) that a session has used today, and the meaning of each.
 
-A day has millions of names, so none of them may cost more than it must, and nothing that holds them
-may get so large that everybody waits while it is copied: names come in the same order on every
-node, so all nodes would stand still together, and nobody would be there to match, or to lead.
+A day has millions of names, so each must be small, and no container may grow so large that resizing
+it causes a pause. Names arrive in the same order on every node, so all nodes would pause together
+and none could match or lead.
 
-Numbers of a protocol that counts (OUCH) rise, so what they stand for is kept in blocks of 64, each
-number in its place: 10 bytes for a number, and those that are in use at the same time stand side by
-side. Names of other protocols are texts, spread over many small dicts, which become full one by
-one: a dict of 5,600,000 names is copied in 0.25 s. Numbers are names too ("7", "3:7"), and a text
-may look like one; wherever they are kept, a session has one set of names.
+OUCH numbers increase, so their meanings are stored in blocks of 64, indexed by number. This takes
+10 bytes per number and keeps concurrently used numbers adjacent. Names of other protocols are
+texts, spread over many small dicts that resize one at a time. Numbers are also names ("7", "3:7"),
+and a text may look like one. A session has one set of names, wherever they are stored.
 """
 
 from __future__ import annotations
@@ -21,49 +20,49 @@ from typing import Final, TypeAlias
 from oms.state.order_state import Order
 
 NAMES_NO_ORDER: Final = 0
-"""Stands for a name that is used up but names no order: that of a cancel request, of a rejected
-request, or one that an accepted replace has superseded. (No closed order has the OrdStatus 0.)"""
+"""The meaning of a used name that identifies no order: that of a cancel request, a rejected
+request, or an order name superseded by a replace. No closed order has OrdStatus 0."""
 
 AN_ORDER: Final = 1
-"""The meaning of a name that stands for an order, where meanings are bytes. (As an OrdStatus this
-is no forgotten order's: it would be open.)"""
+"""In byte form, the meaning of a name that identifies an order. As an OrdStatus this value is an
+open status, so no forgotten order has it."""
 
 NamesPiece: TypeAlias = tuple[tuple[str, ...], bytes, tuple[int, ...]]
-"""Names, a byte for the meaning of each, and the order_ids of those that mean AN_ORDER."""
+"""Names, one meaning byte for each, and the order_ids of those that mean AN_ORDER."""
 
 _NOT_USED: Final = -1
-"""Stands in a block for a number that was not used: it was passed over, or is yet to come."""
+"""Marks a number in a block that was skipped or is not used yet."""
 
 SHARDS: Final = 256
-"""Of 10,000,000 texts each dict has 39,000, which are copied in 2 ms. A power of two."""
+"""A power of two. With 10,000,000 texts each dict has 39,000, so a resize is short."""
 
 LAST_SHARD: Final = SHARDS - 1
 
 _BLOCK_BITS: Final = 6
 _BLOCK: Final = 1 << _BLOCK_BITS
 _LAST_IN_BLOCK: Final = _BLOCK - 1
-"""A client that passes over many numbers with each order has a block for each, of 568 bytes."""
+"""A client that skips many numbers with each order needs one block of 568 bytes per order."""
 
 _PASSED_OVER_MAX: Final = 15
-"""So many numbers may be passed over within a run. To go through it takes no longer by them."""
+"""Most numbers that may be skipped within a run; so few do not slow down its traversal."""
 
 _CHANNEL_BITS: Final = 64
-"""The key of a number is the number and, above so many bits, its channel."""
+"""The key of a number holds the number in this many low bits, and its channel above them."""
 
 NAMES_FREED: Final = 5_000
-"""Names, which takes about half a millisecond."""
+"""Names freed in one step."""
 
 _LONGEST_NUMBER: Final = 41
-"""Characters of the largest channel and number that a log can have (64 bits), and the colon."""
+"""Length of the largest channel and number that the log can hold (64 bits), with the colon."""
 
 
 def number_name(channel: int, number: int) -> str:
-    """The name (ClOrdID) of a number: of 7 it is "7" in channel 0 and "3:7" in channel 3."""
+    """The name (ClOrdID) of a number: 7 is "7" in channel 0 and "3:7" in channel 3."""
     return f"{channel}:{number}" if channel else str(number)
 
 
 def number_of(name: str) -> tuple[int, int] | None:
-    """The (channel, number) whose name this is; None for any other text."""
+    """The (channel, number) of a number's name; None for any other text."""
     if len(name) > _LONGEST_NUMBER:
         return None
     if name.isdecimal():
@@ -73,7 +72,7 @@ def number_of(name: str) -> tuple[int, int] | None:
         if not (tail.isdecimal() and head.removeprefix("-").isdecimal()):
             return None
         channel, number = int(head), int(tail)
-    # "07", "0:7" and digits of other scripts are names of no number; nor is what no log can have.
+    # "07", "0:7", non-ASCII digits and values too large for the log do not name a number.
     is_name = name == number_name(channel, number) and number >> _CHANNEL_BITS == 0
     return (channel, number) if is_name else None
 
@@ -83,8 +82,8 @@ def _as_bytes(meanings: Iterable[Order | int]) -> bytes:
 
 
 class NumberRun:
-    """Numbers of one channel, `first` to `last`, that were used with no other name in between; some
-    may have been passed over."""
+    """Numbers `first` to `last` of one channel, used with no other name in between. Some may have
+    been skipped."""
 
     __slots__ = ("channel", "first", "last")
 
@@ -95,19 +94,19 @@ class NumberRun:
 
 
 class Names:
-    """Names in the order of first use. None is forgotten: a new day has Names of its own.
+    """Names in order of first use. None is ever removed; each day has a new instance.
 
-    A name stands for its Order while that is live or still remembered, else for the final OrdStatus
-    of the order, or for NAMES_NO_ORDER. Nothing that can be seen may follow from where it is kept:
-    which dict a text is in differs from process to process (hash of a str), and what was a text may
-    be a number when it comes back from a snapshot. `Order.number_key` tells where the name of an
-    order is: the key of its number, 0 when it is a text. `_in_order` has all names: texts and runs.
+    A name maps to its Order while that is live or remembered, then to the order's final OrdStatus,
+    or to NAMES_NO_ORDER. No observable result may depend on where a name is stored: the dict of a
+    text differs between processes (str hashing), and a text may be restored from a snapshot as a
+    number. `Order.number_key` locates an order's name: the key of its number, or 0 for a text.
+    `_in_order` holds all names, as texts and runs.
     """
 
     __slots__ = ("_blocks", "_digest", "_digested", "_has_texts", "_in_order", "_run", "_shards")
 
     def __init__(self, live: Iterable[Order] = ()) -> None:
-        """Begin with the names that these orders have, which were used in this order."""
+        """Start with the names of these orders, which must be in order of first use."""
         self._digest = hashlib.sha256()
         self._digested: tuple[int, int] = 0, 0
         self._in_order: list[str | NumberRun] = []
@@ -126,15 +125,15 @@ class Names:
         return self._names_from(0, 0)
 
     def __len__(self) -> int:
-        """How many names were used; O(numbers)."""
+        """The number of used names. O(numbers)."""
         numbers = sum(_BLOCK - block.count(_NOT_USED) for block in self._blocks.values())
         return sum(map(len, self._shards)) + numbers
 
     # --- texts ------------------------------------------------------------------------------------
 
     def use(self, name: str) -> dict[str, Order | int] | None:
-        """Use up a name: it stands for NAMES_NO_ORDER now. Returns the dict that it is in, to let
-        it stand for something else; None, and nothing is done, when it was used before."""
+        """Use up a name, with the meaning NAMES_NO_ORDER. Return its dict, so that the caller can
+        set another meaning. If the name was already used, change nothing and return None."""
         shard = self._shards[hash(name) & LAST_SHARD]
         if name in shard or (self._blocks and self._key_of(name)):
             return None
@@ -145,7 +144,7 @@ class Names:
         return shard
 
     def meaning(self, name: str) -> Order | int:
-        """What a name stands for; NAMES_NO_ORDER for one that was not used either."""
+        """The meaning of a name; NAMES_NO_ORDER also for an unused name."""
         meaning = self._shards[hash(name) & LAST_SHARD].get(name)
         if meaning is not None:
             return meaning
@@ -153,7 +152,7 @@ class Names:
         return self._blocks[key >> _BLOCK_BITS][key & _LAST_IN_BLOCK] if key else NAMES_NO_ORDER
 
     def let_stand(self, name: str, meaning: Order | int) -> None:
-        """Let a name that was used stand for something else."""
+        """Change the meaning of a used name."""
         key = 0
         shard = self._shards[hash(name) & LAST_SHARD]
         if name in shard:
@@ -166,11 +165,11 @@ class Names:
             meaning.number_key = key
 
     def is_text(self, name: str) -> bool:
-        """Whether it was used and is not kept as a number."""
+        """Whether the name was used and is not stored as a number."""
         return name in self._shards[hash(name) & LAST_SHARD]
 
     def _key_of(self, name: str) -> int:
-        """The key of a name that is kept as a number; 0 for any other."""
+        """The key of a name that is stored as a number; otherwise 0."""
         said = number_of(name)
         if said is None:
             return 0
@@ -183,8 +182,8 @@ class Names:
     # --- numbers ----------------------------------------------------------------------------------
 
     def use_number(self, channel: int, number: int, meaning: Order | int) -> int:
-        """Use up a number that is above all that were used in its channel, and let it stand for
-        something. Returns its key; 0, and nothing is done, when a text has used its name."""
+        """Use up a number above all used ones of its channel, set its meaning, and return its key.
+        If a text already has its name, change nothing and return 0."""
         if self._has_texts and self.is_text(number_name(channel, number)):
             return 0
         run = self._run
@@ -202,7 +201,7 @@ class Names:
         return key
 
     def order_of_number(self, channel: int, number: int) -> Order | None:
-        """The order that a number stands for; None when it stands for none, or was not used."""
+        """The order of a number; None if the number has no order or is unused."""
         key = number | channel << _CHANNEL_BITS if channel else number
         block = self._blocks.get(key >> _BLOCK_BITS)
         if block is not None:
@@ -218,12 +217,12 @@ class Names:
     # --- all of them ------------------------------------------------------------------------------
 
     def forget(self, order: Order) -> None:
-        """Let the name of an order stand for the final OrdStatus, now and for ever."""
+        """Permanently replace the order under its name by its final OrdStatus."""
         self._set(order.number_key, order.cl_ord_id, order.ord_status)
 
     def rename(self, order: Order, name: str, number_key: int) -> None:
-        """Give an order another name, which was just used; that which it had stands for no order
-        any more. `number_key` is what `use_number` gave for it, 0 for a text."""
+        """Give an order a name that was just used up. Its old name then identifies no order.
+        `number_key` is the result of `use_number`, or 0 for a text."""
         self._set(order.number_key, order.cl_ord_id, NAMES_NO_ORDER)
         self._set(number_key, name, order)
         order.number_key = number_key
@@ -236,7 +235,7 @@ class Names:
             self._shards[hash(name) & LAST_SHARD][name] = meaning
 
     def meanings(self) -> Iterator[Order | int]:
-        """Yield what the names stand for, in the order of first use."""
+        """Yield the meanings in order of first use."""
         shards = self._shards
         for each in self._in_order:
             if isinstance(each, str):
@@ -246,7 +245,7 @@ class Names:
                     yield meaning
 
     def meaning_bytes(self) -> bytes:
-        """The same, a byte for each."""
+        """The meanings in order of first use, one byte each."""
         return _as_bytes(self.meanings())
 
     def pieces(self, size: int) -> Iterator[NamesPiece]:
@@ -258,11 +257,11 @@ class Names:
             yield piece, _as_bytes(meant), order_ids
 
     def digest(self) -> str:
-        """Return a SHA-256 of every name in the order of first use, in hexadecimal.
+        """Return a SHA-256 of all names in order of first use, in hexadecimal.
 
-        Each is hashed once and the next call goes on from there: a day has millions of them, and
-        the state hash is taken while orders wait. Where the calls fell makes no difference to the
-        result, nor where the names are kept.
+        The digest is incremental, because a day has millions of names and orders wait while the
+        state is hashed. The result depends neither on when it was called before nor on where the
+        names are stored.
         """
         self._add_to_digest(self._names_from(*self._digested))
         last = self._in_order[-1] if self._in_order else ""
@@ -276,7 +275,8 @@ class Names:
         self._digest.update("".join([f"{name!a}," for name in names]).encode("ascii"))
 
     def _names_from(self, place: int, number: int) -> Iterator[str]:
-        """The names of `_in_order` from this place on; of a run there from this number on."""
+        """The names of `_in_order` from this index on; within a run at that index, from this number
+        on."""
         for each in islice(self._in_order, place, None):
             if isinstance(each, str):
                 yield each
@@ -286,7 +286,7 @@ class Names:
             number = 0
 
     def _used_in(self, run: NumberRun, start: int) -> Iterator[tuple[int, Order | int]]:
-        """(number, what it stands for) of those in a run that were used, from `start` on."""
+        """(number, meaning) of the used numbers in a run, from `start` on."""
         while start <= run.last:
             key = start | run.channel << _CHANNEL_BITS
             place = key & _LAST_IN_BLOCK
@@ -303,10 +303,10 @@ class Names:
         meanings: Iterable[Order | int],
         last_numbers: Mapping[int, int],
     ) -> None:
-        """Add names that were used after those that are here, all of them different.
+        """Append names that were used after the present ones. All must be distinct.
 
-        `last_numbers` has the number used last in each channel: what may be the name of one of its
-        numbers is kept as that, if it is above those that are here.
+        `last_numbers` has the last used number of each channel. A name that can be one of a
+        channel's numbers is stored as a number if it is above those present.
         """
         if not last_numbers:
             self._restore_texts(names, meanings)
@@ -328,7 +328,7 @@ class Names:
             assert is_new, f"the name {name} was used twice"
 
     def _restore_texts(self, names: Sequence[str], meanings: Iterable[Order | int]) -> None:
-        """The same where nothing was numbered: a million of them in half the time."""
+        """A faster `restore` for sessions without numbers."""
         shards = self._shards
         before = sum(map(len, shards))
         for place, name, meaning in zip(map(hash, names), names, meanings, strict=True):
@@ -338,12 +338,11 @@ class Names:
         self._has_texts = self._has_texts or len(names) > 0
 
     def free_some(self) -> int:
-        """Give back the memory of some names that nobody needs any more, about NAMES_FREED of them;
-        returns how many, 0 when nothing is left. Ten million at once would take a second, on all
-        nodes at the same time."""
+        """Free about NAMES_FREED retired names and return how many, or 0 if none is left. Freeing
+        millions at once would pause all nodes at the same time."""
         freed = 0
         while self._shards and freed < NAMES_FREED:
-            freed += len(self._shards.pop()) + 1  # the texts live on in `_in_order`
+            freed += len(self._shards.pop()) + 1  # `_in_order` still holds the texts
         while self._blocks and freed < NAMES_FREED:
             self._blocks.popitem()
             freed += _BLOCK
@@ -353,7 +352,7 @@ class Names:
         return freed
 
     def check_invariants(self) -> None:
-        """Raise AssertionError unless each name is where it belongs, once."""
+        """Assert that each name is stored once, in the right place."""
         texts = sum(map(len, self._shards))
         assert self._has_texts == (texts > 0), f"{texts} texts, {self._has_texts}"
         for place, shard in enumerate(self._shards):

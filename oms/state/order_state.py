@@ -1,4 +1,4 @@
-"""An order and its life: OrdStatus, CumQty, LeavesQty, and the table of what may follow what."""
+"""An order and its life cycle: OrdStatus, CumQty, LeavesQty, and the table of transitions."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 
 class ExecType(IntEnum):
-    """What happened to a live order (FIX 150; the wire characters live in the codecs)."""
+    """The kind of change to a live order (FIX 150). The codecs define the wire characters."""
 
     TRADE = 1
     CANCELED = 2
@@ -23,7 +23,7 @@ class ExecType(IntEnum):
 
 
 NEXT_STATUS: Final[dict[tuple[int, int, bool], OrdStatus]] = {
-    # (status before, what happened, is nothing left): status after
+    # (old status, ExecType, whether leaves are 0): new status
     (OrdStatus.NEW, ExecType.TRADE, False): OrdStatus.PARTIALLY_FILLED,
     (OrdStatus.NEW, ExecType.TRADE, True): OrdStatus.FILLED,
     (OrdStatus.NEW, ExecType.CANCELED, True): OrdStatus.CANCELED,
@@ -36,10 +36,10 @@ NEXT_STATUS: Final[dict[tuple[int, int, bool], OrdStatus]] = {
     (OrdStatus.PARTIALLY_FILLED, ExecType.REPLACED, False): OrdStatus.PARTIALLY_FILLED,
     (OrdStatus.PARTIALLY_FILLED, ExecType.REPLACED, True): OrdStatus.FILLED,
 }
-"""The life of an order after it was accepted as NEW. A key that is missing is a bug: FILLED,
-CANCELED, EXPIRED and REJECTED are final, a cancel leaves nothing."""
+"""The transitions of an order accepted as NEW. A missing key is a bug: FILLED, CANCELED, EXPIRED
+and REJECTED are final, and a cancel leaves no shares."""
 
-# The same table in plain integers: what events carry must not depend on where a status came from.
+# The same table in plain integers, so that events do not depend on the origin of a status.
 _NEXT_STATUS: Final[dict[tuple[int, int, bool], int]] = {
     (int(before), int(exec_type), is_done): int(after)
     for (before, exec_type, is_done), after in NEXT_STATUS.items()
@@ -63,7 +63,7 @@ _ALL_THERE_ARE: Final = 2**62
 
 
 def _steps(exec_type: int, is_done: bool) -> dict[int, int]:
-    """A part of the table, by the status before."""
+    """A slice of the table, keyed by the old status."""
     return {
         before: after
         for (before, *step), after in _NEXT_STATUS.items()
@@ -77,7 +77,7 @@ _AFTER_CANCEL: Final = _steps(_CANCELED, True)
 
 
 def next_status(order_id: int, status: int, exec_type: int, is_done: bool) -> int:
-    """Return the OrdStatus after `exec_type`; asserts that the table knows the step."""
+    """Return the OrdStatus after `exec_type`. Asserts that the transition exists."""
     after = _NEXT_STATUS.get((status, exec_type, is_done))
     assert after is not None, (
         f"order {order_id}: no step from {OrdStatus(status).name} by {ExecType(exec_type).name}"
@@ -87,15 +87,15 @@ def next_status(order_id: int, status: int, exec_type: int, is_done: bool) -> in
 
 
 class Order(BookOrder):
-    """One order, from its acceptance to the end of its life; the book links this same object.
+    """One order, from acceptance to its final state. The book links this same object.
 
-    `order_id` is the order's first order_reference_number and never changes, the reference number
-    changes when a replace loses priority. `cl_ord_id` is the order's current name: that of the
-    last accepted replace. `cum_value` is the sum of quantity times price over the executions.
-    While the order is live, cum_qty + leaves_qty == quantity. `group_id` is what a mass cancel can
-    choose by, 0 for none. `number_key` is for oms.state.names, `record` for the compiled core.
-    `position` is None where the exchange counts none; else it holds `held_qty` shares at
-    `held_price` for the order: all that is left of it once it rests or waits.
+    `order_id` is the order's first order_reference_number and never changes; the reference number
+    changes when a replace loses priority. `cl_ord_id` is the current name, set by the last accepted
+    replace. `cum_value` sums quantity times price over the executions. While the order is live,
+    cum_qty + leaves_qty == quantity. `group_id` is a filter for mass cancels (0: none).
+    `number_key` belongs to oms.state.names and `record` to the compiled core. `position` is None
+    without a ledger. Otherwise it holds `held_qty` shares at `held_price` for the order, which
+    equals the leaves once the order rests or waits.
     """
 
     __slots__ = (
@@ -131,7 +131,7 @@ class Order(BookOrder):
         quantity: int,
         price: int,
     ) -> None:
-        # The base class is spelled out: a call of super().__init__ costs as much as these lines.
+        # The base constructor is inlined: calling super().__init__ costs as much as these lines.
         self.order_reference_number = order_reference_number
         self.side = side
         self.price = price
@@ -157,15 +157,15 @@ class Order(BookOrder):
         self.held_price = 0
 
     def special_values(self) -> tuple[Any, ...]:
-        """What a snapshot holds of a SpecialOrder besides."""
+        """The extra snapshot values of a SpecialOrder."""
         return ()
 
     def restore_special_values(self, values: Sequence[Any]) -> None:
-        """Take what `special_values` gave."""
+        """Restore from the result of `special_values`."""
         assert not values, f"a plain order with {values!r}"
 
     def record_execution(self, quantity: int, price: int, leaves_qty: int) -> None:
-        """Count a trade; `leaves_qty` is what the order had left right after it."""
+        """Record a trade. `leaves_qty` is the order's open quantity right after it."""
         self.cum_qty += quantity
         self.cum_value += quantity * price
         status = self.ord_status
@@ -178,8 +178,8 @@ class Order(BookOrder):
             position.trade(self.side == _BUY, quantity, price)
 
     def hold(self, quantity: int, price: int) -> None:
-        """Let the position hold so many shares at this price, in place of what it has held for the
-        order; nothing where the exchange counts no positions."""
+        """Replace the order's hold on its position by this quantity and price. Does nothing without
+        a ledger."""
         position = self.position
         if position is None:
             return
@@ -190,8 +190,8 @@ class Order(BookOrder):
         position.hold(self.side == _BUY, quantity - held_qty, value)
 
     def record_bust(self, quantity: int, price: int) -> None:
-        """Take an execution off that was declared void. What lives goes on without its shares; what
-        was filled is canceled for the rest."""
+        """Remove a voided execution. A live order continues without those shares; a filled order
+        becomes canceled."""
         self.cum_qty -= quantity
         self.cum_value -= quantity * price
         if self.leaves_qty:
@@ -201,8 +201,8 @@ class Order(BookOrder):
             self.ord_status = _WAS_CANCELED
 
     def record_cancel(self, reason: int = 0) -> None:
-        """Close what is left; the order must be out of its book. It has expired when the
-        CancelReason is that its time, or the auction that it was for, is over."""
+        """Close the order, which must already be out of its book. The status is EXPIRED if the
+        CancelReason is the end of its time or of its auction."""
         assert self.level is None, f"order {self.order_id} is canceled but still in the book"
         self.leaves_qty = 0
         if self.held_qty:
@@ -215,8 +215,8 @@ class Order(BookOrder):
         self.ord_status = after or next_status(self.order_id, status, _CANCELED, True)
 
     def record_replace(self, quantity: int) -> None:
-        """Take the total quantity of an accepted replace, or of a reduction; the book has the rest,
-        and Names.rename gives the order its new name."""
+        """Set the total quantity after an accepted replace or a reduction. The book updates the
+        other fields, and Names.rename sets the new name."""
         self.quantity = quantity
         self.ord_status = next_status(
             self.order_id, self.ord_status, _REPLACED, quantity == self.cum_qty
@@ -226,12 +226,12 @@ class Order(BookOrder):
 
 
 class SpecialOrder(Order):
-    """An order that wants more than a plain one: see oms.terms.
+    """An order with terms (oms.terms).
 
-    `limit` is the limit that the client said, 0 for none; `price` is where the order stands now,
-    which differs while it is pegged, or a market-to-limit order that has found its limit.
-    `stop_price` is that of its terms until trades move it: `trail` is what matching.stop_orders
-    reckons it from meanwhile. `is_triggered` says that a stop order is one no more.
+    `limit` is the client's limit price (0: none). `price` is the current working price, which
+    differs for a pegged order and for a market-to-limit order that has got its limit. `stop_price`
+    is that of the terms until trades move it; matching.stop_orders then derives it from `trail`.
+    `is_triggered` marks a stop order that has been triggered.
     """
 
     __slots__ = (
@@ -253,7 +253,7 @@ class SpecialOrder(Order):
     trail: Trail | None
 
     def take_terms(self, terms: Terms, firm: str) -> None:
-        """Take the terms of a new order, or of an accepted replace; `price` is the limit."""
+        """Set the terms of a new order or of an accepted replace. `price` is the limit."""
         self.limit = self.price
         self.is_triggered = False
         self.shown_qty = 0
@@ -262,7 +262,7 @@ class SpecialOrder(Order):
         self.set_terms(terms, firm)
 
     def set_terms(self, terms: Terms, firm: str) -> None:
-        """Set what follows from the terms alone."""
+        """Set the fields that depend only on the terms."""
         self.terms = terms
         self.display_qty = terms.display_qty
         self.self_trade_action = terms.self_trade_action
@@ -277,7 +277,7 @@ class SpecialOrder(Order):
 
     @property
     def stop_price(self) -> int:
-        """The price at which, or beyond which, a trade triggers the order; 0 of no stop order."""
+        """The price at or beyond which a trade triggers the order; 0 if it is not a stop order."""
         trail = self.trail
         return self._stop_price if trail is None else trail.stop_price(self.terms.trail_amount)
 
@@ -293,23 +293,23 @@ class SpecialOrder(Order):
 
     @property
     def is_waiting_stop(self) -> bool:
-        """Whether the order is a stop order that no trade has triggered yet."""
+        """Whether the order is an untriggered stop order."""
         return self.order_type in (OrderType.STOP, OrderType.STOP_LIMIT) and not self.is_triggered
 
     @property
     def is_plain_at_rest(self) -> bool:
-        """Whether the order, once it rests, trades like any other."""
+        """Whether the order trades like a plain order once it rests."""
         waits = self.is_waiting_stop or self.time_in_force == TimeInForce.AT_THE_CLOSE
         return not (self.display_qty or self.is_hidden or waits)
 
     @property
     def trail_amount(self) -> int:
-        """How far the stop price stays behind the trades, 0 if it does not move."""
+        """Distance of the stop price from the best trade; 0 for a fixed stop price."""
         return self.terms.trail_amount
 
     @property
     def least_qty(self) -> int:
-        """The fewest shares that the order trades at once."""
+        """The minimum quantity that the order trades at once."""
         wanted_qty, leaves_qty = self._wanted_qty, self.leaves_qty
         return wanted_qty if wanted_qty < leaves_qty else leaves_qty
 
@@ -319,23 +319,23 @@ class SpecialOrder(Order):
         return tuple(self.terms), self.limit, self.shown_qty, self.stop_price, is_triggered
 
     def restore_special_values(self, values: Sequence[Any]) -> None:
-        """Take what `special_values` gave. The group is set once the owner is known."""
+        """Restore from the result of `special_values`. The group is set once the owner is known."""
         self.trail = None
         terms, self.limit, self.shown_qty, self.stop_price, self.is_triggered = values
         self.set_terms(Terms(*terms), "")
 
     def current_terms(self) -> Terms:
-        """The terms, with the stop price as it is now."""
+        """The terms with the current stop price."""
         return self.terms._replace(stop_price=self.stop_price)
 
 
 def limit_of(order: Order) -> int:
-    """The limit that the client said, 0 for none; of a market-to-limit order that it has found."""
+    """The client's limit price (0: none), or the limit that a market-to-limit order has got."""
     return order.limit if isinstance(order, SpecialOrder) and order.is_pegged else order.price
 
 
 def make_special(order: Order, fields: Sequence[Any], firm: str) -> SpecialOrder:
-    """A new order with the terms of its command, as `as_terms` takes them."""
+    """Create an order with the terms of its command, in the form that `as_terms` accepts."""
     special = SpecialOrder(
         order.order_reference_number,
         order.owner,
@@ -354,7 +354,7 @@ def make_special(order: Order, fields: Sequence[Any], firm: str) -> SpecialOrder
 
 
 def with_first_terms(order: Order, terms: Terms) -> SpecialOrder:
-    """A live plain order as one that has terms; it takes the place of the other everywhere."""
+    """Convert a live plain order into one with terms, which replaces it everywhere."""
     special = make_special(order, terms, "")
     special.order_id = order.order_id
     special.cum_qty = order.cum_qty
@@ -368,7 +368,7 @@ def with_first_terms(order: Order, terms: Terms) -> SpecialOrder:
 
 
 def terms_of(order: Order) -> Terms:
-    """The terms of any order as they are now."""
+    """The current terms of any order."""
     return order.current_terms() if isinstance(order, SpecialOrder) else NO_TERMS
 
 
@@ -388,15 +388,15 @@ ORDER_COLUMNS: Final = (
     "group_id",
     "special",
 )
-"""What there is to know of an order besides whose it is, how it is called, and where it rests.
-`special` is what a SpecialOrder has besides, () for the others."""
+"""The fields of an order other than its owner, name and location. `special` holds the extra values
+of a SpecialOrder, and () for other orders."""
 
 
 def order_columns(orders: Sequence[Order]) -> list[list[Any]]:
-    """Fields of orders, a list for each of ORDER_COLUMNS.
+    """Return one list per field of ORDER_COLUMNS.
 
-    Written out: an attrgetter takes three times as long. A command may have brought members of an
-    enumeration; whoever reads this finds integers.
+    The fields are written out because attrgetter is slower. Enumeration members that came with a
+    command are converted to integers.
     """
     return [
         [order.order_id for order in orders],
@@ -417,10 +417,10 @@ def order_columns(orders: Sequence[Order]) -> list[list[Any]]:
 
 
 def restore_orders(columns: Iterable[Iterable[Any]]) -> list[Order]:
-    """Make orders of their columns. None rests, and `owner`, `account` and `cl_ord_id` are
-    "": they are for the caller to set.
+    """Create orders from their columns. None rests, and the caller must set `owner`, `account` and
+    `cl_ord_id`, which are "".
 
-    Raises ValueError when the columns have not the same length.
+    Raises ValueError if the columns differ in length.
     """
     orders: list[Order] = []
     for (

@@ -1,8 +1,8 @@
-"""What is remembered of the trades of an instrument to tell a price that runs away.
+"""The trade history of an instrument, used to detect runaway prices.
 
-Trades of the window are counted in WINDOW_ROWS rows of equal time, each with its lowest and highest
-price, the sum of its prices and their number: bounded memory however much trades. So a trade counts
-for the length of the window, less at most one row of it.
+The window is divided into WINDOW_ROWS rows of equal duration. Each holds the lowest and highest
+price, the sum of prices and the number of trades, so memory is bounded at any volume. A trade
+therefore counts for the length of the window minus at most one row.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from oms.state.protection_rules import SECOND_NS
 WINDOW_ROWS: Final = 30
 
 REFERENCE_HOLDS_NS = 30 * SECOND_NS
-"""A reference price stays for so long at least (limit-up-limit-down plan, V.A)."""
+"""Minimum lifetime of a reference price (limit-up-limit-down plan, V.A)."""
 
 _BASIS_POINTS: Final = 10_000
 _REFERENCE_MOVES_BPS: Final = 100
-"""The mean of the window becomes the reference price when it is so far from it."""
+"""The mean of the window becomes the reference price when it differs from it by this much."""
 
 
 def luld_band(price: int, band_bps: int, tick_size: int) -> tuple[int, int]:
-    """Return the lowest and the highest price of a limit-up-limit-down band around `price`: prices
-    that an order may have, the last one within `band_bps` or the first one beyond."""
+    """Return the lowest and highest price of a limit-up-limit-down band around `price`. Each is a
+    valid order price: the last one within `band_bps` or the first one beyond."""
     whole = _BASIS_POINTS * tick_size
     lowest = price * (_BASIS_POINTS - band_bps) // whole * tick_size
     highest = -(-price * (_BASIS_POINTS + band_bps) // whole) * tick_size
@@ -34,13 +34,13 @@ def luld_band(price: int, band_bps: int, tick_size: int) -> tuple[int, int]:
 
 
 class PriceProtection:
-    """The protection of one instrument, and where its prices have been.
+    """The protection settings and price history of one instrument.
 
-    `reference_price` is what the limit-up-limit-down band lies around, since `reference_since_ns`.
-    `limit_since_ns` is when the best bid came to the upper edge, or the best offer to the lower
-    one; 0: neither is there. `anchor_price` is that of the last trade, 0 before the first one of
-    a stretch of trading: this one may be at any price. `rows` are
-    (number of the row, lowest price, highest price, sum of prices, trades), the oldest first.
+    `reference_price` has been the center of the limit-up-limit-down band since
+    `reference_since_ns`. `limit_since_ns` is when the best bid reached the upper edge or the best
+    offer the lower edge; 0 if neither is there. `anchor_price` is the last trade price, or 0 before
+    the first trade of a trading period, which may be at any price. `rows` are (row number, lowest
+    price, highest price, sum of prices, trades), oldest first.
     """
 
     __slots__ = (
@@ -69,7 +69,7 @@ class PriceProtection:
         self._total = self._count = 0  # of all rows
 
     def values(self) -> tuple[Any, ...]:
-        """(band, range, length of a row, reference price, since when, since when in a limit state,
+        """(band, range, row duration, reference price, its start time, start of the limit state,
         anchor price, rows)."""
         return (
             self.luld_bps,
@@ -84,14 +84,14 @@ class PriceProtection:
 
     @classmethod
     def restore(cls, values: Sequence[Any]) -> PriceProtection:
-        """Make one of what `values` gave."""
+        """Create an instance from the result of `values`."""
         luld_bps, volatility_bps, row_ns, *history = values
         protection = cls(luld_bps, volatility_bps, row_ns * WINDOW_ROWS, 0)
         protection.restore_history(history)
         return protection
 
     def restore_history(self, history: Sequence[Any]) -> None:
-        """Take what `values` gave, from the reference price on."""
+        """Restore from the result of `values`, starting at the reference price."""
         (
             self.reference_price,
             self.reference_since_ns,
@@ -118,8 +118,8 @@ class PriceProtection:
         self.forget_old(now_ns)
 
     def start(self, now_ns: int, auction_price: int) -> None:
-        """Begin a stretch of trading, with what an auction traded at (0: there was none, or it
-        traded nothing). What was before counts no more."""
+        """Start a trading period and discard the history. `auction_price` is 0 if no auction
+        traded."""
         self.limit_since_ns = 0
         self.rows.clear()
         self._total = self._count = self.anchor_price = 0
@@ -129,8 +129,8 @@ class PriceProtection:
         self.reference_since_ns = now_ns
 
     def update_reference(self, now_ns: int) -> None:
-        """Let the reference price follow the mean of the window, rounded down, when it has moved by
-        1 % and the last reference price has held for its time."""
+        """Set the reference price to the mean of the window, rounded down, if the mean has moved by
+        1 % and the current reference price has reached its minimum lifetime."""
         self.forget_old(now_ns)
         if not self._count or now_ns - self.reference_since_ns < REFERENCE_HOLDS_NS:
             return
@@ -141,15 +141,13 @@ class PriceProtection:
             self.reference_since_ns = now_ns
 
     def is_due(self, now_ns: int) -> bool:
-        """Whether the passing of time may change what is remembered, and with it the reference
-        price or the range."""
+        """Whether elapsed time may change the history, and so the reference price or the range."""
         held_ns = now_ns - self.reference_since_ns
         return self._count > 0 and (held_ns >= REFERENCE_HOLDS_NS or self.volatility_bps > 0)
 
     def free_range(self, now_ns: int, price: int | None) -> tuple[int, int]:
-        """The lowest and the highest price of a trade that is no move of `volatility_bps`: from
-        `price` (None: nothing more), from the last trade, however long ago, or from any within the
-        window."""
+        """The range of trade prices that stay within `volatility_bps` of `price` (None: ignored),
+        of the last trade however old, and of all trades in the window."""
         self.forget_old(now_ns)
         prices = [row[1] for row in self.rows]
         prices += [row[2] for row in self.rows]

@@ -12,7 +12,7 @@ LIFETIME_NS: Final = 86_400 * 1_000_000_000
 
 
 class Proposal(NamedTuple):
-    """A command, who has given it, and when."""
+    """A command, its operator and its time."""
 
     operator: str
     time_ns: int
@@ -20,13 +20,13 @@ class Proposal(NamedTuple):
 
 
 class Proposals:
-    """`approvals` is how many operators a command that adds risk takes. `is_approved` says that the
-    command at hand has them; it is no part of the state."""
+    """`approvals` is the number of operators required for a command that adds risk. `is_approved`
+    means that the current command has them; it is not replicated."""
 
     __slots__ = ("_last", "approvals", "is_approved", "waiting")
 
     def __init__(self, values: Sequence[Any] = (1, 0, ())) -> None:
-        """Begin with nothing, or go on with what `values` gave; lists pass for tuples."""
+        """Start empty, or restore from `values`. Lists are accepted for tuples."""
         self.approvals: int = values[0]
         self._last: int = values[1]
         self.is_approved = False
@@ -36,14 +36,14 @@ class Proposals:
         }
 
     def values(self) -> tuple[Any, ...]:
-        """What __init__ takes; () where one operator is enough and nothing waits."""
+        """The argument of __init__; () if one operator suffices and nothing is pending."""
         if self.approvals == 1 and not self._last:
             return ()
         waiting = tuple((number, *proposal) for number, proposal in self.waiting.items())
         return self.approvals, self._last, waiting
 
     def add(self, operator: str, now_ns: int, command: Command) -> int:
-        """Keep a command for a day. Return its number; 0 when too many wait."""
+        """Keep a command for a day. Return its number, or 0 if too many are pending."""
         for number in [each for each in self.waiting if self.find(each, now_ns) is None]:
             del self.waiting[number]
         if len(self.waiting) >= PROPOSALS_MAX:
@@ -53,15 +53,15 @@ class Proposals:
         return self._last
 
     def find(self, number: int, now_ns: int) -> Proposal | None:
-        """A command that waits, and not for longer than a day."""
+        """Return a pending command that is at most a day old."""
         proposal = self.waiting.get(number)
         return proposal if proposal and now_ns - proposal.time_ns < LIFETIME_NS else None
 
     def drop(self, number: int) -> None:
-        """It waits no more."""
+        """Remove a proposal."""
         del self.waiting[number]
 
 
 def _as_tuple(value: Any) -> Any:
-    """What a codec has made lists of, as tuples again."""
+    """Convert the lists that a codec has produced back to tuples."""
     return tuple(map(_as_tuple, value)) if isinstance(value, (list, tuple)) else value

@@ -1,8 +1,8 @@
-"""How the exchange protects itself against prices that run away: the rules, as they are loaded.
+"""The configured rules that protect against runaway prices.
 
-docs/trading-day.md, "Price protection", describes what they do. Times are in ns, distances in 1/100
-of a percent (bps). Sources: the United States' Plan to Address Extraordinary Market Volatility
-(limit-up-limit-down) and its market-wide circuit breakers, whose numbers are the defaults.
+See docs/trading-day.md, "Price protection". Times are in ns, and distances in 1/100 of a percent
+(bps). The defaults follow the United States' Plan to Address Extraordinary Market Volatility
+(limit-up-limit-down) and its market-wide circuit breakers.
 """
 
 from __future__ import annotations
@@ -17,17 +17,21 @@ _WHOLE_BPS: Final = 10_000
 
 
 class ProtectionRules(NamedTuple):
-    """What holds for all instruments.
+    """The rules for all instruments.
 
-    `window_ns` is how far back trades count for reference prices and for a move. An instrument in
-    a limit state for `limit_state_ns` pauses for `pause_ns`, and so does one that moves too far;
-    then orders are collected for `call_ns`, and an auction opens it again. Limit-up-limit-down
-    bands are twice as wide in the first `wide_until_ns` of market hours, and from `wide_from_ns`
-    after their start on (0: never). The breaker levels are declines of the index (0: there are no
-    breakers); levels 1 and 2 halt everything for `breaker_halt_ns`, but only in the first
-    `breaker_until_ns` of market hours; level 3 ends the trading of the day. `short_sale_decline` is
-    how far an instrument falls from its previous close before short sales are restricted (0: they
-    never are); rules 3 do not have it.
+    `window_ns` is the period of trades that counts for reference prices and price moves. An
+    instrument pauses for `pause_ns` after `limit_state_ns` in a limit state, or after moving too
+    far. It then collects orders for `call_ns` and reopens with an auction.
+
+    Limit-up-limit-down bands have double width in the first `wide_until_ns` of market hours, and
+    from `wide_from_ns` after their start (0: never).
+
+    The breaker levels are declines of the index (0: no breakers). Levels 1 and 2 halt all
+    instruments for `breaker_halt_ns`, but only in the first `breaker_until_ns` of market hours.
+    Level 3 ends trading for the day.
+
+    `short_sale_decline` is the decline from the previous close that restricts short sales (0:
+    never). Rules 3 do not have it.
     """
 
     window_ns: int = 300 * SECOND_NS
@@ -48,9 +52,9 @@ NO_PROTECTION: Final = ProtectionRules()
 
 
 class InstrumentProtection(NamedTuple):
-    """What holds for one instrument: the distance of its limit-up-limit-down bands from the
-    reference price (0: it has none), the move within the window that halts it (0: none does), and
-    its weight in the index of the circuit breakers (0: it does not count)."""
+    """The rules for one instrument: the distance of its limit-up-limit-down bands from the
+    reference price, the move within the window that halts it, and its weight in the circuit breaker
+    index. 0 disables each of them."""
 
     symbol: str
     luld_bps: int
@@ -59,10 +63,10 @@ class InstrumentProtection(NamedTuple):
 
 
 def protection_problems(rules: Sequence[Any], instruments: Sequence[Sequence[Any]]) -> list[str]:
-    """Return what is wrong with rules and with the rows of instruments, one sentence each.
+    """Return one sentence per error in the rules and the instrument rows.
 
-    Whoever reads a configuration refuses it unless the list is empty; the state machine ignores
-    a command with wrong ones. Symbols are not looked up.
+    A configuration with errors must be refused; the state machine ignores a command with errors.
+    Symbols are not looked up.
     """
     wanted = len(ProtectionRules._fields)
     if isinstance(rules, tuple) and len(rules) == wanted - 1:
@@ -105,5 +109,5 @@ def _row_problems(row: Sequence[Any]) -> list[str]:
 
 
 def _describe(value: Any) -> str:
-    """A value in a sentence. A command may hold tuples in tuples, a thousand deep: repr raises."""
+    """Format a value for a message. Avoids repr, which raises on very deeply nested tuples."""
     return str(value) if isinstance(value, int | str) else f"a {type(value).__name__}"

@@ -1,4 +1,4 @@
-"""Instruments, accounts and sessions: what the exchange knows before the first order."""
+"""Reference data: instruments, accounts and sessions."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Account(NamedTuple):
 
 
 class SessionDefinition(NamedTuple):
-    """A trading session and the account that its orders are booked on."""
+    """A trading session and the account to which its orders are booked."""
 
     session: str
     account: str
@@ -57,10 +57,10 @@ def reference_data_problems(
     accounts: Sequence[tuple[Any, ...]],
     sessions: Sequence[tuple[Any, ...]],
 ) -> list[str]:
-    """Return what is wrong with the reference data of a new cluster, one sentence each.
+    """Return one sentence per error in the reference data of a new cluster.
 
-    Whoever reads a configuration refuses it unless the list is empty; the state machine asserts
-    that it is, because what reaches the log must be right. The tuples are those of this module.
+    A configuration with errors must be refused. The state machine asserts that there are none,
+    because only valid data may reach the log. The tuples are those of this module.
     """
     problems: list[str] = []
     for position, fields in enumerate(instruments, start=1):
@@ -85,13 +85,13 @@ def reference_data_problems(
 
 
 def is_symbol(text: str) -> bool:
-    """Whether an instrument can have this name: the feed has 8 bytes for it, padded with blanks."""
+    """Whether the text is a valid symbol. The feed has 8 bytes for it, padded with blanks."""
     is_text = text.isascii() and text.isprintable() and " " not in text
     return is_text and 1 <= len(text) <= LONGEST_SYMBOL
 
 
 def account_problems(account: Account) -> list[str]:
-    """What is wrong with an account, one sentence each."""
+    """Return one sentence per error in an account."""
     problems = [] if account.account else ["an account has no name"]
     if not 1 <= account.max_order_quantity <= HIGHEST_QUANTITY:
         problems.append(
@@ -107,7 +107,7 @@ def account_problems(account: Account) -> list[str]:
 
 
 def instrument_problems(instrument: Instrument, position: int) -> list[str]:
-    """What is wrong with the instrument at this position, counted from 1, one sentence each."""
+    """Return one sentence per error in the instrument at this position, counted from 1."""
     ranges = (
         ("tick_size", instrument.tick_size, 1, HIGHEST_PRICE),
         ("lot_size", instrument.lot_size, 1, HIGHEST_QUANTITY),

@@ -1,6 +1,6 @@
-"""What an exchange holds of what its configuration files say: read from the state, beside the log.
+"""The part of the configuration that the replicated state holds, read without a log entry.
 
-The files of the processes may say something else; exchange/config/differences.py compares them.
+The configuration files of the processes may differ; exchange/config/differences.py compares them.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from oms.state.reference_data import Account, Instrument, SessionDefinition
 
 
 class ReplicatedConfiguration(NamedTuple):
-    """Everything by its name, in the order of loading; each instrument has a protection."""
+    """All entries by name, in loading order. Each instrument has a protection entry."""
 
     instruments: tuple[Instrument, ...]
     accounts: tuple[Account, ...]
@@ -23,7 +23,7 @@ class ReplicatedConfiguration(NamedTuple):
 
     @classmethod
     def of_values(cls, values: Any) -> ReplicatedConfiguration:
-        """The same, after it has travelled as plain tuples."""
+        """Rebuild an instance that was transmitted as plain tuples."""
         instruments, accounts, sessions, protection, instrument_protections = values
         return cls(
             tuple(map(Instrument._make, instruments)),

@@ -1,4 +1,4 @@
-"""The state of the exchange, made again of the parts of a snapshot (oms/state/snapshot.py)."""
+"""Rebuilds the state of the exchange from the parts of a snapshot (oms/state/snapshot.py)."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ _TRADES: Final = 5
 _CANCELS: Final = 6
 _RISK: Final = 7
 _USERS: Final = 8
-"""Places of what there is to know of trades, cancels, risk and users in the first part."""
+"""Indexes of trades, cancels, risk and users in the first part."""
 
 
 def restore_parts(parts: Iterable[Part]) -> ExchangeState:
-    """Return the state that the parts were taken of; takes no more parts than there were.
+    """Return the state that the parts describe. Consumes only the parts of this snapshot.
 
-    Raises ValueError with a sentence for another version and for what makes no sense. The garbage
-    collector rests meanwhile, since nothing that is made here is garbage.
+    Raises ValueError with an explanation for another version or for invalid data. The garbage
+    collector is paused meanwhile, because restoring creates no garbage.
     """
     was_enabled = gc.isenabled()
     gc.disable()
@@ -54,7 +54,8 @@ def restore_parts(parts: Iterable[Part]) -> ExchangeState:
 
 
 def _all_of(parts: Iterable[Part]) -> Iterator[Part]:
-    """The parts, then EOFError: unlike StopIteration it passes through generators."""
+    """Yield the parts, then raise EOFError, which unlike StopIteration passes through
+    generators."""
     yield from parts
     raise EOFError
 
@@ -67,8 +68,8 @@ def restore_without_orders(first_part: Part) -> ExchangeState:
 
 
 def _head_of(first_part: Part) -> list[Part]:
-    """What stands behind the version. It may be shorter than it is now: what came later stands at
-    the end, and is what it is at the beginning where it is missing."""
+    """The fields after the version. An older snapshot may have fewer: newer fields are at the end
+    and default to their initial values."""
     version, *head = first_part
     if version != SNAPSHOT_VERSION:
         raise ValueError(f"it has version {version}; this program reads {SNAPSHOT_VERSION}")
@@ -124,8 +125,7 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
 def _restore_risk(
     state: ExchangeState, statuses: Part, of_ledger: Part, parts: Iterator[Part]
 ) -> None:
-    """Statuses, and where cash and positions are counted the ledger, to which the open orders are
-    added."""
+    """Restore the statuses and, if there is one, the ledger with the holds of the open orders."""
     state.statuses = Statuses(statuses)
     guards: Sequence[Any] = ()
     held_prices: dict[int, int] = {}
@@ -146,7 +146,7 @@ def _restore_risk(
 
 
 def _rows(parts: Iterator[Part], count: int) -> Iterator[Part]:
-    """So many rows, out of parts that have nothing else."""
+    """Yield `count` rows from parts that contain only rows."""
     while count > 0:
         rows = next(parts)
         count -= len(rows)
@@ -155,7 +155,7 @@ def _rows(parts: Iterator[Part], count: int) -> Iterator[Part]:
 
 
 def _restore_displayed(listing: Listing, orders: list[Order]) -> None:
-    """Put displayed orders, of which there are the most by far, into the book."""
+    """Put the displayed orders, by far the largest group, into the book."""
     listing.book.add_resting(orders)
     for order in orders:
         if isinstance(order, SpecialOrder) and order.display_qty:
@@ -163,7 +163,7 @@ def _restore_displayed(listing: Listing, orders: list[Order]) -> None:
 
 
 def _restore_places(listing: Listing, places: list[Iterator[Order]]) -> None:
-    """Put the other orders of an instrument where they stood; these come as in _places_of."""
+    """Restore the other orders of an instrument to their places, given as in _places_of."""
     hidden, stops, triggered, parked, collected, for_close = places
     pegs: list[SpecialOrder] = []
 
@@ -204,8 +204,8 @@ def _restore_head(
     protection: Part = (),
     *_later: Part,
 ) -> tuple[ExchangeState, list[Sequence[int]], list[int], list[int]]:
-    """The state without orders and names; how many orders stand where per listing, how many are
-    closed per session, and how many names there are per session."""
+    """Return the state without orders and names, the order counts per listing and place, and the
+    counts of closed orders and of names per session."""
     state = ExchangeState()
     (
         state.last_time_ns,
@@ -258,7 +258,7 @@ def _restore_head(
 
 
 def _restore_trades_head(state: ExchangeState, trades: Part = (0, ())) -> int:
-    """How many commands that traded there are to come."""
+    """Return the number of trade rows that follow."""
     count, busted, *firsts = trades
     for last_numbers in firsts:
         before, today, counted = last_numbers
@@ -295,7 +295,7 @@ def _restore_protection(
 
 
 def _restore_orders(part: Part, symbols: list[str], unnamed: dict[int, Order]) -> list[Order]:
-    """Make the orders of a part, and put them into `unnamed` by order_id."""
+    """Create the orders of a part and add them to `unnamed` by order_id."""
     columns = dict(zip(ORDER_COLUMNS, part, strict=True))
     columns["symbol"] = [symbols[place] for place in columns["symbol"]]
     orders = restore_orders(columns.values())
@@ -306,7 +306,7 @@ def _restore_orders(part: Part, symbols: list[str], unnamed: dict[int, Order]) -
 def _restore_names(
     session: Session, count: int, parts: Iterator[Part], unnamed: dict[int, Order]
 ) -> None:
-    """Give a session its names, and these to its orders, which are taken out of `unnamed`."""
+    """Restore a session's names and assign them to its orders, which leave `unnamed`."""
     names, account = session.names, session.account.account
     entered: dict[int, Order] = {}
     used = 0
@@ -333,7 +333,7 @@ def _restore_names(
     assert used == count, f"{session.name} has {used - count} more names than declared"
     for order in session.closed_orders:
         del entered[order.order_id]
-    # A replaced order has a later name than others, but the place of its entry.
+    # A replaced order has a later name, but keeps its position in entry order.
     in_order = sorted(entered)
     if in_order != list(entered):
         entered = {order_id: entered[order_id] for order_id in in_order}

@@ -1,4 +1,4 @@
-"""Trading sessions: the names they have used, their open orders, and what is kept of the rest."""
+"""Trading sessions: their used names, open orders and recently closed orders."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from oms.state.order_state import Order
 from oms.state.reference_data import Account
 
 CLOSED_ORDERS_KEPT = 1_000
-"""Closed orders per session that QueryOrder can still describe. Of older ones only the name and
-the final OrdStatus remain, so a cancel is TOO_LATE, and the name stays used, all day."""
+"""Closed orders per session that QueryOrder can still describe. Older orders keep only their name
+and final OrdStatus, so for the whole day a cancel is TOO_LATE and the name stays used."""
 
 _BUY: Final = int(Side.BUY)
 _SELL: Final = int(Side.SELL)
@@ -34,12 +34,12 @@ class ClosedOrders(Protocol):
 class Session:
     """One trading session.
 
-    `names` has every ClOrdID that the session has used today. `open_orders` are by order_id in the
-    order of entry. `gateway_id` is who opened the session last. `last_numbers` has the last
-    number used of each channel today, in the order of first use. `takes_orders` follows from the
-    rest of the session, by `decide_whether_it_takes_orders`: one look for each order that is
-    entered. `is_watched` says that a status may be in the way (oms.accounts.statuses), `guard` is
-    None where the exchange counts no positions."""
+    `names` has every ClOrdID used today. `open_orders` is keyed by order_id, in entry order.
+    `gateway_id` is the gateway that last opened the session. `last_numbers` has today's last used
+    number of each channel, in order of first use. `takes_orders` is cached by
+    `decide_whether_it_takes_orders`, so that order entry needs one test. `is_watched` means that a
+    status may apply (oms.accounts.statuses). `guard` is None without a ledger.
+    """
 
     __slots__ = (
         "account",
@@ -76,20 +76,20 @@ class Session:
 
     @property
     def is_locked(self) -> bool:
-        """Whether the session ended with its orders canceled and has not been opened again.
+        """Whether the session ended with its orders canceled and has not been reopened.
 
-        An order that was still on its way from a lost gateway must not come to rest after the
-        cancel on disconnect: nobody would be there to watch it.
+        An order still in flight from a lost gateway must not come to rest after the cancel on
+        disconnect, because no client would be monitoring it.
         """
         return self.cancel_on_disconnect and not self.is_open
 
     def decide_whether_it_takes_orders(self) -> None:
-        """Set `takes_orders`; to be called after a change of what it follows from."""
+        """Recompute `takes_orders`. Call this after any of its inputs changes."""
         self.takes_orders = self.order_entry_enabled and not self.is_locked and not self.is_watched
 
     def begin_day(self) -> Names:
-        """Let names and numbers begin anew: those of live orders stay, closed orders are forgotten.
-        Returns the names of the day before, for `Names.free_some`."""
+        """Reset names and numbers, except those of live orders, and forget closed orders. Return
+        the previous day's names, for `Names.free_some`."""
         before = self.names
         self.names = Names(self.open_orders.values())
         self.closed_orders = deque()
@@ -97,9 +97,9 @@ class Session:
         return before
 
     def order_ids_that_fit(self, symbol: str, side: int) -> list[int]:
-        """Return the order_ids of the open orders for `symbol` ("": all) on `side` (0: both, BUY,
-        or SELL for every kind of sale; none fits another), in the order of entry. O(open orders).
-        """
+        """Return the order_ids of the open orders for `symbol` ("": all) and `side`, in entry
+        order. `side` is 0 (both), BUY, or SELL (every kind of sale); other values match nothing.
+        O(open orders)."""
         if symbol == "" and side == 0:
             return list(self.open_orders)
         if side not in (0, _BUY, _SELL):
@@ -127,7 +127,7 @@ class Session:
         self.remember_closed(order)
 
     def remember_closed(self, order: Order) -> None:
-        """Keep an order that lives no more, and forget the oldest one beyond the bound."""
+        """Remember a closed order, and forget the oldest one if the bound is exceeded."""
         closed = self.closed_orders
         closed.append(order)
         if len(closed) > CLOSED_ORDERS_KEPT:

@@ -1,32 +1,30 @@
-"""The state of the exchange as a stream of plain values, and its hash; restore.py is the way back.
+"""The state of the exchange as a stream of plain values, and its hash. restore.py is the inverse.
 
-A snapshot comes in parts, so that neither side ever holds it whole beside the state. A part is made
-of tuples, int, str, bool and bytes, so any codec can carry it (tuples may come back as lists):
+A snapshot consists of parts, so that neither writer nor reader holds all of it beside the state. A
+part contains only tuples, int, str, bool and bytes, so any codec can carry it (tuples may come back
+as lists):
 
-    (version, counters, accounts, listings, sessions,   once; neither names nor orders
-     protection, trades, cancels that are under way,
-     statuses and ledger where there are any,
-     users where there are any)
-    columns of orders                                   of each listing: those that are displayed,
-                                                        the hidden ones, stop orders that wait,
-                                                        those that are triggered, pegged orders
-                                                        that have nothing to follow, collected
-                                                        ones, those that wait for the close
-    columns of orders                                   of each session: the closed, oldest first,
-    (names, meanings, order_ids)                        and all names in the order of first use
+    (version, counters, accounts, listings, sessions,   once; no names or orders
+     protection, trades, pending cancels,
+     statuses and ledger if any, users if any)
+    columns of orders                                   per listing: displayed, hidden, waiting
+                                                        stops, triggered stops, pegged without a
+                                                        price to follow, collected, for the close
+    columns of orders                                   per session: closed orders, oldest first,
+    (names, meanings, order_ids)                        and all names in order of first use
     commands that traded                                oms.state.trades.Trades.rows
     positions                                           oms.accounts.stored.position_rows
-    (order_id, price)                                   of orders that hold another price
+    (order_id, price)                                   of orders held at a different price
 
-The first part says how many orders and names there are: of these, each part has ROWS_PER_PART at
-most. Columns are a list per field (ORDER_COLUMNS), which is decoded and taken apart faster than a
-row per order; a symbol is the place of its listing. Orders come in the order in which they came to
-rest, or will trade, and so into their places. The meaning of a name is a byte: NAMES_NO_ORDER, the
-final OrdStatus of a forgotten order, or AN_ORDER, and then the next one of `order_ids` is the
-order's.
+The first part gives the numbers of orders and names; each later part has at most ROWS_PER_PART of
+them. Orders are stored as one list per field (ORDER_COLUMNS), which decodes faster than one row per
+order. A symbol is stored as the index of its listing. Orders appear in the sequence in which they
+came to rest or will trade, which restores their priority. The meaning of a name is one byte:
+NAMES_NO_ORDER, the final OrdStatus of a forgotten order, or AN_ORDER, which consumes the next entry
+of `order_ids`.
 
-Whatever iterates does so in an order that the log determines: loading order, order of first use;
-so equal states have equal parts.
+Every iteration order is determined by the log (loading order, order of first use), so equal states
+have equal parts.
 """
 
 from __future__ import annotations
@@ -50,15 +48,15 @@ from oms.state.trading_state import Listing
 
 SNAPSHOT_VERSION: Final = 4
 ROWS_PER_PART = 2_000
-"""Orders or names. So many orders stay in the processor's cache while their columns are made."""
+"""Orders or names per part. This many orders fit in the CPU cache while their columns are built."""
 
 Part: TypeAlias = Sequence[Any]
-"""One piece of a snapshot: see above, the functions below are the format. A tuple, or the list that
-a codec has made of it."""
+"""One part of a snapshot: a tuple, or the list that a codec returns for it. The functions below
+define the format."""
 
 
 class Orders(Protocol):
-    """Orders that stand somewhere, in an order that the log determines."""
+    """A collection of orders in a sequence that the log determines."""
 
     def __iter__(self) -> Iterator[Order]: ...
 
@@ -66,13 +64,13 @@ class Orders(Protocol):
 
 
 _HASHED_TOGETHER: Final = 2_000
-"""Orders whose columns go into the hash one after the other: another number is another hash."""
+"""Orders hashed as one group of columns. Changing this number changes the hash."""
 
 _SYMBOL: Final = ORDER_COLUMNS.index("symbol")
 
 
 def snapshot_parts(state: ExchangeState) -> Iterator[Part]:
-    """Yield the whole state, piece by piece; it must not change until the last one was taken."""
+    """Yield the whole state in parts. The state must not change until the last one is consumed."""
     yield (
         SNAPSHOT_VERSION,
         _counters(state),
@@ -107,12 +105,11 @@ def snapshot_parts(state: ExchangeState) -> Iterator[Part]:
 
 
 def hash_state(state: ExchangeState) -> str:
-    """Return a SHA-256 of all that a snapshot holds, in hexadecimal, the same on every machine.
+    """Return a machine-independent SHA-256 of the snapshot contents, in hexadecimal.
 
-    What there is few of goes in as ascii() text, which names every int, str, bool and tuple in one
-    way and escapes all but ASCII (repr would follow the Unicode tables of the Python at hand).
-    Orders, of which there may be a million while matching waits, go in as columns of bytes; the
-    names of a day come as digests that grow with them.
+    Small data is hashed as ascii() text, which is canonical for int, str, bool and tuple (repr
+    depends on the interpreter's Unicode tables). Orders are hashed as byte columns, because there
+    may be a million and matching waits. The day's names contribute incremental digests.
     """
     digest = hashlib.sha256()
 
@@ -140,7 +137,7 @@ def hash_state(state: ExchangeState) -> str:
         names = session.names.digest()
         add(*_session_head(session), len(session.closed_orders), len(session.names), names)
         _digest_orders(digest, session.closed_orders, symbols, owners)
-        # The columns tell which orders have a name; of all other names, what became of them.
+        # The columns cover the names of orders; this adds the meanings of all other names.
         digest.update(session.names.meaning_bytes())
     return digest.hexdigest()
 
@@ -162,12 +159,12 @@ def _digest_orders(
             if sys.byteorder == "big":
                 numbers.byteswap()
             digest.update(numbers.tobytes())
-        # Any text at all may be a name, also one that UTF-8 does not have.
+        # A name may be any text, even one that is not valid in UTF-8.
         digest.update("".join(names).encode("utf-8", "surrogatepass"))
 
 
 def _places_of(listing: Listing) -> tuple[Orders, ...]:
-    """Where the open orders of an instrument stand."""
+    """The containers of an instrument's open orders."""
     return (
         listing.book,
         (*listing.books.hidden, *listing.books.demanding),
@@ -202,9 +199,9 @@ def _account_rows(state: ExchangeState) -> tuple[tuple[Any, ...], ...]:
 
 
 def _listing_head(listing: Listing) -> tuple[Any, ...]:
-    """(instrument, trading state, reason, last price, when the auction was indicated,
-    statistics of the day, () or the state and reason in which it is held, last price when market
-    hours started, how often the call was extended)."""
+    """(instrument, trading state, reason, last price, time of the last auction indication,
+    statistics of the day, () or the held state and reason, last price at the start of market hours,
+    number of call extensions)."""
     return (
         tuple(listing.instrument),
         int(listing.trading_state),
@@ -219,10 +216,10 @@ def _listing_head(listing: Listing) -> tuple[Any, ...]:
 
 
 def _protection(state: ExchangeState) -> tuple[Any, ...]:
-    """(rules, start of market hours, level of the circuit breakers, a row of each listing): when
-    its phase ends, previous close, weight, band, and () or what its PriceProtection has; then where
-    short sales are restricted, and for how long, if they are, and where shares were split.
-    Protection that rules 3 could have is told as it was there."""
+    """(rules, start of market hours, circuit breaker level, one row per listing). A row is (end of
+    its phase, previous close, weight, band, () or its PriceProtection values). Short sale
+    restrictions with their duration, and splits, follow if there are any. Protection that rules 3
+    can express has the format of rules 3."""
     rules = tuple(state.protection)
     if not state.protection.short_sale_decline:
         rules = rules[:-1]
@@ -257,8 +254,8 @@ def _protection(state: ExchangeState) -> tuple[Any, ...]:
 
 
 def _risk(state: ExchangeState) -> tuple[Any, ...]:
-    """() or ((statuses, proposals, () or (ledger, how many positions, how many prices that orders
-    hold, a row of each session)),)."""
+    """() or ((statuses, proposals, () or (ledger, number of positions, number of held prices, one
+    row per session)),)."""
     statuses = state.statuses.rows()
     proposals = state.proposals.values()
     ledger = state.ledger
@@ -272,14 +269,14 @@ def _risk(state: ExchangeState) -> tuple[Any, ...]:
 
 
 def _risk_and_users(state: ExchangeState) -> tuple[Any, ...]:
-    """What _risk returns, and the rows of the users behind it, if there are any."""
+    """The result of _risk, followed by the rows of the users if there are any."""
     risk, users = _risk(state), state.users.rows()
     return (*(risk or (((), (), ()),)), users) if users else risk
 
 
 def _held_prices(state: ExchangeState) -> list[tuple[int, int]]:
-    """(order_id, price per share that the position holds) of the open orders where that is not the
-    price at which they stand."""
+    """(order_id, held price per share) of the open orders whose held price differs from their
+    working price."""
     return [
         (order.order_id, order.held_price)
         for session in state.sessions.values()
@@ -289,8 +286,8 @@ def _held_prices(state: ExchangeState) -> list[tuple[int, int]]:
 
 
 def _trades_head(state: ExchangeState) -> tuple[Any, ...]:
-    """(how many commands that traded are remembered, busted trades, first match numbers unless they
-    are those that rules 3 have)."""
+    """(number of remembered commands that traded, busted trades, first match numbers unless they
+    are those of rules 3)."""
     trades = state.trades
     busted = tuple((number, *bust) for number, bust in trades.busted.items())
     firsts = (trades.last_numbers,) if any(trades.last_numbers) else ()
@@ -313,7 +310,7 @@ def _session_head(session: Session) -> tuple[Any, ...]:
 
 
 def _columns(orders: list[Order], symbols: dict[str, int]) -> list[list[Any]]:
-    """Columns of orders with their symbols as places in `symbols`."""
+    """Columns of orders, with symbols as indexes into `symbols`."""
     columns = order_columns(orders)
     columns[_SYMBOL] = [symbols[symbol] for symbol in columns[_SYMBOL]]
     return columns

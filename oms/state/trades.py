@@ -1,12 +1,10 @@
-"""The trades that may still be busted: the executions of the commands that traded last.
+"""The trades that can still be busted: the executions of the most recent commands that traded.
 
-Nothing is kept of a trade but what its events said, so that trading costs next to nothing for what
-is rarely asked: a trade is looked for when it is busted. Memory is bounded by EVENTS_KEPT: the
-oldest commands are forgotten first.
+Busts are rare, so only the events of a trade are kept, and a bust searches them. EVENTS_KEPT bounds
+the memory; the oldest commands are dropped first.
 
-The executions of a command are kept as bytes, which never leave the process. As events they would
-be ten thousands of tuples and numbers all over the memory, each of which must be fetched again to
-be forgotten: that alone was every eighth line of memory that a command had to wait for.
+The executions of a command are stored as bytes, which never leave the process. As events they would
+be tens of thousands of scattered objects, and freeing each of them would cause cache misses.
 """
 
 from __future__ import annotations
@@ -34,12 +32,12 @@ Executions: TypeAlias = tuple[tuple[int, Event], ...]
 """(place, OrderExecuted) of each side that has traded."""
 
 Made: TypeAlias = tuple[int, int, int, bytes | Executions]
-"""What a command that traded has made: number of the first event, how many events, last match
-number, its executions as bytes."""
+"""The record of a command that traded: first event number, event count, last match number, and its
+executions as bytes."""
 
 
 class Bust(NamedTuple):
-    """A trade that is void: which the last one was at the time, and what it was."""
+    """A voided trade, and the last trade at the time of the bust."""
 
     last_match_number: int
     quantity: int = 0
@@ -57,7 +55,7 @@ def _packed(executions: Executions) -> bytes | Executions:
     try:
         return _encode(executions)
     except UnicodeEncodeError:
-        return executions  # with a text that no log can have
+        return executions  # they contain a text that the log cannot hold
 
 
 def _unpacked(made: Made) -> Executions:
@@ -66,11 +64,12 @@ def _unpacked(made: Made) -> Executions:
 
 
 class Trades:
-    """Remembered executions, and which trades are busted: `busted` has them by match number, in the
-    order of busts, also those whose executions are forgotten.
+    """Remembered executions and busted trades. `busted` is keyed by match number, in bust order,
+    and includes trades whose executions are forgotten.
 
-    `last_numbers` are the match numbers after which the day before has begun, this day, and the
-    trades that are counted for the statistics of this day."""
+    `last_numbers` are the last match numbers before the previous day, before the current day, and
+    before the trades that count for the current day's statistics.
+    """
 
     __slots__ = ("_count", "_made", "busted", "last_numbers")
 
@@ -81,15 +80,15 @@ class Trades:
         self.last_numbers = (0, 0, 0)
 
     def remember(self, first_event_seq: int, events: list[Event], last_match_number: int) -> None:
-        """Keep the executions of one command; its first event and its last trade have these
-        numbers."""
+        """Store the executions of one command, given its first event number and last match
+        number."""
         executed = tuple(
             [(place, event) for place, event in enumerate(events) if event[0] == _EXECUTED]
         )
         self.remember_all([(first_event_seq, len(events), last_match_number, _packed(executed))])
 
     def remember_all(self, commands: Sequence[Made]) -> None:
-        """Keep what some commands have made."""
+        """Store the records of several commands."""
         made = self._made
         made.extend(commands)
         count = self._count + sum(map(_event_count, commands))
@@ -98,7 +97,7 @@ class Trades:
         self._count = count
 
     def forget(self) -> None:
-        """Another day begins, by rules 3."""
+        """Start a new day under rules 3."""
         self._forget_executions()
         self.busted.clear()
 
@@ -107,7 +106,7 @@ class Trades:
         self._count = 0
 
     def begin_day(self, last_match_number: int) -> None:
-        """Another day begins: trades of the day before can still be busted, of earlier ones not."""
+        """Start a new day. Trades of the previous day can still be busted; older ones cannot."""
         self._forget_executions()
         _, last_number, last_uncounted = self.last_numbers
         self.last_numbers = (last_number, last_match_number, last_uncounted)
@@ -115,13 +114,13 @@ class Trades:
             del self.busted[number]
 
     def begin_market_hours(self, last_match_number: int) -> None:
-        """The statistics of the day begin."""
+        """Start the statistics of the day."""
         self._forget_executions()
         self.last_numbers = (*self.last_numbers[:2], last_match_number)
 
     def find(self, match_number: int) -> list[tuple[int, Event]]:
-        """(event number, OrderExecuted) of both sides, in their order; none for a trade that is not
-        known any more, or never was. O(log commands kept), and O(events) of the command."""
+        """(event number, OrderExecuted) of both sides, in order; empty for a forgotten or unknown
+        trade. O(log commands kept) plus O(events) of the command."""
         made = self._made
         place = bisect_left(made, match_number, key=_last_match_number)
         if place == len(made):
@@ -134,7 +133,7 @@ class Trades:
         ]
 
     def of_order(self, order_id: int) -> list[OrderExecuted]:
-        """What is remembered of the executions of an order, in their order. O(events kept)."""
+        """The remembered executions of an order, in order. O(events kept)."""
         return [
             OrderExecuted(*event)
             for made in self._made
@@ -143,7 +142,7 @@ class Trades:
         ]
 
     def taken_off(self, order_id: int, match_number: int) -> tuple[int, int]:
-        """(shares, value) that an order has lost by busts since this trade. O(busts)."""
+        """(shares, value) that busts have removed from an order since this trade. O(busts)."""
         lost = [
             (bust.quantity, bust.quantity * bust.price)
             for bust in self.busted.values()
@@ -152,8 +151,8 @@ class Trades:
         return sum(quantity for quantity, _ in lost), sum(value for _, value in lost)
 
     def prices_of(self, symbol: str, after: int = 0) -> list[int]:
-        """The price of each trade in an instrument that is not busted, behind the match number
-        `after`, in the order of trading. O(events kept)."""
+        """The prices of an instrument's unbusted trades after match number `after`, in trade order.
+        O(events kept)."""
         price_of = {
             event[_MATCH_NUMBER]: event[_LAST_PRICE]
             for made in self._made
@@ -167,20 +166,20 @@ class Trades:
         ]
 
     def rows(self) -> Iterator[tuple[int, int, Executions]]:
-        """For a snapshot: (number of the first event, how many there are, (place, OrderExecuted) of
-        each execution) of each command."""
+        """Snapshot rows, one per command: (first event number, event count, (index, OrderExecuted)
+        of each execution)."""
         for made in self._made:
             yield made[0], made[1], _unpacked(made)
 
     def heads(self) -> list[tuple[int, int]]:
-        """(number of the first event, how many there are) of each command: what a hash needs, since
-        the events follow from the log as everything else does."""
+        """(first event number, event count) of each command. This suffices for the hash, because
+        the log determines the events."""
         return [(first_event_seq, length) for first_event_seq, length, _, _ in self._made]
 
     def restore_row(
         self, first_event_seq: int, length: int, executed: Sequence[Sequence[Any]]
     ) -> None:
-        """Take a row that `rows` gave; lists pass for tuples."""
+        """Restore a row from `rows`. Lists are accepted for tuples."""
         events = tuple((place, tuple(event)) for place, event in executed)
         assert all(0 <= place < length for place, _ in events), f"{length} events, one beyond"
         last_match_number = self._made[-1][2] if self._made else 0

@@ -1,4 +1,4 @@
-"""The schedule of one trading day, as the log has it: phases, and when each of them begins."""
+"""The replicated schedule of one trading day: its phases and their start times."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, Final
 from oms.events import TradingState
 
 PHASES_MAX: Final = 100
-"""Phases of one day, at most."""
+"""Most phases in one day."""
 
 _NO_PHASES: Final = (TradingState.HALTED, TradingState.EMERGENCY_CLOSED)
 _PHASES: Final = frozenset(int(state) for state in TradingState if state not in _NO_PHASES)
@@ -16,21 +16,20 @@ _END: Final = int(TradingState.CLOSED)
 
 
 class TradingDay:
-    """The day that is scheduled, has begun, or ended last; its phases, and how many have begun.
+    """The day that is scheduled, running or last ended: its phases, and how many have started.
 
-    `date` is YYYYMMDD as a number, 0 before the first schedule; `date_before` is that of the day
-    before which has begun, too, 0 if there was none. A phase is (when it begins in ns
-    since the epoch, the TradingState that instruments are put into); the last one is CLOSED, ends
-    the day, and is the only such.
+    `date` is YYYYMMDD as a number, 0 before the first schedule. `date_before` is the previous day
+    that started, or 0. A phase is (start in ns since the epoch, TradingState of the instruments).
+    Only the last phase is CLOSED, and it ends the day.
 
-    `phases` are the schedule. `begins_ns` is when each phase begins: at its time there, or later if
-    it was postponed. `awaited` is the number of the phase that waits for gateways to come back, 0
-    if there is none (phases count from 0, and no auction call ends with the first one).
+    `phases` is the schedule. `begins_ns` holds the effective start of each phase, which is later if
+    it was postponed. `awaited` is the index of the phase that waits for gateways to reconnect, or 0
+    for none (phase 0 never ends an auction call).
 
-    `market_hours` are two times from which protection counts, whenever trading really begins: the
-    scheduled start of continuous trading, for what is so at first, and for what is so towards the
-    end the start that a day of the usual length would have that ends with this one. () if the
-    schedule does not say them.
+    `market_hours` are two base times for price protection, independent of when trading actually
+    starts. The opening period counts from the scheduled start of continuous trading. The closing
+    period counts from the start that a day of normal length would have if it ended with this one.
+    It is () if the schedule has no market hours.
     """
 
     __slots__ = (
@@ -52,8 +51,8 @@ class TradingDay:
         postponed: Sequence[Any] = (),
         market_hours: Sequence[int] = (),
     ) -> None:
-        """Raises AssertionError for phases that cannot be: whoever reads a configuration must not
-        let them into the log."""
+        """Raises AssertionError for invalid phases. The configuration reader must keep them out of
+        the log."""
         self.date = date
         self.phases = tuple((time_ns, trading_state) for time_ns, trading_state in phases)
         self.begun = begun
@@ -76,39 +75,38 @@ class TradingDay:
 
     @property
     def is_running(self) -> bool:
-        """Whether the day has begun and is not over."""
+        """Whether the day has started and not ended."""
         return 0 < self.begun < len(self.phases)
 
     @property
     def is_scheduled(self) -> bool:
-        """Whether the schedule has a phase to come."""
+        """Whether the schedule has a future phase."""
         return self.begun < len(self.phases)
 
     @property
     def last_date(self) -> int:
-        """Of the last day that has begun, 0 if none has: neither it nor a day before it comes."""
+        """The date of the last day that started, or 0. Only later days can be scheduled."""
         return self.date if self.begun else self.date_before
 
     @property
     def phase(self) -> int | None:
-        """TradingState of the phase that the day is in; None when it is not running."""
+        """The TradingState of the current phase; None if the day is not running."""
         return self.phases[self.begun - 1][1] if self.is_running else None
 
     @property
     def next_phase(self) -> tuple[int, int] | None:
-        """The phase that comes next, and when it begins; None when there is none."""
+        """The next phase and its start time, or None."""
         if not self.is_scheduled:
             return None
         return self.begins_ns[self.begun], self.phases[self.begun][1]
 
     @property
     def awaits_gateways(self) -> bool:
-        """Whether a phase to come waits for gateways."""
+        """Whether a future phase waits for gateways."""
         return self.awaited >= max(self.begun, 1)
 
     def take_due(self, now_ns: int) -> tuple[int, int] | None:
-        """Begin the next phase if it is time for it, and return it with the time at which it was
-        to begin."""
+        """Start the next phase if it is due, and return it with the time at which it was due."""
         phase = self.next_phase
         if phase is None or phase[0] > now_ns:
             return None
@@ -116,24 +114,23 @@ class TradingDay:
         return phase
 
     def postpone(self, number: int, begins_ns: int) -> None:
-        """Let a phase, and those after it, begin no sooner than `begins_ns`. Nothing changes when
-        it has begun already."""
+        """Delay a phase and its successors until at least `begins_ns`, unless it has started."""
         if number >= self.begun:
             waiting = (max(time_ns, begins_ns) for time_ns in self.begins_ns[number:])
             self.begins_ns = (*self.begins_ns[:number], *waiting)
 
     def end(self) -> None:
-        """End the day before its time; one that has not begun stays scheduled."""
+        """End the day early. A day that has not started stays scheduled."""
         if self.begun:
             self.begun = len(self.phases)
 
     def gives_way_to(self, date: int) -> bool:
-        """Whether a schedule for `date` may take the place of this one: a day that has begun goes
-        on as it is to its end, and never comes again."""
+        """Whether a schedule for `date` may replace this one. A day that has started runs unchanged
+        to its end and never repeats."""
         return not self.is_running and date > self.last_date
 
     def values(self) -> tuple[Any, ...]:
-        """What __init__ takes. A day that rules 3 could have has the values that it had there, and
+        """The arguments of __init__. A day that rules 3 can express has the values of rules 3, and
         so the same state hash."""
         values = (self.date, self.phases, self.begun, self.date_before)
         is_postponed = self.begins_ns != tuple(time_ns for time_ns, _ in self.phases)

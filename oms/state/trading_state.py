@@ -1,4 +1,4 @@
-"""Instruments as they trade: the state of each, its price band, and what a state allows."""
+"""Listed instruments: the trading state and price band of each, and what each state allows."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ ENTRY_REFUSED: Final[dict[int, RejectReason | None]] = {
     TradingState.AUCTION_CALL: None,
     TradingState.EMERGENCY_CLOSED: RejectReason.EMERGENCY_CLOSED,
 }
-"""Why a state refuses to enter or replace an order; None: it does not. Cancels and queries are
-allowed in every state: whoever wants to get out can."""
+"""The reason for which a state rejects new orders and replaces, or None. Every state allows cancels
+and queries, so a client can always withdraw its orders."""
 
 COLLECTING: Final = frozenset(
     int(state)
@@ -41,14 +41,14 @@ COLLECTING: Final = frozenset(
         TradingState.AUCTION_CALL,
     )
 )
-"""States in which orders are collected for an auction and none trades."""
+"""States in which orders are collected for an auction without trading."""
 
 AUCTIONS: Final = COLLECTING - {int(TradingState.PRE_OPEN)}
-"""Those of them in which everyone is told what the auction would do."""
+"""The collecting states in which the indicative auction result is published."""
 
 HIGHEST_VALUE: Final = 2**63 - 1
-"""Where the value of a day's trades stays: no event and no snapshot carries 2**64. The most that an
-account may trade at once, 18,000 times, is as much."""
+"""The cap on a day's traded value, because events and snapshots cannot carry 2**64. It equals about
+18,000 of the largest trades that an account may make."""
 
 _BASIS_POINTS: Final = 10_000
 _BUY: Final = int(Side.BUY)
@@ -58,7 +58,7 @@ _BUY: Final = int(Side.BUY)
 def price_band(price: int, band_bps: int) -> tuple[int, int]:
     """Return the lowest and the highest price within `band_bps` of `price`, both inclusive.
 
-    Rounded towards `price`, so the band is never wider than it says, and cut to prices that exist.
+    Both are rounded towards `price`, so the band is never too wide, and clamped to valid prices.
     """
     lowest = -(price * (band_bps - _BASIS_POINTS) // _BASIS_POINTS)  # rounds up
     highest = price * (_BASIS_POINTS + band_bps) // _BASIS_POINTS
@@ -66,14 +66,14 @@ def price_band(price: int, band_bps: int) -> tuple[int, int]:
 
 
 class DayStatistics:
-    """What has traded in an instrument since market hours started: prices in 1/10,000 (0 before the
-    first trade), shares, shares times price (by shares: the average price, VWAP; HIGHEST_VALUE at
-    most), trades."""
+    """An instrument's trading since market hours started: prices in 1/10,000 (0 before the first
+    trade), volume in shares, value (shares times price, capped at HIGHEST_VALUE), and the number of
+    trades. Value divided by volume is the VWAP."""
 
     __slots__ = ("high_price", "low_price", "open_price", "trade_count", "value", "volume")
 
     def __init__(self, values: Sequence[int] = (0, 0, 0, 0, 0, 0)) -> None:
-        """Begin with nothing, or go on with what `values` gave."""
+        """Start empty, or restore from `values`."""
         (
             self.open_price,
             self.high_price,
@@ -89,13 +89,13 @@ class DayStatistics:
         return (*prices, self.volume, self.value, self.trade_count)
 
     def record(self, first: int, last: int, volume: int, value: int, trade_count: int) -> None:
-        """Count trades that went from the price `first` to `last`, never back in between."""
+        """Record trades whose prices moved monotonically from `first` to `last`."""
         low, high = (first, last) if first < last else (last, first)
         if self.trade_count == 0:
             self.open_price, self.high_price, self.low_price = first, high, low
         elif high > self.high_price:
             self.high_price = high
-        if low < self.low_price:  # noqa: PLR1730  a call of min is three times that
+        if low < self.low_price:  # noqa: PLR1730  calling min is slower
             self.low_price = low
         self.volume += volume
         self.value = min(self.value + value, HIGHEST_VALUE)
@@ -103,32 +103,42 @@ class DayStatistics:
 
 
 class Listing:
-    """One instrument: its rules, its trading state, its last trade and its orders.
+    """One instrument: its rules, trading state, last trade and orders.
 
-    `last_price` is 0 before the first trade. `band_low` and `band_high` follow from it, or from
-    the reference price: they are what a limit price must lie between, both inclusive.
+    Prices and state:
 
-    `book` are the displayed orders, `books` these and the hidden ones. `stops` wait for a trade,
-    `triggered`, by order_id, have had theirs and wait for their turn, `pegs` are all pegged orders
-    by order_id in the order of their reference numbers, priced for the best prices `pegged_to`
-    (None: maybe for others). `collected` are
-    the orders that came for an auction and are not displayed yet, `for_close` wait for the closing
-    one. `special` are the open orders that do not trade like any other, `demanding` those of them
-    that want many shares at once; `is_plain` says that there
-    are none, nor an auction: then `book` alone decides. `indicated_ns` is when everyone was last
-    told what the auction would do. `day` are the statistics of the day. `held` are the trading
-    state and the reason in which the schedule leaves the instrument; None: it does not.
+    * `last_price`: 0 before the first trade.
+    * `band_low`, `band_high`: inclusive bounds of limit prices, derived from the last price or the
+      reference price.
+    * `indicated_ns`: the time of the last auction indication.
+    * `day`: the statistics of the day.
+    * `held`: the trading state and reason that override the schedule, or None.
 
-    `protection` is None for an instrument that has no band of limit-up-limit-down and no range of
-    prices that halts it; one that has is never plain. `phase_ends_ns` is when the clock takes the
-    instrument out of the state in which a protection holds it, 0 if none does. `previous_close` is
-    the last price of the day before, or the reference price; `index_weight` is the instrument's in
-    the index of the circuit breakers. `price_before` is the last price when market hours started, 0
-    if there was none. `extensions` is how often the call was extended that is on.
-    `short_sale_days` is for how many trading days, this one included, short sales do not trade at
-    the best bid. `split` is (new, old): so many shares have taken the place of so many since the
-    market hours of which `day` tells. `leaving` has the sessions whose orders are being canceled
-    because they are halted, and the last order_id of each that is: none of these trades any more.
+    Orders:
+
+    * `book`: the displayed orders. `books` adds the hidden ones.
+    * `stops`: untriggered stop orders. `triggered`, by order_id, await their turn.
+    * `pegs`: all pegged orders by order_id, in reference number order. They are priced for the best
+      prices `pegged_to` (None: possibly stale).
+    * `collected`: auction orders not yet displayed. `for_close` wait for the closing auction.
+    * `special`: open orders that do not trade like plain ones. `demanding` are those of them with a
+      minimum quantity.
+    * `is_plain`: there are no special orders and no auction, so `book` alone decides.
+    * `leaving`: the sessions whose orders are being canceled because they are halted, each with the
+      last affected order_id. These orders no longer trade.
+
+    Protection:
+
+    * `protection`: None without a limit-up-limit-down band or a volatility range. A protected
+      instrument is never plain.
+    * `phase_ends_ns`: when the clock ends the state that a protection imposed, or 0.
+    * `previous_close`: the last price of the previous day, or the reference price.
+    * `index_weight`: the instrument's weight in the circuit breaker index.
+    * `price_before`: the last price at the start of market hours, or 0.
+    * `extensions`: how often the current call was extended.
+    * `short_sale_days`: the trading days, including this one, on which short sales cannot trade at
+      the best bid.
+    * `split`: the (new, old) share ratio of splits since the market hours that `day` covers.
     """
 
     __slots__ = (
@@ -176,7 +186,7 @@ class Listing:
         next_display: Callable[[BookOrder], int],
         new_book: Callable[[Listing], OrderBook[Order]] | None = None,
     ) -> None:
-        """`new_book` makes the book of displayed orders in place of an OrderBook."""
+        """`new_book` creates the book of displayed orders instead of an OrderBook."""
         self.instrument = instrument
         self.symbol = instrument.symbol  # the one str that all its orders share
         self.stock_locate = instrument.stock_locate
@@ -214,7 +224,7 @@ class Listing:
         self.is_plain = True
 
     def change_rules(self, instrument: Instrument) -> None:
-        """Take other rules for prices and quantities; the instrument must be closed."""
+        """Change the price and quantity rules. The instrument must be closed."""
         self.instrument = instrument
         self.tick_size = instrument.tick_size
         self.lot_size = instrument.lot_size
@@ -223,7 +233,7 @@ class Listing:
             self.set_collar()
 
     def decide_whether_it_is_plain(self) -> None:
-        """Set `is_plain`; to be called after a change of what it follows from."""
+        """Recompute `is_plain`. Call this after any of its inputs changes."""
         self.is_plain = not (
             self.special
             or self.trading_state in COLLECTING
@@ -236,7 +246,7 @@ class Listing:
             self.books.forget_groups()
 
     def price_after_split(self, price: int, new_shares: int, old_shares: int) -> int:
-        """To the nearest tick; a price stays one, and 0 is none."""
+        """Round to the nearest tick. A valid price stays valid, and 0 (none) stays 0."""
         if new_shares == old_shares or not price:
             return price
         tick = self.tick_size
@@ -245,8 +255,8 @@ class Listing:
         return min(max(nearest, tick), HIGHEST_PRICE // tick * tick)
 
     def depth(self, side: int, levels: int) -> list[tuple[int, int, int]]:
-        """(price, quantity, number of orders) of the best displayed levels, with the shares that
-        are displayed; O(levels), and O(special orders) besides."""
+        """(price, displayed quantity, number of orders) of the best displayed levels. O(levels +
+        special orders)."""
         depth = self.book.depth(side, levels)
         if self.is_plain:
             return depth
@@ -264,7 +274,7 @@ class Listing:
         ]
 
     def open_orders(self) -> Iterator[Order]:
-        """Every order of the instrument that lives, wherever it stands."""
+        """All live orders of the instrument, in any container."""
         yield from self.book
         yield from self.books.hidden
         yield from self.books.demanding
@@ -275,32 +285,32 @@ class Listing:
         yield from self.for_close.values()
 
     def remember(self, order: SpecialOrder) -> None:
-        """Take note of an open order that does not trade like any other, if this is one."""
+        """Register an open order if it does not trade like a plain one."""
         if not order.is_plain_at_rest:
             self.special[order.order_id] = order
         if order.is_demanding:
             self.demanding[order.order_id] = order
 
     def forget(self, order: Order) -> None:
-        """An order is gone, or becomes another one."""
+        """Unregister an order that is closed or being replaced."""
         for known in (self.special, self.pegs, self.demanding):
             known.pop(order.order_id, None)
 
     def is_leaving(self, order: Order) -> bool:
-        """Whether an order must not trade any more, since its owner is halted."""
+        """Whether an order must not trade because its owner is halted."""
         return order.order_id <= self.leaving.get(order.owner, 0)
 
     def is_displayed(self, order: Order) -> bool:
-        """Whether an order stands in the displayed book."""
+        """Whether an order rests in the displayed book."""
         return order in self.book
 
     def trigger(self, order: SpecialOrder) -> None:
-        """Let a stop order that stands nowhere wait for its turn."""
+        """Queue a stop order for its turn. It must not be in any container."""
         order.level = self.triggered
         self.triggered[order.order_id] = order
 
     def take_out(self, order: Order) -> None:
-        """Take a live order from where it stands."""
+        """Remove a live order from its container."""
         place = order.level
         if place is self.stops:
             assert isinstance(order, SpecialOrder)
@@ -316,8 +326,8 @@ class Listing:
             self.books.remove(order)
 
     def reduce(self, order: Order, quantity: int) -> int:
-        """Take shares off a live order where it stands, which has some left. Return how many fewer
-        are displayed."""
+        """Reduce a live order in place; some shares must remain. Return the decrease of its
+        displayed quantity."""
         outside = (self.stops, self.triggered, self.pegs, self.for_close)
         if any(order.level is place for place in outside):
             order.leaves_qty -= quantity
@@ -328,25 +338,25 @@ class Listing:
         return self.books.reduce(order, quantity)
 
     def parked_pegs(self) -> Iterator[SpecialOrder]:
-        """The pegged orders that have nothing to follow, in the order of their numbers."""
+        """The pegged orders without a price to follow, in reference number order."""
         for order in self.pegs.values():
             if order.level is self.pegs:
                 yield order
 
     @property
     def is_held(self) -> bool:
-        """Whether an operator has halted or closed it; not in a pause, which ends by itself."""
+        """Whether an operator has halted or closed the instrument. A timed pause does not count."""
         return self.held is not None and not self.phase_ends_ns
 
     def free_range_at(self, now_ns: int) -> FreeRange | None:
-        """At which prices may be traded at this time without a halt; None: at any."""
+        """The prices that can trade at this time without a halt; None if unbounded."""
         protection = self.protection if self.has_range else None
         if protection is None:
             return None
         return lambda price: protection.free_range(now_ns, price)
 
     def check_invariants(self) -> None:
-        """Assert what must be true of the orders of one instrument between two commands."""
+        """Assert the invariants of the instrument's orders between two commands."""
         if self.trading_state == TradingState.TRADING:
             self.books.check_invariants(is_bounded=self.has_range)
             assert not self.triggered, "triggered orders have not had their turn"
@@ -390,45 +400,44 @@ class Listing:
                 self.set_collar()
 
     def set_collar(self) -> None:
-        """Let the band be the collar around the last trade."""
+        """Set the band to the collar around the last trade."""
         self.band_low, self.band_high = price_band(
             self.last_price or self.instrument.reference_price, self.instrument.price_band_bps
         )
 
     @property
     def auction_reference(self) -> int:
-        """What an auction is measured by: the last trade, before the first the reference price."""
+        """The auction's reference: the last trade, or the reference price if there is none."""
         return self.last_price or self.instrument.reference_price
 
     @property
     def auction_collar(self) -> tuple[int, int]:
-        """The lowest and the highest price at which the clock lets an auction trade. It is wider
-        each time that the call is extended."""
+        """The price range in which a timed auction may trade. It widens with each extension of the
+        call."""
         width = self.instrument.price_band_bps * (1 + self.extensions)
         return price_band(self.auction_reference, width)
 
     @property
     def has_luld(self) -> bool:
-        """Whether the band is one of limit-up-limit-down, and not the collar."""
+        """Whether the band is a limit-up-limit-down band rather than the collar."""
         return self.protection is not None and self.protection.luld_bps > 0
 
     @property
     def has_range(self) -> bool:
-        """Whether a move of prices halts the instrument."""
+        """Whether a price move can halt the instrument."""
         return self.protection is not None and self.protection.volatility_bps > 0
 
     def is_out_of_band(self, side: int, price: int) -> bool:
-        """Whether the band refuses an order with this limit: one that could trade outside of it, a
-        buyer above and a seller below. Nobody while orders are collected, because an auction finds
-        the price that the next band is for, and has a collar of its own.
-        """
+        """Whether the band rejects this limit: a buy above it or a sell below it. Never true while
+        orders are collected, because the auction sets the price for the next band and has its own
+        collar."""
         if self.band_low <= price <= self.band_high or self.trading_state in COLLECTING:
             return False
         return price > self.band_high if side == Side.BUY else price < self.band_low
 
     def note_limit_state(self, now_ns: int) -> None:
-        """Take note of when the best bid has come to the upper edge of a limit-up-limit-down band,
-        or the best offer to the lower one, and of when it has left it."""
+        """Record when the best bid reaches or leaves the upper limit-up-limit-down band, or the
+        best offer the lower one."""
         protection = self.protection
         if protection is None:
             return

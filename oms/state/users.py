@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 from oms.events.users import UserRole
 
 USERS_MAX: Final = 100_000
-"""Revoked ones included: their names are remembered, so that no old login fits a new user."""
+"""Includes revoked users, whose names are kept so that an old login cannot match a new user."""
 KEYS_PER_USER_MAX: Final = 10
 LONGEST_NAME: Final = 64
 DIGEST_BYTES: Final = 32
@@ -20,9 +20,8 @@ def web_session(account: str) -> str:
 
 
 class User(NamedTuple):
-    """A user. `account` is "" for those of the operations page. `password` is the hash of it, ""
-    for none; `keys` are (id, SHA-256 of the secret).
-    `generation` rises whenever a login must end."""
+    """A user. `account` is "" for users of the operations page. `password` is the password hash, or
+    "". `keys` are (id, SHA-256 of the secret). `generation` increases whenever a login must end."""
 
     name: str
     account: str
@@ -33,12 +32,12 @@ class User(NamedTuple):
 
 
 class Users:
-    """All users, in the order in which they were added, and whose each key is."""
+    """All users in the order added, and the owner of each key."""
 
     __slots__ = ("_by_name", "_owners")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
-        """Begin without any, or with what `rows` gave; lists pass for tuples."""
+        """Start empty, or restore from `rows`. Lists are accepted for tuples."""
         self._by_name: dict[str, User] = {}
         self._owners: dict[str, str] = {}
         for name, account, role, generation, password, keys in rows:
@@ -49,15 +48,15 @@ class Users:
         return len(self._by_name)
 
     def get(self, name: str) -> User | None:
-        """The user of this name, who may be revoked."""
+        """The user with this name, even if revoked."""
         return self._by_name.get(name)
 
     def owner_of(self, key_id: str) -> User | None:
-        """Whose key this is; None for one that is unknown or revoked."""
+        """The owner of a key; None if it is unknown or revoked."""
         return self._by_name.get(self._owners.get(key_id, ""))
 
     def put(self, user: User) -> None:
-        """Let `user` take the place of the one with the same name, or come last."""
+        """Replace the user of the same name, or append `user`."""
         before = self._by_name.get(user.name)
         for key_id, _ in () if before is None else before.keys:
             del self._owners[key_id]
@@ -72,7 +71,7 @@ class Users:
 
 
 def user_problem(user: User) -> str:
-    """What is wrong with a user, as a sentence; "" for nothing."""
+    """Return a sentence that describes the error in a user, or ""."""
     name = user.name
     if not (1 <= len(name) <= LONGEST_NAME and name.isascii() and name.isprintable()):
         return f"a user name has 1 to {LONGEST_NAME} printable ASCII characters"
