@@ -1,15 +1,15 @@
 """Cash, positions and open orders of all accounts, and the sums that limits are compared with.
 
-Sums change by differences, so an order costs the same whatever its account has. All amounts are
-integers in 1/10,000. Trades change cash and position at the price of the trade; open orders hold
-shares and value at the price that they were accepted with.
+Sums are updated incrementally, so the cost of an order does not depend on the size of its account.
+All amounts are integers in 1/10,000. Trades change cash and position at the trade price. Open
+orders hold shares and value at the price at which they were accepted.
 
-    account.equity    cash and positions at the marks
-    position.need     margin for the worst that open orders can make of the position, rounded up
-    account.need      sum of these
+    account.equity    cash plus positions at their marks
+    position.need     margin for the worst position that open orders can produce, rounded up
+    account.need      sum of position.need
 
-A mark is the price at which positions count: the last one, taken at a revaluation
-(oms/trading/revaluation.py), so that an order does not make everybody's sums move.
+A mark is the price at which positions are valued: the last price as of the latest revaluation
+(oms/trading/revaluation.py). One order therefore does not change the sums of all accounts.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from oms.accounts.limits import HIGHEST_VALUE, NO_LIMITS, AccountType, Limits, S
 from oms.accounts.quote_guard import QuoteGuard
 
 DEFAULT_RATE_BPS: Final = 2_500
-"""Margin of an instrument that says nothing else: 25 % of its value (FINRA rule 4210)."""
+"""The default margin of an instrument: 25 % of its value (FINRA rule 4210)."""
 _BASIS_POINTS: Final = 10_000
 _LEVELS: Final = (50, 75, 90, 100)
 _NEVER: Final = 2**63 - 1
@@ -35,10 +35,10 @@ _WIDEST: Final = 2**63
 
 
 class Security:
-    """What risk needs to know of an instrument. `mark` is the price at which positions count,
-    `volume` the average daily volume (0: unknown), `is_hard_to_borrow` says that short sales need
-    a locate. `positions` are by account. `splits` are (last match number before it, new shares, old
-    shares): a trade from before one may be busted behind it."""
+    """The risk data of an instrument. `mark` is the valuation price, `volume` the average daily
+    volume (0: unknown), and `is_hard_to_borrow` means that short sales need a locate. `positions`
+    is keyed by account. `splits` holds (last match number before the split, new shares, old
+    shares), because a trade can be busted after a later split."""
 
     __slots__ = (
         "is_hard_to_borrow",
@@ -64,7 +64,7 @@ class Security:
         self.splits: list[tuple[int, int, int]] = []
 
     def set_terms(self, sector: str, rate_bps: int, volume: int, is_hard_to_borrow: bool) -> None:
-        """Take other terms; O(positions)."""
+        """Change the risk parameters. O(positions)."""
         for position in self.positions.values():
             position.leave_sector()
         self.sector = sector
@@ -76,8 +76,8 @@ class Security:
                 position.weigh()
 
     def split(self, new_shares: int, old_shares: int, price: int, last_match_number: int) -> None:
-        """`new_shares` take the place of `old_shares`, and count at `price` from now on. Parts of a
-        share are paid in cash. O(positions)."""
+        """Replace `old_shares` by `new_shares`, marked at `price`. Fractions are paid in cash.
+        O(positions)."""
         self.splits.append((last_match_number, new_shares, old_shares))
         for position in self.positions.values():
             position.split(new_shares, old_shares, price)
@@ -88,14 +88,14 @@ class Security:
                 position.weigh()
 
     def shares_now(self, quantity: int, match_number: int) -> int:
-        """What the shares of a trade have become by splits, rounded down."""
+        """The shares of a trade, adjusted for later splits and rounded down."""
         for last_match_number, new_shares, old_shares in self.splits:
             if match_number <= last_match_number:
                 quantity = quantity * new_shares // old_shares
         return quantity
 
     def set_mark(self, price: int, now_ns: int) -> None:
-        """Let positions count at another price; O(positions)."""
+        """Revalue the positions at a new price. O(positions)."""
         change = price - self.mark
         self.mark = price
         self.marked_ns = now_ns
@@ -107,9 +107,9 @@ class Security:
 
 
 class Meter:
-    """How much of one limit is used. It reports 50, 75, 90 and 100 percent, each once until the use
-    has fallen five points below. Between `down` and `up` there is nothing to report. `used` is
-    the use at the last reading."""
+    """The usage of one limit. It reports 50, 75, 90 and 100 percent, each once until usage falls
+    five points below that level. Usage between `down` and `up` needs no report. `used` is the usage
+    at the last reading."""
 
     __slots__ = ("control", "down", "level", "most", "up", "used")
 
@@ -120,7 +120,7 @@ class Meter:
         self.set_level(0)
 
     def set_level(self, level: int) -> None:
-        """Have reported this level last."""
+        """Record this level as the last one reported."""
         self.level = level
         above = next((each for each in _LEVELS if each > level), 0)
         self.up = -(-self.most * above // 100) if above else _NEVER
@@ -132,7 +132,7 @@ class Meter:
         if self.down <= used < self.up:
             return 0
         if used < self.down:
-            while self.level and used < self.down:  # a bust may take more off than was counted
+            while self.level and used < self.down:  # a bust may remove more than was counted
                 self.set_level(max((each for each in _LEVELS if each < self.level), default=0))
             return 0
         percent = used * 100 // self.most
@@ -141,12 +141,12 @@ class Meter:
 
 
 class DaySums:
-    """What an account, or all accounts of a firm, have traded today, and the limits on it. `scope`
-    is a Scope, `session` the first one, which is told what concerns the whole.
+    """Today's totals and limits of an account, or of all accounts of a firm. `scope` is a Scope.
+    `session` is the first session, which receives the events about the whole.
 
-    `gross_value` is bought and sold, with the value of open orders. The `most_...` are the limits
-    as numbers to compare with; the `quiet_...` are the values between which no meter has anything
-    to report."""
+    `gross_value` is bought plus sold plus the value of open orders. The `most_...` fields are the
+    limits in comparable form. Between the `quiet_...` values no meter has anything to report.
+    """
 
     __slots__ = (
         "bought_value",
@@ -182,7 +182,7 @@ class DaySums:
         self.quiet_until = self.quiet_net = self.quiet_orders = _NEVER
 
     def set_limits(self, limits: Limits) -> None:
-        """Take other limits."""
+        """Replace the limits."""
         self.limits = limits
         self.most_gross_value = limits.max_gross_value or HIGHEST_VALUE
         self.most_orders = limits.max_orders or HIGHEST_VALUE
@@ -198,8 +198,8 @@ class DaySums:
         self.set_quiet_range()
 
     def set_quiet_range(self) -> None:
-        """Find out when a meter must be read again. (That of the net value is read after each trade
-        once it has reported anything, since the value may fall.)"""
+        """Compute the range outside which a meter must be read again. Once the net value meter has
+        reported, it is read after each trade, because the net value can fall."""
         self.quiet_from = 0
         self.quiet_until = self.quiet_net = self.quiet_orders = _NEVER
         for meter in self.meters:
@@ -211,7 +211,7 @@ class DaySums:
                 self.quiet_orders = meter.up
 
     def used(self, control: str) -> int:
-        """What a meter measures."""
+        """The value that a meter measures."""
         if control == GROSS_VALUE:
             return self.gross_value
         if control == NET_VALUE:
@@ -225,7 +225,7 @@ class DaySums:
         order_count: int,
         levels: Sequence[int],
     ) -> None:
-        """Go on with the sums of a day; `levels` are those of the meters."""
+        """Restore the day's totals. `levels` are the meter levels."""
         self.bought_value = int(bought_value)
         self.sold_value = int(sold_value)
         self.gross_value = self.bought_value + self.sold_value
@@ -236,7 +236,7 @@ class DaySums:
         self.set_quiet_range()
 
     def start_day(self) -> None:
-        """The sums of the day begin again; open orders still count."""
+        """Reset the day's totals. Open orders still count."""
         self.gross_value -= self.bought_value + self.sold_value
         self.bought_value = self.sold_value = self.order_count = 0
         for meter in self.meters:
@@ -245,12 +245,16 @@ class DaySums:
 
 
 class AccountState(DaySums):
-    """One account. `held_buys` is the value of open purchases. `weighs` says that margin and
-    exposure are kept up to date: nobody looks at them otherwise. `is_paced` says that there is a
-    limit on how fast orders come, `is_measured` that there is one on a share. `equity_before` is
-    the equity at the end of the day before, with what was paid in and out since. `quotes` protect a
-    market maker, by symbol ("": in all). `touched` is where the account enters itself when its
-    meters must be read: see Ledger."""
+    """One account.
+
+    * `held_buys`: the value of open buy orders.
+    * `weighs`: margin and exposure are kept current; otherwise they are unused.
+    * `is_paced`: a limit on the order rate applies.
+    * `is_measured`: a limit on a percentage share applies.
+    * `equity_before`: the equity at the previous close, plus deposits and withdrawals since.
+    * `quotes`: market maker protection by symbol ("": all).
+    * `touched`: the Ledger list to which the account adds itself when its meters must be read.
+    """
 
     __slots__ = (
         "account_type",
@@ -299,7 +303,7 @@ class AccountState(DaySums):
         self._decide_whether_it_weighs()
 
     def set_limits(self, limits: Limits) -> None:
-        """Take other limits; O(positions) when these are the first that need margin or exposure."""
+        """Replace the limits. O(positions) if they are the first to need margin or exposure."""
         super().set_limits(limits)
         self.most_long = limits.max_long or HIGHEST_VALUE
         self.most_short = limits.max_short or HIGHEST_VALUE
@@ -307,7 +311,7 @@ class AccountState(DaySums):
         self._decide_whether_it_weighs()
 
     def set_type(self, account_type: int) -> None:
-        """Become another kind of account."""
+        """Change the account type."""
         self.account_type = account_type
         self._decide_whether_it_weighs()
 
@@ -329,7 +333,7 @@ class AccountState(DaySums):
             self.sectors = {}
 
     def position_in(self, security: Security) -> Position:
-        """The position in an instrument, a new one if there is none."""
+        """The position in an instrument, created if necessary."""
         position = self.positions.get(security.symbol)
         if position is None:
             position = Position(self, security)
@@ -338,7 +342,7 @@ class AccountState(DaySums):
         return position
 
     def count_order(self) -> None:
-        """An order was accepted."""
+        """Count an accepted order."""
         firm = self.firm
         self.order_count += 1
         firm.order_count += 1
@@ -346,26 +350,28 @@ class AccountState(DaySums):
             self.touched.append(self)
 
     def count_for_quotes(self, symbol: str, quantity: int, value: int) -> None:
-        """Count a trade in the protection of its instrument, and in that of all instruments."""
+        """Count a trade in the quote protection of its instrument and in that of all
+        instruments."""
         for where in (symbol, ""):
             guard = self.quotes.get(where)
             if guard is not None:
                 guard.count(quantity, value)
 
     def pay(self, amount: int) -> None:
-        """Book cash that comes in (below 0: goes out) and is no result of trading."""
+        """Book a deposit, or a withdrawal if negative. It does not count as a trading result."""
         self.cash += amount
         self.equity += amount
         self.equity_before += amount
 
 
 class Position:
-    """Shares of one instrument on one account; `quantity` is below 0 for shares sold short.
+    """An account's shares of one instrument. `quantity` is negative for a short position.
 
-    `paid` is what they have cost in all, less what sales brought; `cost` the part of it that the
-    shares at hand have cost on average. So quantity * mark - paid is the whole profit since the
-    position was opened first, and cost - paid the part of it that is realized. `located` are shares
-    that may be sold short, `traded_qty` those traded today."""
+    `paid` is the cost of all purchases minus the proceeds of all sales. `cost` is the part of it
+    that belongs to the current shares, at average cost. So quantity * mark - paid is the total
+    profit since the position was first opened, and cost - paid is the realized part. `located` is
+    the quantity that may be sold short, and `traded_qty` the quantity traded today.
+    """
 
     __slots__ = (
         "account",
@@ -395,7 +401,7 @@ class Position:
         self.exposure = 0
 
     def hold(self, is_buy: bool, quantity: int, value: int) -> None:
-        """Change what open orders hold by so many shares and so much value."""
+        """Change the shares and value that open orders hold by these amounts."""
         account = self.account
         firm = account.firm
         if is_buy:
@@ -435,8 +441,8 @@ class Position:
         self.book(quantity if is_buy else -quantity, value if is_buy else -value)
 
     def bust(self, is_buy: bool, quantity: int, value: int, is_of_today: bool) -> None:
-        """Take a trade back that was declared void, with its shares as they are now. They do not
-        return to the order."""
+        """Reverse a voided trade, given its split-adjusted shares. They do not return to the
+        order."""
         account = self.account
         if is_of_today:
             self.traded_qty -= quantity
@@ -447,11 +453,11 @@ class Position:
                     sums.sold_value -= value
                 sums.gross_value -= value
         if account.meters or account.firm.meters:
-            account.touched.append(account)  # what is left may be a higher net value
+            account.touched.append(account)  # the net value may have increased
         self.book(-quantity if is_buy else quantity, -value if is_buy else value)
 
     def book(self, quantity: int, value: int) -> None:
-        """Add shares that were paid with `value`; both are below 0 for a sale."""
+        """Add shares bought for `value`. Both are negative for a sale."""
         account = self.account
         account.cash -= value
         account.equity += quantity * self.security.mark - value
@@ -462,14 +468,14 @@ class Position:
             self.cost += value
         elif abs(quantity) <= abs(held):
             self.cost -= share(self.cost, abs(quantity), abs(held))
-        else:  # it has turned: what is left of the trade opens a position on the other side
+        else:  # the position reverses: the rest of the trade opens the other side
             self.cost = share(value, abs(self.quantity), abs(quantity))
         if account.weighs:
             self.weigh()
 
     def transfer(self, quantity: int, cost: int) -> None:
-        """Add shares that were not traded here, and have cost so much; below 0: they go elsewhere.
-        Cash stays as it is, and the result of the day too."""
+        """Transfer shares in at this cost, or out if negative. Cash and the day's result are
+        unchanged."""
         self.book(quantity, cost)
         account = self.account
         account.cash += cost
@@ -493,13 +499,13 @@ class Position:
         account.equity += quantity * price + cash
 
     def worst_quantity(self, more_bought: int = 0, more_sold: int = 0) -> int:
-        """The most shares, held or owed, that open orders can lead to, with more of them."""
+        """The largest long or short position that the open orders plus these shares can produce."""
         bought = self.quantity + self.open_buy + more_bought
         sold = self.open_sell + more_sold - self.quantity
         return max(bought, sold, -bought, -sold)
 
     def need_of(self, shares: int) -> int:
-        """The margin for so many shares."""
+        """The margin for this many shares."""
         security = self.security
         return -(-shares * security.mark * security.rate_bps // _BASIS_POINTS)
 
@@ -518,7 +524,7 @@ class Position:
         self.exposure = exposure
 
     def leave_sector(self) -> None:
-        """The instrument is about to get another sector."""
+        """Remove the position from its sector's sums before the instrument's sector changes."""
         sector = self.security.sector
         if sector and self.exposure:
             self.account.sectors[sector] -= self.exposure
@@ -526,13 +532,13 @@ class Position:
 
     @property
     def is_empty(self) -> bool:
-        """Whether it says nothing that a new position would not."""
+        """Whether the position is equivalent to a new one."""
         numbers = (self.quantity, self.paid, self.cost, self.located, self.traded_qty)
         return not (any(numbers) or self.open_buy or self.open_sell)
 
 
 class SessionGuard:
-    """What the rate of one session is measured by, and its account."""
+    """The rate limit state of one session, and its account."""
 
     __slots__ = ("account", "free_ns", "last_order", "ledger", "repeated_ns", "repeats")
 
@@ -540,17 +546,17 @@ class SessionGuard:
         self.ledger = ledger
         self.account = account
         self.free_ns = 0
-        """When the session would have used up nothing of its rate."""
+        """The time at which the session's full rate allowance is available again."""
         self.last_order: tuple[Any, ...] = ()
         self.repeats = 0
         self.repeated_ns = 0
 
     def values(self) -> tuple[Any, ...]:
-        """What `restore` takes."""
+        """The argument of `restore`."""
         return self.free_ns, self.last_order, self.repeats, self.repeated_ns
 
     def restore(self, values: Sequence[Any]) -> None:
-        """Go on with what `values` gave."""
+        """Restore from the result of `values`."""
         self.free_ns, last_order, self.repeats, self.repeated_ns = values
         self.last_order = tuple(last_order)
 
@@ -566,11 +572,12 @@ class Ledger:
         self.firms: dict[str, DaySums] = {}
         self.accounts: dict[str, AccountState] = {}
         self.frozen: dict[tuple[str, str], tuple[int, int]] = {}
-        """Until when market makers are blocked, and their Status then, by account and symbol."""
+        """By account and symbol: the end of a market maker's block, and the Status that follows
+        it."""
         self.touched: list[AccountState] = []
-        """Accounts with limits for which something has changed by the command at hand."""
+        """Accounts with limits that the current command has changed."""
         self.limits: dict[tuple[int, str], dict[int, Limits]] = {}
-        """As they were set: by scope and name, then by setter."""
+        """The limits as set: by scope and name, then by setter."""
 
     def add_account(self, name: str, firm_name: str, account_type: int, cash: int) -> AccountState:
         """Open an account."""
@@ -582,7 +589,7 @@ class Ledger:
         return account
 
     def set_limits(self, scope: int, name: str, setter: int, limits: Limits) -> None:
-        """Set the limits of a firm or an account, which must exist; the lowest ones hold."""
+        """Set the limits of an existing firm or account. The lowest of all setters apply."""
         by_setter = self.limits.setdefault((scope, name), {})
         by_setter[setter] = limits
         holding = lowest(by_setter.values())
@@ -592,7 +599,7 @@ class Ledger:
             self.accounts[name].set_limits(holding)
 
     def start_day(self) -> None:
-        """Sums of the day begin again. Open orders may use much of a limit already."""
+        """Reset the day's totals. Open orders may already use much of a limit."""
         for account in self.accounts.values():
             account.start_day()
             if account.meters or account.firm.meters:
@@ -604,16 +611,15 @@ class Ledger:
                 position.traded_qty = 0
 
     def end_day(self) -> None:
-        """What accounts are worth now is what the next day is measured by. Located shares were for
-        this day: those that are located from now on are for the next one."""
+        """Record each account's equity as the base of the next day, and clear today's locates.
+        Later locates apply to the next day."""
         for account in self.accounts.values():
             account.equity_before = account.equity
             for position in account.positions.values():
                 position.located = 0
 
     def positions(self) -> Iterator[Position]:
-        """All positions that say anything, by account, then by instrument in the order of
-        listing."""
+        """All non-empty positions, by account, then by instrument in listing order."""
         places = {symbol: place for place, symbol in enumerate(self.securities)}
         for account in self.accounts.values():
             held = [each for each in account.positions.values() if not each.is_empty]
@@ -622,10 +628,10 @@ class Ledger:
 
 
 def share(value: int, part: int, whole: int) -> int:
-    """`part` of `whole` of a value, rounded towards 0; `part` and `whole` are not below 0."""
+    """Return value * part / whole, rounded towards 0. `part` and `whole` are not negative."""
     return value * part // whole if value >= 0 else -(-value * part // whole)
 
 
 def as_number(value: int) -> int | str:
-    """A sum as a snapshot carries it."""
+    """A sum in its snapshot representation."""
     return value if -_WIDEST < value < _WIDEST else str(value)

@@ -1,4 +1,4 @@
-"""What firms and accounts may do: kinds of accounts, limits, statuses."""
+"""Account types, limits and statuses."""
 
 from __future__ import annotations
 
@@ -7,34 +7,34 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 HIGHEST_VALUE: Final = 2**62
-"""No sum of money or shares reaches it: events, snapshots and databases carry 63 bits."""
+"""An upper bound on all sums of money and shares: events, snapshots and databases carry 63 bits."""
 
 
 class AccountType(IntEnum):
-    """How an account pays for what it buys."""
+    """How an account pays for its purchases."""
 
     CASH = 1
-    """Buys with cash that it has, and sells shares that it has."""
+    """Buys only with its cash and sells only shares that it holds."""
     MARGIN = 2
-    """Borrows against its equity. Short sales must be marked, and located where that is hard."""
+    """Borrows against its equity. Short sales must be marked, and located if hard to borrow."""
     HOUSE = 3
-    """The own account of a member that clears for itself: neither cash nor shares are checked."""
+    """The proprietary account of a self-clearing member. Neither cash nor shares are checked."""
 
 
 class Status(IntEnum):
-    """What a session, an account or a firm may do. The strictest one that applies counts."""
+    """The permissions of a session, an account or a firm. The strictest applicable one wins."""
 
     ACTIVE = 0
     REDUCING = 1
     """Only orders that bring a position closer to zero."""
     SUSPENDED = 2
-    """No order is entered or replaced; those that rest stay."""
+    """New orders and replaces are rejected. Resting orders stay."""
     HALTED = 3
-    """The same, and open orders are canceled."""
+    """As SUSPENDED, and open orders are canceled."""
 
 
 class Scope(IntEnum):
-    """What a status or a limit is for."""
+    """The target of a status or a limit."""
 
     EVERYBODY = 0
     FIRM = 1
@@ -43,7 +43,7 @@ class Scope(IntEnum):
 
 
 class Setter(IntEnum):
-    """Who has set a limit. The lowest limit counts, whoever has set it."""
+    """The party that set a limit. The lowest limit of all setters applies."""
 
     EXCHANGE = 1
     CLEARING_FIRM = 2
@@ -51,7 +51,7 @@ class Setter(IntEnum):
 
 
 class BreachAction(IntEnum):
-    """What follows when trades have brought a firm or an account above a limit."""
+    """The action taken when trades take a firm or an account above a limit."""
 
     WARN = 1
     BLOCK = 2
@@ -61,8 +61,8 @@ class BreachAction(IntEnum):
 
 
 class Limits(NamedTuple):
-    """Limits of an account or a firm; 0 means none. Values are in 1/10,000, shares are those of one
-    instrument. Those of a firm are for all its accounts together, and only values and orders."""
+    """Limits of an account or a firm; 0 means unlimited. Values are in 1/10,000, and shares are per
+    instrument. A firm has only value and order limits, which cover all its accounts together."""
 
     max_long: int = 0
     """Shares held, with those of open buy orders."""
@@ -71,19 +71,19 @@ class Limits(NamedTuple):
     max_gross_value: int = 0
     """Bought and sold in a trading day, with open orders."""
     max_net_value: int = 0
-    """Difference between bought and sold in a trading day; looked at after trades."""
+    """Difference between bought and sold in a trading day; checked after trades."""
     max_orders: int = 0
     """Orders accepted in a trading day."""
     max_orders_per_s: int = 0
     """Orders and replaces of one session in a second."""
     max_repeats: int = 0
-    """Equal orders of one session in a row within a second."""
+    """Consecutive identical orders of one session within a second."""
     max_volume_bps: int = 0
     """Share of the average daily volume that an account may have open and traded in a day."""
     max_concentration_bps: int = 0
     """Share of the equity that one position may be worth, open orders included."""
     max_sector_bps: int = 0
-    """The same of all positions of one sector."""
+    """As max_concentration_bps, for all positions of one sector."""
     breach_action: int = 0
     """A BreachAction; 0: WARN."""
 
@@ -93,7 +93,7 @@ _OF_FIRMS: Final = ("max_gross_value", "max_net_value", "max_orders", "breach_ac
 
 
 def lowest(limits: Iterable[Limits]) -> Limits:
-    """The limits that hold when several are set: the lowest of each, and the strictest action."""
+    """Combine several Limits: the lowest of each limit, and the strictest action."""
     each = zip(Limits._fields, zip(NO_LIMITS, *limits, strict=True), strict=True)
     return Limits(
         *(
@@ -104,7 +104,7 @@ def lowest(limits: Iterable[Limits]) -> Limits:
 
 
 def limit_problems(scope: int, values: Sequence[int]) -> list[str]:
-    """What is wrong with limits, one sentence each."""
+    """Return one sentence per error in the limits."""
     if scope not in (Scope.FIRM, Scope.ACCOUNT):
         return ["limits are for a firm or for an account"]
     limits = Limits(*values)

@@ -1,6 +1,6 @@
-"""Protection of market makers: too much traded in too short a time, and their quotes are out.
+"""Market maker protection: quotes are canceled when too much trades within a time window.
 
-Trades are counted in tenths of the window: in the present tenth, and in the nine before it.
+Trades are counted in tenths of the window: the current tenth and the nine before it.
 """
 
 from __future__ import annotations
@@ -13,8 +13,9 @@ _PARTS: Final = 10
 
 
 class QuoteRules(NamedTuple):
-    """`max_quantity` and `max_value` (0: none) may be traded within `window_ns`. After more, entry
-    is blocked for `frozen_ns`; 0: until an operator reinstates the account."""
+    """At most `max_quantity` and `max_value` (0: unlimited) may trade within `window_ns`. Beyond
+    that, order entry is blocked for `frozen_ns`, or with 0 until an operator reinstates the
+    account."""
 
     window_ns: int
     max_quantity: int
@@ -38,7 +39,8 @@ class QuoteGuard:
         self._value += value
 
     def is_exceeded(self, now_ns: int) -> bool:
-        """Whether the trades of this command make the window too full; it is empty then."""
+        """Whether this command's trades exceed the window's limits. If so, the window is
+        cleared."""
         quantity, value = self._quantity, self._value
         if not quantity:
             return False
@@ -59,12 +61,12 @@ class QuoteGuard:
         return exceeds
 
     def values(self) -> tuple[Any, ...]:
-        """What `restore` takes."""
+        """The argument of `restore`."""
         return tuple(self.rules), tuple(self._parts)
 
     @classmethod
     def restore(cls, values: Sequence[Any]) -> QuoteGuard:
-        """Go on with what `values` gave; lists pass for tuples."""
+        """Restore from the result of `values`. Lists are accepted for tuples."""
         rules, parts = values
         guard = cls(QuoteRules(*rules))
         guard._parts.extend(
@@ -74,7 +76,7 @@ class QuoteGuard:
 
 
 def quote_problems(values: Sequence[int]) -> str:
-    """What is wrong with rules, as a sentence; "" for nothing."""
+    """Return a sentence that describes the error in the rules, or ""."""
     rules = QuoteRules(*values)
     if not 0 < rules.window_ns <= 3_600 * 10**9 or not 0 <= rules.frozen_ns <= 86_400 * 10**9:
         return "the window is above 0 and at most an hour, the pause at most a day"

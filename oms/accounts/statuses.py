@@ -1,6 +1,6 @@
-"""Who may trade: a status for everybody, a firm, an account or a session, in one instrument or all.
+"""Statuses of all participants, a firm, an account or a session, in one instrument or in all.
 
-It needs no ledger, so the exchange can stop a firm whether or not it counts positions.
+Statuses need no ledger, so the exchange can block a firm even if it does not track positions.
 """
 
 from __future__ import annotations
@@ -18,31 +18,31 @@ _ACTIVE: Final = int(Status.ACTIVE)
 
 
 class Party(NamedTuple):
-    """Whom a status is for, and in which instrument ("": all)."""
+    """The target of a status, and its instrument ("": all)."""
 
     scope: int
     name: str
     symbol: str
 
     def describe(self) -> str:
-        """As people call it: `firm FIRM1 in AAPL`."""
+        """Return readable text, such as `firm FIRM1 in AAPL`."""
         who = f"{Scope(self.scope).name.lower()} {self.name}" if self.name else "everybody"
         return f"{who} in {self.symbol}" if self.symbol else who
 
 
 class Statuses:
-    """What was set and is not ACTIVE, by scope and name, then by symbol."""
+    """The statuses other than ACTIVE, by scope and name, then by symbol."""
 
     __slots__ = ("_by_party",)
 
     def __init__(self, rows: Sequence[Sequence[Any]] = ()) -> None:
-        """Begin with what `rows` gave; lists pass for tuples."""
+        """Restore from the result of `rows`. Lists are accepted for tuples."""
         self._by_party: dict[tuple[int, str], dict[str, int]] = {}
         for scope, name, symbol, status in rows:
             self.set(Party(scope, name, symbol), status)
 
     def rows(self) -> tuple[tuple[int, str, str, int], ...]:
-        """What __init__ takes."""
+        """The argument of __init__."""
         return tuple(
             (*whose, symbol, status)
             for whose, by_symbol in self._by_party.items()
@@ -50,7 +50,7 @@ class Statuses:
         )
 
     def set(self, party: Party, status: int) -> None:
-        """Let a status hold until another one is set for the same."""
+        """Set a status, which lasts until another is set for the same party."""
         whose = (party.scope, party.name)
         by_symbol = self._by_party.pop(whose, {})
         by_symbol.pop(party.symbol, None)
@@ -60,12 +60,12 @@ class Statuses:
             self._by_party[whose] = by_symbol
 
     def of(self, party: Party) -> int:
-        """What was set for exactly this."""
+        """The status set for exactly this party."""
         return self._by_party.get((party.scope, party.name), {}).get(party.symbol, _ACTIVE)
 
     def strictest(self, firm: str, account: str, session: str, symbol: str) -> tuple[int, Party]:
-        """The strictest status of those that concern an order of this session in this instrument,
-        and whose it is; the first one set where several are as strict."""
+        """The strictest status that applies to this session's orders in this instrument, and its
+        party. Of equally strict ones, the first that was set."""
         found = _ACTIVE, Party(_EVERYBODY, "", "")
         for whose in _parties(firm, account, session):
             by_symbol = self._by_party.get(whose)
@@ -77,7 +77,7 @@ class Statuses:
         return found
 
     def touch(self, firm: str, account: str, session: str) -> bool:
-        """Whether any of them concerns this session in any instrument."""
+        """Whether any status applies to this session in any instrument."""
         return any(whose in self._by_party for whose in _parties(firm, account, session))
 
 

@@ -1,6 +1,6 @@
-"""The ledger as plain values, for snapshots and state hashes, and back.
+"""Conversion of the ledger to and from plain values, for snapshots and state hashes.
 
-Sums over open orders are not among them: whoever restores adds the orders again.
+Sums over open orders are omitted; the restoring code adds the orders again.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from oms.accounts.quote_guard import QuoteGuard
 
 
 def ledger_values(ledger: Ledger) -> tuple[Any, ...]:
-    """All but the positions."""
+    """The ledger without its positions."""
     return (
         ledger.revalue_ns,
         tuple(
@@ -80,7 +80,7 @@ def position_rows(ledger: Ledger) -> Iterator[tuple[Any, ...]]:
 
 
 def restore_ledger(values: Sequence[Any]) -> Ledger:
-    """The ledger that `ledger_values` was taken of, without positions; lists pass for tuples."""
+    """Restore a ledger without positions from `ledger_values`. Lists are accepted for tuples."""
     revalue_ns, securities, accounts, firms, limits, frozen = values
     ledger = Ledger(revalue_ns)
     for symbol, mark, marked_ns, *terms, splits in securities:
@@ -106,7 +106,7 @@ def restore_ledger(values: Sequence[Any]) -> Ledger:
 
 
 def restore_positions(ledger: Ledger, rows: Iterable[Sequence[Any]]) -> None:
-    """Add the positions that `position_rows` gave."""
+    """Add the positions from `position_rows`."""
     for name, symbol, quantity, paid, cost, located, traded_qty in rows:
         account = ledger.accounts[name]
         position = account.position_in(ledger.securities[symbol])

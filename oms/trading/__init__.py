@@ -1,1 +1,1 @@
-"""What orders do beyond one book: checks, turns, auctions, phases, protection."""
+"""Trading rules above a single book: checks, turns, auctions, phases and price protection."""

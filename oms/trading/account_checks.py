@@ -1,8 +1,7 @@
-"""What an account allows: cash, margin, shares, limits, rates. The last checks of an order.
+"""Account checks: cash, margin, shares, limits and rates. They are the last checks of an order.
 
-An order that passes is tied to its position, which from then on holds what the order may cost. Only
-what is added is checked, so an account above a limit can always get smaller. The rules are those of
-docs/accounts.md.
+An accepted order is tied to its position, which then holds the order's possible cost. Only
+increases are checked, so an account above a limit can always reduce. See docs/accounts.md.
 """
 
 from __future__ import annotations
@@ -37,8 +36,8 @@ def refusal_of_session(
     more: int,
     only_reduces: bool = False,
 ) -> Refusal | None:
-    """Why a session that does not take every order refuses one, or a replace, with `more` shares
-    than before; None when it takes it. `only_reduces`: shares are taken off, and nothing else."""
+    """Return why a restricted session rejects an order or a replace that adds `more` shares, or
+    None. `only_reduces` marks a pure quantity decrease."""
     if session.is_locked:
         return RejectReason.UNKNOWN_SESSION, session.name, ""
     if not session.order_entry_enabled:
@@ -57,12 +56,12 @@ def refusal_of_session(
 
 
 def _reduces(guard: SessionGuard | None, symbol: str, side: int, more: int) -> bool:
-    """Whether a position is closer to zero after all open orders and these shares; never known
-    while positions are not counted."""
+    """Whether the position would be closer to zero after all open orders and these shares. Without
+    a ledger this is never known."""
     if guard is None:
         return False
     position = guard.account.positions.get(symbol)
-    if position is None:  # as an empty one, which a restart forgets
+    if position is None:  # same result as for an empty position, which a restart drops
         return more <= 0
     if side == _BUY:
         return position.open_buy + more <= -position.quantity
@@ -70,8 +69,8 @@ def _reduces(guard: SessionGuard | None, symbol: str, side: int, more: int) -> b
 
 
 def price_to_hold(order: Order, listing: Listing) -> int:
-    """What an open order holds per share: its limit; without one the most that it could trade at
-    when it was accepted."""
+    """The amount held per share of an open order: its limit, or without one the highest price at
+    which it could trade when it was accepted."""
     limit = limit_of(order)
     if limit:
         return limit
@@ -84,7 +83,8 @@ def price_to_hold(order: Order, listing: Listing) -> int:
 def refusal_of_entry_by_account(
     guard: SessionGuard, order: Order, listing: Listing, now_ns: int
 ) -> Refusal | None:
-    """Check a new order that has passed everything else. None: it is tied to its position."""
+    """Check a new order that has passed all other checks. If it passes, tie it to its position and
+    return None."""
     account = guard.account
     firm = account.firm
     position = account.positions.get(order.symbol)
@@ -110,7 +110,7 @@ def refusal_of_entry_by_account(
 def refusal_of_replace_by_account(
     guard: SessionGuard, order: Order, changed: Order, listing: Listing, now_ns: int
 ) -> Refusal | None:
-    """Check a replace that has passed everything else: `order` would become `changed`."""
+    """Check a replace that has passed all other checks. `order` would become `changed`."""
     position = order.position
     assert position is not None, f"order {order.order_id} has no position"
     account = guard.account
@@ -127,8 +127,8 @@ def refusal_of_replace_by_account(
 
 
 def refusal_of_mark(order: Order, side: int, more: int) -> Refusal | None:
-    """Refuse to mark a short sale as one of own shares when the account does not have these. The
-    order gets `more` shares by it, below 0: fewer."""
+    """Reject marking a short sale as a long sale if the account lacks the shares. `more` is the
+    signed change of the order's quantity."""
     position = order.position
     if position is None or side != _SELL or order.side == _SELL:
         return None
@@ -138,7 +138,7 @@ def refusal_of_mark(order: Order, side: int, more: int) -> Refusal | None:
 
 
 def _refusal_of_more(position: Position, side: int, shares: int, value: int) -> Refusal | None:
-    """Check so many more shares in open orders, and so much more value; either may be below 0."""
+    """Check a signed change in the shares and value of open orders."""
     account = position.account
     if value > 0:
         firm = account.firm
@@ -189,8 +189,8 @@ def _value_refused(sums: DaySums, whose: str, more: int) -> Refusal:
 
 
 def _refusal_of_sale(position: Position, side: int, shares: int) -> Refusal | None:
-    """Refuse a sale of shares that the account does not have, unless it is marked as a short sale,
-    the account may sell short, and the shares were located where that is needed."""
+    """Reject a sale of shares that the account does not hold, unless it is marked short, the
+    account may sell short, and any required locate exists."""
     sold = position.open_sell + shares
     if side == _SELL and sold <= position.quantity:
         return None
@@ -208,7 +208,7 @@ def _refusal_of_sale(position: Position, side: int, shares: int) -> Refusal | No
 
 
 def _refusal_of_share(position: Position, side: int, shares: int) -> Refusal | None:
-    """Refuse a share of the volume, of the equity or of a sector that is too large."""
+    """Reject an excessive share of the volume, of the equity or of a sector."""
     account, security = position.account, position.security
     limits = account.limits
     if limits.max_volume_bps and security.volume:
@@ -222,8 +222,8 @@ def _refusal_of_share(position: Position, side: int, shares: int) -> Refusal | N
 
 
 def _refusal_of_margin(position: Position, side: int, shares: int) -> Refusal | None:
-    """Refuse what raises margin, concentration or the share of a sector above what the equity of
-    the account allows."""
+    """Reject an increase of margin, concentration or sector exposure beyond what the account's
+    equity allows."""
     account, security = position.account, position.security
     if side == _BUY:
         worst = position.worst_quantity(shares, 0)
@@ -254,7 +254,7 @@ def _refusal_of_margin(position: Position, side: int, shares: int) -> Refusal | 
 
 
 def _refusal_of_number(guard: SessionGuard, order: Order, now_ns: int) -> Refusal | None:
-    """Refuse orders that are too many, too fast, or the same again and again."""
+    """Reject orders that exceed the limits on count, rate or repeats."""
     account = guard.account
     limits = account.limits
     if limits.max_orders_per_s:
@@ -274,7 +274,7 @@ def _refusal_of_number(guard: SessionGuard, order: Order, now_ns: int) -> Refusa
 
 
 def _refusal_of_rate(guard: SessionGuard, now_ns: int) -> Refusal | None:
-    """Count an order or replace of a session. A second's worth of them may come at once."""
+    """Count an order or replace against a session's rate. A burst of one second's quota passes."""
     most = guard.account.limits.max_orders_per_s
     interval_ns = _SECOND_NS // most
     free_ns = max(guard.free_ns, now_ns) + interval_ns
@@ -300,7 +300,7 @@ def _refusal_of_repetition(
 
 
 def available_cash(account: AccountState) -> int:
-    """What an account may spend on more purchases; -1: nobody checks."""
+    """The buying power of an account; -1 if it is not checked."""
     if account.account_type == _CASH:
         return max(account.cash - account.held_buys, 0)
     if account.account_type == _MARGIN:

@@ -1,5 +1,5 @@
-"""What operators read about accounts, limits and statuses: plain values, a page at a time, so that
-a question never keeps a node busy for long."""
+"""Operator views of accounts, limits and statuses. They are plain values, paged so that a query
+never blocks a node for long."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ INSTRUMENTS_PER_PAGE: Final = 500
 POSITIONS_PER_PAGE: Final = 1_000
 ACCOUNTS_LOOKED_AT: Final = 2_000
 NEAR_BPS: Final = 8_000
-"""Who has used so much of a limit is near it, in 1/100 percent."""
+"""Usage, in 1/100 percent, from which a limit counts as near."""
 
 
 def accounts_page(state: ExchangeState, first: int) -> dict[str, Any]:
-    """Accounts from this place on, counted from 0 in the order of definition, and how many there
-    are. Without risk control only names, firms and statuses."""
+    """A page of accounts from index `first`, in definition order, and their total number. Without a
+    ledger it has only names, firms and statuses."""
     accounts = islice(state.accounts.values(), first, first + ACCOUNTS_PER_PAGE)
     rows = [_account_row(state, account) for account in accounts]
     return {"is_counted": state.ledger is not None, "total": len(state.accounts), "accounts": rows}
 
 
 def account_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
-    """One account, with the results of all its positions; None for a name that is not known."""
+    """One account with the results of all its positions; None for an unknown name."""
     if name not in state.accounts:
         return None
     facts = _account_row(state, state.accounts[name])
@@ -54,7 +54,7 @@ def _results(position: Position) -> tuple[int, int]:
 
 
 def instruments_page(state: ExchangeState, first: int) -> dict[str, Any]:
-    """Instruments from this place on, in the order of listing, and how many there are."""
+    """A page of instruments from index `first`, in listing order, and their total number."""
     listings = islice(state.listings.values(), first, first + INSTRUMENTS_PER_PAGE)
     rows = [_instrument_row(state, listing.instrument) for listing in listings]
     total = len(state.listings)
@@ -94,7 +94,7 @@ def _of_day(sums: DaySums) -> dict[str, Any]:
 
 
 def positions_page(state: ExchangeState, name: str, first: int) -> dict[str, Any]:
-    """Positions of an account from this place on, by symbol, and how many there are."""
+    """A page of an account's positions from index `first`, by symbol, and their total number."""
     ledger = state.ledger
     account = None if ledger is None else ledger.accounts.get(name)
     if account is None:
@@ -125,7 +125,7 @@ def positions_page(state: ExchangeState, name: str, first: int) -> dict[str, Any
 
 
 def risk_facts(state: ExchangeState, scope: int, name: str) -> dict[str, Any]:
-    """The limits of a firm or an account: those that hold, who has set which, and what is used."""
+    """The effective limits of a firm or an account, the limits of each setter, and the usage."""
     ledger = state.ledger
     known: DaySums | None = None
     if ledger is not None:
@@ -150,8 +150,8 @@ def risk_facts(state: ExchangeState, scope: int, name: str) -> dict[str, Any]:
 
 
 def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
-    """Firms and accounts that have used most of a limit for the day, among ACCOUNTS_LOOKED_AT from
-    this place on. `next` is the place after them, 0 at the end."""
+    """Firms and accounts near a daily limit, among ACCOUNTS_LOOKED_AT from index `first`. `next` is
+    the index that follows, or 0 at the end."""
     ledger = state.ledger
     if ledger is None:
         return {"is_counted": False, "near": [], "next": 0}
@@ -171,7 +171,7 @@ def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
 
 
 def _most_used(sums: DaySums) -> dict[str, Any] | None:
-    """The limit that is used most, unless there is room."""
+    """The limit with the highest usage, if it is near."""
     limits = sums.limits
     used_and_most = (
         ("max_gross_value", sums.gross_value, limits.max_gross_value),
@@ -192,7 +192,7 @@ def _limits(limits: Limits) -> dict[str, int]:
 
 
 def status_rows(state: ExchangeState) -> list[dict[str, Any]]:
-    """Whom an operator, or a limit, keeps from trading."""
+    """The parties that an operator or a limit has restricted."""
     return [
         {
             "scope": Scope(scope).name.lower(),
@@ -205,7 +205,7 @@ def status_rows(state: ExchangeState) -> list[dict[str, Any]]:
 
 
 def proposal_facts(state: ExchangeState) -> dict[str, Any]:
-    """How many operators a command takes that adds risk, and the commands that wait for another."""
+    """The number of operators required for a command that adds risk, and the pending proposals."""
     waiting = [
         {
             "number": number,

@@ -1,8 +1,8 @@
-"""Auctions: what would trade, what trades when one is over, and who goes where then.
+"""Auctions: the indicative result, the uncross, and the handling of remaining orders.
 
-The rules are those of docs/trading-day.md. All orders with a price take part that rest or were
-collected, but pegged ones and those that want so many shares at once; so do market orders, before
-all others. A self-trade is not prevented in an auction.
+See docs/trading-day.md. All resting and collected orders with a price take part, except pegged and
+minimum-quantity orders. Market orders take part with the highest priority. Auctions have no
+self-trade prevention.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from oms.trading import reports
 from oms.trading.special_trading import SpecialTrading
 
 INDICATION_INTERVAL_NS = 1_000_000_000
-"""How often everyone is told at most what an auction would do."""
+"""Minimum interval between auction indications."""
 
 _BUY: Final = int(Side.BUY)
 _SELL: Final = int(Side.SELL)
@@ -41,22 +41,22 @@ _AUCTION_COLLAR_SET: Final = int(EventKind.AUCTION_COLLAR_SET)
 _FOR_AUCTIONS: Final = (int(TimeInForce.AT_THE_OPEN), int(TimeInForce.AT_THE_CLOSE))
 
 _EXTENSIONS_MAX: Final = 10
-"""So often is a call extended. Then the auction trades at whatever price it has."""
+"""Most extensions of a call. After that the auction trades at any price."""
 
 _Party: TypeAlias = tuple[Order, int]
-"""An order, and how many shares it trades."""
+"""An order and the shares that it trades."""
 
 
 def is_over(listing: Listing, state_after: int) -> bool:
-    """Whether a change of the trading state ends an auction: those who came for it trade now."""
+    """Whether a change of trading state ends an auction, so that its orders trade now."""
     if state_after == _TRADING:
         return listing.trading_state in COLLECTING or len(listing.collected) > 0
     return state_after == _CLOSED and listing.trading_state == _CLOSING_AUCTION
 
 
 def is_too_early(listing: Listing, state_after: int) -> bool:
-    """Whether the call must be extended that the clock would end: the auction would trade at a
-    price beyond its collar. A closing auction cannot wait; it trades within the collar."""
+    """Whether a call that the clock would end must be extended, because the auction price is
+    outside its collar. A closing auction is never extended; it trades within the collar."""
     if state_after != _TRADING or listing.trading_state not in COLLECTING:
         return False
     price = _result_of(listing).price
@@ -64,15 +64,15 @@ def is_too_early(listing: Listing, state_after: int) -> bool:
 
 
 def collar(listing: Listing) -> Event:
-    """AuctionCollarSet: where the next auction may trade."""
+    """AuctionCollarSet: the price range of the next auction."""
     symbol, reference = listing.instrument.symbol, listing.auction_reference
     head = (_AUCTION_COLLAR_SET, "", listing.stock_locate, symbol, reference)
     return (*head, *listing.auction_collar, listing.extensions)
 
 
 def indicate(listing: Listing) -> Event:
-    """AuctionIndicated: what the auction would do now, in O(price levels and special orders): it is
-    told each second, while matching waits."""
+    """AuctionIndicated: the current indicative result. Only O(price levels and special orders),
+    because it is computed every second while matching waits."""
     result = _result_of(listing, is_bounded=listing.trading_state == _CLOSING_AUCTION)
     return (
         _AUCTION_INDICATED,
@@ -88,10 +88,12 @@ def indicate(listing: Listing) -> Event:
 
 
 def uncross(trading: SpecialTrading, state_after: int) -> int:
-    """Carry out the auction of an instrument: the trades, then AuctionExecuted, then what is left
-    of orders for an auction or without a limit is canceled, and the others are displayed; unless
-    they could trade beyond the collar of a closing auction: then they wait for the next one. Return
-    its price, 0 when nothing traded."""
+    """Run an instrument's auction and return its price, or 0 if nothing traded.
+
+    The trades come first, then AuctionExecuted. Remainders of auction-only and market orders are
+    canceled. The other orders are displayed, unless they could trade outside the collar of a
+    closing auction; they then wait for the next auction.
+    """
     listing = trading.listing
     result = _result_of(listing)
     is_beyond = state_after == _CLOSED and _is_beyond_collar(listing, result.price)
@@ -128,7 +130,7 @@ def uncross(trading: SpecialTrading, state_after: int) -> int:
 
 
 def join_the_close(listing: Listing) -> None:
-    """Collect the orders that have waited for the closing auction, in the order of their time."""
+    """Collect the orders that were waiting for the closing auction, in time priority."""
     for order in list(listing.for_close.values()):
         order.level = None
         listing.collected.add(order)
@@ -136,8 +138,8 @@ def join_the_close(listing: Listing) -> None:
 
 
 def leave_the_close(listing: Listing) -> None:
-    """Let the collected orders for the closing auction wait for it again: it is called off. They
-    must not trade in what else ends the call, the reopening after a halt for one."""
+    """Return the orders of a called-off closing auction to waiting. They must not trade in another
+    auction that ends the call, such as the reopening after a halt."""
     for order in list(listing.collected):
         if order.time_in_force == TimeInForce.AT_THE_CLOSE:
             assert isinstance(order, SpecialOrder), f"order {order.order_id} has no terms"
@@ -147,14 +149,14 @@ def leave_the_close(listing: Listing) -> None:
 
 
 def cancel_for_close(trading: SpecialTrading) -> None:
-    """Cancel the orders for a closing auction that there will not be."""
+    """Cancel the orders for a closing auction that will not take place."""
     for order in list(trading.listing.for_close.values()):
         trading.cancel(order, order.cl_ord_id, "", _AUCTION_OVER)
 
 
 def _parties(listing: Listing, side: int, result: AuctionResult) -> list[_Party]:
-    """The orders of a side that trade in an auction, the first to trade first: without a limit,
-    then by price, at one price those that are or will be displayed first, then by time."""
+    """The orders of a side that trade in an auction, in priority order: market orders, then by
+    price, then displayed (or to be displayed) before hidden, then by time."""
     sign = -1 if side == _BUY else 1
     worst = sign * result.price
     orders = [
@@ -166,7 +168,7 @@ def _parties(listing: Listing, side: int, result: AuctionResult) -> list[_Party]
         )
         if _takes_part(order) and (order.price == 0 or sign * order.price <= worst)
     ]
-    # By their numbers, not by where they stand: one for the close has waited outside of the book.
+    # By reference number, not by position: on-close orders have waited outside the book.
     orders.sort(
         key=lambda order: (
             order.price > 0,
@@ -179,9 +181,8 @@ def _parties(listing: Listing, side: int, result: AuctionResult) -> list[_Party]
 
 
 def _share_out(orders: list[Order], quantity: int) -> list[_Party]:
-    """Who trades how many of the shares that a side trades, the orders in their priority. At one
-    limit what is displayed comes before what icebergs have in reserve, and that before the
-    hidden."""
+    """Allocate a side's executed shares to its orders, given in priority order. At one limit,
+    displayed shares come first, then iceberg reserves, then hidden orders."""
     parties: list[_Party] = []
     for _, level in groupby(orders, key=attrgetter("price")):
         if quantity == 0:
@@ -200,7 +201,7 @@ def _share_out(orders: list[Order], quantity: int) -> list[_Party]:
 
 
 def _displayed_qty(order: Order) -> int:
-    """Shares that an order displays, or would if it was not collected."""
+    """The shares that an order displays, or would display if it were not collected."""
     if order.is_hidden:
         return 0
     if order.display_qty == 0:
@@ -213,7 +214,7 @@ def _takes_part(order: Order) -> bool:
 
 
 def _interest(listing: Listing, side: int) -> list[Interest]:
-    """What the orders of a side want together that take part, by price."""
+    """The total quantity of a side's participating orders, by price."""
     totals: dict[int, int] = {}
     for price, quantity, _ in listing.book.depth(side, len(listing.book)):
         totals[price] = quantity
@@ -230,7 +231,7 @@ def _interest(listing: Listing, side: int) -> list[Interest]:
 
 
 def _result_of(listing: Listing, is_bounded: bool = False) -> AuctionResult:
-    """What the auction would do now; `is_bounded`: within its collar."""
+    """The current indicative result; with `is_bounded`, within the collar."""
     return find_auction_price(
         _interest(listing, _BUY),
         _interest(listing, _SELL),
@@ -241,7 +242,7 @@ def _result_of(listing: Listing, is_bounded: bool = False) -> AuctionResult:
 
 
 def _is_beyond_collar(listing: Listing, price: int) -> bool:
-    """Whether an auction would trade at a price (0: it would not) that its collar forbids."""
+    """Whether an auction price (0: no trade) is outside the collar."""
     lowest, highest = listing.auction_collar
     return price > 0 and not lowest <= price <= highest
 
@@ -249,8 +250,8 @@ def _is_beyond_collar(listing: Listing, price: int) -> bool:
 def _trade(
     trading: SpecialTrading, buyers: list[_Party], sellers: list[_Party], price: int
 ) -> list[SpecialOrder]:
-    """Trade buyers and sellers at the price, in turn. Return the orders that have traded all that
-    they displayed, and have more."""
+    """Match buyers and sellers in order at the price. Return the icebergs whose displayed part has
+    traded and that have shares left."""
     left: dict[int, int] = {}
     shown: dict[int, int] = {}
     displayed_next: list[SpecialOrder] = []
@@ -269,8 +270,8 @@ def _trade(
 
 
 def _lower(trading: SpecialTrading, order: Order, quantity: int, is_displayed: bool) -> bool:
-    """Take what an order trades out of where it stands. Return whether it has to be displayed anew:
-    then it stands nowhere."""
+    """Deduct a trade from an order in its container. Return whether the order must be displayed
+    again, in which case it is now in no container."""
     listing = trading.listing
     if quantity == order.leaves_qty:
         listing.take_out(order)
@@ -294,7 +295,7 @@ def _report(
     left: dict[int, int],
     shown: dict[int, int],
 ) -> None:
-    """Count and report one trade: of the buyer, of the seller, then what was displayed of them."""
+    """Record and report one trade: the buyer, the seller, then their displayed shares."""
     stock_locate = trading.listing.stock_locate
     trading.listing.day.record(price, price, quantity, quantity * price, 1)
     match_number = trading.state.match_numbers.next()
@@ -319,8 +320,8 @@ def _report(
 
 
 def _release(trading: SpecialTrading, is_displayed: bool) -> None:
-    """Empty the pool of collected orders: cancel those that only the auction was for, let the
-    others rest, in the order in which they came. Not `is_displayed`: these go on waiting."""
+    """Empty the pool of collected orders in arrival order: cancel the auction-only orders and rest
+    the others. Without `is_displayed`, the others keep waiting."""
     collected = trading.listing.collected
     for order in list(collected):
         if order.order_type in _WITHOUT_LIMIT or order.time_in_force in _FOR_AUCTIONS:

@@ -1,6 +1,6 @@
-"""Orders are canceled: one, some together, and many in parts with other commands between them.
+"""Canceling one order, several at once, or many in parts between other commands.
 
-The rules are those of docs/trading-rules.md, "Cancel".
+See docs/trading-rules.md, "Cancel".
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
 _HALTED: Final = int(CancelReason.HALTED_BY_STATUS)
 _TRADING: Final = int(TradingState.TRADING)
 _CANCELED: Final = 5
-"""Place of `canceled` in MassCanceled and in OrdersCanceled. In SessionClosed it is the last."""
+"""Index of `canceled` in MassCanceled and OrdersCanceled. In SessionClosed it is the last field."""
 
 _order_id: Final = attrgetter("order_id")
 
@@ -37,7 +37,7 @@ def cancel_open_order(
     orig_cl_ord_id: str,
     reason: int,
 ) -> list[Event]:
-    """Take a live order out; the names are those of the OrderCanceled event, `reason` is a
+    """Cancel a live order. The names are for the OrderCanceled event; `reason` is a
     CancelReason."""
     listing = state.listings[order.symbol]
     if not listing.is_plain:
@@ -56,8 +56,8 @@ def cancel_open_order(
 
 
 def cancel_open_orders(state: ExchangeState, orders: Iterable[Order], reason: int) -> list[Event]:
-    """Take live orders out under their own names, in this order. Those whose time comes by it have
-    their turns when all are out, so that none of them trades meanwhile."""
+    """Cancel live orders under their own names, in this order. Orders that become able to trade get
+    their turns only afterwards, so none of the canceled orders trades meanwhile."""
     events: list[Event] = []
     unsettled: dict[str, SpecialTrading] = {}
     for order in orders:
@@ -79,13 +79,13 @@ def cancel_open_orders(state: ExchangeState, orders: Iterable[Order], reason: in
 
 
 def start_cancel(state: ExchangeState, cancel: Cancel) -> list[Event]:
-    """Accept a cancel of many orders and carry out its first part, often the only one."""
+    """Accept a mass cancel and process its first part, which is often the only one."""
     state.cancels.waiting.appendleft(cancel)
     return _cancel_part(state, state.cancels.room(state.last_time_ns))
 
 
 def continue_cancels(state: ExchangeState) -> list[Event]:
-    """Carry out the next part of the cancels that are under way, in turn."""
+    """Process the next part of the pending mass cancels, round robin."""
     events: list[Event] = []
     cancels = state.cancels
     while cancels.waiting and (room := cancels.room(state.last_time_ns)) > 0:
@@ -94,7 +94,7 @@ def continue_cancels(state: ExchangeState) -> list[Event]:
 
 
 def finish_cancels(state: ExchangeState) -> list[Event]:
-    """Carry out all that is left, at once: what follows must not find any of these orders."""
+    """Finish all pending mass cancels now, for steps that must not find any of their orders."""
     events: list[Event] = []
     while state.cancels.waiting:
         events += _cancel_part(state, sys.maxsize)
@@ -102,8 +102,8 @@ def finish_cancels(state: ExchangeState) -> list[Event]:
 
 
 def answer_now(state: ExchangeState, session: Session) -> list[Event]:
-    """SessionClosed of a session whose orders are still being canceled, with those that are out:
-    it is opened again, and must not be told later that it has ended."""
+    """SessionClosed, with the count so far, for a session whose cancels are still pending. The
+    session is being reopened and must not receive that event later."""
     events: list[Event] = []
     waiting = state.cancels.waiting
     for place, cancel in enumerate(waiting):
@@ -114,8 +114,7 @@ def answer_now(state: ExchangeState, session: Session) -> list[Event]:
 
 
 def _cancel_part(state: ExchangeState, room: int) -> list[Event]:
-    """Take out `room` orders of the first cancel that waits. It waits behind the others then, or is
-    done, and answered."""
+    """Cancel `room` orders of the first pending mass cancel, then requeue or answer it."""
     waiting = state.cancels.waiting
     cancel = waiting.popleft()
     if room <= 0:
@@ -142,8 +141,8 @@ def _cancel_part(state: ExchangeState, room: int) -> list[Event]:
 
 
 def _answered(cancel: Cancel, events: list[Event]) -> list[Event]:
-    """The events of the last part with the answer: in front of them, but a session has ended when
-    all its orders are out."""
+    """Add the answer to the events of the last part. It comes first, except SessionClosed, which
+    follows the session's last cancel."""
     answer = cancel.answer
     if not answer:
         return events
@@ -155,11 +154,11 @@ def _answered(cancel: Cancel, events: list[Event]) -> list[Event]:
 def _next_orders(
     state: ExchangeState, cancel: Cancel, room: int
 ) -> tuple[list[Order], Order | None]:
-    """The next orders of a cancel, in the order of entry for each session, and the one that follows
-    them; None: these are the last.
+    """Return the next orders of a cancel, in entry order per session, and the order after them, or
+    None if they are the last.
 
-    When they are not, those come first that may trade because others leave, pegged ones and those
-    that want many shares at once: a cancel must not make one of its own orders trade.
+    If more follow, pegged and minimum-quantity orders go first. They may trade when other orders
+    leave, and a cancel must not cause one of its own orders to trade.
     """
     found: list[Order] = []
     following = None
@@ -181,7 +180,7 @@ def _next_orders(
 
 
 def _fitting(state: ExchangeState, cancel: Cancel) -> Iterator[Order]:
-    """The orders that are left of a cancel. No order may come or go meanwhile."""
+    """Yield the remaining orders of a cancel. No order may be added or removed meanwhile."""
     sessions: Iterable[Session] = state.sessions.values()
     if not cancel.is_for_all:
         sessions = (state.sessions[cancel.session],)
@@ -197,7 +196,7 @@ def _fitting(state: ExchangeState, cancel: Cancel) -> Iterator[Order]:
 
 
 def _with_turns(state: ExchangeState, cancel: Cancel) -> Iterator[SpecialOrder]:
-    """The orders of a cancel that may have a turn when others leave. An order may come twice."""
+    """The orders of a cancel that may get a turn when others leave. May contain duplicates."""
     for listing in state.listings.values():
         if listing.trading_state == _TRADING and (listing.pegs or listing.demanding):
             for order in (*listing.pegs.values(), *listing.demanding.values()):
@@ -209,13 +208,13 @@ def _with_turns(state: ExchangeState, cancel: Cancel) -> Iterator[SpecialOrder]:
 def take_expired(
     state: ExchangeState, time_ns: int, room: int = sys.maxsize
 ) -> tuple[list[Order], bool]:
-    """The orders whose time is over by `time_ns`, by that time, then by entry, `room` at most; and
-    whether these are the last. They are for the caller to cancel."""
+    """Return up to `room` orders that expire by `time_ns`, by expire time and then entry order, and
+    whether they are the last. The caller cancels them."""
     due: dict[tuple[int, int], Order] = {}
     expiries = state.expiries
     while expiries and expiries[0][0] <= time_ns:
         expire_time_ns, order_id, _, order = expiries[0]
-        # A replace may have given it another time meanwhile, or the same one again.
+        # A replace may since have set another expire time, or the same one again.
         if order.level is not None and order.terms.expire_time_ns == expire_time_ns:
             if len(due) == room and (expire_time_ns, order_id) not in due:
                 return list(due.values()), False

@@ -1,5 +1,4 @@
-"""Commands of operators as the verbs of `exchange` that give them: for lists of what was done, and
-of what waits for a second operator."""
+"""Operator commands as `exchange` command lines, for lists of past actions and of proposals."""
 
 from __future__ import annotations
 
@@ -36,7 +35,7 @@ _VERBS: Final = {
     CommandKind.ADJUST_POSITIONS: "accounts import-positions",
     CommandKind.SET_ACCOUNT_TYPES: "accounts type",
 }
-"""Commands that are known by their kind, followed by their rows where these are at hand."""
+"""Commands shown by their kind, followed by their rows if these are available."""
 _VERBS_WITH_NAMES: Final = {
     CommandKind.RESUME_TRADING: "market resume",
     CommandKind.BUST_TRADE: "bust",
@@ -46,7 +45,7 @@ _VERBS_WITH_NAMES: Final = {
     CommandKind.REVOKE_USER_KEY: "users revoke --key",
     CommandKind.SET_APPROVALS: "approvals require",
 }
-"""Those whose first field says enough."""
+"""Commands shown with their first field only."""
 _SETTERS: Final = {int(Setter.CLEARING_FIRM): " --as clearing-firm", int(Setter.FIRM): " --as firm"}
 _TYPES: Final = {int(each): each.name.lower() for each in AccountType}
 _ROWS_SHOWN: Final = 5
@@ -82,7 +81,7 @@ _ROW_TEXTS: Final[dict[int, tuple[int, Callable[..., str]]]] = {
         ),
     ),
 }
-"""Where a command has the rows that a second operator must see, and how one of them reads."""
+"""The index and the formatter of the rows that a second operator must see."""
 
 
 def _rows_text(kind: int, command: Command) -> str:
@@ -126,7 +125,7 @@ def _limits_text(values: Sequence[int]) -> str:
 
 
 def command_text(command: Command) -> str:
-    """A command of an operator, as somebody would type it. In place of its tables it may have their
+    """Format an operator command as it would be typed. Its tables may have been replaced by their
     lengths."""
     kind = CommandKind(command[0])
     if kind == CommandKind.ADD_USER and command[3] == UserRole.OPERATOR:

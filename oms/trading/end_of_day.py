@@ -1,4 +1,4 @@
-"""A trading day is over: what is counted and told when nothing of it lives any more."""
+"""The final statistics and events of a trading day, after its last order has ended."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How the market stands, for operators: read from the state of one node, beside the log."""
+"""The market status for operators, read from one node's state without a log entry."""
 
 from __future__ import annotations
 
@@ -12,14 +12,20 @@ from oms.trading.auctions import indicate
 
 
 def market_status(state: ExchangeState) -> dict[str, Any]:
-    """Plain values: `time_ns` of the last command; `date` (YYYYMMDD, 0: never a schedule), `phase`
-    (None while no day is running), `is_over` (the last day has ended, and none begun) and
-    `next_phase` (when in ns, which; or None) of the trading day; `postponed`, None unless that
-    phase begins later than scheduled or waits for gateways (the scheduled time in ns, whether it
-    waits);
-    `to_come`, all phases of the day that have not begun (number in the schedule, when, which);
-    `instruments` in the order of loading. States are names of TradingState,
-    prices in 1/10,000, 0 for none. O(instruments), and O(orders) of each that is in an auction."""
+    """Return the status as plain values. O(instruments), plus O(orders) of each in an auction.
+
+    * `time_ns`: the time of the last command.
+    * `date`: YYYYMMDD, or 0 if there has never been a schedule.
+    * `phase`: None while no day is running.
+    * `is_over`: the last day has ended and no other has started.
+    * `next_phase`: (start in ns, state), or None.
+    * `postponed`: (scheduled start in ns, whether it waits for gateways) if that phase is delayed
+      or waits; otherwise None.
+    * `to_come`: (index in the schedule, start, state) of each phase that has not started.
+    * `instruments`: in loading order.
+
+    States are TradingState names. Prices are in 1/10,000, or 0 for none.
+    """
     day = state.trading_day
     next_phase = day.next_phase
     return {
@@ -46,9 +52,9 @@ def _postponed(day: TradingDay) -> tuple[int, bool] | None:
 
 
 def _instrument(listing: Listing) -> dict[str, Any]:
-    """`auction` is what it would do now, None outside of one; `extensions` how often its call was
-    extended; `day` what has traded in the day; `is_held`: an operator has put the instrument into
-    this state, and the schedule leaves it there."""
+    """`auction` is the indicative result, or None outside an auction. `extensions` counts the
+    extensions of its call. `day` has the day's statistics. `is_held` means that an operator set the
+    state and the schedule does not override it."""
     auction = None
     if listing.trading_state in AUCTIONS:
         indicated = AuctionIndicated(*indicate(listing))

@@ -1,6 +1,6 @@
-"""An instrument changes its trading state: who trades, who is canceled, who may trade from now on.
+"""Changes of an instrument's trading state, with the resulting trades and cancels.
 
-Whoever changes one does it here: operators, the clock, and the end of the day.
+Operators, the clock and the end of the day all change the state through this module.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ _SIDES: Final = (int(Side.BUY), int(Side.SELL))
 def change_state(
     state: ExchangeState, listing: Listing, trading_state: int, reason: str
 ) -> list[Event]:
-    """Put an instrument into another state: what an auction trades that is over by it, then
-    TradingAction, then the turns of those who have waited. In an emergency all its orders are
-    canceled instead.
+    """Change an instrument's state: the trades of an auction that ends, then TradingAction, then
+    the turns of waiting orders. An emergency close cancels all orders instead.
 
-    Orders that are being canceled trade neither in an auction nor when trading begins."""
+    Orders that are being canceled trade neither in an auction nor when trading starts.
+    """
     begins = trading_state == _TRADING != listing.trading_state
     ends_auction = is_over(listing, trading_state)
     canceled = finish_cancels(state) if begins or ends_auction else []
@@ -78,8 +78,8 @@ def change_state(
 def change_state_by_clock(
     state: ExchangeState, listing: Listing, trading_state: int, reason: str
 ) -> list[Event]:
-    """As `change_state`, unless orders must be collected for longer: then AuctionCollarSet, and the
-    schedule leaves the instrument alone until this is decided anew."""
+    """Like `change_state`, unless the call must be extended. Then emit AuctionCollarSet; the
+    schedule skips the instrument until the next decision."""
     if not is_too_early(listing, trading_state):
         return change_state(state, listing, trading_state, reason)
     listing.extensions += 1
@@ -89,9 +89,9 @@ def change_state_by_clock(
 
 
 def set_band(trading: SpecialTrading) -> None:
-    """Let the limit-up-limit-down band of an instrument lie around its reference price, and cancel
-    what rests beyond it: PriceBandSet if it changes, then OrderCanceled and BookDeleted, buyers
-    before sellers, each in the order in which they would trade. `settle` must follow."""
+    """Center the limit-up-limit-down band on the reference price and cancel the resting orders
+    beyond it: PriceBandSet if it changes, then OrderCanceled and BookDeleted, buys before sells,
+    each in priority order. `settle` must follow."""
     listing = trading.listing
     protection = listing.protection
     if protection is None or not protection.luld_bps:
@@ -117,7 +117,7 @@ def band_at(
 
 
 def report_band(trading: SpecialTrading, reference_price: int) -> None:
-    """Tell everyone the band; a reference price of 0 that there is none."""
+    """Publish the band. A reference price of 0 means that there is none."""
     listing = trading.listing
     band = (listing.band_low, listing.band_high) if reference_price else (0, 0)
     symbol, stock_locate = listing.instrument.symbol, listing.stock_locate
@@ -125,8 +125,8 @@ def report_band(trading: SpecialTrading, reference_price: int) -> None:
 
 
 def _beyond_the_band(listing: Listing, side: int) -> list[Order]:
-    """Resting orders that could trade outside of the band, displayed ones first; O(their number).
-    Pegged orders get another price."""
+    """The resting orders that could trade outside the band, displayed ones first; O(result). Pegged
+    orders are repriced instead."""
     found: list[Order] = []
     books = listing.books
     for queue in (listing.book.orders(side), books.hidden.queue(side), books.demanding.queue(side)):

@@ -1,10 +1,9 @@
-"""Events as plain tuples: one function per event that is made in more than one place or is hot.
+"""Builders of events as plain tuples, for events that are frequent or created in several places.
 
-Why tuples and not the NamedTuples of oms.events that define their shape: building one of those
-costs seven times as much, and there are several events per order. The functions give mypy typed
-arguments, and the tests rebuild every event of their runs as its NamedTuple, field by field.
-Constants are plain integers for the same reason, and because a member of an enumeration would
-make events of two replicas print differently after one of them came out of a snapshot.
+The NamedTuples of oms.events define the shapes, but they are much slower to build, and each order
+produces several events. These functions give mypy typed arguments, and the tests rebuild every
+event as its NamedTuple, field by field. Constants are plain integers for speed, and because
+enumeration members would print differently on a replica that was restored from a snapshot.
 """
 
 from __future__ import annotations
@@ -44,8 +43,8 @@ _SELL: Final = int(Side.SELL)
 
 
 def _order_state(kind: int, order: Order, leaves_qty: int) -> Event:
-    """ORDER_FIELDS of an order. `leaves_qty` is an argument because the book has already lowered
-    that of an incoming order when its first execution is reported."""
+    """ORDER_FIELDS of an order. `leaves_qty` is an argument because the book has finished reducing
+    an incoming order before its first execution is reported."""
     return (
         kind,
         order.owner,
@@ -67,10 +66,10 @@ def _order_state(kind: int, order: Order, leaves_qty: int) -> Event:
 
 
 def order_accepted(order: Order, memo: bytes | None = None) -> Event:
-    """OrderAccepted of an order to which nothing has happened yet, with `memo` at its end unless
-    that is None; to be made before the book has seen it."""
-    # Written out twice: _order_state of an order of which all is known that is not its own, and
-    # a tuple that is made longer afterwards is made twice.
+    """OrderAccepted of a new order, with `memo` appended unless that is None. Must be built before
+    the order enters the book."""
+    # Both forms are written out: a new order's state is known without _order_state, and extending a
+    # tuple would build it twice.
     order_id, quantity = order.order_id, order.quantity
     if memo is None:
         return (
@@ -116,7 +115,7 @@ def order_executed(
     order: Order, leaves_qty: int, quantity: int, price: int, match_number: int, liquidity: int
 ) -> Event:
     """OrderExecuted of one side, after Order.record_execution."""
-    # Written out: unpacking _order_state into a longer tuple costs as much again.
+    # Written out: unpacking _order_state into a longer tuple would build it twice.
     return (
         _EXECUTED,
         order.owner,
@@ -144,8 +143,8 @@ def order_executed(
 def order_canceled(
     order: Order, cl_ord_id: str, orig_cl_ord_id: str, canceled_qty: int, reason: int
 ) -> Event:
-    """OrderCanceled, after Order.record_cancel. `cl_ord_id` is the request's, or the order's when
-    nobody asked; then `orig_cl_ord_id` is ""."""
+    """OrderCanceled, after Order.record_cancel. `cl_ord_id` is the request's. For an unsolicited
+    cancel it is the order's, and `orig_cl_ord_id` is ""."""
     return (
         _CANCELED,
         order.owner,
@@ -172,30 +171,29 @@ def order_canceled(
 def order_replaced(
     order: Order, leaves_qty: int, orig_cl_ord_id: str, limit: int | None = None
 ) -> Event:
-    """OrderReplaced: the order as it is after the replace and before its executions. `limit` is
-    what the client said where that is not the price at which the order stands (a pegged one)."""
+    """OrderReplaced: the order after the replace and before its executions. `limit` is the client's
+    limit if it differs from the working price, as for a pegged order."""
     event = (*_order_state(_REPLACED, order, leaves_qty), orig_cl_ord_id)
     return event if limit is None else (*event[:10], limit, *event[11:])
 
 
 def with_end(event: Event, order: Order, memo: bytes | None) -> Event:
-    """An event with what it ends with: the memo of a numbered request (None: of another), and the
-    terms of an order that has any."""
+    """Append the memo of a numbered request (None for other requests) and the order's terms, if it
+    has any."""
     if isinstance(order, SpecialOrder):
         return (*event, memo or b"", tuple(order.current_terms()))
     return event if memo is None else (*event, memo)
 
 
 def with_lasting_terms(event: Event, order: Order, rules: int) -> Event:
-    """An event with the terms of the order that belong into each of its reports
-    (oms/events/__init__.py)."""
+    """Append the order's terms if every report must carry them (oms/events/__init__.py)."""
     if rules < 4 or not isinstance(order, SpecialOrder):
         return event
     return with_terms(event, order.current_terms())
 
 
 def with_terms(event: Event, terms: Terms) -> Event:
-    """An event with terms at its end, if these belong into each report."""
+    """Append these terms if every report must carry them."""
     if not (terms.stop_price or terms.expire_time_ns):
         return event
     fillings = BEFORE_TERMS[event[0]]
@@ -213,30 +211,31 @@ def order_restated(order: Order) -> Event:
 
 
 def order_reduced(order: Order, canceled_qty: int) -> Event:
-    """OrderReduced: the order as it is after the reduction."""
+    """OrderReduced: the order after the reduction."""
     return (*_order_state(_REDUCED, order, order.leaves_qty), canceled_qty)
 
 
 def order_modified(order: Order, canceled_qty: int) -> Event:
-    """OrderModified: the order as it is after the change."""
+    """OrderModified: the order after the change."""
     return (*_order_state(_MODIFIED, order, order.leaves_qty), canceled_qty)
 
 
 def number_rejected(owner: str, channel: int, number: int, refusal: Refusal, memo: bytes) -> Event:
-    """NumberRejected; the limit of a refusal has no place in it."""
+    """NumberRejected. It has no field for the refusal's limit."""
     reason, found, _ = refusal
     return (_NUMBER_REJECTED, owner, channel, number, int(reason), found, memo)
 
 
 def duplicate_rejected(order: Order, refusal: Refusal) -> Event:
-    """OrderRejected for a copy, with the state of the order that has its name: whoever reads the
-    name alone must not take a live order for a dead one (FIX, order state changes, F.1.a)."""
+    """OrderRejected for a duplicate, with the state of the original order. A client that reads only
+    the ClOrdID must not conclude that its live order has ended (FIX, order state changes,
+    F.1.a)."""
     reason, found, limit = refusal
     return (*_order_state(_REJECTED, order, order.leaves_qty), int(reason), found, limit)
 
 
 def order_rejected(command: Command, refusal: Refusal) -> Event:
-    """OrderRejected for an EnterOrder, or for what has its fields."""
+    """OrderRejected for an EnterOrder, or for a command with the same fields."""
     _, session, _, account, cl_ord_id, symbol, side, order_type, tif, quantity, price = command[:11]
     reason, found, limit = refusal
     return (
@@ -265,10 +264,10 @@ def order_rejected(command: Command, refusal: Refusal) -> Event:
 def cancel_rejected(
     command: Command, order: Order | int, response_to: int, refusal: Refusal
 ) -> Event:
-    """CancelRejected for a CancelOrder or ReplaceOrder, which begin with the same fields.
+    """CancelRejected for a CancelOrder or ReplaceOrder, which start with the same fields.
 
-    `order` is the order that was meant, or the OrdStatus that is all that is known of it: REJECTED
-    when there is no such order.
+    `order` is the target order, or its OrdStatus if nothing else is known: REJECTED if there is no
+    such order.
     """
     _, session, _, cl_ord_id, orig_cl_ord_id, symbol, *_ = command
     reason, found, limit = refusal
@@ -294,7 +293,7 @@ def cancel_rejected(
 
 
 def orders_canceled(command: Command, canceled: int, refusal: Refusal | None) -> Event:
-    """OrdersCanceled for a CancelOrders; it is done when there is no refusal."""
+    """OrdersCanceled for a CancelOrders, which succeeded if there is no refusal."""
     _, session, _, cl_ord_id, symbol, side = command
     reason, found, limit = refusal or (0, "", "")
     return (
@@ -311,7 +310,7 @@ def orders_canceled(command: Command, canceled: int, refusal: Refusal | None) ->
 
 
 def order_status_reported(order: Order) -> Event:
-    """OrderStatusReported for an order that lives or is remembered."""
+    """OrderStatusReported for a live or remembered order."""
     return _with_terms(_order_state(_STATUS_REPORTED, order, order.leaves_qty), order)
 
 
@@ -325,18 +324,18 @@ def unknown_order_reported(owner: str, cl_ord_id: str, symbol: str, side: int) -
 
 
 def order_listed(order: Order, request_id: str, total: int, remaining: int) -> Event:
-    """OrderListed for an order that lives."""
+    """OrderListed for a live order."""
     event = (*_order_state(_LISTED, order, order.leaves_qty), request_id, total, remaining)
     return _with_terms(event, order)
 
 
 def no_order_listed(owner: str, request_id: str, symbol: str, side: int) -> Event:
-    """OrderListed where there is none to list."""
+    """OrderListed for an empty result."""
     return (*_no_order(_LISTED, owner, "", symbol, side), request_id, 0, 0)
 
 
 def _no_order(kind: int, owner: str, cl_ord_id: str, symbol: str, side: int) -> Event:
-    """ORDER_FIELDS where there is no order."""
+    """ORDER_FIELDS without an order."""
     return (
         kind,
         owner,
@@ -358,7 +357,7 @@ def _no_order(kind: int, owner: str, cl_ord_id: str, symbol: str, side: int) -> 
 
 
 def book_added(order: Order, stock_locate: int) -> Event:
-    """BookAdded with what is displayed. The feed has two sides: a short sale shows as a sale."""
+    """BookAdded with the displayed quantity. The feed has two sides: a short sale is a sale."""
     return (
         _BOOK_ADDED,
         "",
@@ -379,7 +378,7 @@ def book_executed(
 
 
 def book_reduced(order: Order, stock_locate: int, canceled_qty: int) -> Event:
-    """BookReduced: the order keeps its place."""
+    """BookReduced: the order keeps its priority."""
     return (_BOOK_REDUCED, "", stock_locate, order.order_reference_number, canceled_qty)
 
 
@@ -389,7 +388,7 @@ def book_deleted(stock_locate: int, order_reference_number: int) -> Event:
 
 
 def book_replaced(order: Order, stock_locate: int, original_reference_number: int) -> Event:
-    """BookReplaced: the order stands last in its level under its new number."""
+    """BookReplaced: the order rests last in its level under its new number."""
     return (
         _BOOK_REPLACED,
         "",

@@ -1,4 +1,4 @@
-"""Positions count at the last price, taken again from time to time: in parts, by the clock."""
+"""Periodic marking of positions to the last price, in parts, driven by the clock."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import Final
 from oms.state.exchange_state import ExchangeState
 
 POSITIONS_TOGETHER: Final = 5_000
-"""So many are valued at one time, that of a log entry; the others wait for the next tick."""
+"""Most positions revalued per log entry. The others wait for the next tick."""
 
 
 def revaluation_is_due(state: ExchangeState, now_ns: int) -> bool:
-    """Whether a price has changed, and its positions may be valued again. O(instruments)."""
+    """Whether a price has changed and its positions are due for revaluation. O(instruments)."""
     ledger = state.ledger
     if ledger is None:
         return False
@@ -24,7 +24,7 @@ def revaluation_is_due(state: ExchangeState, now_ns: int) -> bool:
 
 
 def revalue(state: ExchangeState) -> None:
-    """Value the positions that are due, by instrument in the order of listing."""
+    """Revalue the positions that are due, by instrument in listing order."""
     ledger = state.ledger
     if ledger is None:
         return
@@ -41,7 +41,7 @@ def revalue(state: ExchangeState) -> None:
 
 
 def revalue_all(state: ExchangeState) -> None:
-    """Value all positions: the day is over."""
+    """Revalue all positions at the end of the day."""
     if state.ledger is not None:
         for symbol, security in state.ledger.securities.items():
             security.set_mark(state.listings[symbol].auction_reference, state.last_time_ns)

@@ -1,10 +1,9 @@
-"""What an order must pass before it may live: an ordered tuple of pure functions.
+"""The pre-trade checks of an order: ordered tuples of pure functions.
 
-Each check looks at the order as it would be, its listing and its account, and returns None or a
-Refusal. The first refusal counts, so the order of a tuple is part of the contract
-(docs/state-machine.md, "Checks"). What comes before them (is the session, the name, the
-account, the symbol known) are look-ups of the state machine, because the checks need what they
-find.
+Each check receives the proposed order, its listing and its account, and returns None or a Refusal.
+The first refusal wins, so the order of a tuple is part of the contract (docs/state-machine.md,
+"Checks"). The state machine first looks up session, name, account and symbol, because the checks
+need the results.
 """
 
 from __future__ import annotations
@@ -20,8 +19,8 @@ from oms.state.reference_data import Account
 from oms.state.trading_state import COLLECTING, ENTRY_REFUSED, Listing
 
 Refusal: TypeAlias = tuple[RejectReason, int | str, int | str]
-"""(reason, what was found, what is allowed); the docstring of RejectReason says which facts. The
-limit is "" where the reason needs none."""
+"""(reason, value found, value allowed). RejectReason documents the values. The limit is "" if the
+reason needs none."""
 
 Check: TypeAlias = Callable[[Order, Listing, Account], Refusal | None]
 
@@ -43,44 +42,44 @@ _TRADING: Final = int(TradingState.TRADING)
 
 
 def check_trading_state(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse while the instrument is closed or halted."""
+    """Reject while the instrument is closed or halted."""
     reason = ENTRY_REFUSED[listing.trading_state]
     return None if reason is None else (reason, listing.trading_state, "")
 
 
 def check_side(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse a side that is not one of Side."""
+    """Reject a side that is not one of Side."""
     return None if order.side in _SIDES else (RejectReason.INVALID_SIDE, order.side, "")
 
 
 def check_order_type(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse an order type that is not one of OrderType."""
+    """Reject an order type that is not one of OrderType."""
     if order.order_type in _ORDER_TYPES:
         return None
     return RejectReason.INVALID_ORDER_TYPE, order.order_type, ""
 
 
 def check_time_in_force(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse a time in force that is not one of TimeInForce."""
+    """Reject a time in force that is not one of TimeInForce."""
     if order.time_in_force in _TIMES_IN_FORCE:
         return None
     return RejectReason.INVALID_TIME_IN_FORCE, order.time_in_force, ""
 
 
 def check_quantity(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse no shares and fewer."""
+    """Reject a quantity of zero or less."""
     return None if order.quantity > 0 else (RejectReason.INVALID_QUANTITY, order.quantity, "")
 
 
 def check_round_lot(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse a quantity that is not a multiple of the lot size."""
+    """Reject a quantity that is not a multiple of the lot size."""
     if order.quantity % listing.lot_size == 0:
         return None
     return RejectReason.QUANTITY_NOT_ROUND_LOT, order.quantity, listing.lot_size
 
 
 def check_max_quantity(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse more shares than the instrument or the account allows in one order."""
+    """Reject more shares than the instrument or the account allows in one order."""
     most = min(listing.max_quantity, account.max_order_quantity)
     if order.quantity <= most:
         return None
@@ -88,13 +87,13 @@ def check_max_quantity(order: Order, listing: Listing, account: Account) -> Refu
 
 
 def check_price(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse a limit that is no price, and any price on an order without one. A pegged order may
-    have a limit, or none."""
+    """Reject an invalid limit price, and any price on an order type without a limit. The limit of a
+    pegged order is optional."""
     return _refusal_of_price(order, order.order_type in _LIMITED)
 
 
 def check_new_price(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse the same of a replace: by now a market-to-limit order has a limit."""
+    """Check the price of a replace, where a market-to-limit order already has a limit."""
     return _refusal_of_price(order, order.order_type in _LIMITED_BY_NOW)
 
 
@@ -107,16 +106,16 @@ def _refusal_of_price(order: Order, is_limited: bool) -> Refusal | None:
 
 
 def check_price_grid(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse a limit between two ticks."""
+    """Reject a limit between two ticks."""
     if order.price % listing.tick_size == 0:
         return None
     return RejectReason.PRICE_OFF_GRID, order.price, listing.tick_size
 
 
 def check_price_band(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse a limit that could trade beyond the band. That of a market order is its collar, a stop
-    order meets the band when it is triggered, and if it is replaced after that; a pegged order
-    follows the market."""
+    """Reject a limit that could trade outside the band. A market order is bounded by its collar
+    instead. A stop order is checked when it triggers and on later replaces. A pegged order follows
+    the market."""
     if not listing.is_out_of_band(order.side, order.price) or not _may_trade_at_its_limit(order):
         return None
     return (
@@ -127,7 +126,7 @@ def check_price_band(order: Order, listing: Listing, account: Account) -> Refusa
 
 
 def _may_trade_at_its_limit(order: Order) -> bool:
-    """Whether an order has a limit, and nothing else that it must wait for."""
+    """Whether an order has a limit and no other condition to wait for."""
     order_type = order.order_type
     if order_type == _STOP_LIMIT and isinstance(order, SpecialOrder):
         return order.is_triggered
@@ -135,13 +134,13 @@ def _may_trade_at_its_limit(order: Order) -> bool:
 
 
 def check_order_value(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse an order worth more than the account allows.
+    """Reject an order worth more than the account allows.
 
-    An order without a limit, buy or sell, is valued at the upper edge of the band, the most it can
-    be worth, while orders are collected at that of the auction's collar; a stop order at its stop
-    price if that is higher.
+    A buy or sell without a limit is valued at its maximum: the upper edge of the band, or of the
+    auction collar while orders are collected. A stop order is valued at its stop price if that is
+    higher.
     """
-    # A stop price that is none is refused later: no event may hold what it would be worth.
+    # An invalid stop price is rejected later; clamp it so that the value fits in an event.
     stop_price = min(terms_of(order).stop_price, HIGHEST_PRICE)
     highest = listing.band_high
     if listing.trading_state in COLLECTING:
@@ -150,9 +149,8 @@ def check_order_value(order: Order, listing: Listing, account: Account) -> Refus
 
 
 def refusal_of_sale_in_auction(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Refuse a sale that is worth more than the account allows at the price that the auction is
-    measured by: while orders are collected it trades at the auction's price, however low its limit
-    is. (Rules 3 did not have this check.)"""
+    """Reject a sale that exceeds the account's value limit at the auction's reference price. A
+    collected order trades at the auction price, however low its limit. Rules 3 skip this check."""
     if order.side == _BUY or listing.trading_state not in COLLECTING:
         return None
     price = listing.auction_reference
@@ -181,15 +179,15 @@ CHECKS: Final[tuple[Check, ...]] = (
     check_price_band,
     check_order_value,
 )
-"""What a new order must pass, in this order."""
+"""The checks of a new order, in order."""
 
 REDUCE_CHECKS: Final[tuple[Check, ...]] = (
     check_trading_state,
     check_quantity,
     check_round_lot,
 )
-"""What a replace must pass that only takes shares off: it lowers the risk, so neither a band that
-has moved on nor a limit on size stands in its way."""
+"""The checks of a pure quantity decrease. It lowers risk, so neither a moved band nor a size limit
+blocks it."""
 
 REPLACE_CHECKS: Final[tuple[Check, ...]] = (
     *REDUCE_CHECKS,
@@ -199,7 +197,7 @@ REPLACE_CHECKS: Final[tuple[Check, ...]] = (
     check_price_band,
     check_order_value,
 )
-"""What any other replace must pass. Side, order type and time in force cannot change."""
+"""The checks of any other replace. Side, order type and time in force cannot change."""
 
 
 def is_plain_order(
@@ -211,11 +209,10 @@ def is_plain_order(
     quantity: int,
     price: int,
 ) -> bool:
-    """Whether a new order is a limit order that passes CHECKS, found out in one expression.
+    """Fast path: whether a new order is a limit order that passes CHECKS, in one expression.
 
-    Nearly every order is, and eleven calls would be a quarter of the time that it takes. False
-    says nothing: CHECKS decide, and find the reason. (The band lies within the prices that exist,
-    and most orders within the band.)
+    Nearly every order is, and this saves a call per check. False is inconclusive: CHECKS then
+    decide and find the reason. The band contains only valid prices, and most orders are within it.
     """
     return (
         order_type == _LIMIT
@@ -235,7 +232,7 @@ def is_plain_order(
 
 
 def is_special(order: Order) -> bool:
-    """Whether type or time in force alone make an order a special one (oms.state.order_state)."""
+    """Whether type or time in force alone make an order special (oms.state.order_state)."""
     return is_special_kind(order.order_type, order.time_in_force)
 
 
@@ -247,7 +244,7 @@ def is_special_kind(order_type: int, time_in_force: int) -> bool:
 def first_refusal(
     checks: tuple[Check, ...], order: Order, listing: Listing, account: Account
 ) -> Refusal | None:
-    """Return what the first check that refuses says; None when all pass."""
+    """Return the first refusal of the checks, or None if all pass."""
     for check in checks:
         refusal = check(order, listing, account)
         if refusal is not None:

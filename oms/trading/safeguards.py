@@ -1,8 +1,7 @@
-"""What protects the exchange by the clock: bands that move, pauses that begin and end, breakers.
+"""Clock-driven price protection: moving bands, trading pauses and circuit breakers.
 
-The rules are those of docs/trading-day.md, "Price protection". `watch` is called at each
-ClockTick and nowhere else; what must be known at once, a price that moves too far, is seen by the
-trade itself (oms/trading/special_trading.py).
+See docs/trading-day.md, "Price protection". Only ClockTick calls `watch`. A price that moves too
+far needs an immediate reaction, so the trade itself detects it (oms/trading/special_trading.py).
 """
 
 from __future__ import annotations
@@ -30,27 +29,27 @@ from oms.version import RULES_VERSION
 
 LIMIT_STATE_PAUSE: Final = "LUDP"
 BREAKER_HALTS: Final = ("", "MWC1", "MWC2", "MWC3")
-"""Why instruments are halted (ITCH 5.0, Stock Trading Action, Reason)."""
+"""Halt reasons (ITCH 5.0, Stock Trading Action, Reason)."""
 
 _REOPENING: Final = {VOLATILITY_HALT: "T7", "MWC1": "MWCQ", "MWC2": "MWCQ"}
-"""Why orders are collected after a halt; after others for the same reason."""
+"""The reason code of the reopening call, by halt reason. Other halts keep their code."""
 
 PAR: Final = 1_000_000
-"""The index of the circuit breakers at the close of the day before."""
+"""The circuit breaker index at the previous close."""
 
 _EXACT: Final = 10**12
-"""So many parts of one part per million are counted: more than two prices can differ by."""
+"""Subdivisions of one part per million: fine enough to distinguish any two prices."""
 
 _RULES_3: Final = 3
 _LAST_LEVEL: Final = 3
 _DAYS_OF_RESTRICTION: Final = 2
-"""Short sales are restricted on the day of the fall and on the next one (SEC rule 201)."""
+"""Short sales are restricted on the day of the decline and on the next one (SEC rule 201)."""
 
 _SELL_SHORT: Final = int(Side.SELL_SHORT)
 _BARRED: Final = int(CancelReason.SHORT_SALE_RESTRICTED)
 _SHORT_SALES_RESTRICTED: Final = int(EventKind.SHORT_SALES_RESTRICTED)
 _END_OF_DAY_NS: Final = 2**63 - 1
-"""When a phase ends that only the end of the day does."""
+"""The end time of a phase that lasts until the end of the day."""
 
 _BASIS_POINTS: Final = 10_000
 _CLOSED: Final = int(TradingState.CLOSED)
@@ -63,9 +62,9 @@ _BREAKER_TRIPPED: Final = int(EventKind.CIRCUIT_BREAKER_TRIPPED)
 
 
 def set_protection(state: ExchangeState, command: Command) -> list[Event]:
-    """Carry out SetProtection: PriceBandSet of each instrument whose band it changes, with the
-    orders that it cancels; CircuitBreakersSet when market hours have started. No event for rules
-    that are wrong, or before there are instruments: an operator's slip must not stop the nodes."""
+    """Apply SetProtection: PriceBandSet and the resulting cancels for each instrument whose band
+    changes, and CircuitBreakersSet if market hours have started. Invalid rules, or no reference
+    data, produce no event: an operator's mistake must not stop the nodes."""
     _, values, rows = command
     if not state.is_loaded or protection_problems(values, rows):
         return []
@@ -88,8 +87,8 @@ def set_protection(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _protect(state: ExchangeState, listing: Listing, values: InstrumentProtection) -> list[Event]:
-    """Give an instrument the protection that it is to have from now on. What is remembered of its
-    prices stays, unless the length of the window changes."""
+    """Set an instrument's protection. Its price history is kept unless the window length
+    changes."""
     trading = SpecialTrading(state, listing)
     before, had_luld = listing.protection, listing.has_luld
     listing.books.invalidate_search()
@@ -105,7 +104,9 @@ def _protect(state: ExchangeState, listing: Listing, values: InstrumentProtectio
             listing.protection.restore_history(history)
     if listing.has_luld:
         if not had_luld:
-            listing.band_low = listing.band_high = 0  # the collar may be the same, but is not told
+            listing.band_low = listing.band_high = (
+                0  # force a report: the collar may be equal, but is not published
+            )
         set_band(trading)
     elif had_luld:
         listing.set_collar()
@@ -116,7 +117,7 @@ def _protect(state: ExchangeState, listing: Listing, values: InstrumentProtectio
 
 
 def start_market_hours(state: ExchangeState) -> list[Event]:
-    """Begin to measure: a new day of the circuit breakers, and of trades that may be busted."""
+    """Start a new day for the circuit breakers and for the trades that can be busted."""
     if state.rules == _RULES_3:
         state.trades.forget()
     else:
@@ -137,8 +138,8 @@ def breaker_levels(state: ExchangeState) -> tuple[int, ...]:
 
 
 def watch(state: ExchangeState) -> list[Event]:
-    """What the time has brought: the next phase of paused instruments, pauses of those in a limit
-    state, bands that have moved; then a circuit breaker that trips."""
+    """Perform the due actions: advance paused instruments, pause those in a limit state, and move
+    bands; then trip a circuit breaker if a level is reached."""
     now_ns = state.last_time_ns
     events: list[Event] = []
     for listing in state.listings.values():
@@ -171,8 +172,8 @@ def watch_is_due(state: ExchangeState, now_ns: int) -> bool:
 
 
 def _has_fallen(state: ExchangeState, listing: Listing) -> bool:
-    """Whether a trade of the day was so far below the previous close that short sales must be
-    restricted, and are not since then."""
+    """Whether a trade of the day was far enough below the previous close to restrict short sales,
+    and that restriction has not been applied yet."""
     decline = state.protection.short_sale_decline
     if not decline or listing.short_sale_days == _DAYS_OF_RESTRICTION:
         return False
@@ -183,8 +184,8 @@ def _has_fallen(state: ExchangeState, listing: Listing) -> bool:
 
 
 def restrict_short_sales(state: ExchangeState, listing: Listing, days: int) -> list[Event]:
-    """Restrict short sales in an instrument for so many trading days, this one included:
-    ShortSalesRestricted, and the cancel of those that want many shares at once."""
+    """Restrict short sales in an instrument for this many trading days, including the current one:
+    ShortSalesRestricted, and cancels of the short sales with a minimum quantity."""
     trading = SpecialTrading(state, listing)
     symbol, stock_locate = listing.instrument.symbol, listing.stock_locate
     trading.events.append((_SHORT_SALES_RESTRICTED, "", stock_locate, symbol, days))
@@ -198,8 +199,8 @@ def restrict_short_sales(state: ExchangeState, listing: Listing, days: int) -> l
 
 
 def _reopen(state: ExchangeState, listing: Listing) -> list[Event]:
-    """The next phase of an instrument that was paused: orders are collected, then they trade; or
-    the phase that the trading day has come to meanwhile."""
+    """Advance a paused instrument: first to a call, then to trading or to the phase that the
+    trading day has since reached."""
     phase = state.trading_day.phase
     if listing.trading_state == _HALTED and phase in (None, _TRADING, _AUCTION_CALL):
         reason = _REOPENING.get(listing.trading_reason, listing.trading_reason)
@@ -210,14 +211,14 @@ def _reopen(state: ExchangeState, listing: Listing) -> list[Event]:
     listing.held = None
     trading_state = _TRADING if phase is None else phase
     if (trading_state, "") == (listing.trading_state, listing.trading_reason):
-        listing.phase_ends_ns = 0  # another call has begun while this one went on
+        listing.phase_ends_ns = 0  # another call has started meanwhile
         return []
     return change_state_by_clock(state, listing, trading_state, "")
 
 
 def end_pauses(state: ExchangeState) -> None:
-    """Let the schedule have all instruments again that would come back by themselves: the closing
-    auction does not go on without them."""
+    """Return all timed pauses to the schedule, because the closing auction must include those
+    instruments."""
     for listing in state.listings.values():
         if 0 < listing.phase_ends_ns < _END_OF_DAY_NS:
             listing.held = None
@@ -227,11 +228,11 @@ def end_pauses(state: ExchangeState) -> None:
 def _watch_prices(
     state: ExchangeState, listing: Listing, protection: PriceProtection
 ) -> list[Event]:
-    """Pause an instrument that has been in a limit state for too long; else let its band follow,
-    and those trade who can by it."""
+    """Pause an instrument that has been in a limit state for too long. Otherwise update its band
+    and match the orders that can then trade."""
     since_ns = protection.limit_since_ns
     if since_ns and state.last_time_ns - since_ns >= state.protection.limit_state_ns:
-        # If the auction trades nothing, the next band lies around the limit that was reached.
+        # If the auction trades nothing, the next band is centered on the limit that was reached.
         is_up = listing.book.best_bid == listing.band_high
         protection.reference_price = listing.band_high if is_up else listing.band_low
         trading = SpecialTrading(state, listing)
@@ -256,8 +257,8 @@ def _band_moves(
 
 
 def _watch_index(state: ExchangeState) -> list[Event]:
-    """Trip the highest level that the index has fallen to, each once a day, and halt everything
-    that trades, or will without an operator."""
+    """Trip the highest level that the index has reached, each at most once a day. Halt all
+    instruments that are trading or would resume without an operator."""
     now_ns = state.last_time_ns
     level, index = _level_to_trip(state, now_ns, state.rules)
     if level == 0:
@@ -277,7 +278,7 @@ def _watch_index(state: ExchangeState) -> list[Event]:
 
 
 def _level_to_trip(state: ExchangeState, now_ns: int, rules: int) -> tuple[int, int]:
-    """(level that the index has newly fallen to, the index); level 0: none. O(instruments)."""
+    """(newly reached level or 0, the index). O(instruments)."""
     levels = breaker_levels(state)
     if not levels or not state.market_hours_started:
         return 0, PAR
@@ -291,10 +292,9 @@ def _level_to_trip(state: ExchangeState, now_ns: int, rules: int) -> tuple[int, 
 
 
 def _index(state: ExchangeState, rules: int) -> tuple[int, int]:
-    """The mean of what instruments are worth in parts per million of their previous close, by
-    weight; rounded down, and in units of 1/_EXACT, with which the levels are compared. PAR when
-    none has a weight. (By rules 3 the parts per million of each were rounded down, too, and a level
-    tripped one tick too early.)"""
+    """The weighted mean of the prices in parts per million of their previous close: rounded down,
+    and in units of 1/_EXACT for comparison with the levels. PAR if no instrument has a weight.
+    Rules 3 also round down each instrument's ratio, which trips a level one tick early."""
     unit = 1 if rules == _RULES_3 else _EXACT
     total = weights = 0
     for listing in state.listings.values():

@@ -1,10 +1,10 @@
-"""Trading in an instrument where more than plain orders meet.
+"""Trading in an instrument that has special orders.
 
-`SpecialTrading` carries out one command in one instrument and collects what happens, in the order
-of docs/state-machine.md. Each order that gets its turn trades what it can and then rests, waits or
-ends. Then `settle` gives a turn to those whose time has come by it: triggered stop orders, pegged
-orders that follow the best prices, orders that wait for many shares at once; one after the other
-and from the start again after each, so that there is no recursion, however long the cascade.
+`SpecialTrading` applies one command to one instrument and collects the events in the order given in
+docs/state-machine.md. In its turn, an order trades as much as it can and then rests, waits or ends.
+`settle` then gives turns to the orders that have become eligible: triggered stop orders, pegged
+orders and minimum-quantity orders. It restarts after each turn, so a cascade of any length needs no
+recursion.
 """
 
 from __future__ import annotations
@@ -49,11 +49,11 @@ _ADDED_HIDDEN: Final = int(Liquidity.ADDED_HIDDEN)
 _ADDED_RESERVE: Final = int(Liquidity.ADDED_RESERVE)
 
 _PEG_ROUNDS_MAX: Final = 8
-"""So often in one command do all pegged orders of an instrument follow the best prices, which
-their own trades and the stop orders that these trigger may change again."""
+"""Most repricing rounds of an instrument's pegged orders per command. Their own trades, and the
+stop orders that these trigger, can change the best prices again."""
 
 VOLATILITY_HALT: Final = "T5"
-"""Why an instrument is halted that has moved too far (ITCH 5.0: Single Security Trading Pause)."""
+"""The halt reason after an excessive price move (ITCH 5.0: Single Security Trading Pause)."""
 _HALTED: Final = int(TradingState.HALTED)
 _TRADING_ACTION: Final = int(EventKind.TRADING_ACTION)
 
@@ -100,9 +100,9 @@ class SpecialTrading(TradeReporting):
         kind: tuple[int, int, int] | None = None,
         ends_because: int = 0,
     ) -> list[Event]:
-        """Carry out a replace that has passed all checks. `terms` None: they stay as they are. The
-        first event is OrderReplaced. `number_key`: see Names.rename; `kind` and `ends_because`: see
-        oms.handlers.replace_commands.replace_open_order."""
+        """Apply a replace that has passed all checks. The terms are unchanged if `terms` is None.
+        The first event is OrderReplaced. `number_key`: see Names.rename; `kind` and `ends_because`:
+        see oms.handlers.replace_commands.replace_open_order."""
         state = self.state
         session = state.sessions[order.owner]
         orig_cl_ord_id, original_number = order.cl_ord_id, order.order_reference_number
@@ -146,7 +146,7 @@ class SpecialTrading(TradeReporting):
         return self.events
 
     def _renew(self, order: SpecialOrder, terms: Terms | None) -> None:
-        """Make a replaced order one that has only just come, maybe with other terms."""
+        """Reset a replaced order to a newly arrived one, optionally with new terms."""
         self.listing.forget(order)
         order.limit = order.price
         order.shown_qty = 0
@@ -159,20 +159,19 @@ class SpecialTrading(TradeReporting):
                 self.state.remember_expiry(order)
 
     def _reduce(self, order: Order, quantity: int) -> int:
-        """Take shares off a live order where it stands. Return how many fewer are displayed."""
+        """Reduce a live order in place. Return the decrease of its displayed quantity."""
         if order in self.books.demanding:
             self._reduced = order
         return self.listing.reduce(order, quantity)
 
     def reduce(self, order: Order, quantity: int) -> int:
-        """Lower the total of an order in its place. Return by how much it shows less."""
+        """Reduce an order's total in place. Return the decrease of its displayed quantity."""
         unshown_qty = self._reduce(order, order.quantity - quantity)
         order.record_replace(quantity)
         return unshown_qty
 
     def cancel(self, order: Order, cl_ord_id: str, orig_cl_ord_id: str, reason: int) -> None:
-        """Take a live order out; the names are those of the OrderCanceled event. `settle` must
-        follow."""
+        """Cancel a live order. The names are for the OrderCanceled event. `settle` must follow."""
         number = order.order_reference_number if self.listing.is_displayed(order) else None
         self.listing.take_out(order)
         canceled_qty = order.leaves_qty
@@ -184,7 +183,7 @@ class SpecialTrading(TradeReporting):
             self.events.append(reports.book_deleted(self.listing.stock_locate, number))
 
     def replace_by_what_is_executed(self, order: Order, cl_ord_id: str) -> None:
-        """Lower the total of a live order to its executed shares: it is filled. `settle` must
+        """Reduce a live order's total to its executed shares, which fills it. `settle` must
         follow."""
         orig_cl_ord_id, number = order.cl_ord_id, order.order_reference_number
         was_displayed = self.listing.is_displayed(order)
@@ -199,7 +198,7 @@ class SpecialTrading(TradeReporting):
             self.events.append(reports.book_deleted(self.listing.stock_locate, number))
 
     def settle(self) -> None:
-        """Give their turns to the orders whose time has come, until there are none."""
+        """Give turns to eligible orders until none is left."""
         listing = self.listing
         peg_rounds = 0
         while listing.trading_state == _TRADING:
@@ -216,7 +215,7 @@ class SpecialTrading(TradeReporting):
                 place = len(self.events)
                 listing.take_out(waiting)
                 self._trade_and_rest(waiting)
-                # It would be found again and again, and all nodes would stand still.
+                # Otherwise the order would be selected forever, and all nodes would hang.
                 assert len(self.events) > place, (
                     f"order {waiting.order_id} was selected but did not trade"
                 )
@@ -226,8 +225,8 @@ class SpecialTrading(TradeReporting):
         listing.decide_whether_it_is_plain()
 
     def _reduced_that_could_trade(self) -> Order | None:
-        """The hidden order that this command has reduced in its place, if it waits for so many
-        shares at once and now finds them, also with others that do."""
+        """The minimum-quantity order that this command reduced in place, if it can now trade,
+        including with other minimum-quantity orders."""
         order, self._reduced = self._reduced, None
         if order is None or order not in self.books.demanding:
             return None
@@ -236,8 +235,8 @@ class SpecialTrading(TradeReporting):
     # --- turns ------------------------------------------------------------------------------------
 
     def _place(self, order: Order, replaced_number: int | None = None) -> None:
-        """Put an order where it belongs: it waits for a trade, follows the best prices, or trades
-        and rests. `replaced_number` is the one under which it was displayed until now."""
+        """Place an order: it waits for its trigger, follows its peg, or trades and rests.
+        `replaced_number` is the reference number under which it was displayed."""
         if isinstance(order, SpecialOrder):
             self.listing.remember(order)
             if order.is_waiting_stop:
@@ -254,7 +253,7 @@ class SpecialTrading(TradeReporting):
             self.listing.pegs[order.order_id] = order
             best = self.listing.best_displayed()
             if best != self.listing.pegged_to:
-                self.listing.pegged_to = None  # not all pegged orders stand for the same prices now
+                self.listing.pegged_to = None  # the pegged orders now follow different best prices
             self._price_peg(order, best)
             return
         self._trade_and_rest(order, replaced_number)
@@ -263,14 +262,14 @@ class SpecialTrading(TradeReporting):
         return self.listing.trading_state == TradingState.CLOSING_AUCTION
 
     def _collect(self, order: Order, replaced_number: int | None) -> None:
-        """Keep an order for the auction; it is displayed no more, if it was."""
+        """Collect an order for the auction, and remove it from display."""
         if replaced_number is not None:
             deleted = reports.book_deleted(self.listing.stock_locate, replaced_number)
             self.events.append(deleted)
         self.listing.collected.add(order)
 
     def _trade_and_rest(self, order: Order, replaced_number: int | None = None) -> None:
-        """The turn of an order: it trades with what it meets, then rests or ends."""
+        """Run an order's turn: it trades, then rests or ends."""
         if self.listing.leaving:
             if self.listing.is_leaving(order):
                 if replaced_number is not None:
@@ -306,7 +305,7 @@ class SpecialTrading(TradeReporting):
             self.close(order)
 
     def _clear_way(self, order: Order) -> None:
-        """Cancel the orders of halted sessions that this one could meet: they trade no more."""
+        """Cancel the orders of halted sessions that this order could meet; they must not trade."""
         limit = worst_price(order, self.listing)
         other_side = opposite_side(order.side)
         books = self.books
@@ -325,9 +324,8 @@ class SpecialTrading(TradeReporting):
             self.cancel(resting, resting.cl_ord_id, "", _HALTED_BY_STATUS)
 
     def _is_barred(self, order: Order, limit: int) -> bool:
-        """Whether an order is a short sale that could trade at the best bid, or below, in an
-        instrument where that is restricted. One that wants many shares at once may find them there
-        at any time."""
+        """Whether an order is a restricted short sale that could trade at or below the best bid. A
+        minimum-quantity order could do so at any time."""
         if order.side != _SELL_SHORT:
             return False
         if isinstance(order, SpecialOrder) and order.is_demanding:
@@ -336,8 +334,8 @@ class SpecialTrading(TradeReporting):
         return bid is not None and limit <= bid
 
     def _may_trade(self, order: Order, limit: int, needed: int) -> bool:
-        """Whether an order that trades `needed` shares at once, or none, finds them; without a move
-        that would halt the instrument, if there are such."""
+        """Whether an order that needs `needed` shares at once can get them, without a price move
+        that would halt the instrument."""
         return needed == 1 or self._could_trade(order, limit, needed)
 
     def _could_trade(self, order: Order, limit: int, needed: int) -> bool:
@@ -360,7 +358,7 @@ class SpecialTrading(TradeReporting):
                 self.pause(VOLATILITY_HALT)
 
     def pause(self, reason: str) -> None:
-        """Halt the instrument for a time, after which it opens again (oms.trading.safeguards)."""
+        """Halt the instrument for a limited time (see oms.trading.safeguards)."""
         listing = self.listing
         listing.trading_state = _HALTED
         listing.trading_reason = reason
@@ -371,7 +369,7 @@ class SpecialTrading(TradeReporting):
         self.events.append((_TRADING_ACTION, "", symbol, stock_locate, _HALTED, reason))
 
     def _wait_for_the_reopening(self, order: Order) -> None:
-        """Keep what is left of an order that has met a halt."""
+        """Keep the remainder of an order that ran into a halt."""
         if isinstance(order, SpecialOrder) and order.is_pegged:
             order.price = 0
             order.level = self.listing.pegs
@@ -379,7 +377,7 @@ class SpecialTrading(TradeReporting):
             self.listing.collected.add(order)
 
     def _end(self, order: Order, reason: int) -> None:
-        """Cancel what is left of an order that stands nowhere."""
+        """Cancel the remainder of an order that is in no container."""
         canceled_qty = order.leaves_qty
         order.record_cancel()
         self.close(order)
@@ -387,7 +385,7 @@ class SpecialTrading(TradeReporting):
         self.report(canceled, order)
 
     def rest(self, order: Order, replaced_number: int | None = None) -> None:
-        """Let an order rest in the book, and show what it displays."""
+        """Rest an order in the book and publish its displayed quantity."""
         self.books.rest(order)
         if order.is_hidden:
             return
@@ -398,7 +396,7 @@ class SpecialTrading(TradeReporting):
             self.events.append(reports.book_replaced(order, stock_locate, replaced_number))
 
     def _wait_for_trigger(self, order: SpecialOrder) -> None:
-        """Let a stop order wait, unless the last trade triggers it already."""
+        """Add a stop order to the waiting ones, unless the last trade already triggers it."""
         last_price = self.listing.last_price
         if last_price and is_within(order.stop_price, order.side, last_price):
             self.listing.trigger(order)
@@ -407,14 +405,14 @@ class SpecialTrading(TradeReporting):
             self.listing.stops.add(order)
 
     def collect_triggered(self) -> None:
-        """While orders are collected, those that a trade has triggered are, too."""
+        """Collect the triggered stop orders while an auction is collecting orders."""
         listing = self.listing
         while listing.triggered and listing.trading_state in COLLECTING:
             listing.collected.add(self._next_triggered())
 
     def _next_triggered(self) -> SpecialOrder:
-        """Take the stop order whose turn it is out of the queue: it is a market or limit order from
-        now on, and has only just come. A limit beyond the band becomes the edge of that."""
+        """Dequeue the next triggered stop order, which becomes a newly arrived market or limit
+        order. A limit outside the band is moved to its edge."""
         listing = self.listing
         _, order = listing.triggered.popitem(last=False)
         order.level = None
@@ -428,20 +426,20 @@ class SpecialTrading(TradeReporting):
         return order
 
     def start_trading(self) -> None:
-        """The instrument trades again: pegged orders have stood still, and must not trade at the
-        prices of before with the stop orders that an auction has triggered."""
+        """Resume trading. Pegged orders were not repriced meanwhile, and must not trade at stale
+        prices with the stop orders that an auction has triggered."""
         self.listing.pegged_to = None
         self._reprice_pegs()
 
     def _reprice_pegs(self) -> bool:
-        """Let the pegged orders follow the best displayed prices, if these are not those that they
-        have followed. Return whether any has moved."""
+        """Reprice the pegged orders if the best displayed prices have changed. Return whether any
+        order moved."""
         listing = self.listing
         best = listing.best_displayed()
         if not listing.pegs or best == listing.pegged_to:
             return False
         listing.pegged_to = best
-        # First all are taken from where they stood: none may trade at a price of before.
+        # Remove them all first, so that none trades at a stale price.
         moving: list[SpecialOrder] = []
         for order in listing.pegs.values():
             if order.price != (price_of_peg(order, listing, best) or 0):
@@ -455,7 +453,7 @@ class SpecialTrading(TradeReporting):
         return bool(moving)
 
     def _price_peg(self, order: SpecialOrder, best: tuple[int | None, int | None]) -> None:
-        """Give a pegged order its price and its turn; without a price it waits for one."""
+        """Price a pegged order and run its turn. If there is no price to follow, it waits."""
         price = price_of_peg(order, self.listing, best)
         order.price = price or 0
         if price is None:

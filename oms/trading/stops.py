@@ -1,9 +1,9 @@
-"""Somebody may not trade any more: a firm, an account, a session or everybody, all at once or only
-in one instrument; and what follows when trades have brought an account above a limit.
+"""Blocking a firm, an account, a session or all participants, in one instrument or in all; and the
+actions that follow when trades take an account above a limit.
 
-The block holds from this command on. Open orders of halted sessions are canceled in parts, as those
-of any cancel of many (oms.trading.cancels), but none of them trades meanwhile: SpecialTrading takes
-them out of the way of every order that could meet them.
+A block takes effect with its command. The open orders of halted sessions are canceled in parts,
+like any mass cancel (oms.trading.cancels). None of them trades meanwhile: SpecialTrading cancels
+them before any order could meet them.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _name: Final = attrgetter("name")
 
 
 def sessions_of(state: ExchangeState, party: Party) -> list[Session]:
-    """The sessions that a status concerns, in the order in which they were defined."""
+    """The sessions that a status applies to, in definition order."""
     scope, name, _ = party
     if scope == Scope.SESSION:
         return [state.sessions[name]] if name in state.sessions else []
@@ -45,8 +45,8 @@ def sessions_of(state: ExchangeState, party: Party) -> list[Session]:
 
 
 def put_status(state: ExchangeState, party: Party, status: int) -> list[Event]:
-    """Let a status hold: StatusSet for everyone who follows the exchange, one for each session that
-    it concerns, then, when they are halted, the first part of the cancel of their orders."""
+    """Set a status: StatusSet for subscribers of all events and for each affected session, then,
+    for a halt, the first part of the cancels."""
     state.statuses.set(party, status)
     if state.ledger is not None and party.scope == Scope.ACCOUNT:
         state.ledger.frozen.pop((party.name, party.symbol), None)
@@ -76,13 +76,13 @@ def put_status(state: ExchangeState, party: Party, status: int) -> list[Event]:
 
 
 def watch_limits(state: ExchangeState) -> list[Event]:
-    """Read the meters of the accounts that the last command has touched: LimitNeared for each level
-    that is newly reached. The action of a breach follows when the net value reaches its limit, and
-    whenever it rises further. Accounts come first, then firms, each by name."""
+    """Read the meters of the accounts that the last command touched, and emit LimitNeared for each
+    newly reached level. The breach action runs when the net value reaches its limit and whenever it
+    rises further. Accounts come first, then firms, each by name."""
     ledger = state.ledger
     assert ledger is not None, "nobody counts"
     events: list[Event] = []
-    while ledger.touched:  # a halt gives turns to others, who may trade
+    while ledger.touched:  # a halt gives turns to other orders, which may trade
         accounts = sorted(dict.fromkeys(ledger.touched), key=_name)
         ledger.touched.clear()
         firms = sorted(dict.fromkeys(account.firm for account in accounts), key=_name)
@@ -107,7 +107,7 @@ def watch_limits(state: ExchangeState) -> list[Event]:
 def _freeze(
     state: ExchangeState, ledger: Ledger, account: AccountState, symbol: str, frozen_ns: int
 ) -> list[Event]:
-    """Take the quotes of a market maker out, and block new ones for a time."""
+    """Cancel a market maker's quotes and block new ones for a time."""
     party = Party(int(Scope.ACCOUNT), account.name, symbol)
     before = state.statuses.of(party)
     if before == Status.HALTED:
@@ -125,7 +125,7 @@ def thaw_is_due(state: ExchangeState, now_ns: int) -> bool:
 
 
 def thaw(state: ExchangeState) -> list[Event]:
-    """Give market makers whose pause is over the status that they would have without it."""
+    """Restore the underlying status of market makers whose pause has ended."""
     ledger = state.ledger
     if ledger is None:
         return []
@@ -137,7 +137,7 @@ def thaw(state: ExchangeState) -> list[Event]:
 
 
 def _act_on_breach(state: ExchangeState, ledger: Ledger, sums: DaySums) -> list[Event]:
-    """What the limits of a firm or an account say about a net value that is too high."""
+    """Take the breach action of a firm or an account whose net value is too high."""
     status = _STATUS_OF.get(sums.limits.breach_action)
     party = Party(sums.scope, sums.name, "")
     if status is None:

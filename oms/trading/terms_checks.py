@@ -1,7 +1,8 @@
-"""What the terms of an order must be like, and which of them go together.
+"""Validation of an order's terms and their combinations.
 
-As in oms.trading.risk the first refusal counts, so the order of the functions is part of the
-contract."""
+As in oms.trading.risk, the first refusal wins, so the order of the functions is part of the
+contract.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +17,12 @@ from oms.terms import Instruction
 from oms.trading.risk import Refusal
 
 _DISPLAYS_MAX: Final = 20
-"""An iceberg shows a 20th of its quantity at least: it gives everybody work each time that it
-displays the next part, and must be used up by that."""
+"""An iceberg displays at least 1/20 of its quantity. Each refresh causes work for all participants,
+so the number of refreshes must be bounded."""
 
 PEGS_PER_ACCOUNT = 100
 MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT = 20
-"""So many pegged orders may an account have in an instrument, and so many that wait for many shares
-at once."""
+"""Most pegged orders, and most minimum-quantity orders, per account and instrument."""
 
 HIGHEST_GROUP: Final = 2**16 - 1
 
@@ -48,8 +48,8 @@ _ONLY_WHILE_TRADING: Final = Instruction.POST_ONLY | Instruction.ALL_OR_NONE
 
 
 def refusal_of_terms(order: SpecialOrder, listing: Listing, now_ns: int) -> Refusal | None:
-    """Refuse terms that make no sense; None when all is well. The checks of oms.trading.risk that
-    concern type, time in force and quantity have passed."""
+    """Reject invalid terms, or return None. The checks of type, time in force and quantity in
+    oms.trading.risk must have passed."""
     return (
         _refusal_of_times(order, now_ns)
         or _refusal_of_stop(order, listing)
@@ -64,10 +64,10 @@ def refusal_of_terms(order: SpecialOrder, listing: Listing, now_ns: int) -> Refu
 def refusal_of_another(
     order: Order, listing: Listing, replaced: Order | None = None
 ) -> Refusal | None:
-    """Refuse an account more orders of a kind in one instrument than it may make everybody wait
-    for: pegged ones have turns whenever the best displayed prices change; those that want many
-    shares at once look at all whom they could meet, and are looked at by all whom they let pass.
-    `replaced` is the order that would become this one."""
+    """Reject an order beyond the account's quota for its kind in the instrument. These kinds delay
+    other clients: pegged orders get turns whenever the best displayed prices change, and
+    minimum-quantity orders scan the opposite side and are scanned by every order that skips them.
+    `replaced` is the order that this one would replace."""
     if not isinstance(order, SpecialOrder):
         return None
     waits = order.order_type != OrderType.MARKET and order.time_in_force not in _IMMEDIATE
@@ -84,8 +84,8 @@ def refusal_of_another(
 
 
 def refusal_of_state(order: Order, listing: Listing) -> Refusal | None:
-    """Refuse what has no meaning while orders are collected for an auction, and orders for an
-    auction that is over or not near."""
+    """Reject terms that are meaningless while an auction collects orders, and orders for an auction
+    that is over or not imminent."""
     state = listing.trading_state
     found = ""
     if order.time_in_force == TimeInForce.AT_THE_OPEN and state not in _BEFORE_THE_OPENING:
@@ -102,7 +102,7 @@ def refusal_of_state(order: Order, listing: Listing) -> Refusal | None:
 
 
 def _refusal_of_times(order: SpecialOrder, now_ns: int) -> Refusal | None:
-    """A time in force that the type has, with a time of expiry when it is GTD, and only then."""
+    """Require a time in force that the type supports, and an expire time exactly for GTD."""
     if order.time_in_force not in _TIMES_OF_TYPES[order.order_type]:
         return RejectReason.INVALID_TIME_IN_FORCE, order.time_in_force, ""
     expire_time_ns = order.terms.expire_time_ns
@@ -113,7 +113,7 @@ def _refusal_of_times(order: SpecialOrder, now_ns: int) -> Refusal | None:
 
 
 def _refusal_of_stop(order: SpecialOrder, listing: Listing) -> Refusal | None:
-    """A stop price on the grid for a stop order; one that trails may leave it out."""
+    """Require a stop price on the tick grid for a stop order. A trailing stop may omit it."""
     stop_price, trail_amount = order.terms.stop_price, order.terms.trail_amount
     for what, value in (("", stop_price), ("trail_amount ", trail_amount)):
         if not 0 <= value <= HIGHEST_PRICE or value % listing.tick_size:
@@ -127,7 +127,7 @@ def _refusal_of_stop(order: SpecialOrder, listing: Listing) -> Refusal | None:
 
 
 def _refusal_of_instructions(order: SpecialOrder) -> Refusal | None:
-    """Instructions that exist, on a limit order that may wait."""
+    """Require known instructions, on a limit order that can rest."""
     said = order.terms.instructions
     if said & ~_KNOWN_INSTRUCTIONS or said < 0:
         return RejectReason.INVALID_INSTRUCTION, f"instructions {said}", _KNOWN_INSTRUCTIONS
@@ -150,7 +150,7 @@ def _refusal_of_instructions(order: SpecialOrder) -> Refusal | None:
 
 
 def _refusal_of_display(order: SpecialOrder, listing: Listing) -> Refusal | None:
-    """Round lots on display of a limit order that may wait and is displayed at all."""
+    """Require a display quantity in round lots, on a displayed limit order that can rest."""
     display_qty, display_range = order.terms.display_qty, order.terms.display_range
     is_allowed = (
         order.order_type in _LIMITED and order.time_in_force in _WAITING and not order.is_hidden
@@ -164,7 +164,7 @@ def _refusal_of_display(order: SpecialOrder, listing: Listing) -> Refusal | None
 
 
 def refusal_of_small_display(order: Order) -> Refusal | None:
-    """Refuse to show less than a 20th of what is left of an order, if it shows a part."""
+    """Reject an iceberg that displays less than 1/20 of its remainder."""
     display_qty = order.display_qty
     if display_qty == 0 or display_qty * _DISPLAYS_MAX >= order.leaves_qty:
         return None
@@ -172,7 +172,7 @@ def refusal_of_small_display(order: Order) -> Refusal | None:
 
 
 def _refusal_of_min_qty(order: SpecialOrder) -> Refusal | None:
-    """No more shares at once than the order has, and no second condition of the kind."""
+    """Require a minimum within the order's quantity, and no second condition of that kind."""
     min_qty = order.terms.min_qty
     if min_qty == 0:
         return None
@@ -187,7 +187,7 @@ def _refusal_of_min_qty(order: SpecialOrder) -> Refusal | None:
 
 
 def _refusal_of_peg(order: SpecialOrder, listing: Listing) -> Refusal | None:
-    """Something to follow for a pegged order, at a distance on the grid."""
+    """Require a peg type for a pegged order, and an offset on the tick grid."""
     peg, offset = order.terms.peg, order.terms.peg_offset
     pegs = tuple(PegType) if order.is_pegged else (0,)
     if peg not in pegs:
@@ -199,7 +199,7 @@ def _refusal_of_peg(order: SpecialOrder, listing: Listing) -> Refusal | None:
 
 
 def _refusal_of_self_trade(order: SpecialOrder) -> Refusal | None:
-    """A group and what to do, or neither."""
+    """Require both a self-trade group and an action, or neither."""
     group, action = order.terms.self_trade_group, order.terms.self_trade_action
     if not 0 <= group <= HIGHEST_GROUP:
         return RejectReason.INVALID_SELF_TRADE, f"self_trade_group {group}", HIGHEST_GROUP

@@ -1,4 +1,4 @@
-"""What trades in an instrument by one command: counted where it counts, and told."""
+"""Recording and reporting the trades of one command in one instrument."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _SELF_TRADE: Final = int(CancelReason.SELF_TRADE)
 
 
 class TradeReporting:
-    """One command in one instrument; `events` are what has happened so far."""
+    """One command in one instrument. `events` holds its events so far."""
 
     __slots__ = ("events", "listing", "state")
 
@@ -30,12 +30,12 @@ class TradeReporting:
         self.events: list[Event] = []
 
     def report(self, event: Event, order: Order) -> None:
-        """Tell what has happened to an order, with the terms that belong into each report of it."""
+        """Append an order event, with the terms that every report of the order carries."""
         self.events.append(reports.with_lasting_terms(event, order, self.state.rules))
 
     def report_execution(self, trade: Executed, added: int) -> None:
-        """Count a trade on both sides, report it, and take out the stop orders it triggers. `added`
-        is the Liquidity of the resting order, as far as where it stood tells it."""
+        """Record a trade on both sides, report it, and remove the stop orders that it triggers.
+        `added` is the resting order's Liquidity as far as its container determines it."""
         resting, incoming = cast(Order, trade.resting), cast(Order, trade.incoming)
         _, _, quantity, price, match_number, resting_leaves_qty, incoming_leaves_qty = trade
         resting.record_execution(quantity, price, resting_leaves_qty)
@@ -60,8 +60,8 @@ class TradeReporting:
             self.listing.trigger(order)
 
     def _unseen_liquidity(self, resting: Order, added: int) -> tuple[int, int]:
-        """The Liquidity of both sides when nobody has seen the shares that the resting one trades.
-        (Rules 3 have one for all such trades.)"""
+        """The Liquidity of both sides when the resting shares were not displayed. Rules 3 use one
+        value for all such trades."""
         if self.state.rules < 4:
             return _ADDED_HIDDEN, _REMOVED
         if terms_of(resting).peg == PegType.MIDPOINT:
@@ -69,12 +69,12 @@ class TradeReporting:
         return added, _REMOVED
 
     def report_refresh(self, order: SpecialOrder) -> None:
-        """Tell what an order displays next."""
+        """Report an iceberg's next displayed part."""
         self.report(reports.order_restated(order), order)
         self.events.append(reports.book_added(order, self.listing.stock_locate))
 
     def report_prevention(self, prevented: Prevented) -> None:
-        """Report what was done instead of a trade, first of the resting order."""
+        """Report self-trade prevention, for the resting order first."""
         resting, incoming = cast(Order, prevented.resting), cast(Order, prevented.incoming)
         stock_locate = self.listing.stock_locate
         added = _ADDED if prevented.shown_qty else _ADDED_HIDDEN
@@ -93,8 +93,8 @@ class TradeReporting:
             self._report_lowered(incoming, prevented.incoming_qty, removed)
 
     def _report_lowered(self, order: Order, quantity: int, prevented: tuple[int, ...]) -> None:
-        """Report shares that were taken off an order: it lives on, or is canceled. `prevented` is
-        that of the event."""
+        """Report a reduction of an order, or its cancel if nothing is left. `prevented` is the
+        event's field of that name."""
         if order.leaves_qty:
             order.record_replace(order.quantity - quantity)
             self.report((*reports.order_reduced(order, quantity), prevented), order)
@@ -105,6 +105,6 @@ class TradeReporting:
         self.report((*canceled, prevented), order)
 
     def close(self, order: Order) -> None:
-        """Forget an order that lives no more, but for the session's memory."""
+        """Drop a closed order from everything but its session's history."""
         self.listing.forget(order)
         self.state.sessions[order.owner].close(order)

@@ -1,4 +1,4 @@
-"""At which prices an order may trade when it has its turn, and what becomes of what is left.
+"""The prices at which an order may trade in its turn, and the handling of its remainder.
 
 Pure functions of an order and its listing.
 """
@@ -46,8 +46,8 @@ def best_price_within_the_band(listing: Listing, side: int) -> int:
 def price_of_peg(
     order: SpecialOrder, listing: Listing, best: tuple[int | None, int | None]
 ) -> int | None:
-    """Where a pegged order stands; None while there is nothing to follow. It follows no further
-    than a limit-up-limit-down band."""
+    """The price of a pegged order, bounded by a limit-up-limit-down band; None if there is no price
+    to follow."""
     terms, limit = order.terms, order.limit
     if listing.has_luld:
         if order.side == _BUY:
@@ -58,8 +58,8 @@ def price_of_peg(
 
 
 def start_trailing(order: SpecialOrder, listing: Listing) -> None:
-    """Give a trailing order that says no stop price its first one: from the last trade, or before
-    the first from the reference price."""
+    """Set the first stop price of a trailing order that specifies none: from the last trade, or
+    from the reference price if there is none."""
     if order.trail_amount and not order.stop_price:
         price = listing.last_price or listing.instrument.reference_price
         distance = order.trail_amount
@@ -67,18 +67,18 @@ def start_trailing(order: SpecialOrder, listing: Listing) -> None:
 
 
 def may_rest(order: Order) -> bool:
-    """Whether what is left of an order after its turn rests."""
+    """Whether an order's remainder rests after its turn."""
     return order.order_type not in _MARKETS and order.price > 0 and order.time_in_force in _WAITING
 
 
 def may_wait_for_an_auction(order: Order) -> bool:
-    """Whether what a halt has left of an order without a limit is for the reopening: that of a stop
-    order, whose owner may not be there to enter it again."""
+    """Whether the remainder of an order without a limit waits for the reopening after a halt. That
+    of a stop order does, because its owner may be absent and unable to resubmit it."""
     return order.order_type == OrderType.STOP and order.leaves_qty > 0
 
 
 def residual_reason(order: Order, listing: Listing, rules: int) -> int:
-    """Why what is left of an order does not rest."""
+    """The reason why an order's remainder does not rest."""
     if order.order_type in _MARKETS or order.price == 0:
         return reason_of_market_order(order, listing, rules)
     if order.time_in_force == TimeInForce.FOK:
@@ -87,8 +87,8 @@ def residual_reason(order: Order, listing: Listing, rules: int) -> int:
 
 
 def reason_of_market_order(order: Order, listing: Listing, rules: int) -> int:
-    """Whether more is displayed beyond the band, which an order without a limit has met there, or
-    nothing at all. (Rules 3 did not distinguish them.)"""
+    """The cancel reason of an order without a limit: either more shares are displayed beyond the
+    band, or there are none. Rules 3 do not distinguish these cases."""
     if rules < 4:
         return _NO_LIQUIDITY
     if order.side == _BUY:
