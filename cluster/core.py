@@ -23,7 +23,7 @@ from cluster.clock import LeaderClock, steady_clock_ns
 from cluster.codec import GRANT, IDENTIFY, TOOL_PREFIX, ClientFrame, encode_batch, pack_commands
 from cluster.consensus.member import Consensus
 from cluster.identity import Identity, Membership, check_identity, listed, new_cluster_id
-from cluster.interface import AppliedBatch, EventSink, NodeRole, Upkeep
+from cluster.interface import AppliedBatch, EventSink, LeaderTask, NodeRole
 from cluster.replica import ClientRecord
 from cluster.runtime import Runtime, Timer
 from cluster.service import Command, Service
@@ -143,7 +143,7 @@ class NodeCore:
         wall_clock_ns: Callable[[], int] = time.time_ns,
         steady_clock_ns: Callable[[], int] = steady_clock_ns,
         rng: random.Random | None = None,
-        upkeep: Upkeep | None = None,
+        upkeep: LeaderTask | None = None,
         on_forgotten: Callable[[int], None] = lambda count: None,
     ) -> None:
         self.settings = settings

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from cluster.service import Command, Event
 
-Upkeep: TypeAlias = Callable[[Any, int, Sequence[str]], Sequence[Command]]
+LeaderTask: TypeAlias = Callable[[Any, int, Sequence[str]], Sequence[Command]]
 """What the configuration of a node adds to the log as time passes. The leader calls upkeep(state,
 now_ns, clients) at each tick of its clock and puts the returned commands into one entry. If there
 are none, it asks Service.due_commands. `clients` are the names of those that are connected. The

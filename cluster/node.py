@@ -17,7 +17,7 @@ from cluster.disk_space import DiskSpace
 from cluster.failures import handle_failures
 from cluster.garbage import IncrementalGc, no_collection
 from cluster.http import NodeHttp
-from cluster.interface import EventSink, NodeRole, Upkeep
+from cluster.interface import EventSink, LeaderTask, NodeRole
 from cluster.limited_log import LimitedLog
 from cluster.runtime import LiveRuntime
 from cluster.service import Service
@@ -51,7 +51,7 @@ class Node:
         service: type[Service],
         sinks: dict[str, EventSink],
         derivations: str = "",
-        upkeep: Upkeep | None = None,
+        upkeep: LeaderTask | None = None,
     ) -> None:
         assert bool(sinks) == bool(derivations), "sinks require derivations, and the reverse"
         self.settings = settings
