@@ -1,8 +1,8 @@
-"""ClusterClient: finds the leader, keeps what has no answer and sends it again, follows events.
+"""ClusterClient: finds the leader, resends unanswered commands and follows events.
 
-A client is connected to every node all the time, so a failover costs it one message: the new leader
-says so, the client introduces itself there, hears which of its commands are in the log, and sends
-the rest again under their old numbers.
+A client stays connected to every node, so a failover is fast: the new leader announces itself, the
+client sends HELLO, learns which of its commands are in the log, and resends the rest under their
+original numbers.
 """
 
 from __future__ import annotations
@@ -49,25 +49,25 @@ _CONNECT_TIMEOUT_S: Final = 1.0
 _FIRST_PAUSE_S: Final = 0.02
 _LONGEST_PAUSE_S: Final = 0.25
 _HURRY_S: Final = 5.0
-"""For so long after a leader was lost every pause between attempts to connect is the first one."""
+"""For this long after the loss of a leader, pauses between connection attempts do not grow."""
 
 logger = logging.getLogger(__name__)
 
 
 class ConnectionState(StrEnum):
-    """Where a client stands."""
+    """State of a client's connection to the cluster."""
 
     SEARCHING = "searching"  # no leader known; commands wait
     READY = "ready"  # connected to the leader, which has answered
-    REFUSED = "refused"  # for good, `refusal` says why
+    REFUSED = "refused"  # permanently; `refusal` has the reason
 
 
 class EventBatch(NamedTuple):
     """Events of one log entry, or of a part of a large one, that concern this client.
 
-    `events` are (event_seq, event). `last_event_seq` is the number of the last event that the
-    stream has passed, whether it concerned this client or not: resume from last_event_seq + 1.
-    `answered` is the highest own command number whose events were all in this or earlier batches.
+    `events` are (event_seq, event). `last_event_seq` is the stream's position, including events for
+    other clients: resume from last_event_seq + 1. `answered` is the client's highest command number
+    whose events are all in this or earlier batches.
     """
 
     time_ns: int
@@ -77,16 +77,16 @@ class EventBatch(NamedTuple):
 
 
 class QueueFull(Exception):
-    """Too many commands wait for an answer: stop reading from clients until some are answered."""
+    """Too many commands are unanswered: stop reading from clients until some are answered."""
 
 
 class ClientRefused(Exception):
-    """The cluster does not want this client: the text says why."""
+    """The cluster refused this client; the text has the reason."""
 
 
 @dataclass(slots=True)
 class SubmitFrame:
-    """Commands that travel together, numbered from first to last, both included."""
+    """Commands sent in one frame, numbered from first to last inclusive."""
 
     first_number: int
     last_number: int
@@ -96,10 +96,10 @@ class SubmitFrame:
 
 
 class ClientQueue:
-    """Numbers commands from 1, packs them, and keeps what has no answer, to be sent again.
+    """Numbers commands from 1, packs them, and keeps the unanswered ones for resending.
 
-    What waits for its answer is kept packed: thousands of tuples would be as many objects, and cold
-    by the time that they are freed.
+    Unanswered commands are kept packed: thousands of tuples would have left the CPU cache by the
+    time they are freed.
     """
 
     def __init__(self) -> None:
@@ -108,11 +108,11 @@ class ClientQueue:
         self._unpacked: list[Command] = []
         """The latest commands, which no frame holds yet."""
         self._frames: deque[SubmitFrame] = deque()
-        """Those whose last command has no answer."""
+        """Frames whose last command is unanswered."""
 
     @property
     def answered(self) -> int:
-        """Number of the last command that has an answer, as have all before it."""
+        """Number up to which all commands are answered."""
         return self._answered
 
     @property
@@ -121,13 +121,13 @@ class ClientQueue:
         return self._next_number - 1 - self._answered
 
     def add(self, commands: Sequence[Command]) -> int:
-        """Put commands at the end; returns the number of the last one."""
+        """Append commands and return the number of the last one."""
         self._unpacked += commands
         self._next_number += len(commands)
         return self._next_number - 1
 
     def pack(self) -> list[SubmitFrame]:
-        """Frames of all that was added since this was last asked; they are kept from now on."""
+        """Pack the commands added since the last call into frames; keep and return these frames."""
         unpacked, self._unpacked = self._unpacked, []
         number = self._next_number - len(unpacked)
         made = []
@@ -139,20 +139,20 @@ class ClientQueue:
         return made
 
     def change(self, change: Callable[[Command], Command]) -> None:
-        """Let something else stand for each command without an answer, under its number. A leader
-        whose log has the old one drops this one, and the other way round: one of them counts."""
+        """Substitute each unanswered command, keeping its number. A leader whose log has one
+        version drops the other, so only one takes effect."""
         self._unpacked = [change(command) for command in self._unpacked]
         for kept in self._frames:
             commands = [change(command) for command in unpack_commands(kept.commands)]
             kept.commands = pack_commands(commands)
 
     def frames_after(self, number: int) -> list[SubmitFrame]:
-        """What must be sent to a leader whose log has our commands up to `number`. It may have the
-        first commands of the first frame: it drops their copies."""
+        """Frames to send to a leader whose log has this client's commands up to `number`. The first
+        frame may overlap the log; the leader drops the duplicates."""
         return [kept for kept in self._frames if kept.last_number > number]
 
     def answer(self, number: int) -> list[SubmitFrame]:
-        """The commands up to `number` have an answer; returns the frames that this completes."""
+        """Mark the commands up to `number` as answered and return the completed frames."""
         assert number < self._next_number, f"command {number} was answered but never sent"
         self._answered = max(self._answered, number)
         frames, completed = self._frames, []
@@ -181,7 +181,7 @@ class NodeLink(asyncio.Protocol):
         return self._time() - self._last_received_s
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are no subclasses of asyncio's
+        # uvloop's transports do not derive from asyncio's.
         transport = cast(asyncio.Transport, transport)
         self._transport = transport
         raw = transport.get_extra_info("socket")
@@ -208,13 +208,13 @@ class NodeLink(asyncio.Protocol):
         self._client.disconnected(self)
 
     def fail(self, error: Exception) -> None:
-        """This connection is of no use: end it, and rest before the next attempt."""
+        """Close the connection after an error; the client pauses before the next attempt."""
         self.lost_by = error
         self.has_answered = False
         self.abort()
 
     def write(self, *values: tuple[Any, ...]) -> None:
-        """Send frames, in one piece."""
+        """Send frames in one write."""
         if self._transport is not None:
             self._transport.write(b"".join(map(frame, values)))
 
@@ -227,11 +227,11 @@ class NodeLink(asyncio.Protocol):
 class ClusterClient:
     """A connection to the cluster for one gateway (or market-data process, or tool).
 
-    All callbacks run on the event loop. Commands submitted in one turn of the loop travel in one
-    frame. A command is numbered, kept until it is answered, and sent again under its number after
-    a failover: the replicated state drops the copy. So a command is never reported as failed: it is
-    waiting or answered. On start the client announces a new incarnation through the log; no command
-    of an earlier incarnation of the same client_id can take effect after that.
+    All callbacks run on the event loop. Commands submitted in one turn of the loop share a frame. A
+    command is numbered, kept until it is answered, and resent under its number after a failover;
+    the replicated state drops the duplicate. A command is therefore pending or answered, never
+    failed. On start the client announces a new incarnation through the log; after that, no command
+    of an earlier incarnation of the same client_id takes effect.
     """
 
     def __init__(
@@ -250,14 +250,18 @@ class ClusterClient:
         on_cluster_id: Callable[[str], None] | None = None,
         keeps_packed: bool = False,
     ) -> None:
-        """`owners`: the sessions whose events are wanted; None means every event, market events
-        included; () means none. `from_event_seq`: first event number that is wanted, 0 for those
-        after the first leader has answered, or cluster.codec.FROM_OLDEST_EVENT. `incarnation`: for
-        simulations; drawn otherwise. `tls`: of cluster.tls.client_context; its certificate must
-        carry the name `client_id`. `cluster_id`: the exchange that is meant, nodes of another one
-        refuse us; "": whichever is at these addresses. `on_cluster_id(id)` says which one it is
-        when a node first welcomes us. `keeps_packed`: where there is a compiled core, the events of
-        a batch may be native.events.NumberedEvents instead of a list."""
+        """Configure the client; `start` connects it.
+
+        * `owners`: sessions to receive events for. None: all events, market events too. (): none.
+        * `from_event_seq`: first event to receive; 0 for those after the first leader's answer, or
+          cluster.codec.FROM_OLDEST_EVENT.
+        * `incarnation`: for simulations; random otherwise.
+        * `tls`: from cluster.tls.client_context; its certificate must carry the name `client_id`.
+        * `cluster_id`: the expected exchange; nodes of another one refuse the client. "": any.
+        * `on_cluster_id(id)`: reports the exchange when a node first welcomes the client.
+        * `keeps_packed`: with the compiled core, the events of a batch may be
+          native.events.NumberedEvents instead of a list.
+        """
         self.keeps_packed = keeps_packed and native.IS_COMPILED
         self._client_id = client_id
         self._incarnation = secrets.randbits(62) if incarnation is None else incarnation
@@ -268,19 +272,19 @@ class ClusterClient:
         self._cluster_id = cluster_id
         self._on_cluster_id = on_cluster_id
         self._welcomed_by = ""
-        """The exchange whose nodes have welcomed us."""
+        """Id of the exchange whose nodes welcomed this client."""
         self._state = ConnectionState.SEARCHING
         self._opened = False
         self._queue = ClientQueue()
         self.round_trips = Timings()
-        """From a frame of commands to the batch that answers its last one."""
+        """Time from sending a frame to the batch that answers its last command."""
         self._flush_scheduled = False
         self._leader: NodeLink | None = None
         self._leader_term = 0
         self._leader_lost = asyncio.Event()
         self._hurry_until_s = float("-inf")
         self.refusal = ""
-        """Why the cluster refused us, or a node had no place for us, when that last happened."""
+        """Reason for the latest refusal, permanent or temporary."""
         self.last_event_seq = from_event_seq - 1
         self._queries: dict[int, tuple[NodeLink, asyncio.Future[Any]]] = {}
         self._next_query = 1
@@ -293,7 +297,7 @@ class ClusterClient:
         self._first_leader: asyncio.Future[None] | None = None
         self._call_soon: Callable[[Callable[[], None]], object]
 
-    # --- life ---
+    # --- lifecycle ---
 
     async def start(self) -> None:
         """Connect in the background; returns when the first leader has answered. Raises
@@ -308,11 +312,11 @@ class ClusterClient:
         await self._first_leader
 
     def attach(self, call_soon: Callable[[Callable[[], None]], object]) -> None:
-        """Run without an event loop: whoever simulates one makes the NodeLinks itself."""
+        """Run without an event loop; the simulation creates the NodeLinks."""
         self._call_soon = call_soon
 
     async def close(self) -> None:
-        """Disconnect. Commands without an answer stay unknown."""
+        """Disconnect. The outcome of unanswered commands stays unknown."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -324,7 +328,7 @@ class ClusterClient:
         self._queries.clear()
 
     async def _dial(self, node_id: int, address: Address) -> None:
-        """Keep one connection to a node, for ever."""
+        """Maintain one connection to a node until canceled."""
         pause_s = _FIRST_PAUSE_S
         while self._state is not ConnectionState.REFUSED:
             link = self._links.get(node_id)
@@ -338,8 +342,8 @@ class ClusterClient:
                             **dial_options(self._tls, node_id),
                         )
                 except (OSError, TimeoutError) as error:
-                    # uvloop drops a connection that is made at the very moment of the time-out, and
-                    # does not tell its protocol.
+                    # uvloop drops a connection that completes just at the timeout, without
+                    # notifying its protocol.
                     link.connection_lost(None)
                     self._warnings.about(node_id, error)
                     pause_s = await self._rest(pause_s)
@@ -352,15 +356,15 @@ class ClusterClient:
                 self._warnings.end(node_id)
                 pause_s = _FIRST_PAUSE_S
             elif link.closed.is_set():
-                # Let in and thrown out again: a full node, or one that refuses our certificate.
+                # Accepted and then closed: the node is full or refuses the certificate.
                 self._warnings.about(node_id, link.lost_by)
                 pause_s = await self._rest(pause_s)
             if link.silent_for_s > _SILENCE_S:
                 link.abort()
 
     async def _rest(self, pause_s: float) -> float:
-        """Wait before the next attempt; returns the pause after it. A lost leader ends the wait:
-        the node that could not be reached a moment ago may be the next leader."""
+        """Wait before the next attempt and return the next pause. The loss of the leader ends the
+        wait, because the unreachable node may be the next leader."""
         if self._loop.time() < self._hurry_until_s:
             pause_s = _FIRST_PAUSE_S
         with contextlib.suppress(TimeoutError):
@@ -369,7 +373,7 @@ class ClusterClient:
         return min(pause_s * 1.5, _LONGEST_PAUSE_S)
 
     def _lose_leader(self) -> None:
-        """As far as we know nobody takes commands: look for somebody, quickly."""
+        """Forget the leader and search for a new one with short pauses."""
         self._leader = None
         if self._tasks:
             self._hurry_until_s = self._loop.time() + _HURRY_S
@@ -377,16 +381,16 @@ class ClusterClient:
             self._leader_lost.clear()
         self._set_state(ConnectionState.SEARCHING)
 
-    # --- what the owner calls ---
+    # --- called by the owner ---
 
     @property
     def state(self) -> ConnectionState:
-        """Whether a leader is being talked to."""
+        """Whether the client is connected to a leader."""
         return self._state
 
     @property
     def leader_id(self) -> int | None:
-        """The node that this client takes for the leader."""
+        """The last known leader."""
         return None if self._leader is None else self._leader.node_id
 
     @property
@@ -397,13 +401,15 @@ class ClusterClient:
     def submit(self, command: Command) -> int:
         """Send a command; returns its number, to be compared with EventBatch.answered.
 
-        Raises QueueFull beyond max_pending, ClientRefused once the cluster has refused us."""
+        Raises QueueFull beyond max_pending, ClientRefused after a permanent refusal.
+        """
         return self.submit_all((command,))
 
     def submit_all(self, commands: Sequence[Command]) -> int:
         """Send commands, at least one, in this order; returns the number of the last one.
 
-        Raises as `submit`, and then has taken none of them."""
+        Raises as `submit`; none of the commands is queued then.
+        """
         assert commands, "there is something to send"
         if self._state is ConnectionState.REFUSED:
             raise ClientRefused(self.refusal)
@@ -415,26 +421,27 @@ class ClusterClient:
         return self._queue.add(commands)
 
     def change_pending(self, change: Callable[[Command], Command]) -> None:
-        """Let `change(command)` stand for each command without an answer: what is carried out is
-        either, and never both. For who does not want any more what waits for a leader."""
+        """Substitute `change(command)` for each unanswered command; only one of the two versions is
+        executed. Used to withdraw commands that wait for a leader."""
         self._queue.change(change)
 
     def follow(self, owners: Sequence[str]) -> None:
-        """Hear of these sessions from the next event on, instead of those before."""
+        """Replace the set of sessions whose events are received, from the next event on."""
         self._owners = tuple(owners)
         leader = self._leader
         if leader is not None:
-            # What is on its way was chosen for the sessions before: the leader sends it again.
+            # Events in transit were filtered for the old sessions: the leader resends them.
             self._lose_leader()
             self._hello(leader)
 
     async def query(
         self, sink: str, request: Any, *, timeout_s: float = 2.0, node_id: int | None = None
     ) -> Any:
-        """Ask an event sink, or "node", of one node: the leader unless `node_id` names another.
+        """Query an event sink, or "node", on the leader or on node `node_id`.
 
-        Raises TimeoutError without an answer (at once when the node goes away), ValueError with
-        the node's text on a refusal."""
+        Raises TimeoutError without an answer (at once if the connection is lost), and ValueError
+        with the node's text on a refusal.
+        """
         deadline_s = self._loop.time() + timeout_s
         link = self._link_to_ask(node_id)
         while link is None:
@@ -461,15 +468,15 @@ class ClusterClient:
     # --- sending ---
 
     def _flush(self) -> None:
-        """Send what was submitted in this turn. While nobody leads it waits as it is: what gathers
-        until then shares frames."""
+        """Send the commands submitted in this turn. Without a leader they stay unpacked, so that
+        they share frames with later ones."""
         self._flush_scheduled = False
         if self._leader is not None:
             self._send(self._leader, self._queue.pack())
 
     def _send(self, leader: NodeLink, frames: list[SubmitFrame]) -> None:
-        """All in one piece: what arrives together is one batch of the log, so that after a failover
-        nobody waits for the second one."""
+        """Send all frames in one write. Frames that arrive together form one log entry, so after a
+        failover no command waits for a second entry."""
         if frames:
             sent_s = time.perf_counter()
             for made in frames:
@@ -485,7 +492,7 @@ class ClusterClient:
     # --- called by the links ---
 
     def connected(self, link: NodeLink) -> None:
-        """A connection to a node exists: introduce ourselves."""
+        """Send HELLO on a new connection to a node."""
         self._links[link.node_id] = link
         self._hello(link)
 
@@ -499,8 +506,8 @@ class ClusterClient:
                 0 if self._opened else self._queue.answered + 1,
                 self._owners,
                 self.last_event_seq + 1,
-                # Not from tools: an earlier release, which may still lead, refuses what it does not
-                # know.
+                # Tools omit it: the leader may run an earlier release, which refuses unknown
+                # fields.
                 *((self._cluster_id,) if self._cluster_id or self._on_cluster_id else ()),
             )
         )
@@ -518,7 +525,7 @@ class ClusterClient:
             self._lose_leader()
 
     def received(self, link: NodeLink, value: tuple[Any, ...]) -> None:
-        """A frame from a node."""
+        """Handle a frame from a node."""
         kind = value[0]
         if kind == FrameKind.EVENTS:
             if link is self._leader:
@@ -540,7 +547,7 @@ class ClusterClient:
         if self._leader is link:
             self._lose_leader()
         if leader_id == link.node_id:
-            self._hello(link)  # it has just become the leader and invites us
+            self._hello(link)  # the node has just become the leader
 
     def _welcome(
         self, link: NodeLink, node_id: int, term: int, logged: int, last: int, cluster_id: str = ""
@@ -566,8 +573,8 @@ class ClusterClient:
             self._first_leader.set_result(None)
 
     def _unknown(self, link: NodeLink, term: int) -> None:
-        """The cluster has forgotten this client, which was quiet for long: introduce it anew. With
-        commands on their way nobody could say which of them took effect."""
+        """The cluster evicted this client's record after a long idle time: register again. With
+        pending commands this is a refusal, because their outcome cannot be determined."""
         if term < self._leader_term:
             return
         if self.pending:
@@ -579,13 +586,13 @@ class ClusterClient:
         self._hello(link)
 
     def _refused_temporarily(self, link: NodeLink, text: str) -> None:
-        """One node, at the moment. The others may have one, and it may have one again."""
+        """Handle a refusal by one node. Other nodes, or this one later, may accept the client."""
         self.refusal = f"node {link.node_id} temporarily refused this client: {text}"
         link.fail(PeerRefused(text))
 
     def _refused(self, text: str, term: int) -> None:
         if term < self._leader_term:
-            return  # an old leader, which does not know of us yet
+            return  # a former leader, which does not know this client yet
         self._leader = None
         self.refusal = text
         self._set_state(ConnectionState.REFUSED)

@@ -1,14 +1,12 @@
-"""Our own wire and log formats, all msgpack, all in this file.
-
-Three of them:
+"""The cluster's wire and log formats, all msgpack.
 
 * frames on a TCP connection (between nodes, and between a client and a node): a big-endian u32
   length, then one msgpack array whose first element is a FrameKind or a raft message code;
 * the payload of a log entry: one batch of client frames with one time stamp;
 * commands and events, which are tuples and travel as msgpack arrays.
 
-Everything read here may be hostile: a decoder either returns values of the promised types or
-raises CodecError, whose text says what was wrong. Nothing is ever unpickled.
+All input may be hostile: a decoder returns values of the declared types or raises CodecError with
+the reason. Nothing is unpickled.
 """
 
 from __future__ import annotations
@@ -30,39 +28,39 @@ MAX_FRAME_BYTES: Final = 64 << 20
 MAX_CLIENT_FRAME_BYTES: Final = 1 << 20
 MAX_NAME_LENGTH: Final = 64
 MAX_OWNERS: Final = 10_000
-"""A node needs 10 ms to note so many, or to forget them."""
+"""Bounds the time that a node takes to subscribe or unsubscribe one connection."""
 TOOL_PREFIX: Final = "admin-"
-"""Names of clients that ask once and are gone begin with this."""
+"""Prefix of the names of short-lived clients."""
 TEMPORARY: Final = -1
-"""Stands for the term in a REFUSED frame that speaks for one node: it has no place for the
-connection at the moment. Clients that do not know this go on, as with an old leader's refusal."""
+"""Replaces the term in a REFUSED frame when one node refuses a connection temporarily. Clients that
+do not know this value ignore the frame, as they do a former leader's refusal."""
 MARK_STATE: Final = 0
-"""Command kind of the cluster's own command (MARK_STATE, mark_id): every node notes its state hash
-at this place of the log."""
+"""Kind of the cluster command (MARK_STATE, mark_id): every node records its state hash at this
+position of the log."""
 
 IDENTIFY: Final = -1
-"""Command kind of the cluster's own command (IDENTIFY, cluster_id, members), by which its first
-leader says which exchange the log is of. The first one counts."""
+"""Kind of the cluster command (IDENTIFY, cluster_id, members), with which the first leader records
+the exchange that the log belongs to. Only the first one takes effect."""
 
 GRANT: Final = -2
-"""Command kind of the cluster's own command (GRANT, name, role, sessions): what a client of this
-name may do from now on (cluster/access.py)."""
+"""Kind of the cluster command (GRANT, name, role, sessions), which sets the permissions of a client
+name (cluster/access.py)."""
 
 OPERATE: Final = -3
-"""Command kind of the cluster's own command (OPERATE, operator, reason, command): the command of an
-operator, with who gave it and why."""
+"""Kind of the cluster command (OPERATE, operator, reason, command): an operator's command with the
+operator's name and reason."""
 
 REASON_LENGTH: Final = 1_024
-"""Characters that a reason may have."""
+"""Maximum length of a reason, in characters."""
 
 _LENGTH = struct.Struct(">I")
 
-# The same bytes as msgpack.packb makes, in a quarter of the time: every node packs every event.
+# Produces the same bytes as msgpack.packb, faster: every node packs every event.
 _encode = msgspec.msgpack.Encoder().encode
 
 
 class CodecError(Exception):
-    """Bytes from outside that are not what the format says."""
+    """Received bytes do not match the format."""
 
 
 class FrameKind(IntEnum):
@@ -93,7 +91,7 @@ def unpack(data: bytes | memoryview) -> Any:
 
 
 def safe_repr(value: Any) -> str:
-    """A value in a sentence: arrays may stand in one another so deep that repr raises."""
+    """Format a value for a message. Plain repr raises on deeply nested arrays."""
     return repr(value) if isinstance(value, int | str | bytes) else f"a {type(value).__name__}"
 
 
@@ -104,7 +102,7 @@ def frame(value: Any) -> bytes:
 
 
 class FrameReader:
-    """Cuts a byte stream into frames. Sans-I/O; holds at most one frame of the allowed size."""
+    """Splits a byte stream into frames. Sans-I/O; holds at most one frame of the allowed size."""
 
     __slots__ = ("_buffer", "_max_bytes", "_wanted")
 
@@ -114,12 +112,12 @@ class FrameReader:
         self._wanted = 0
 
     def allow(self, max_bytes: int) -> None:
-        """Raise the limit, once the other side is known."""
+        """Raise the limit once the peer is identified."""
         self._max_bytes = max_bytes
 
     def feed(self, data: bytes) -> Iterator[bytes]:
         """Yield the bodies of the frames that `data` completes. Raises CodecError on a length of 0
-        or beyond the allowed size; the connection is of no use after that."""
+        or above the limit; the connection must then be closed."""
         if self._buffer:
             self._buffer += data
             if len(self._buffer) < self._wanted:
@@ -148,19 +146,19 @@ class FrameReader:
 
 
 def pack_commands(commands: list[Command]) -> bytes:
-    """Commands as they travel from a client into the log."""
+    """Pack commands for the wire and the log."""
     return pack(commands)
 
 
 def unpack_commands(blob: bytes) -> tuple[Command, ...]:
-    """Commands out of the log: they were checked on their way in."""
+    """Unpack commands from the log; they were validated on submission."""
     commands: tuple[Command, ...] = msgpack.unpackb(blob, use_list=False, raw=False)
     return commands
 
 
 def count_service_commands(blob: bytes) -> int:
-    """How many commands there are, if the first bytes show that they are commands of the service.
-    0 says nothing. (The cluster's own commands are alone in their frames.)"""
+    """Return the number of commands if the first bytes show that they are service commands, and 0
+    if undecided. (A cluster command is alone in its frame.)"""
     head = blob[0]
     if head == 0xDC:
         count = blob[1] << 8 | blob[2]
@@ -171,7 +169,7 @@ def count_service_commands(blob: bytes) -> int:
 
 
 def given_command(command: Command) -> Command:
-    """The command that an operator gave, without who gave it and why; others as they are."""
+    """Unwrap an OPERATE command; return other commands unchanged."""
     given: Command = command[3] if command[0] == OPERATE else command
     return given
 
@@ -180,10 +178,10 @@ def given_command(command: Command) -> Command:
 
 
 class ClientFrame(NamedTuple):
-    """Commands of one client, numbered from `first_number`. An `incarnation` is a random number
-    that a client process draws at its start. With `first_number` 0 the frame opens the incarnation,
-    and `commands` is its first number, packed. client_id "" is the leader itself, whose commands
-    have no numbers."""
+    """Commands of one client, numbered from `first_number`. `incarnation` is a random number that a
+    client process draws at its start. With `first_number` 0 the frame opens the incarnation, and
+    `commands` is its first number, packed. client_id "" is the leader, whose commands are not
+    numbered."""
 
     client_id: str
     incarnation: int
@@ -206,8 +204,8 @@ def opening_number(frame_: ClientFrame) -> int:
 
 
 class Batch(NamedTuple):
-    """What one log entry holds. `time_ns` is the leader's clock when it made the batch, `rules` the
-    version under which the entry was proposed."""
+    """The content of one log entry. `time_ns` is the leader's clock when it made the batch, `rules`
+    the version under which the entry was proposed."""
 
     time_ns: int
     frames: tuple[ClientFrame, ...]
@@ -220,8 +218,8 @@ def encode_batch(time_ns: int, frames: list[ClientFrame], rules_version: int) ->
 
 
 def decode_batch(payload: bytes, service: type[Service]) -> Batch:
-    """Batch of a log entry. Raises CodecError, also on a format or on rules that this program does
-    not have: a node must stop rather than skip an entry, or apply it in its own way."""
+    """Decode a log entry. Raises CodecError, also for an unsupported format or rules version: a
+    node must stop rather than skip an entry or apply it differently."""
     value = unpack(payload)
     if type(value) is not tuple or not value:
         raise CodecError("a log entry must be an array that begins with its version")
@@ -251,8 +249,8 @@ def _of_another_program(what: str, found: Any, known: int) -> CodecError:
 
 
 def batch_payload(command: bytes) -> bytes | None:
-    """Batch in a command of the journal; None for the empty entry that a leader begins its term
-    with. pysyncobj writes the kind of a command as its first byte, 0 for what was proposed."""
+    """Return the batch in a journal command; None for the empty entry that starts a leader's term.
+    pysyncobj writes a command's kind as its first byte, 0 for a proposed command."""
     return command[1:] if command[:1] == b"\0" else None
 
 
@@ -264,21 +262,25 @@ FROM_OLDEST_EVENT: Final = -1
 
 
 NO_ROOM: Final = "no room for a snapshot"
-"""In the sentence of a node whose disk is too full for one."""
+"""Part of a node's error text when its disk is too full for a snapshot."""
 NOT_KEPT: Final = "is not kept here any more"
-"""What a refusal says of an event that is older than that."""
+"""Part of the refusal for an event older than the oldest stored one."""
 
 
 NOT_YET: Final = "has not happened here"
-"""What a refusal says of an event that is yet to come."""
+"""Part of the refusal for an event beyond the newest one."""
 
 
 class Hello(NamedTuple):
-    """A client introduces itself. `opens_at` asks the leader to make this incarnation the current
-    one, its commands numbered from there; 0 when it has been made so already. `owners` None means
-    all events, () none; `from_event_seq` is the first event that is wanted, 0 for those from now
-    on, or FROM_OLDEST_EVENT. `cluster_id`: the client's exchange, "" if it does not
-    know; None: it does not speak of exchanges, nor want to hear of one."""
+    """A client's identification.
+
+    * `opens_at`: makes this incarnation current, with commands numbered from there; 0 if it is
+      current already.
+    * `owners`: None means all events, () none.
+    * `from_event_seq`: first event to receive, 0 for new events only, or FROM_OLDEST_EVENT.
+    * `cluster_id`: the client's exchange, "" if unknown. None: the client neither sends nor expects
+      an exchange id.
+    """
 
     client_id: str
     incarnation: int
@@ -304,7 +306,7 @@ class Query(NamedTuple):
 
 
 def decode_client_frame(body: bytes) -> Hello | Submit | Query:
-    """A frame that a node got from a client. Raises CodecError."""
+    """Decode a frame from a client. Raises CodecError."""
     value = unpack(body)
     if type(value) is not tuple or not value:
         raise CodecError("a frame must be a non-empty array")
@@ -347,8 +349,8 @@ def decode_client_frame(body: bytes) -> Hello | Submit | Query:
 
 
 def decode_node_frame(body: bytes, keeps_packed: bool = False) -> tuple[Any, ...]:
-    """A frame that a client got from a node: (FrameKind, ...). Raises CodecError. With
-    `keeps_packed`, which needs the compiled core, events come as NumberedEvents."""
+    """Decode a frame from a node to (FrameKind, ...). Raises CodecError. With `keeps_packed`, which
+    needs the compiled core, events are NumberedEvents."""
     if keeps_packed and (events := NumberedEvents.of_frame(body, FrameKind.EVENTS)):
         return events
     value = unpack(body)
@@ -400,13 +402,13 @@ _RAFT_FIELDS: Final[dict[str, dict[str, type]]] = {
     "clock_request": {"asked_ns": int},
     "clock": {"asked_ns": int, "time_ns": int, "agrees": bool},
 }
-"""Messages that a peer may send, with the types of their fields. pysyncobj's own names."""
+"""Messages that a peer may send, with the types of their fields. The names are pysyncobj's."""
 
 _OPTIONAL: Final = {"append_entries": {"standby": str}}
 
 
 def decode_raft_message(body: bytes) -> dict[str, Any]:
-    """A message from a peer, every field checked. Raises CodecError."""
+    """Decode a message from a peer and validate every field. Raises CodecError."""
     try:
         message = msgpack.unpackb(body, use_list=False, raw=False, strict_map_key=True)
     except (ValueError, TypeError, msgpack.UnpackException, RecursionError) as error:

@@ -1,4 +1,4 @@
-"""What a node hands to those who live on its events: batches, roles, sinks."""
+"""The interface between a node and the consumers of its events: batches, roles, sinks."""
 
 from __future__ import annotations
 
@@ -10,16 +10,18 @@ from typing import Any, NamedTuple, Protocol, TypeAlias
 from cluster.service import Command, Event
 
 LeaderTask: TypeAlias = Callable[[Any, int, Sequence[str]], Sequence[Command]]
-"""What the configuration of a node adds to the log as time passes. The leader calls upkeep(state,
-now_ns, clients) at each tick of its clock and puts the returned commands into one entry. If there
-are none, it asks Service.due_commands. `clients` are the names of those that are connected. The
-state is that of the last applied entry: what was returned before may be still on its way, or be
-lost with a leader, so the commands must bear to come twice."""
+"""Produces the commands that a node's configuration adds to the log over time.
+
+On each clock tick the leader calls upkeep(state, now_ns, clients) and puts the returned commands
+into one entry; if there are none, it calls Service.due_commands. `clients` are the connected
+clients' names. `state` is that after the last applied entry. Commands returned earlier may still be
+in transit or be lost with a leader, so they must be idempotent.
+"""
 
 
 class NodeRole(StrEnum):
-    """What a node is at the moment. One follower is the leader's STANDBY: it publishes line B. Both
-    have applied all that was published before they take their role."""
+    """A node's current role. One follower is the leader's STANDBY and publishes line B. Leader and
+    standby apply everything published earlier before they take their role."""
 
     LEADER = "leader"
     STANDBY = "standby"
@@ -40,51 +42,51 @@ class AppliedBatch(NamedTuple):
 
 
 class Derivation(Protocol):
-    """What a sink derives from the log, without the sink: a pure function of the batches.
+    """The state that a sink derives from the log: a pure function of the batches.
 
-    It runs where a snapshot is made out of the journal, in another process than the sink; what it
-    yields there is what the sink goes on from after a restart.
+    It runs in the process that builds a snapshot from the journal, separately from the sink. After
+    a restart the sink continues from its result.
     """
 
     def on_batch(self, batch: AppliedBatch) -> None:
         """Take the events of one log entry."""
 
     def snapshot(self) -> Any:
-        """Everything that the next batches depend on, as plain values that msgpack has."""
+        """Return all state that later batches depend on, as plain msgpack values."""
 
     def restore(self, state: Any) -> None:
-        """Go on from what `snapshot` returned; None is the state before the first batch."""
+        """Continue from a result of `snapshot`; None is the state before the first batch."""
 
 
 class EventSink(Protocol):
-    """Lives inside a node and sees every batch once, in order, on every node.
+    """Runs inside every node and receives every batch once, in order.
 
-    After a restart the node restores a snapshot, if there is one, and replays its journal from
-    there: a sink gets what its Derivation told the snapshot, then all later batches, as a FOLLOWER.
-    A sink must not raise; whatever it raises stops the node.
+    After a restart the node restores its snapshot, if any, and replays the journal from there: a
+    sink gets its Derivation's snapshot, then all later batches, as a FOLLOWER. An exception in a
+    sink stops the node.
     """
 
     def restore(self, state: Any) -> None:
-        """Called once, before start(): begin where `Derivation.snapshot` returned `state`; None is
-        the beginning of the log."""
+        """Called once, before start(), with a result of `Derivation.snapshot`; None is the start of
+        the log."""
 
     async def start(self) -> None:
         """Called once on the node's event loop before the first batch."""
 
     def on_batch(self, batch: AppliedBatch) -> None:
-        """Take the events of one log entry. Called before the leader tells anybody else."""
+        """Take the events of one log entry. Called before the leader sends them to clients."""
 
     def on_role(self, role: NodeRole) -> None:
         """The node's role changed."""
 
     def query(self, request: Any, state: Any) -> Any:
-        """Answer a read of this sink (msgpack-able both ways). `state` is that of the service after
-        the last batch, to be read only. Raises ValueError on nonsense."""
+        """Answer a query; request and answer are msgpack values. `state` is the service's state
+        after the last batch, read-only. Raises ValueError for an invalid request."""
 
     def day_files(self) -> tuple[Path, list[tuple[str, int]]]:
-        """The folder of the sink's files, and name and length of each as it is now, handed to the
-        operating system. They go along when a snapshot is sent to another node, which can read them
-        as they are. No files: an empty list."""
+        """Return the sink's folder, and the name and current length of each file (an empty list
+        without files), flushed to the operating system. The files are sent with a snapshot to
+        another node, which reads them unchanged."""
 
     async def close(self) -> None:
         """Called once when the node stops."""

@@ -1,9 +1,8 @@
-"""What every node does with a log entry: drop what was seen, apply the rest, number the events.
+"""Applies log entries on every node: drops duplicates, applies the rest, numbers the events.
 
-The replicated state is that of the service, the identity of the cluster, and one record
-per client: its current incarnation and the number of its last command. With these a command that a
-client sends again after a failover takes effect once, and a command of a process that was replaced
-takes none.
+The replicated state consists of the service's state, the cluster's identity and one record per
+client: its current incarnation and the number of its last command. So a command resent after a
+failover takes effect once, and a command of a superseded process has no effect.
 """
 
 from __future__ import annotations
@@ -32,12 +31,12 @@ from cluster.service import Command, Event, Part, Service
 from native.events import PackedEvents
 
 CLIENTS_MAX: Final = 1024
-"""Records kept; tools go first, then the client that was quiet for longest."""
+"""Client records kept. Tools are evicted first, then the client that has been idle longest."""
 MARKS_MAX: Final = 64
 ACTIONS_MAX: Final = 1_000
-"""Of operators, that every node has at hand; the event files have all."""
+"""Operator actions kept in memory on every node; the event files have all of them."""
 SNAPSHOT_VERSION: Final = 2
-"""Version 1 had no identity, no grants and no actions of operators."""
+"""Version 1 has no identity, grants or operator actions."""
 
 _COUNTERS: Final = (
     "next_event_seq",
@@ -53,7 +52,7 @@ _SUMMARY_NUMBERS_MAX: Final = 16
 
 @dataclass(slots=True)
 class ClientRecord:
-    """What the replicated state remembers of a client."""
+    """The replicated record of a client."""
 
     incarnation: int
     last_number: int
@@ -61,7 +60,7 @@ class ClientRecord:
 
 @dataclass(slots=True)
 class StateMark:
-    """The state hash at one place of the log: equal on every node, or replicas differ."""
+    """The state hash at one log position. It is equal on all nodes unless replicas diverged."""
 
     event_seq: int
     log_index: int
@@ -69,8 +68,8 @@ class StateMark:
 
 
 def _summary_of(field: Any) -> Any:
-    """A field of an operator's command as it is remembered: a few numbers, or a table of one row,
-    as they are; of all other lists the length."""
+    """Summarize a field of an operator's command for the record. A few numbers or a one-row table
+    stay as they are; any other list is replaced by its length."""
     if type(field) is not tuple:
         return field
     is_short = len(field) <= _SUMMARY_NUMBERS_MAX and all(type(each) is int for each in field)
@@ -85,7 +84,7 @@ def _as_tuple(value: Any) -> Any:
 
 
 class Action(NamedTuple):
-    """What an operator did; `command` has a number in place of each long array: its length."""
+    """An operator's action; in `command` each long array is replaced by its length."""
 
     time_ns: int
     operator: str
@@ -101,9 +100,9 @@ class Replica:
         self._rules_version = 0
         self.identity = Identity()
         self.grants: dict[str, Grant] = {}
-        """What clients may do, by name; another dict after each change."""
+        """Permissions by client name; replaced by a new dict on each change."""
         self.actions: deque[Action] = deque(maxlen=ACTIONS_MAX)
-        """What operators did, the latest last."""
+        """Operator actions, oldest first."""
         self.clients: dict[str, ClientRecord] = {}
         self.marks: dict[str, StateMark] = {}
         self.next_event_seq = 1
@@ -114,7 +113,7 @@ class Replica:
         self.last_client_ids: list[str] = []
         """Clients that had a frame in the last applied entry."""
         self.last_gaps: list[str] = []
-        """Clients of whose commands some are missing before those in the last applied entry."""
+        """Clients whose commands in the last applied entry followed a gap in their numbers."""
 
     def apply(self, log_index: int, term: int, payload: bytes) -> AppliedBatch:
         """Apply one log entry and return its events (there may be none).
@@ -147,9 +146,9 @@ class Replica:
         return AppliedBatch(log_index, term, now_ns, first_event_seq, events, batch.rules)
 
     def snapshot_parts(self) -> Iterator[Part]:
-        """Yield all that is replicated, in pieces of plain values: one with the records of clients
-        and the counters, then those of the service. Nothing may be applied until the last
-        one was taken. Equal replicas have equal parts."""
+        """Yield the replicated state in parts of plain values: one with client records and
+        counters, then those of the service. Nothing may be applied until the last part is taken.
+        Equal replicas yield equal parts."""
         yield (
             SNAPSHOT_VERSION,
             tuple((client_id, *astuple(record)) for client_id, record in self.clients.items()),
@@ -163,9 +162,10 @@ class Replica:
 
     @classmethod
     def restore(cls, service: type[Service], parts: Iterable[Part]) -> Replica:
-        """Return a replica that goes on where `parts` were taken; lists pass for tuples.
+        """Return a replica that continues from `parts`; lists are accepted for tuples.
 
-        Raises ValueError with a sentence for another version and for what makes no sense."""
+        Raises ValueError for another version or invalid content.
+        """
         parts = iter(parts)
         replica = cls(service())
         try:
@@ -191,8 +191,8 @@ class Replica:
         return replica
 
     def _take_whole(self, frame: ClientFrame) -> bool:
-        """Count the commands of a frame without unpacking them, if they are for the service and
-        exactly the next ones of their client. Nearly all are."""
+        """Fast path: count a frame's commands without unpacking them, if they are service commands
+        and exactly the client's next ones."""
         record = self.clients.get(frame.client_id)
         if record is None or record.incarnation != frame.incarnation:
             return False
@@ -217,8 +217,8 @@ class Replica:
         commands = unpack_commands(frame.commands)
         seen = record.last_number + 1 - frame.first_number
         if seen < 0:
-            # A frame before this one was lost on its way to the leader: the client sends both
-            # again. To apply this one now would change the order of its commands.
+            # An earlier frame was lost on its way to the leader, and the client resends both.
+            # Applying this one now would reorder its commands.
             self.fenced_frames += 1
             self.last_gaps.append(frame.client_id)
             return ()
@@ -239,7 +239,7 @@ class Replica:
             del self.clients[self._client_to_evict(client_id)]
 
     def _client_to_evict(self, newest: str) -> str:
-        """The quietest tool, or else the quietest client: a tool asks once and is gone."""
+        """Return the longest-idle tool, since tools are short-lived, or else such a client."""
         others = [client_id for client_id in self.clients if client_id != newest]
         tools = (client_id for client_id in others if client_id.startswith(TOOL_PREFIX))
         return next(tools, others[0])
@@ -247,7 +247,7 @@ class Replica:
     def _apply_own(
         self, command: Command, log_index: int, now_ns: int, next_event_seq: int
     ) -> list[Event]:
-        """A command of the cluster itself. Only those of operators make events."""
+        """Apply a cluster command. Only operator commands produce events."""
         if command[0] == OPERATE:
             return self._operate(command, now_ns, next_event_seq)
         if command[0] == MARK_STATE:
@@ -262,7 +262,7 @@ class Replica:
         return []
 
     def _operate(self, command: Command, now_ns: int, next_event_seq: int) -> list[Event]:
-        """Note who gave a command and why, and carry it out."""
+        """Record the operator and reason of a command, and execute it."""
         _, operator, reason, given = command
         summary = tuple(map(_summary_of, given))
         self.actions.append(Action(now_ns, operator, reason, summary))
@@ -283,7 +283,7 @@ class Replica:
 
 
 def stored_identity(first_part: Part) -> Identity:
-    """The identity in the first of the parts of a replica."""
+    """Return the identity in the first part of a replica's snapshot."""
     return _identity_of(first_part[4]) if first_part[0] > 1 else Identity()
 
 

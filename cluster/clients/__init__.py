@@ -1,1 +1,1 @@
-"""A node's end of the connections of gateways and tools. cluster/client.py is the other end."""
+"""The node's side of connections from gateways and tools. cluster/client.py is the client side."""

@@ -1,7 +1,7 @@
-"""One connection of a client to a node: who it is, its commands in, its events and answers out.
+"""One client connection of a node: identification, commands in, events and answers out.
 
-A client that lags behind is fed from the event store at its own pace and never slows the others:
-nothing of it is queued here beyond one write buffer.
+A lagging client is served from the event store at its own pace and does not slow down others. At
+most one write buffer is queued for it.
 """
 
 from __future__ import annotations
@@ -55,8 +55,8 @@ from cluster.tls import may_be_client
 _WRITE_BUFFER_BYTES: Final = 4 << 20
 _REFUSALS_MAX: Final = 100
 _EVENTS_PER_FRAME: Final = 4_096
-"""Of one log entry. A gateway writes what a frame brings, and syncs it if told to, session by
-session: what it would save in the caches with short frames it would spend on that."""
+"""Events of one log entry per frame. A gateway writes, and optionally syncs, once per frame and
+session; with smaller frames that would cost more than better cache use saves."""
 _CATCH_UP_EVENTS: Final = 2000
 
 logger = logging.getLogger(__name__)
@@ -64,7 +64,7 @@ _unidentified_log = LimitedLog(logger)
 
 
 class Port(Protocol):
-    """What a connection needs of the port that it belongs to (cluster/clients/port.py)."""
+    """The port as its connections use it (cluster/clients/port.py)."""
 
     host: Host
     events: Events
@@ -89,8 +89,8 @@ class Port(Protocol):
 
 
 class ClientConnection(asyncio.Protocol):
-    """One client connection. `welcomed`: this node leads, and serves the client. `names` are those
-    in its certificate, None without TLS."""
+    """One client connection. `welcomed`: this node is the leader and serves the client. `names` are
+    those in the client's certificate, None without TLS."""
 
     def __init__(self, port: Port, names: Names | None) -> None:
         self.names = names
@@ -102,26 +102,26 @@ class ClientConnection(asyncio.Protocol):
         self._host = port.host
         self._reader = FrameReader(MAX_CLIENT_FRAME_BYTES)
         self._frames: Iterator[bytes] = iter(())
-        """Received, and not acted on."""
+        """Frames received but not yet handled."""
         self._is_behind = False
-        """A later turn of the loop goes on with them, and nothing more is read until then."""
+        """A later turn of the loop handles the remaining frames; reading is paused until then."""
         self._is_closing = False
         self._transport: asyncio.Transport | None = None
         self._runtime = port.runtime
         self.last_received_s = self._runtime.time()
         self._live = False
         self._is_catching_up = False
-        """A later turn of the loop goes on with that."""
+        """A catch-up step is scheduled."""
         self._writable = True
         self._next_event_seq = 1
         self._answered_sent = 0
         self._refused = 0
-        """Queries, since the client has last read what was written."""
+        """Queries refused since the write buffer last drained."""
 
     # --- bytes ---
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are no subclasses of asyncio's
+        # uvloop's transports do not derive from asyncio's.
         transport = cast(asyncio.Transport, transport)
         self._transport = transport
         raw = transport.get_extra_info("socket")
@@ -136,19 +136,19 @@ class ClientConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         frames = self._reader.feed(data)
-        if self._is_behind:  # the transport had more when it was told to pause
+        if self._is_behind:  # the transport delivered more data after the pause
             self._frames = chain(self._frames, frames)
             return
         self._frames = frames
         if self.welcomed or not self._port.turns:
             self._act()
         else:
-            self._act_later()  # many who only ask would take a slice each
+            self._act_later()  # otherwise each querying client would take a slice
 
     def _act(self) -> None:
-        """Act on what was received until the clock comes to its next slice; then others have their
-        turn. The slices are the clock's: a loop may read from a socket many times in one turn, and
-        each time a slice of our own would begin anew."""
+        """Handle received frames until the current time slice ends, then yield to other
+        connections. Slices are aligned to the clock: the loop may read a socket many times in one
+        turn, and each read would otherwise start a new slice."""
         time = self._runtime.time
         self.last_received_s = now_s = time()
         end_s = now_s - now_s % SLICE_S + SLICE_S
@@ -194,7 +194,7 @@ class ClientConnection(asyncio.Protocol):
             self._catch_up_later()
 
     def read_when_due(self) -> None:
-        """Read on, or let the client wait: while the port does, and while we are behind."""
+        """Pause reading while the port is paused or frames are waiting; otherwise resume."""
         if self._transport is None or self._is_closing:
             return
         if self._port.is_reading and not self._is_behind:
@@ -214,7 +214,7 @@ class ClientConnection(asyncio.Protocol):
             self._transport.abort()
 
     def close(self) -> None:
-        """Read nothing more, and close once what was written is sent."""
+        """Stop reading, and close once the write buffer is sent."""
         if self._transport is not None and not self._is_closing:
             self._is_closing = True
             self._port.leaving(self)
@@ -223,7 +223,7 @@ class ClientConnection(asyncio.Protocol):
             self._transport.close()
 
     def refuse_temporarily(self, reason: str) -> None:
-        """There is no place for this connection at the moment: say reason, and close."""
+        """Send a temporary refusal with its reason, and close."""
         self._port.note_refusal(reason)
         self.write((FrameKind.REFUSED, reason, TEMPORARY))
         self.close()
@@ -240,7 +240,7 @@ class ClientConnection(asyncio.Protocol):
 
     def _submit(self, request: Submit) -> None:
         if not self.welcomed or self.hello is None:
-            return  # the client sends it again once somebody welcomes it
+            return  # the client resends it after the next WELCOME
         client_id = self.hello.client_id
         is_tool = client_id.startswith(TOOL_PREFIX)
         commands = self._port.read_commands(request.commands, is_tool=is_tool)
@@ -276,7 +276,7 @@ class ClientConnection(asyncio.Protocol):
 
     def _answer(self, request: Query) -> Any:
         assert self._transport is not None
-        # The transport tells of a full buffer a turn later, and one piece may have many queries.
+        # The transport reports a full buffer one turn late, and one read may hold many queries.
         if not self._writable or self._transport.get_write_buffer_size() > _WRITE_BUFFER_BYTES:
             self._refused += 1
             if self._refused > _REFUSALS_MAX:
@@ -293,7 +293,7 @@ class ClientConnection(asyncio.Protocol):
         return self._port.answer(request.sink, request.request)
 
     def _grant(self, client_id: str) -> Grant:
-        """What a client with our certificate may do under this name."""
+        """Return the permissions of this connection's certificate under this client name."""
         assert self.names is not None
         return grant_of(self._host.grants, self.names, client_id)
 
@@ -312,8 +312,8 @@ class ClientConnection(asyncio.Protocol):
             try:
                 check_introduction(hello.client_id, self._grant(hello.client_id), hello.owners)
             except Denied as denied:
-                # The leader knows who has which role, and an operator waits for the answer. For all
-                # others it is for now: somebody may grant it.
+                # An operator waits for the answer, and the leader knows all roles: refuse
+                # permanently. Other refusals are temporary, because the role may be granted later.
                 if not host.grants:
                     self.refuse_temporarily(
                         "the exchange has no roles yet; its first leader assigns them"
@@ -325,7 +325,7 @@ class ClientConnection(asyncio.Protocol):
                 return
         ours = self._host.cluster_id
         if hello.cluster_id and ours and hello.cluster_id != ours:
-            # For now: the addresses may be wrong of this one node only.
+            # Temporary: only this node's address may be wrong.
             self.refuse_temporarily(
                 f"this is a node of exchange {ours}, the client {hello.client_id} belongs to "
                 f"exchange {hello.cluster_id}: see cluster.id and addresses.node_client in "
@@ -350,7 +350,7 @@ class ClientConnection(asyncio.Protocol):
             self._refuse_incarnation(record)
 
     def check_access(self) -> None:
-        """Somebody's role has changed."""
+        """Close the connection if a change of roles no longer allows it."""
         if self.hello is not None and self.names is not None and not self._is_closing:
             client_id = self.hello.client_id
             try:
@@ -361,7 +361,7 @@ class ClientConnection(asyncio.Protocol):
     # --- serving ---
 
     def welcome_if_open(self) -> None:
-        """The log was asked to open our incarnation; has it?"""
+        """Welcome the client if the log has opened its incarnation; refuse it if superseded."""
         if self.hello is None or not self._host.is_ready:
             return
         record = self._host.client_record(self.hello.client_id)
@@ -372,8 +372,8 @@ class ClientConnection(asyncio.Protocol):
             self._refuse_incarnation(record)
 
     def _refuse_incarnation(self, record: ClientRecord | None) -> None:
-        """Our incarnation is not the current one: another one is, or the record was dispensed
-        with, and the client may open again if nothing of it is unanswered."""
+        """Refuse an incarnation that is not current. Either another one is, or the record was
+        evicted; then a client without pending commands may register again."""
         assert self.hello is not None
         self.stop_serving()
         if record is None:
@@ -413,24 +413,24 @@ class ClientConnection(asyncio.Protocol):
         )
         sends_cluster_id = self.hello.cluster_id is not None
         self.write((*welcome, self._host.cluster_id) if sends_cluster_id else welcome)
-        if from_oldest:  # say which one that is
+        if from_oldest:  # report which event is the oldest
             self._write_events(0, self._next_event_seq - 1, 0, [])
         self._catch_up_later()
 
     def stop_serving(self) -> None:
-        """Leadership is lost: no events, no commands."""
+        """Stop sending events and accepting commands, as after the loss of leadership."""
         self.welcomed = False
         self._live = False
 
     def _catch_up_later(self) -> None:
-        """However often it is asked for, it is under way once."""
+        """Schedule a catch-up step unless one is scheduled."""
         if not self._is_catching_up:
             self._is_catching_up = True
             self._port.turns.add(self._catch_up)
 
     def _catch_up(self) -> None:
-        """Send a piece of what the client has not seen, and in other turns the next ones, until it
-        is level."""
+        """Send some of the events that the client has missed; repeat in later turns until it has
+        caught up."""
         self._is_catching_up = False
         if not self.welcomed or self._live or self.hello is None:
             return
@@ -447,7 +447,7 @@ class ClientConnection(asyncio.Protocol):
             return
         try:
             self._send_from_store(events, wanted)
-        except EventStoreError as error:  # whoever reads there must not stop a leader
+        except EventStoreError as error:  # a client's read must not stop the leader
             logger.error("%s", error)
             self._refuse(f"{error}; or make another node the leader")
             return
@@ -460,7 +460,7 @@ class ClientConnection(asyncio.Protocol):
             self._catch_up_later()
 
     def _send_from_store(self, events: Events, wanted: frozenset[str] | None) -> None:
-        """A piece of what the client has not seen. Raises EventStoreError."""
+        """Send some of the missed events. Raises EventStoreError."""
         budget = _CATCH_UP_EVENTS
         while self._writable and budget > 0 and self._next_event_seq < events.next_event_seq:
             before = self._next_event_seq
@@ -481,11 +481,11 @@ class ClientConnection(asyncio.Protocol):
             self._write_events(batch.time_ns, self._next_event_seq - 1, self._answered_sent, flat)
 
     def send_live(self, batch: AppliedBatch, flat: list[Any]) -> None:
-        """Events of the batch that was just applied; `flat` is event_seq, event, event_seq ..."""
+        """Send events of the batch just applied; `flat` is event_seq, event, event_seq ..."""
         if not self._live:
             return
         if not self._writable:
-            # The client does not keep up: from here on it is fed from the store.
+            # The client is too slow: serve it from the store.
             self._live = False
             return
         self._next_event_seq = batch.first_event_seq + len(batch.events)
@@ -494,8 +494,8 @@ class ClientConnection(asyncio.Protocol):
             self._write_events(batch.time_ns, self._next_event_seq - 1, answered, flat)
 
     def send_position(self) -> None:
-        """Tell a live client of which nothing happened how far the stream is, now and then: after a
-        failover it need not be looked for in all that was others'."""
+        """Report the stream's position to a live client that had no events. Called periodically, so
+        that after a failover the leader need not scan other clients' events for it."""
         last_event_seq = self._port.events.next_event_seq - 1
         if self._live and self._writable and self._next_event_seq <= last_event_seq:
             self._next_event_seq = last_event_seq + 1
@@ -507,8 +507,8 @@ class ClientConnection(asyncio.Protocol):
         return 0 if record is None else record.last_number
 
     def _write_events(self, time_ns: int, last: int, answered: int, flat: list[Any]) -> None:
-        """In several frames if they are many: one command may cancel a million orders. Only the
-        last of them answers anything."""
+        """Write events, in several frames if necessary: one command may cancel a million orders.
+        Only the last frame advances `answered`."""
         size = 2 * _EVENTS_PER_FRAME
         for start in range(0, len(flat) - size, size):
             piece = flat[start : start + size]

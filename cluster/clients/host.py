@@ -1,4 +1,4 @@
-"""What the port for clients needs of the node that it belongs to."""
+"""The interfaces through which the client port uses its node."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cluster.settings import NodeSettings
 
 
 class Events(Protocol):
-    """The event store, as far as clients see it."""
+    """The event store as the client port uses it."""
 
     next_event_seq: int
 
@@ -24,7 +24,7 @@ class Events(Protocol):
 
 
 class Host(Protocol):
-    """What the node does for its clients."""
+    """The node as the client port uses it."""
 
     node_id: int
     settings: NodeSettings

@@ -1,9 +1,9 @@
 """The port that gateways, market data and tools connect to: commands in, events and answers out.
 
-Only the leader takes commands and streams events. Every node answers queries. This file knows who
-is connected and who wants which events; one connection is cluster/clients/connection.py.
+Only the leader accepts commands and streams events. Every node answers queries. This module tracks
+connections, their limits and their subscriptions; connection.py handles one connection.
 
-With TLS a client gives the name that its certificate carries (cluster/tls.py), or no name at all.
+With TLS a client gives the name in its certificate (cluster/tls.py), or no name.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ from cluster.tls import Listener, PeerRefused, is_client, node_name, server_cont
 from native.events import PackedEvents
 
 UNIDENTIFIED_MAX: Final = 256
-"""More than may come in two turns of the loop: where everybody connects at once, after a failure of
-the network, nobody has to go before he was heard."""
+"""More than can arrive in two turns of the loop, so that when all clients reconnect after a network
+failure, none is displaced before its HELLO is read."""
 TOOLS_MAX: Final = 32
 CLIENTS_MAX: Final = 512
 SAME_NAME_MAX: Final = 4
@@ -49,8 +49,8 @@ def sort_by_owner(
     first_event_seq: int,
     lists_of: Callable[[str], Sequence[list[Any]]],
 ) -> None:
-    """Append each event, behind its number, to the lists of the clients that have asked for its
-    owner. `lists_of(owner)` is called once for each owner."""
+    """Append each event, after its number, to the lists of the clients subscribed to its owner.
+    `lists_of(owner)` is called once per owner."""
     if type(events) is PackedEvents:
         events.sort_by_owner(first_event_seq, lists_of)
         return
@@ -96,7 +96,7 @@ class ClientSlots:
         return self._by_name.get(client_id, ())
 
     def enter(self, connection: ClientConnection) -> None:
-        """There is a connection, and nobody knows whose."""
+        """Add an unidentified connection."""
         displaced = self._unidentified.enter(connection, _origin_of(connection))
         if displaced is not None:
             displaced.refuse_temporarily(
@@ -104,8 +104,8 @@ class ClientSlots:
             )
 
     def introduce(self, connection: ClientConnection, client_id: str) -> bool:
-        """A connection says whose it is, perhaps not for the first time. False if there is no place
-        for it."""
+        """Move a connection to the slots of its client name; may be repeated. Returns False if no
+        slot is free."""
         self.leave(connection)
         same_name = self._by_name.get(client_id, {})
         is_full = len(self._clients) >= CLIENTS_MAX
@@ -131,7 +131,7 @@ class ClientSlots:
         return True
 
     def _make_room_for(self, newcomer: ClientConnection) -> bool:
-        """Take a place from an address that has more than half of them; False if none has."""
+        """Free a slot of an address that has more than half of them; False if none has."""
         ((host, count),) = Counter(each.host for each in self._clients).most_common(1)
         if count <= CLIENTS_MAX // 2 or host == newcomer.host:
             return False
@@ -142,7 +142,7 @@ class ClientSlots:
         return True
 
     def leave(self, connection: ClientConnection) -> None:
-        """A connection gives up its place, if it has one."""
+        """Free the slot of a connection, if it has one."""
         self._unidentified.leave(connection)
         self._tools.leave(connection)
         self._clients.pop(connection, None)
@@ -155,7 +155,7 @@ class ClientSlots:
 
 
 def _origin_of(connection: ClientConnection) -> Hashable:
-    """What the connections of a crowd have in common."""
+    """Return the connection's certificate names or, without TLS, its address."""
     return connection.host if connection.names is None else connection.names
 
 
@@ -171,7 +171,7 @@ class ClientPort:
         runtime: Runtime,
         tls: TlsSettings | None = None,
     ) -> None:
-        """`answer(sink, request)` answers queries, or raises ValueError with a sentence. Raises
+        """`answer(sink, request)` answers a query or raises ValueError with the reason. Raises
         TlsError."""
         self.host = host
         self.runtime = runtime
@@ -180,14 +180,14 @@ class ClientPort:
         self.read_commands = reader_of(type(host.service))
         self.turns = Turns(runtime)
         self.has_roles = tls is not None and tls.has_roles
-        """Whether each name has a role, and may do what belongs to it."""
+        """Whether roles restrict each name's permissions."""
         self._bind = bind
         self._listener = Listener(
             "client port", self.connection, None if tls is None else server_context(tls)
         )
         self._connections: dict[ClientConnection, None] = {}
         self._leaving: dict[ClientConnection, None] = {}
-        """Those that have been told to go, and perhaps do not read it."""
+        """Closing connections whose clients may not be reading."""
         self._slots = ClientSlots()
         self._by_owner: dict[str, list[ClientConnection]] = {}
         self._all_events_subscribers: list[ClientConnection] = []
@@ -197,15 +197,15 @@ class ClientPort:
         self._watch_task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Listen. Raises OSError when the port is taken."""
+        """Listen. Raises OSError if the port is in use."""
         await self._listener.start(self._bind)
         loop = asyncio.get_running_loop()
         self._watch_task = loop.create_task(self._watch(), name="watch clients")
         self._watch_task.add_done_callback(report_failure)
 
     def connection(self, names: Names | None = None) -> asyncio.Protocol:
-        """The protocol of a new connection, whose certificate has these names. Raises PeerRefused
-        when they are neither a member's nor a client's."""
+        """Return the protocol for a new connection with these certificate names. Raises PeerRefused
+        if they are neither a member's nor a client's."""
         if names is not None and not is_client(names):
             members = [node_name(node_id) for node_id in self.host.settings.client_addresses]
             if names.isdisjoint(members):
@@ -216,7 +216,7 @@ class ClientPort:
         return ClientConnection(self, names)
 
     async def close(self) -> None:
-        """Cut every connection."""
+        """Abort every connection."""
         if self._watch_task is not None:
             self._watch_task.cancel()
         self._listener.close()
@@ -225,12 +225,12 @@ class ClientPort:
 
     @property
     def connections(self) -> list[ClientConnection]:
-        """All that are open."""
+        """All open connections."""
         return [*self._connections, *self._leaving]
 
     @property
     def clients(self) -> list[str]:
-        """Names of the clients that the leader serves at the moment."""
+        """Names of the clients that the leader currently serves."""
         return [c.hello.client_id for c in self._connections if c.hello and c.welcomed]
 
     @property
@@ -241,12 +241,12 @@ class ClientPort:
     # --- called by the node ---
 
     def became_ready(self) -> None:
-        """This node leads now: invite everybody."""
+        """Announce to all clients that this node is now the leader."""
         for connection in self._connections:
             connection.write((FrameKind.NOT_LEADER, self.host.node_id))
 
     def lost_leadership(self) -> None:
-        """Tell everybody at once, so that nobody waits for an answer that will not come."""
+        """Notify all clients at once, so that none waits for an answer from this node."""
         self._by_owner.clear()
         self._all_events_subscribers.clear()
         for connection in self._connections:
@@ -257,14 +257,14 @@ class ClientPort:
 
     @property
     def leader_elsewhere(self) -> int | None:
-        """Whom to send clients to. Not to ourselves: that is what became_ready() says."""
+        """The leader to redirect clients to. Never this node: its own id is the announcement of
+        became_ready()."""
         leader_id = self.host.leader_id
         return None if leader_id == self.host.node_id else leader_id
 
     def publish(self, batch: AppliedBatch, client_ids: list[str]) -> None:
-        """Events of one log entry, to those whom they concern; called after each apply.
-        `client_ids` had commands in the entry, or opened their incarnation: they get an answer even
-        if nothing happened."""
+        """Send the events of an applied log entry to their subscribers. `client_ids` had commands
+        in the entry or opened their incarnation; they get an answer even without events."""
         concerned: dict[ClientConnection, list[Any]] = {}
         named: list[ClientConnection] = []
         for client_id in client_ids:
@@ -291,14 +291,13 @@ class ClientPort:
             connection.welcome_if_open()
 
     def access_changed(self) -> None:
-        """Somebody was given another role, or none: connections that it does not allow any more
-        end."""
+        """Close the connections that a change of roles no longer allows."""
         if self.has_roles:
             for connection in list(self._connections):
                 connection.check_access()
 
     def cut(self, client_id: str) -> None:
-        """End the connections of a client: something of it was lost on the way."""
+        """Abort the connections of a client, some of whose commands were lost in transit."""
         for connection in list(self._slots.named(client_id)):
             logger.warning("client port: commands of %s are missing: connection closed", client_id)
             connection.abort()
@@ -311,7 +310,7 @@ class ClientPort:
                 connection.read_when_due()
 
     def resume_reading(self) -> None:
-        """There is room again."""
+        """End the back pressure."""
         if not self._reading:
             self._reading = True
             for connection in self._connections:
@@ -320,22 +319,22 @@ class ClientPort:
     # --- called by the connections ---
 
     def joined(self, connection: ClientConnection) -> None:
-        """There is a new connection."""
+        """Register a new connection."""
         self._connections[connection] = None
         self._slots.enter(connection)
 
     def introduced(self, connection: ClientConnection, client_id: str) -> bool:
-        """A connection says whose it is. False if it has been turned away."""
+        """Register a connection's client name. Returns False if the connection was refused."""
         return self._slots.introduce(connection, client_id)
 
     def note_refusal(self, reason: str) -> None:
-        """A connection gives way. The log has a line a second for all of them."""
+        """Count a temporary refusal. Refusals are logged together, once per second."""
         self._refusals += 1
         self._last_refusal = reason
 
     def leaving(self, connection: ClientConnection) -> None:
-        """A connection ends once its client has read what was written. Of many that do not the
-        oldest is cut off."""
+        """Track a closing connection until its client has read the rest. Beyond _LEAVING_MAX of
+        them, the oldest is aborted."""
         self.left(connection)
         self._leaving[connection] = None
         if len(self._leaving) > _LEAVING_MAX:
@@ -353,7 +352,7 @@ class ClientPort:
             self.host.client_left(connection.hello.client_id)
 
     def subscribe(self, connection: ClientConnection) -> None:
-        """Live events from now on."""
+        """Start sending live events to a connection."""
         assert connection.hello is not None
         if connection.hello.owners is None:
             self._all_events_subscribers.append(connection)
@@ -362,7 +361,7 @@ class ClientPort:
                 self._by_owner.setdefault(owner, []).append(connection)
 
     def unsubscribe(self, connection: ClientConnection) -> None:
-        """No live events any more."""
+        """Stop sending live events to a connection."""
         if connection in self._all_events_subscribers:
             self._all_events_subscribers.remove(connection)
         if connection.hello is not None:
@@ -374,7 +373,7 @@ class ClientPort:
                     self._by_owner.pop(owner, None)
 
     async def _watch(self) -> None:
-        """Cut off connections that are silent: their other end is gone."""
+        """Once per second: log refusals, send positions and abort silent connections."""
         while True:
             await asyncio.sleep(1)
             if self._refusals:

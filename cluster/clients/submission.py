@@ -1,9 +1,9 @@
-"""Checks what a client submits: the commands of the service and of the cluster, field by field.
+"""Validates submitted commands, of the service and of the cluster, field by field.
 
-A node checks this before a command is proposed: what is in the log is applied on every node, and
-the service is total over what passes here, and over nothing else. So no field may be of type Any:
-msgspec, which reads here, takes values there that msgpack, which reads the log, refuses, and what
-cannot be read from the log stops every node for good.
+A node validates a command before proposing it, because every node applies the log and the service
+is defined only for commands that pass here. No field may have type Any: msgspec, the decoder here,
+accepts values for it that msgpack, the log's decoder, refuses, and an unreadable log entry stops
+every node permanently.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class ReadCommands(Protocol):
 
 @functools.cache
 def reader_of(service: type[Service]) -> ReadCommands:
-    """Return the function that checks submissions for a service. Made once in a process."""
+    """Return the function that validates submissions for a service. Built once per process."""
     operated = msgspec.defstruct(
         "Operated",
         [
@@ -74,7 +74,7 @@ def reader_of(service: type[Service]) -> ReadCommands:
         try:
             commands: list[Any] = read(blob)
         except (msgspec.MsgspecError, ValueError, TypeError, RecursionError) as error:
-            # Older versions of msgspec raise plain errors for a text that is not UTF-8.
+            # Older versions of msgspec raise plain errors for a string that is not UTF-8.
             raise CodecError(f"invalid command in a submission: {error}") from error
         if not own.isdisjoint(map(type, commands)) and not (is_tool and len(commands) == 1):
             raise CodecError(

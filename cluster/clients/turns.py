@@ -1,4 +1,4 @@
-"""Work for clients that can wait, so that no client holds up the event loop."""
+"""Deferred work for clients, so that no client blocks the event loop."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ SLICE_S: Final = 0.002
 
 
 class Turns:
-    """Pieces of work of all connections of a port, first come, first served: in each turn of the
-    loop as many as fit into a slice of time, and always one. Bounded by who asks: a connection
-    waits for one thing of a kind at a time."""
+    """A FIFO queue of work for all connections of a port. Each turn of the loop runs as many items
+    as fit into a time slice, and at least one. The queue is bounded because a connection has at
+    most one item of each kind in it."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
         self._waiting: deque[Callable[[], None]] = deque()
 
     def __bool__(self) -> bool:
-        """Whether anybody waits."""
+        """Whether any work is queued."""
         return bool(self._waiting)
 
     def add(self, piece: Callable[[], None]) -> None:
-        """Do a piece of work in a later turn of the loop. It should take a slice at most, and may
-        ask for another turn."""
+        """Run `work` in a later turn of the loop. It should take at most one slice, and may queue
+        itself again."""
         if not self._waiting:
             self._runtime.call_soon(self._run)
         self._waiting.append(piece)
@@ -35,7 +35,7 @@ class Turns:
     def _run(self) -> None:
         end_s = self._runtime.time() + SLICE_S
         while self._waiting:
-            self._waiting[0]()  # it stays there meanwhile: add() need not call us again
+            self._waiting[0]()  # stays queued meanwhile, so add() schedules no second run
             self._waiting.popleft()
             if self._runtime.time() >= end_s:
                 break

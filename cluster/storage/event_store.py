@@ -1,12 +1,11 @@
 """The numbered events of the day: the recent ones in memory, all of them in files.
 
-The files are those of day_files.py: they outlive the process and are cut back to the event that a
-snapshot names. The payload of a block is a row of records, one per batch, or several when it
-has many events:
+The files are those of day_files.py: they outlive the process and are truncated to the event that a
+snapshot names. A block's payload is a sequence of records, one per batch, or several for a large
+batch. All integers are little-endian.
 
     record  length u32 (of everything after it) | log index u64 | term u64 | time_ns u64
             | first event_seq u64 | count u32 | msgpack array of the events
-All integers are little-endian.
 """
 
 from __future__ import annotations
@@ -35,8 +34,8 @@ from native.events import PackedEvents
 EVENT_FILES: Final = FileKind(b"EXCHEVT\n", "events-", ".evt")
 _CHUNK_RECORDS: Final = 256
 _EVENTS_PER_RECORD: Final = 4_096
-"""Whoever wants one event unpacks a record: 1 ms. A mass cancel of a million orders would be half a
-second for each client that comes late, in which a leader does nothing else."""
+"""Reading one event unpacks its whole record. Without this limit, a mass cancel of a million orders
+would stall the leader once for each client that catches up."""
 _REAL_DISK: Final = RealDisk()
 
 _LENGTH = struct.Struct("<I")
@@ -46,16 +45,15 @@ _EVENTS_AT: Final = _HEADER.size - _EVENTS.size
 
 
 class EventStoreError(Exception):
-    """A file could not be written or read back: which one, where, and what to do."""
+    """A file could not be written or read. The text names the file, the position and the remedy."""
 
 
 class RecentRecords:
     """The latest records, at most `max_records`, `max_events` and `max_bytes` (but always the last
     one).
 
-    Packed, as they go into the files: only a client that comes late reads them, and 100,000 events
-    as objects would be 50 MB between which every new object had to find its place, far from the
-    one before it in the memory of the machine.
+    Records stay packed, as in the files. Only clients that catch up read them, and as objects they
+    would fragment the heap and scatter new objects.
     """
 
     def __init__(self, max_records: int, max_events: int, max_bytes: int) -> None:
@@ -71,8 +69,7 @@ class RecentRecords:
         return len(self._records)
 
     def append(self, first_event_seq: int, record: bytes, next_event_seq: int) -> None:
-        """Take the next record, of the events before `next_event_seq`, and forget what is beyond
-        the bounds."""
+        """Append a record that ends before `next_event_seq`, and drop records beyond the limits."""
         records = self._records
         records.append((first_event_seq, record))
         self._bytes += len(record)
@@ -85,8 +82,8 @@ class RecentRecords:
             self._bytes -= len(records.popleft()[1])
 
     def some_from(self, event_seq: int) -> list[bytes]:
-        """Some records in order from the one that has this event, which is not yet to come; none
-        when it has been forgotten."""
+        """Return some records in order, starting with the one that holds this event, which must not
+        be a future one. Returns none if it was dropped."""
         firsts = [first_event_seq for first_event_seq, _ in self._records]
         at = bisect_right(firsts, event_seq) - 1
         if at < 0:
@@ -98,9 +95,9 @@ class EventStore:
     """Batches of events, appended in order and read from any event number.
 
     Opening keeps the events before `resume_at` as far as the files have them without a gap, and
-    drops the rest; 1 begins anew. `recent_records`, `recent_events` and `recent_bytes` bound what
-    is kept in memory, `max_bytes` the files: beyond it the oldest one of `segment_bytes` goes.
-    Events are written `block_bytes` at a time, on the caller's thread. One thread only. Raises
+    drops the rest; 1 starts empty. `recent_records`, `recent_events` and `recent_bytes` limit the
+    memory. `max_bytes` limits the files: beyond it the oldest file of `segment_bytes` is deleted.
+    Events are written `block_bytes` at a time, on the caller's thread. Not thread-safe. Raises
     EventStoreError if the files cannot be opened.
     """
 
@@ -167,7 +164,7 @@ class EventStore:
             self._append_record(batch, end - at, packed)
 
     def _append_record(self, batch: AppliedBatch, count: int, packed: bytes) -> None:
-        """The next events of a batch."""
+        """Append the next events of a batch as one record."""
         seq = self.next_event_seq
         self.next_event_seq += count
         length = _HEADER.size - _LENGTH.size + len(packed)
@@ -180,14 +177,14 @@ class EventStore:
             self.flush()
 
     def read_from(self, event_seq: int, max_events: int | None = None) -> Iterator[AppliedBatch]:
-        """Batches from the one that contains `event_seq` up to the last one that is here now; one
-        of many events in pieces of 4,096, each a batch with the same log index.
+        """Iterate over the batches from the one that contains `event_seq` to the current last one.
 
-        Whole pieces only, and no more of them once `max_events` or more events were given (None:
-        no limit): go on behind the last one. None at all if `event_seq` is yet to come. Events are
-        plain tuples, equal to those that were appended. Appending between two steps is allowed.
-        Raises ValueError if `event_seq` is before the first event, and EventStoreError if a file is
-        damaged."""
+        A large batch comes in pieces of 4,096 events, each a batch with the same log index.
+        Iteration ends after the piece that reaches `max_events` (None: no limit), and yields
+        nothing for a future `event_seq`. Events are plain tuples, equal to those appended.
+        Appending during the iteration is allowed. Raises ValueError if `event_seq` precedes the
+        first event, and EventStoreError if a file is damaged.
+        """
         self._check_is_here(event_seq)
         limit = self.next_event_seq if max_events is None else max_events
         return self._read(event_seq, self.next_event_seq, limit)
@@ -208,15 +205,16 @@ class EventStore:
         self._buffered_bytes = 0
 
     def files(self) -> list[tuple[str, int]]:
-        """Name and length of each file, oldest first, after a flush. Raises EventStoreError, and
-        NoSpace while a full disk keeps them from being whole.
+        """Flush, and return name and length of each file, oldest first. Raises EventStoreError, and
+        NoSpace while a full disk leaves the files incomplete.
 
-        A file that is not the last never changes, the last one only grows."""
+        Only the last file changes, and it only grows.
+        """
         self.flush()
         return self._files.files()
 
     def close(self) -> None:
-        """Write what is left and close the files. Nothing can be appended or read after it."""
+        """Flush and close the files. The store cannot be used afterwards."""
         try:
             self.flush()
         finally:
@@ -245,7 +243,7 @@ class EventStore:
         """Batches of the block that holds event `seq`, from the one that contains it on."""
         if seq >= self._files.next_number:
             self.flush()
-        self._check_is_here(seq)  # its file may have gone since the last step
+        self._check_is_here(seq)  # its file may have been deleted since the last step
         try:
             block = self._files.read(seq)
         except (OSError, DayFileError) as error:
@@ -265,7 +263,7 @@ class EventStore:
 
 
 def _batch_of(record: bytes) -> AppliedBatch:
-    """The batch, or piece of one, that was packed into a record."""
+    """Unpack a record to a batch, or a piece of one."""
     _, log_index, term, time_ns, first_event_seq, _ = _HEADER.unpack_from(record)
     events = list(unpack(record[_HEADER.size :]))
     return AppliedBatch(log_index, term, time_ns, first_event_seq, events)
