@@ -14,7 +14,7 @@ import native
 PREFIX_LENGTH = 2
 MAX_BLOCK_LENGTH = 0xFFFF
 END = b"\x00\x00"
-"""What stands after the last message of a complete file."""
+"""Follows the last message of a complete file."""
 
 _LENGTH = struct.Struct(">H")
 # Nearly all messages are shorter than 64 bytes; their length prefixes are made once.
@@ -59,16 +59,16 @@ def unframe(data: bytes, offset: int = 0) -> list[bytes]:
             messages.append(data[start:offset])
     except IndexError:
         raise BinaryFileError(f"length cut short at byte {offset} of {end}") from None
-    if offset > end:  # only the last one can reach beyond it
+    if offset > end:  # only the last block can exceed it
         raise BinaryFileError(f"message cut short: block at byte {start - 2} of {end}")
     return messages
 
 
 class BinaryFileReader:
-    """Takes a file in pieces and gives back whole messages.
+    """Takes a file in pieces and returns whole messages.
 
-    `at_end` becomes True with the zero length; bytes after it are an error. `pending` is the number
-    of bytes of a message that is not complete: more than 0 at the end means the file was cut.
+    `at_end` becomes True at the zero length; bytes after it are an error. `pending` is the size of
+    an incomplete message: more than 0 at the end means that the file is truncated.
     """
 
     def __init__(self) -> None:

@@ -1,12 +1,12 @@
 """MoldUDP64 1.00: datagrams <-> packets. Pure.
 
 A downstream packet carries the messages `sequence_number`, `sequence_number` + 1, ... of a session.
-With no messages it is a heartbeat, with the count 0xFFFF the end of the session; both say which
-number comes next. A request asks for `message_count` messages from `sequence_number` on; the answer
-is an ordinary downstream packet. Numbers start at 1; an empty message consumes one too.
+Without messages it is a heartbeat, with the count 0xFFFF the end of the session; both carry the
+next number. A request asks for `message_count` messages from `sequence_number` on; the answer is an
+ordinary downstream packet. Numbers start at 1; an empty message consumes one too.
 
-Decoding is strict, because datagrams come from anybody: whatever is not exactly one packet raises
-MoldUDP64Error, and nothing else.
+Datagrams are untrusted, so decoding is strict: anything but exactly one packet raises
+MoldUDP64Error, and no other exception.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from protocols.binaryfile import BinaryFileError, frame, unframe
 HEADER_LENGTH = 20
 SESSION_LENGTH = 10
 MAX_PAYLOAD = 1400
-"""Bytes of a datagram that pass an Ethernet and most tunnels unfragmented."""
+"""Datagram size that passes Ethernet and most tunnels unfragmented."""
 MAX_MESSAGES = 0xFFFE
 END_OF_SESSION_COUNT = 0xFFFF
 MAX_SEQUENCE_NUMBER = (1 << 64) - 1
@@ -58,7 +58,7 @@ class EndOfSession(NamedTuple):
 
 
 class Request(NamedTuple):
-    """Please send `message_count` messages from `sequence_number` on."""
+    """A request for `message_count` messages from `sequence_number` on."""
 
     session: str
     sequence_number: int
@@ -87,8 +87,8 @@ def encode_data(
 ) -> list[bytes]:
     """Datagrams of at most `max_payload` bytes that carry `messages`, numbered from `first`.
 
-    `session` comes from session_field; `framed` is what binaryfile.frame makes of the messages, for
-    who needs it anyway. Raises MoldUDP64Error when one message alone is too long.
+    `session` comes from session_field. `framed` is binaryfile.frame(messages), if the caller
+    already has it. Raises MoldUDP64Error if a single message is too long.
     """
     try:
         framed = frame(messages) if framed is None else framed
@@ -97,7 +97,7 @@ def encode_data(
     room = max_payload - HEADER_LENGTH
     ends = list(accumulate([len(message) + 2 for message in messages]))
     datagrams: list[bytes] = []
-    begin = full = 0  # messages that have a datagram, and their bytes
+    begin = full = 0  # messages already in a datagram, and their bytes
     while begin < len(messages):
         at_most = min(len(messages), begin + MAX_MESSAGES)
         end = bisect_right(ends, full + room, begin, at_most)
@@ -152,8 +152,8 @@ def _session_name(field: bytes) -> str:
 
 
 def peek(data: bytes) -> tuple[bytes, int, int]:
-    """Session field, sequence number and count as they stand in a header, at little cost and
-    unchecked; (b"", 0, 0) when there is no whole header."""
+    """Return session field, sequence number and count from a header, cheaply and unchecked; (b"",
+    0, 0) if the header is incomplete."""
     return _HEADER.unpack_from(data) if len(data) >= HEADER_LENGTH else (b"", 0, 0)
 
 

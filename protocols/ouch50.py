@@ -3,15 +3,15 @@
     encode(EnterOrder(...)) -> bytes      decode_inbound(bytes) -> EnterOrder(...) | Ouch50Error
     encode(Rejected(...)) -> bytes        decode_outbound(bytes) -> Rejected(...) | Ouch50Error
 
-A letter means one thing inbound and another outbound, so there are two decoders. One table of
-layouts codes everything. A message has a fixed part and, most of them, an appendage
-(protocols/ouch50_appendage.py): `u16 length` and elements. In some messages the length is always
-there, in others ("optional") the message may end before it, and is so encoded when the appendage is
-empty. Type and appendage determine the exact length: shorter or longer is an Ouch50Error, as are
-unknown types and text that is not printable ASCII. Codes are not validated.
+A type letter has different meanings inbound and outbound, so there are two decoders. One table of
+layouts drives all coding. A message has a fixed part and usually an appendage
+(protocols/ouch50_appendage.py): `u16 length` and elements. In some messages the length is
+mandatory; in others it is optional, and the encoder omits an empty appendage. Type and appendage
+determine the exact length. Any other length, an unknown type or text that is not printable ASCII is
+an Ouch50Error. Codes are not validated.
 
-The gateway uses faster paths: raw fields of plain messages in protocols/ouch50_plain.py, encoders
-that answer from the bytes of an order in protocols/ouch50_outbound.py.
+The gateway uses faster paths: protocols/ouch50_plain.py for raw fields of plain messages, and
+protocols/ouch50_outbound.py for answers built from the bytes of an order.
 """
 
 from __future__ import annotations
@@ -42,12 +42,12 @@ from protocols.ouch50_fields import (
 from protocols.ouch50_messages import InboundMessage, OutboundMessage
 
 ENTER_TAIL_OFFSET = 26
-"""The offset in an Enter Order from which an answer repeats it: its Time in Force."""
+"""Offset of Time in Force in an Enter Order; answers repeat the order from there on."""
 REPLACE_TAIL_OFFSET = 21
 """The same in a Replace Order."""
 
 MAX_INBOUND_LENGTH = 47 + MAX_APPENDAGE_LENGTH
-"""Bytes of an Enter Order with every tag: no inbound message that is well formed is longer."""
+"""Length of an Enter Order with every tag, the longest well-formed inbound message."""
 
 _EARLY_AIQ_LENGTH = 31
 
@@ -62,8 +62,8 @@ class _Appended(Enum):
 
 NEVER, ALWAYS, OPTIONAL = _Appended.NEVER, _Appended.ALWAYS, _Appended.OPTIONAL
 
-# Message class, type, shortest length in bytes (with the length of the appendage where it is always
-# there), appendage, struct formats of the body. Price(4) is Q, text is Ns.
+# Message class, type, shortest length in bytes (including a mandatory appendage length), appendage,
+# struct formats of the body. Price(4) is Q, text is Ns.
 _Row = tuple[Callable[..., Any], str, int, _Appended, str]
 
 _INBOUND: tuple[_Row, ...] = (
@@ -107,7 +107,7 @@ _TEXT_DECODERS: dict[str, Callable[[bytes], str]] = {
     "1s": decode_code,
     "4s": decode_name,
     "8s": decode_name,
-    "14s": decode_text,  # a ClOrdID hardly ever comes twice: no cache
+    "14s": decode_text,  # ClOrdIDs rarely repeat: no cache
 }
 _TEXT_ENCODERS: dict[str, Callable[[str], bytes]] = {
     "1s": partial(encode_text, width=1),
@@ -176,7 +176,7 @@ class _Layout(Generic[_Message]):
         if self._appended is NEVER:
             if len(data) > size:
                 raise Ouch50Error(f"message type {chr(data[0])}: {len(data)} bytes, must be {size}")
-        elif len(data) > size:  # otherwise: an optional appendage that is not there
+        elif len(data) > size:  # otherwise the optional appendage is absent
             fields.append(decode_appended(data, size))
         return self._message_class(*fields)
 
@@ -226,8 +226,8 @@ def decode_inbound(data: bytes) -> InboundMessage:
 def decode_outbound(data: bytes) -> OutboundMessage:
     """The message from an exchange in `data`, which must be exactly one.
 
-    Takes the AIQ Canceled of early editions, which end before the AIQ strategy. Raises Ouch50Error,
-    and nothing else.
+    Accepts the AIQ Canceled of early editions, which ends before the AIQ strategy. Raises only
+    Ouch50Error.
     """
     layout = _OUTBOUND_LAYOUTS.get(data[0]) if data else None
     if layout is None:

@@ -2,10 +2,10 @@
 
     u16 length of all elements, then per element:  u8 length (tag and value) | u8 tag | value
 
-Source: Nasdaq OUCH 5.0, Appendix A. Integers are big-endian, prices Price(4). Which tag may stand
-in which message, and which values it may have, is judged by whoever acts on it. Here an appendage
-is refused when an element is cut short, has another length than its tag says, comes twice, or is
-not assigned; the first of these, in wire order, is what the error names.
+Source: Nasdaq OUCH 5.0, Appendix A. Integers are big-endian, prices Price(4). The caller checks
+which tags and values a message may have. This module refuses an element that is truncated, has the
+wrong length for its tag, is repeated or has an unassigned tag. The error names the first such
+element in wire order.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from protocols.ouch50_fields import (
 
 
 class Tag(IntEnum):
-    """Tags of Appendix A. 8, 19, 20 and 21 are not assigned; 29 and 30 came with edition 1.05."""
+    """Tags of Appendix A. 8, 19, 20 and 21 are not assigned; 29 and 30 are from edition 1.05."""
 
     SECONDARY_ORD_REF_NUM = 1
     FIRM = 2
@@ -57,7 +57,7 @@ class Tag(IntEnum):
 
 
 class Appendage(NamedTuple):
-    """Attributes of a message by name, in the order of their tags. None: the tag is not there.
+    """Attributes of a message by name, in the order of their tags. None: the tag is absent.
 
     Offsets are signed and, like prices, in 1/10,000. `expire_time` is in seconds to live.
     A field of blanks is "", which is not the same as None.
@@ -132,13 +132,13 @@ _NAMES: dict[int, str] = {int(tag): tag.name.lower() for tag in Tag}
 _TEXT_TAGS = frozenset(int(tag) for tag, format_ in _FORMATS.items() if format_.endswith("s"))
 
 MAX_APPENDAGE_LENGTH = sum(2 + value.size for value in _VALUES.values())
-"""Bytes of all elements of an appendage in which every tag stands once. None is longer."""
+"""Maximum size of an appendage's elements: every tag once."""
 
 
 def split_elements(data: bytes) -> dict[int, bytes]:
-    """Values as they lie on the wire, by tag, in wire order. `data` begins after the u16 length.
+    """Return the raw values by tag, in wire order. `data` starts after the u16 length.
 
-    Raises AppendageError, or UnknownTag, for anything but whole, known, different elements.
+    Raises AppendageError, or UnknownTag, unless the elements are complete, known and distinct.
     """
     elements: dict[int, bytes] = {}
     offset, end = 0, len(data)
@@ -172,7 +172,7 @@ def join_elements(elements: Mapping[int, bytes]) -> bytes:
 
 
 def decode_appendage(data: bytes) -> Appendage:
-    """Attributes of an appendage. `data` begins after the u16 length and holds nothing else.
+    """Decode an appendage. `data` starts after the u16 length and holds nothing else.
 
     Raises AppendageError, UnknownTag, or BadField for text that is not printable ASCII.
     """
@@ -211,5 +211,5 @@ def user_ref_idx_element(user_ref_idx: int) -> bytes:
 
 @cache
 def user_ref_idx_appendage(user_ref_idx: int) -> Appendage:
-    """What messages about an order carry: UserRefIdx when it is not 0, otherwise nothing."""
+    """The appendage of messages about an order: UserRefIdx unless it is 0, otherwise empty."""
     return Appendage(user_ref_idx=user_ref_idx) if user_ref_idx else NO_APPENDAGE

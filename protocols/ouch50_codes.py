@@ -1,7 +1,7 @@
-"""The codes of Nasdaq OUCH 5.0: prices with a meaning, limits, and the closed sets of its fields.
+"""The codes of Nasdaq OUCH 5.0: special prices, limits, and the enumerations of its fields.
 
-Source: Nasdaq OUCH 5.0, sections 1 and 2, appendices B (cancel reasons), C (reject reasons) and
-D (liquidity flags). Whoever acts on a field judges it; the codec passes unknown codes through.
+Source: Nasdaq OUCH 5.0, sections 1 and 2, appendices B (cancel reasons), C (reject reasons) and D
+(liquidity flags). The codec passes unknown codes through; the caller validates them.
 """
 
 from __future__ import annotations
@@ -101,8 +101,8 @@ class PostOnly(StrEnum):
 
 
 class AiqStrategy(StrEnum):
-    """Tag AIQ Strategy, and in AIQ Canceled: what is done instead of a trade of a firm with itself.
-    Those that look beyond the firm, and R, whose meaning no source of ours gives, are left out."""
+    """Self-trade prevention, in the tag AIQ Strategy and in AIQ Canceled. Omitted: strategies that
+    extend beyond the firm, and R, which the available sources do not define."""
 
     DISABLED = "N"
     PORT_DEFAULT = "*"
@@ -162,8 +162,8 @@ class CancelReason(StrEnum):
 
 
 class LiquidityFlag(StrEnum):
-    """How shares were executed (Appendix D). The last six are of Nasdaq BX only and have no name
-    in the sources that we have."""
+    """How shares were executed (Appendix D). The last six are of Nasdaq BX only and have no name in
+    the available sources."""
 
     ADDED = "A"
     REMOVED = "R"

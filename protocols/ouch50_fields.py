@@ -1,8 +1,8 @@
 """Errors of the OUCH 5.0 codec, and its alpha fields: ASCII, blanks on the right. Pure.
 
-Ouch50Error               no OUCH message, or values that do not fit into one
-  BadField                right type and length, but a value that cannot be read: the numbers
-    AppendageError        of the fixed part are there, so an order can be refused by them
+Ouch50Error               not an OUCH message, or values that do not fit into one
+  BadField                right type and length, but an unreadable value; the numbers of the
+    AppendageError        fixed part are available, so the order can be rejected
       UnknownTag
 """
 
@@ -20,7 +20,7 @@ class BadField(Ouch50Error):
 
 
 class AppendageError(BadField):
-    """An appendage that is not whole, known, different elements."""
+    """An appendage whose elements are not complete, known and distinct."""
 
 
 class UnknownTag(AppendageError):
@@ -55,8 +55,7 @@ decode_name = lru_cache(maxsize=16_384)(decode_text)
 
 
 def encode_text(text: str, width: int) -> bytes:
-    """`text` as a field of `width` bytes, blanks on the right. Raises Ouch50Error if it cannot
-    be."""
+    """Pad `text` with blanks to `width` bytes. Raises Ouch50Error if it cannot be encoded."""
     if len(text) > width or not text.isascii() or not text.isprintable():
         raise Ouch50Error(f"text {text!r}: at most {width} printable ASCII characters are allowed")
     return text.encode("ascii").ljust(width)
@@ -64,11 +63,10 @@ def encode_text(text: str, width: int) -> bytes:
 
 @lru_cache(maxsize=16_384)
 def symbol_field(symbol: str) -> bytes:
-    """The 8 bytes of a symbol. Raises Ouch50Error for what is too long or not printable ASCII."""
+    """The 8 bytes of a symbol. Raises Ouch50Error if it is too long or not printable ASCII."""
     return encode_text(symbol, 8)
 
 
 def cl_ord_id_field(cl_ord_id: str) -> bytes:
-    """The 14 bytes of a ClOrdID. Raises Ouch50Error for what is too long or not printable
-    ASCII."""
+    """The 14 bytes of a ClOrdID. Raises Ouch50Error if it is too long or not printable ASCII."""
     return encode_text(cl_ord_id, 14)

@@ -1,10 +1,10 @@
 """The messages of Nasdaq OUCH 5.0 as tuples, both directions. protocols/ouch50.py codes them.
 
-Fields stand in wire order. Prices are Price(4) integers (1/10,000), `timestamp` is in ns since
-midnight. Text fields are ASCII without the padding on the right, so a field of blanks is "". The
-codes of single characters are in protocols/ouch50_codes.py. `user_ref_num` numbers what a port
-sends, from 1 on, strictly increasing over a day. Source of names and layouts: Nasdaq OUCH 5.0,
-sections 2 (inbound) and 3 (outbound), edition 1.04.
+Fields are in wire order. Prices are Price(4) integers (1/10,000), `timestamp` is in ns since
+midnight. Text fields are ASCII without trailing padding, so a field of blanks is "". The
+single-character codes are in protocols/ouch50_codes.py. `user_ref_num` numbers a port's requests
+from 1, strictly increasing over a day. Source of names and layouts: Nasdaq OUCH 5.0, sections 2
+(inbound) and 3 (outbound), edition 1.04.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class EnterOrder(NamedTuple):
 
 
 class ReplaceOrder(NamedTuple):
-    """U: other terms for a live order. `quantity` counts the shares already executed too.
+    """U: new terms for a live order. `quantity` includes the shares already executed.
 
     A tag that the appendage lacks keeps its value, except SharesLocated and LocateBroker.
     """
@@ -51,7 +51,7 @@ class ReplaceOrder(NamedTuple):
 
 
 class CancelOrder(NamedTuple):
-    """X: `quantity` is the new intended total of the order; 0 cancels all that is left."""
+    """X: `quantity` is the new intended total of the order; 0 cancels the remainder."""
 
     user_ref_num: int
     quantity: int
@@ -86,7 +86,7 @@ class DisableOrderEntry(NamedTuple):
 
 
 class EnableOrderEntry(NamedTuple):
-    """E: take orders of a firm again."""
+    """E: accept orders of a firm again."""
 
     user_ref_num: int
     firm: str
@@ -94,7 +94,7 @@ class EnableOrderEntry(NamedTuple):
 
 
 class AccountQuery(NamedTuple):
-    """Q: which UserRefNum comes next?"""
+    """Q: request the next UserRefNum."""
 
     appendage: Appendage = NO_APPENDAGE
 
@@ -114,7 +114,7 @@ InboundMessage: TypeAlias = (
 
 
 class SystemEvent(NamedTuple):
-    """S: the day begins or ends."""
+    """S: the day starts or ends."""
 
     timestamp: int
     event_code: str
@@ -172,10 +172,10 @@ class OrderCanceled(NamedTuple):
 
 
 class AiqCanceled(NamedTuple):
-    """D: shares were taken off an order that would have met one of the same firm.
+    """D: shares were taken off an order that would have matched one of the same firm.
 
-    `quantity` is the decrement, `quantity_prevented` and `execution_price` the trade that was not.
-    `aiq_strategy` is "" in messages of early editions, which end before it.
+    `quantity` is the decrement; `quantity_prevented` and `execution_price` describe the prevented
+    trade. `aiq_strategy` is "" in messages of early editions, which end before it.
     """
 
     timestamp: int
@@ -260,7 +260,7 @@ class OrderModified(NamedTuple):
 
 
 class OrderRestated(NamedTuple):
-    """R: the exchange changed the display or the price of an order; the appendage says to what."""
+    """R: the exchange changed an order's display or price; the appendage has the new values."""
 
     timestamp: int
     user_ref_num: int
@@ -269,7 +269,7 @@ class OrderRestated(NamedTuple):
 
 
 class MassCancelResponse(NamedTuple):
-    """X: the Mass Cancel was taken."""
+    """X: the Mass Cancel was accepted."""
 
     timestamp: int
     user_ref_num: int
@@ -297,7 +297,7 @@ class EnableOrderEntryResponse(NamedTuple):
 
 
 class AccountQueryResponse(NamedTuple):
-    """Q: the UserRefNum that the exchange takes next."""
+    """Q: the next UserRefNum that the exchange accepts."""
 
     timestamp: int
     next_user_ref_num: int

@@ -1,12 +1,11 @@
 """Encoders of OUCH 5.0 messages for a gateway: straight from numbers and bytes. Pure.
 
-They say the same as `ouch50.encode`, which tests hold them to, and are several times faster.
-`timestamp` is in ns since midnight, prices are in 1/10,000, `symbol` comes from
-ouch50_fields.symbol_field, codes are bytes of one character. A `tail` (ouch50_tails) goes into the
-answer as it is. `user_ref_idx` (0 to 255) is that of the order: when it is not 0, every message
-about the order carries it in its appendage; the tails carry it themselves. Integers out of range
-are a struct.error. The messages that are rare (System Event, Order Restated, the responses) are
-encoded by `ouch50.encode`.
+They produce the same bytes as `ouch50.encode`, as tests verify, but faster. `timestamp` is in ns
+since midnight, prices are in 1/10,000, `symbol` comes from ouch50_fields.symbol_field, and codes
+are single bytes. A `tail` (ouch50_tails) is copied into the answer. `user_ref_idx` (0 to 255) is
+the order's; unless it is 0, every message about the order carries it in its appendage, and tails
+already contain it. Integers out of range raise struct.error. `ouch50.encode` encodes the rare
+messages (System Event, Order Restated, the responses).
 
 Source: Nasdaq OUCH 5.0, section 3.
 """
@@ -17,7 +16,7 @@ import struct
 
 from protocols.ouch50_appendage import user_ref_idx_element
 
-# Before the ClOrdID; "2s" is the start of a tail (time in force, display), "3s" what follows there.
+# Fields before the ClOrdID; "2s" (time in force, display) and "3s" are the start of a tail.
 _ACCEPTED = struct.Struct(">cQIcI8sQ2sQ3sc")
 _REPLACED = struct.Struct(">cQIIcI8sQ2sQ3sc")
 _CANCELED = struct.Struct(">cQIIc")
@@ -74,7 +73,7 @@ def encode_order_replaced(
     order_state: bytes,
     tail: bytes,
 ) -> bytes:
-    """U. The tail comes from ouch50_tails.replaced_tail; `quantity` is what is outstanding."""
+    """U. The tail comes from ouch50_tails.replaced_tail; `quantity` is the open quantity."""
     head = _REPLACED.pack(
         b"U",
         timestamp,
@@ -95,7 +94,7 @@ def encode_order_replaced(
 def encode_order_canceled(
     timestamp: int, user_ref_num: int, quantity: int, reason: bytes, user_ref_idx: int = 0
 ) -> bytes:
-    """C. `quantity` is what was taken off the order."""
+    """C. `quantity` is the decrement."""
     return _CANCELED.pack(b"C", timestamp, user_ref_num, quantity, reason) + _OPTIONAL[user_ref_idx]
 
 
@@ -110,7 +109,7 @@ def encode_aiq_canceled(
     aiq_strategy: bytes,
     user_ref_idx: int = 0,
 ) -> bytes:
-    """D. `quantity` is what was taken off the order."""
+    """D. `quantity` is the decrement."""
     return (
         _AIQ_CANCELED.pack(
             b"D",
@@ -161,7 +160,7 @@ def encode_broken_trade(
 def encode_rejected(
     timestamp: int, user_ref_num: int, reason: int, cl_ord_id: bytes, user_ref_idx: int = 0
 ) -> bytes:
-    """J. `cl_ord_id` is the 14 bytes of the tail of what is refused."""
+    """J. `cl_ord_id` is the 14 bytes from the tail of the rejected request."""
     return (
         _REJECTED.pack(b"J", timestamp, user_ref_num, reason, cl_ord_id) + _OPTIONAL[user_ref_idx]
     )
@@ -170,5 +169,5 @@ def encode_rejected(
 def encode_order_modified(
     timestamp: int, user_ref_num: int, side: bytes, quantity: int, user_ref_idx: int = 0
 ) -> bytes:
-    """M. `quantity` is what is outstanding."""
+    """M. `quantity` is the open quantity."""
     return _MODIFIED.pack(b"M", timestamp, user_ref_num, side, quantity) + _OPTIONAL[user_ref_idx]

@@ -1,9 +1,9 @@
-"""Plain OUCH 5.0 messages of a client, as they lie on the wire: one call of struct each. Pure.
+"""Raw fields of plain inbound OUCH 5.0 messages, with one struct call each. Pure.
 
-An Enter or Replace Order without a tag, and a Cancel Order without an appendage, are nearly all of
-a day. Each has a length that no other message has which can be plain. Fields are raw: codes and
-texts are bytes with their padding, nothing is judged, and `appendage_length` is 0 or the message is
-not whole. Anything else is read by protocols/ouch50.py. Source: Nasdaq OUCH 5.0, section 2.
+Nearly all messages are an Enter or Replace Order without tags, or a Cancel Order without an
+appendage. Each of these has a distinct length. Codes and texts are bytes with their padding, and
+nothing is validated; `appendage_length` must be 0, or the message is incomplete.
+protocols/ouch50.py decodes all other messages. Source: Nasdaq OUCH 5.0, section 2.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ _ONLY_AN_INDEX = b"\x00\x03" + user_ref_idx_element(0)[:-1]
 
 
 def without_index(message: bytes) -> tuple[bytes, int]:
-    """A message without its appendage, and the UserRefIdx that this says, when it ends like one
-    that says nothing else; the message itself and 0 when it does not. What is no message may come
-    out as another one that is none, never as one of a plain length and type."""
+    """If a message ends like an appendage with only UserRefIdx, return the message without it and
+    the index; otherwise the message and 0. Invalid input may yield other invalid bytes, but never
+    bytes of a plain length and type."""
     if message[-5:-1] != _ONLY_AN_INDEX:
         return message, 0
     bare = message[:-5]

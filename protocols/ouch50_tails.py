@@ -1,7 +1,7 @@
-"""What answers to an OUCH 5.0 order repeat: the end of its Enter or Replace Order, merged. Pure.
+"""Tails: the part of an OUCH 5.0 Enter or Replace Order that answers repeat. Pure.
 
-A gateway keeps the bytes of an accepted message from its Time in Force on, which is its tail, and
-builds the answers from pieces of it, without judging or decoding them a second time:
+A gateway keeps the bytes of an accepted message from Time in Force on, and builds the answers from
+slices of them without decoding or validating them again:
 
     Enter Order [26:]      time in force | display | capacity | sweep | cross type | 14 ClOrdID | ..
     Replace Order [21:]    time in force | display | sweep | 14 ClOrdID | appendage
@@ -19,19 +19,19 @@ _REPLACE_LENGTH = 17
 _NO_ELEMENTS = b"\x00\x00"
 
 NOT_INHERITED = frozenset({int(Tag.SHARES_LOCATED), int(Tag.LOCATE_BROKER), int(Tag.SIDE)})
-"""Tags that a Replace must give again: a locate is good for the shares it was made for, and
-the side is a field of each answer."""
+"""Tags that a Replace must repeat: a locate is valid only for its original shares, and the side is
+a field of each answer."""
 
 
 def enter_tail(raw: bytes) -> bytes:
-    """Enter Order [26:] as a tail: with an empty appendage if it has none. Raises Ouch50Error for
-    another length; elements are not looked at."""
+    """Return Enter Order [26:] as a tail, with an empty appendage if it has none. Raises
+    Ouch50Error for a wrong length; elements are not validated."""
     return raw if raw[_ENTER_LENGTH:] == _NO_ELEMENTS else _tail(raw, _ENTER_LENGTH)
 
 
 def replace_tail(raw: bytes) -> bytes:
-    """Replace Order [21:] as a tail: with an empty appendage if it has none. Raises Ouch50Error for
-    another length; elements are not looked at."""
+    """Return Replace Order [21:] as a tail, with an empty appendage if it has none. Raises
+    Ouch50Error for a wrong length; elements are not validated."""
     return raw if raw[_REPLACE_LENGTH:] == _NO_ELEMENTS else _tail(raw, _REPLACE_LENGTH)
 
 

@@ -7,10 +7,10 @@
                        H heartbeat       Z end of session     U unsequenced data        + debug
 
 Sequenced data carries no number: the receiver counts from the one in Login Accepted. Lengths and
-types are strict. Numbers and names are taken with blanks on either side, because implementations
-differ; session and number are sent with blanks on the left, user name and password with blanks on
-the right. Source: SoupBinTCP 3.00; `U` from the server (4.00) and the heartbeat timeout of the
-login request (4.10) are taken too.
+types are strict. Numbers and names are accepted with blanks on either side, because implementations
+differ; session and number are sent padded on the left, user name and password on the right. Source:
+SoupBinTCP 3.00; `U` from the server (4.00) and the heartbeat timeout of the login request (4.10)
+are accepted too.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ DEBUG = b"+"
 
 HEADER_LENGTH = 3
 MAX_PACKET_BYTES = 2 + 0xFFFF
-"""Bytes of the longest packet that the length can say, the length included."""
+"""Size of the longest possible packet, including the length field."""
 MAX_MESSAGE_LENGTH = 0xFFFE
 
 NEXT_MESSAGE = 0
-"""Requested sequence number: begin with the next message that is generated."""
+"""Requested sequence number: start with the next message that is generated."""
 FIRST_MESSAGE = 1
-"""Requested sequence number: begin with the first message of the session."""
+"""Requested sequence number: start with the first message of the session."""
 MAX_SEQUENCE_NUMBER = (1 << 64) - 1
 
 _USERNAME_LENGTH = 6
@@ -61,9 +61,9 @@ _LENGTH = struct.Struct(">H")
 
 
 class SoupBinTCPError(ValueError):
-    """Bytes that are no SoupBinTCP packet, or values that do not fit into one.
+    """Bytes that are not a SoupBinTCP packet, or values that do not fit into one.
 
-    `packets` are those that a PacketReader completed before, in the same call.
+    `packets` are those that a PacketReader completed earlier in the same call.
     """
 
     def __init__(self, reason: str, packets: list[Packet] | None = None) -> None:
@@ -72,7 +72,7 @@ class SoupBinTCPError(ValueError):
 
 
 class Direction(Enum):
-    """Who sends."""
+    """The sending side."""
 
     CLIENT_TO_SERVER = "client"
     SERVER_TO_CLIENT = "server"
@@ -86,8 +86,8 @@ class LoginRejectReason(StrEnum):
 
 
 class LoginRequest(NamedTuple):
-    """`session` "" is the current one. `sequence_number` 0 (or blank) begins with the next message,
-    n with message n. `heartbeat_timeout_ms` is None in a login of 3.00, or when it is blank."""
+    """`session` "" is the current one. `sequence_number` 0 (or blank) starts with the next message,
+    n with message n. `heartbeat_timeout_ms` is None in a 3.00 login, or if blank."""
 
     username: str
     password: str
@@ -171,8 +171,8 @@ def encode_login_request(
     sequence_number: int = NEXT_MESSAGE,
     heartbeat_timeout_ms: int | None = None,
 ) -> bytes:
-    """L: 49 bytes, or the 54 of 4.10 with a heartbeat timeout. Raises SoupBinTCPError for what does
-    not fit."""
+    """L: 49 bytes, or the 54 of 4.10 with a heartbeat timeout. Raises SoupBinTCPError if a value
+    does not fit."""
     payload = (
         _name("user name", username, _USERNAME_LENGTH)
         + _name("password", password, _PASSWORD_LENGTH)
@@ -185,7 +185,7 @@ def encode_login_request(
 
 
 def encode_login_accepted(session: str, sequence_number: int) -> bytes:
-    """A. Raises SoupBinTCPError for what does not fit."""
+    """A. Raises SoupBinTCPError if a value does not fit."""
     if not session:
         raise SoupBinTCPError("session '': must be 1 to 10 ASCII letters and digits")
     number = _number("sequence number", sequence_number, _NUMBER_LENGTH, MAX_SEQUENCE_NUMBER)
@@ -221,8 +221,8 @@ def _number(field: str, value: int, width: int, largest: int) -> bytes:
 
 
 def normalized_credential(text: str) -> str:
-    """User name or password in the form in which two of them are compared: case does not count,
-    nor do blanks at either end."""
+    """Normalize a user name or password for comparison, which ignores case and surrounding
+    blanks."""
     return text.strip(" ").upper()
 
 
@@ -262,7 +262,7 @@ def decode_login_rejected(payload: bytes) -> LoginRejectReason:
 
 
 def decode_debug(payload: bytes) -> str:
-    """Text of a debug packet, which may be anything; what is not printable ASCII is escaped."""
+    """Return the text of a debug packet, escaping bytes that are not printable ASCII."""
     return "".join([chr(byte) if 0x20 <= byte < 0x7F else f"\\x{byte:02x}" for byte in payload])
 
 
@@ -291,7 +291,7 @@ def _decode_number(field: str, raw: bytes, largest: int) -> int | None:
 
 # --- bytes in -----------------------------------------------------------------------------------
 
-# What the length may be, by type; None is any.
+# Allowed lengths by type; None means any.
 _CLIENT_LENGTHS: dict[int, frozenset[int] | None] = {
     ord(LOGIN_REQUEST): frozenset({1 + _LOGIN_LENGTH, 1 + _LOGIN_WITH_TIMEOUT_LENGTH}),
     ord(UNSEQUENCED_DATA): None,
@@ -312,8 +312,8 @@ _SERVER_LENGTHS: dict[int, frozenset[int] | None] = {
 
 @cache
 def _short_packets(direction: Direction, longest: int) -> dict[bytes, tuple[bytes, int]]:
-    """Type and bytes (header included) of a packet by its header, for all that are allowed and so
-    short as nearly all packets are: one look takes the place of the checks of each part."""
+    """Map the header of every valid short packet to its type and size (header included). Nearly all
+    packets are short, and one lookup replaces the separate checks."""
     by_client = direction is Direction.CLIENT_TO_SERVER
     return {
         _LENGTH.pack(length) + bytes((code,)): (bytes((code,)), 2 + length)
@@ -324,11 +324,11 @@ def _short_packets(direction: Direction, longest: int) -> dict[bytes, tuple[byte
 
 
 class PacketReader:
-    """Takes the bytes that one side sends, in pieces, and gives back whole packets.
+    """Takes one side's byte stream in pieces and returns whole packets.
 
-    `max_packet_bytes` bounds a packet, its length included, and with it what is kept: never more
-    than one packet that is not complete. A packet is refused as soon as its header shows that it
-    must be; nothing is read after that.
+    `max_packet_bytes` limits a packet, including its length field, and thus the buffer, which holds
+    at most one incomplete packet. An invalid packet is refused as soon as its header shows it;
+    nothing is read after that.
     """
 
     def __init__(self, direction: Direction, max_packet_bytes: int = MAX_PACKET_BYTES) -> None:
@@ -340,19 +340,19 @@ class PacketReader:
         self._longest = max_packet_bytes - 2
         self._short = _short_packets(direction, self._longest)
         self._buffer = bytearray()
-        self._needed = 2  # bytes until there is something to look at
+        self._needed = 2  # bytes required before parsing can continue
         self._error: str | None = None
 
     @property
     def pending(self) -> int:
-        """Bytes of a packet that is not complete: more than 0 at the end means it was cut."""
+        """Size of an incomplete packet: more than 0 at the end means that it was truncated."""
         return len(self._buffer)
 
     def feed(self, data: bytes) -> list[Packet]:
-        """Packets completed by `data`. O(bytes), however they are cut.
+        """Return the packets completed by `data`. O(bytes), however the stream is split.
 
-        Raises SoupBinTCPError at the first packet that is not allowed, with those before it in
-        its `packets`, and from then on always.
+        Raises SoupBinTCPError at the first invalid packet, with the preceding ones in its
+        `packets`, and on every later call.
         """
         if self._error is not None:
             raise SoupBinTCPError(self._error)
@@ -392,8 +392,7 @@ class PacketReader:
         return packets
 
     def _refusal(self, rest: bytes) -> str | None:
-        """Why the packet that begins `rest` is not allowed; None while nothing speaks against
-        it."""
+        """Return the error in the packet at the start of `rest`; None if it is valid so far."""
         if len(rest) < 2:
             return None
         length = rest[0] << 8 | rest[1]

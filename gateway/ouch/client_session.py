@@ -1,4 +1,4 @@
-"""One user of an OUCH gateway, and who may log in as one."""
+"""The session of one OUCH user, and the validation of logins."""
 
 from __future__ import annotations
 
@@ -28,13 +28,12 @@ MESSAGES: Final = ".messages"
 SESSION: Final = ".session"
 
 RECONNECT_GRACE_NS: Final = 10_000_000_000
-"""So long has a client whose session ended with the trading day, or that was turned away while the
-exchange was not reached, to log in again, before that counts as a disconnect: orders that live on
-must not be canceled for it."""
+"""Time to log in again after the end of a trading day or an outage. Only then does the client count
+as disconnected, so that these events alone do not cancel its open orders."""
 
 
 class ClientSession:
-    """One user: its messages of the day, and who is logged in."""
+    """One user's messages of the day and current connection."""
 
     def __init__(
         self,
@@ -44,21 +43,20 @@ class ClientSession:
         before: SessionAtDayStart | None,
         saved: SavedSession | None = None,
     ) -> None:
-        """`day` is the trading day that it is in, `before` what is known of days that are not read
-        any more; or it goes on as it was `saved`. Raises StreamLost when its messages are not
-        there."""
+        """Start in trading day `day`, with `before` as the state left by days that are no longer
+        read, or continue from `saved`. Raises StreamLost if the saved messages are missing."""
         self.settings = settings
         self._directory = directory
         self._name = settings.username.encode().hex()
         self.day = day if saved is None else saved.day
         self.event_seq = 0 if saved is None else saved.event_seq
-        """Events up to this one are in what was saved."""
+        """The saved state covers the events up to this one."""
         self.saved_as = self.event_seq
-        """What that file says, which is older when nothing has changed since."""
+        """The event number in the session's file; lower if the session has not changed since."""
         self.has_changed = False
-        """Since it was saved."""
+        """Whether the session changed since it was saved."""
         self.previous_stream: MessageStream | None = None
-        """All messages of the day before, for who has not read them to the end."""
+        """The previous day's messages, for a client that has not read them all."""
         if saved is not None and saved.previous_stream is not None:
             self.previous_stream = MessageStream(self._path_of(self.day - 1), saved.previous_stream)
         try:
@@ -72,33 +70,33 @@ class ClientSession:
             self.outbound = Outbound(saved.orders, saved.has_begun)
         self.connection: Connection | None = None
         self.waiting: Connection | None = None
-        """The latest one whose login found no room in the queue."""
+        """The latest connection whose login found the queue full."""
         self.opening: int | None = None
-        """Number of the OpenSession without an answer."""
+        """Command number of the unanswered OpenSession."""
         self.holder = "" if before is None else before.holder
         if saved is not None:
             self.holder = saved.holder
-        """Gateway at which the session is open, as far as the events tell; "" for none."""
+        """The gateway that holds the session according to the events; "" for none."""
         self.reader: Connection | None = None
-        """Who reads the rest of the day before."""
+        """The connection that reads the rest of the previous day."""
         self.close_pending = False
         self.close_due_ns = 0
-        """Not before then: the client is expected back."""
+        """A pending close waits until then, because the client is expected to reconnect."""
         self.is_disabled = False
-        """A bug has struck it: it is served no more."""
+        """True after an internal error; the session is no longer served."""
         self.last_rejection = "" if saved is None else saved.last_rejection
-        """The latest Rejected of the day, in words."""
+        """The reason for the day's latest Rejected, as text."""
 
     def take(self, connection: Connection, request: LoginRequest) -> None:
-        """Give a connection that has logged in what its user and its Login Request say."""
+        """Apply the user's settings and the Login Request to a connection."""
         connection.username = self.settings.username
         connection.requested = request.sequence_number
         connection.silence_ms = self.settings.silence_ms or connection.silence_ms
-        if request.heartbeat_timeout_ms:  # a client may want less patience, not more
+        if request.heartbeat_timeout_ms:  # a client may only shorten the timeout
             connection.silence_ms = min(connection.silence_ms, request.heartbeat_timeout_ms)
 
     def queue_login(self, connection: Connection) -> None:
-        """One waiting login per user, the latest: so the users bound what waits behind logins."""
+        """Keep only the latest waiting login, so that the number of users bounds waiting data."""
         before, self.waiting = self.waiting, connection
         if before is not None and before is not connection:
             before.finish("this user has logged in again")
@@ -106,7 +104,8 @@ class ClientSession:
     def serve_previous_day(
         self, connection: Connection, request: LoginRequest, now_ns: int
     ) -> None:
-        """Who is logged in to today's session stays, and the cluster need not know."""
+        """Serve the previous day's messages. This involves neither the cluster nor the connection
+        to today's session."""
         assert self.previous_stream is not None, "the previous day has a stream"
         before, self.reader = self.reader, connection
         if before is not None:
@@ -116,14 +115,14 @@ class ClientSession:
         connection.begin(request.session, self.previous_stream)
 
     def note_rejection(self, event: Event) -> None:
-        """Remember why a request was rejected, and log it while its client is there: OUCH has one
+        """Record why a request was rejected, and log it if the client is connected: OUCH has one
         code, 000F, for most reasons."""
         self.last_rejection = text = rejection_text(event)
         if self.connection is not None:
             _rejection_log.warning("%s: %s", self.settings.username, text)
 
     def disable(self, event_seq: int, error: Exception) -> None:
-        """Nobody can say any more what the next message is."""
+        """Stop serving the session, because its next message cannot be determined."""
         self.is_disabled = True
         name = self.settings.username
         logger.critical(
@@ -136,8 +135,8 @@ class ClientSession:
             self.connection.finish("the exchange cannot serve this session; contact the operator")
 
     def begin_day(self, now_ns: int) -> None:
-        """The SoupBinTCP session ends once its client has read it, and another one begins. The
-        messages of the day before the last are gone."""
+        """Start a new SoupBinTCP session; the current one ends once its client has read it.
+        Messages older than the previous day are deleted."""
         connection, self.connection = self.connection, None
         reader, self.reader = self.reader, None
         if reader is not None:
@@ -161,11 +160,11 @@ class ClientSession:
 
     @property
     def streams(self) -> list[MessageStream]:
-        """Those of today and of the day before, as far as it is known."""
+        """The streams of today and, if known, of the previous day."""
         return [each for each in (self.stream, self.previous_stream) if each is not None]
 
     def unsaved_events(self, events: Iterable[tuple[int, Event]]) -> list[tuple[int, Event]]:
-        """Those of the events behind which it was not saved."""
+        """Return the events that the saved state does not cover."""
         return [numbered for numbered in events if numbered[0] > self.event_seq]
 
     def _path_of(self, day: int) -> Path:
@@ -173,12 +172,11 @@ class ClientSession:
 
     @staticmethod
     def path(directory: Path, username: str) -> Path:
-        """Where a session of this user is saved."""
+        """The file in which this user's session is saved."""
         return directory / f"{username.encode().hex()}{SESSION}"
 
     def save(self, first: str, event_seq: int) -> None:
-        """Write down all that the next process needs of it, behind the event `event_seq`. Raises
-        OSError."""
+        """Save the session as of event `event_seq` for the next process. Raises OSError."""
         before = self.previous_stream
         saved = SavedSession(
             first,
@@ -211,7 +209,7 @@ class ClientSession:
         }
 
     def close(self) -> None:
-        """Close the files; the next process goes on with what was saved."""
+        """Close the files; the next process continues from the saved state."""
         self.stream.close()
         if self.previous_stream is not None:
             self.previous_stream.close()
@@ -238,7 +236,8 @@ class LoginRefused(Exception):
 
 
 class Logins:
-    """Who may log in, and to which SoupBinTCP session; `first` is that of the first trading day."""
+    """Validates the user and SoupBinTCP session of logins. `first` is the session of the first
+    trading day."""
 
     def __init__(
         self, first: str, users: Iterable[ClientSession], passwords: PasswordChecks
@@ -248,8 +247,8 @@ class Logins:
         self._passwords = passwords
 
     def user_of(self, connection: Connection, request: LoginRequest) -> ClientSession | None:
-        """The user that a request names and has the password of. None while the password is being
-        checked: afterwards the connection is rejected or drained again. Raises LoginRefused."""
+        """Return the authenticated user of a request, or None while the password is being checked;
+        the connection is then rejected or drained again later. Raises LoginRefused."""
         name = normalized_credential(request.username)
         given = normalized_credential(request.password)
         user = self._users.get(name)
@@ -275,8 +274,8 @@ class Logins:
         given: str,
         problem: str,
     ) -> None:
-        """Look into a password. A `problem` has the answer of a wrong one, and as late: nobody
-        learns which users there are."""
+        """Start a password check. A `problem` gets the same answer after the same delay as a wrong
+        password, so that user names cannot be probed."""
 
         def on_verdict(verdict: str) -> None:
             if verdict == RIGHT:
@@ -288,8 +287,8 @@ class Logins:
         self._passwords.start(connection, name, connection.peer, stored, given, on_verdict)
 
     def is_for_today(self, user: ClientSession, request: LoginRequest) -> bool:
-        """Whether a login is to the session of today, not to that of the day before. Raises
-        LoginRefused for any other."""
+        """Whether a login is for today's session rather than the previous day's. Raises
+        LoginRefused for any other session."""
         today = session_of_day(self._first, user.day)
         if request.session in ("", today):
             return True

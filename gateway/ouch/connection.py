@@ -39,19 +39,19 @@ NS_PER_MS = 1_000_000
 _BYTES_PER_TURN = 8_192
 _PACKETS_PER_TURN = 200
 _BYTES_BEFORE_LOGIN = 4_096
-"""A Login Request is 54 bytes; what strangers send must cost nothing."""
+"""A Login Request has 54 bytes; this bounds the cost of unauthenticated input."""
 EXCHANGE_UNAVAILABLE = "the exchange is temporarily unavailable"
 CLOSE_TIMEOUT_NS = 2_000 * NS_PER_MS
 
 
 class ConnectionState(StrEnum):
-    """How far the login is."""
+    """Progress of the login."""
 
     CONNECTED = "connected"
     OPENING = "opening"
     ACTIVE = "active"
     READING = "reading"
-    """Logged in to a session that is over: it is told the rest, and nothing that it says counts."""
+    """Logged in to a finished session: the client gets the remaining messages; input is ignored."""
     CLOSING = "closing"
 
 
@@ -59,7 +59,7 @@ _LOGGING_IN = (ConnectionState.CONNECTED, ConnectionState.OPENING)
 
 
 class Gateway(Protocol):
-    """What a connection needs of the order entry."""
+    """The order entry as a connection uses it."""
 
     settings: OuchGatewaySettings
     counters: Counters
@@ -73,12 +73,12 @@ class Gateway(Protocol):
 
 
 class Connection(asyncio.Protocol):
-    """Reads packets, and writes the messages of one session from a number on.
+    """Reads packets, and writes the messages of one session from a given number on.
 
     New messages go straight to the socket while the client keeps up. Otherwise, and after a login
-    that asks for older ones, they are read from the stream at the client's pace: a slow client
-    costs no memory. Nor does one that sends more than is taken: it is not read from, and what waits
-    is what one read of the socket brought.
+    that requests older ones, they are read from the stream at the client's pace, so a slow client
+    uses no extra memory. If a client sends faster than the gateway accepts, reading pauses, and at
+    most one socket read is buffered.
     """
 
     def __init__(self, gateway: Gateway) -> None:
@@ -86,9 +86,9 @@ class Connection(asyncio.Protocol):
         self.username = ""
         self.peer = ""
         self.names: Names = frozenset()
-        """Those in the client's certificate, if it has shown one."""
+        """Names in the client's certificate, if it presented one."""
         self.since_ns = 0
-        """When the present state began."""
+        """When the current state was entered."""
         self.last_received_ns = 0
         self.requested = 0
         """Sequence number of the Login Request."""
@@ -101,14 +101,14 @@ class Connection(asyncio.Protocol):
         )
         self._transport: asyncio.Transport | None = None
         self._raw = b""
-        """What was received and is not split into packets yet."""
+        """Received bytes not yet split into packets."""
         self._bytes_before_login = 0
         self._problem = ""
-        """What is wrong with the packet behind those in the inbox."""
+        """The error in the packet that follows those in the inbox."""
         self._is_turn_scheduled = False
         self._inbox: list[Packet] = []
         self._received_ns = 0
-        """When the bytes of the inbox came: they are of one read."""
+        """Arrival time of the packets in the inbox, which come from one read."""
         self._is_reading_paused = False
         self._is_writing_paused = False
         self._is_catching_up = False
@@ -122,7 +122,7 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports do not derive from asyncio's.
         self._transport = stream = cast(asyncio.Transport, transport)
-        name = transport.get_extra_info("peername")  # None when it has gone already
+        name = transport.get_extra_info("peername")  # None if already disconnected
         self.peer = ":".join(map(str, name[:2])) if name else "unknown"
         self.names = names_of(transport)
         connected: socket.socket | None = transport.get_extra_info("socket")
@@ -137,12 +137,12 @@ class Connection(asyncio.Protocol):
         if self.state is ConnectionState.CLOSING:
             return
         self.last_received_ns = self._received_ns = self._gateway.clock_ns()
-        self._raw = self._raw + data if self._raw else data  # one read, as it is paused after it
+        self._raw = self._raw + data if self._raw else data  # one read; then it pauses
         self.drain()
 
     def drain(self) -> None:
-        """Work through what was received, as far as the gateway takes it, and a little at a time:
-        nobody waits for what one client has sent in one go."""
+        """Pass received packets to the gateway while it accepts them, a few per turn, so that one
+        client's burst does not delay others."""
         if not self._is_turn_scheduled:
             self._turn()
 
@@ -163,7 +163,7 @@ class Connection(asyncio.Protocol):
             self._gateway.call_soon(self._turn)
 
     def _split(self) -> None:
-        """The next piece of what was received, in packets."""
+        """Split the next received bytes into packets."""
         size = _BYTES_PER_TURN
         if self.state is ConnectionState.CONNECTED:
             size = max(0, min(size, _BYTES_BEFORE_LOGIN - self._bytes_before_login))
@@ -182,18 +182,18 @@ class Connection(asyncio.Protocol):
         ]
 
     def _take_packets(self) -> bool:
-        """Hand over some packets; False when the gateway takes none at the moment."""
+        """Pass some packets to the gateway; False if it currently accepts none."""
         left = _PACKETS_PER_TURN
         while self._inbox and left > 0:
             taken = self._gateway.accept(self, self._inbox[:left], self._received_ns)
             if not taken:
                 return False
-            del self._inbox[:taken]  # empty already if this has closed the connection
+            del self._inbox[:taken]  # already empty if the connection was closed
             left -= taken
         return True
 
     def malformed(self, problem: str) -> None:
-        """What cannot be read ends the connection, and nothing else."""
+        """End the connection because of malformed input."""
         if self.state is not ConnectionState.CLOSING:
             self._gateway.counters.malformed += 1
             self.finish(problem)
@@ -232,51 +232,50 @@ class Connection(asyncio.Protocol):
     # ---- writing ----
 
     def enter(self, state: ConnectionState, now_ns: int) -> None:
-        """The next step of the login."""
+        """Enter the next state of the login."""
         self.state, self.since_ns = state, now_ns
 
     def begin(self, session: str, stream: MessageStream) -> None:
-        """Accept the login: messages go out from the number that was requested on. One beyond the
-        end means the next one, and so does 0; the answer tells which it is."""
+        """Accept the login and send messages from the requested number on. 0, or a number beyond
+        the end, means the next message; Login Accepted reports the actual number."""
         next_number = stream.count + 1
         self._next = min(self.requested or next_number, next_number)
         self._end_at_login = next_number
         self._stream = stream
         self.last_received_ns = (
             self._gateway.clock_ns()
-        )  # the wait for the cluster was no silence of its
+        )  # waiting for the cluster does not count as client silence
         self._write(encode_login_accepted(session, self._next))
         self._is_catching_up = True
         self._catch_up()
 
     def end_session(self) -> None:
-        """The trading day of the session is over: it ends when the client has what is left of
-        it."""
+        """End the session, after the client has received the rest of its trading day."""
         self.enter(ConnectionState.READING, self._gateway.clock_ns())
         self._is_catching_up = True
         self._catch_up_soon()
 
     def write_new(self, packets: bytes, count: int) -> None:
-        """`count` messages were just appended to the stream: these packets."""
+        """Send `packets`, the `count` messages just appended to the stream."""
         if self._is_catching_up or self._transport is None or self._stream is None:
             return
         self._next += count
         self._write(packets)
         limit = self._gateway.settings.write_buffer_bytes
         if self._transport.get_write_buffer_size() > limit and not self._is_catching_up:
-            # The transport tells of a full buffer a turn later than we can see it.
+            # The transport reports a full buffer one turn late.
             self._is_catching_up = True
             self._catch_up_soon()
 
     @property
     def backlog(self) -> int:
-        """Number of messages that have not gone to the socket."""
+        """Number of messages not yet written to the socket."""
         return 0 if self._stream is None else self._stream.count + 1 - self._next
 
     @property
     def missed(self) -> int:
-        """The same without those that were there at the login: to ask for a whole day is not to be
-        slow."""
+        """The backlog without the messages that existed at login: a client that requests a whole
+        day is not slow."""
         if self._stream is None:
             return 0
         return self._stream.count + 1 - max(self._next, self._end_at_login)
@@ -291,7 +290,7 @@ class Connection(asyncio.Protocol):
         self._catch_up()
 
     def _catch_up(self) -> None:
-        """Write a piece of what is behind; the rest in later turns of the loop."""
+        """Write part of the backlog; the rest follows in later turns of the loop."""
         stream = self._stream
         if stream is None or self._transport is None or not self._is_catching_up:
             return
@@ -315,7 +314,7 @@ class Connection(asyncio.Protocol):
     # ---- time ----
 
     def on_time(self, now_ns: int) -> None:
-        """Send a heartbeat if it is time; end what is silent or too slow."""
+        """Send a heartbeat if due; disconnect a silent or slow client."""
         settings = self._gateway.settings
         if self.state is ConnectionState.CLOSING:
             if now_ns - self.since_ns > CLOSE_TIMEOUT_NS:
@@ -335,12 +334,13 @@ class Connection(asyncio.Protocol):
             self._write(SERVER_HEARTBEAT_PACKET)
 
     def timed_out(self) -> None:
-        """No Login Request came, or no answer of the cluster to it, or no room for it there."""
+        """End a login that timed out: no Login Request, no answer from the cluster, or no room in
+        the queue."""
         self.end_for_outage()
         self.finish("no Login Request was received in time")
 
     def end_for_outage(self) -> None:
-        """The exchange is not reached: the end for who is logged in, or waits for that."""
+        """End a connection that is logged in or logging in, because the exchange is unavailable."""
         is_waiting = self.state is ConnectionState.CONNECTED and bool(self._inbox)
         if self.state is ConnectionState.ACTIVE:
             self.finish(EXCHANGE_UNAVAILABLE)
@@ -350,14 +350,14 @@ class Connection(asyncio.Protocol):
     # ---- ending ----
 
     def reject(self, reason: LoginRejectReason, text: str) -> None:
-        """Login Rejected, and the end."""
+        """Send Login Rejected and close."""
         self._gateway.counters.logins_rejected += 1
         self._end(encode_login_rejected(reason), text)
 
     def finish(self, reason: str) -> None:
-        """Tell the client why, and close once that is out; at the latest after CLOSE_TIMEOUT_NS.
-        Nothing is read any more. A client that is behind reads the reason after what is in the
-        socket: whole packets, and not all that it has missed."""
+        """Stop reading, send the reason, and close once it is sent or after CLOSE_TIMEOUT_NS. A
+        lagging client gets the whole packets already written and then the reason, not its
+        backlog."""
         self._end(encode_debug(_ascii(reason)), reason)
 
     def _end(self, packets: bytes, reason: str) -> None:
@@ -377,7 +377,7 @@ class Connection(asyncio.Protocol):
         self._gateway.connection_ends(self)
 
     def abort(self) -> None:
-        """Close at once, whatever has not been written."""
+        """Close at once, discarding unsent data."""
         self.state = ConnectionState.CLOSING
         self._inbox.clear()
         self._raw = b""

@@ -1,4 +1,4 @@
-"""What the OUCH gateway counts."""
+"""Counters of the OUCH gateway."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class Counters:
-    """What has happened since the start; gateway/ouch/metrics.py shows it."""
+    """Counts since the start, exported by gateway/ouch/metrics.py."""
 
     connections: int = 0
     connections_refused: int = 0

@@ -1,4 +1,4 @@
-"""What Prometheus sees of an OUCH gateway."""
+"""Prometheus metrics of an OUCH gateway."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def new_metrics() -> GatewayMetrics:
 
 
 def show(metrics: GatewayMetrics, order_entry: OuchOrderEntry) -> None:
-    """Show what this gateway counts."""
+    """Register the gateway's counters and gauges."""
     gauges = {
         "sessions_active": Gauge("Users that are logged in", lambda: order_entry.active_sessions),
         "event_seq": Gauge(

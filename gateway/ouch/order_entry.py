@@ -1,10 +1,11 @@
 """The OUCH gateway without its sockets: sessions on one side, the cluster on the other.
 
-Exactly once, in: UserRefNum rises, and the replicated state ignores one that is not above the last,
-so a client that is not sure sends again, at this gateway or at another one.
-Exactly once, out: the messages of a session are a function of its events (outbound.py) and are
-numbered by their place in the day. A gateway saves them, and up to which event they go; what it has
-not saved it makes of the events of the day and of the day before.
+Exactly once, inbound: UserRefNum increases, and the replicated state ignores a number that is not
+above the last. A client in doubt can therefore resend at any gateway.
+
+Exactly once, outbound: a session's messages are a function of its events (outbound.py) and are
+numbered by their position in the day. A gateway saves them with the number of the last event they
+cover, and rebuilds unsaved ones from the events of the current and the previous day.
 """
 
 from __future__ import annotations
@@ -59,10 +60,10 @@ _SESSION_CLOSED = int(EventKind.SESSION_CLOSED)
 _TRADING_DAY_STARTED = int(EventKind.TRADING_DAY_STARTED)
 _REJECTED = ord("J")
 SAVED_EVERY_EVENTS = 10_000
-"""So many events at most a gateway reads again, for each session, when it was killed."""
+"""Maximum number of events per session that a killed gateway reads again."""
 POSITIONS = "positions"
 _CONTROL_COMMANDS = 1_000
-"""Room in the queue for what cannot wait: openings and closings of sessions."""
+"""Queue capacity reserved for commands that cannot wait: opening and closing sessions."""
 
 
 def _by_owner(events: Sequence[tuple[int, Event]]) -> Mapping[str, Sequence[tuple[int, Event]]]:
@@ -75,7 +76,7 @@ def _by_owner(events: Sequence[tuple[int, Event]]) -> Mapping[str, Sequence[tupl
 
 
 class OuchOrderEntry:
-    """All sessions of one gateway. Everything runs on one event loop, nothing waits."""
+    """All sessions of one gateway. Everything runs on one event loop and nothing blocks."""
 
     def __init__(
         self,
@@ -86,10 +87,11 @@ class OuchOrderEntry:
         run_aside: RunAside | None = None,
         observe_latency_ns: Callable[[int], None] = lambda latency_ns: None,
     ) -> None:
-        """`clock_ns` is for limits and latencies, `run_aside` does what would stop the loop;
-        without it that is done a turn of the loop later.
+        """`clock_ns` is for limits and latencies. `run_aside` runs blocking work; without it, such
+        work runs in the next turn of the loop.
 
-        Raises OSError when the folder cannot be used."""
+        Raises OSError when the folder cannot be used.
+        """
         self.settings = settings
         self.clock_ns = clock_ns
         self.call_soon = call_soon
@@ -98,12 +100,12 @@ class OuchOrderEntry:
         self._queue: CommandQueue | None = None
         self._connections: dict[Connection, None] = {}
         self._not_logged_in: dict[Connection, None] = {}
-        """Those of them that have not logged in, in the order of their coming."""
+        """Connections that have not logged in, oldest first."""
         self._stalled: dict[Connection, None] = {}
         self._opening: dict[ClientSession, None] = {}
         self._observe_latency_ns = observe_latency_ns
         self._unanswered: deque[tuple[int, int]] = deque()
-        """Number of the last command of those that came together, and when they came."""
+        """For each group of commands received together: its last number and arrival time."""
         self._is_abandoned = False
         self._outage = OutageMonitor()
         settings.data_dir.mkdir(parents=True, exist_ok=True)
@@ -112,7 +114,7 @@ class OuchOrderEntry:
         self._directory.mkdir(exist_ok=True)
         self._next_save_ns = 0
         self._positions_seq = 0
-        """Behind which event the positions of all sessions were written last."""
+        """The event at which the positions of all sessions were last written."""
         self._positions = read_positions(self._directory / POSITIONS)
         self.sessions = {name: self._session_of(user) for name, user in settings.users.items()}
         self._remove_old_streams()
@@ -120,13 +122,13 @@ class OuchOrderEntry:
             (session.event_seq + 1 for session in self.sessions.values()),
             default=self._days.first.event_seq,
         )
-        """Behind what was saved; else the day before and all of this one: what is not known here
-        cannot be numbered."""
+        """The first event after the saved state or, without one, the start of the previous day:
+        messages can be numbered only if all earlier ones of their day are known."""
         self._passwords = PasswordChecks(clock_ns, run_aside or a_turn_later(call_soon))
         self._logins = Logins(settings.session, self.sessions.values(), self._passwords)
 
     def _session_of(self, user: OuchUserSettings) -> ClientSession:
-        """A session as an earlier process has saved it, or as its day before began."""
+        """Return a session as an earlier process saved it, or as of the previous day's start."""
         first = self._days.first
         saved = read_session(
             ClientSession.path(self._directory, user.username), self.settings.session
@@ -146,7 +148,7 @@ class OuchOrderEntry:
         return session
 
     def _remove_old_streams(self) -> None:
-        """Those of days that ended while no process ran, and of users that are no more."""
+        """Delete the streams of days that ended while no process ran, and of removed users."""
         known = {
             path
             for session in self.sessions.values()
@@ -159,35 +161,35 @@ class OuchOrderEntry:
 
     @property
     def queue_capacity(self) -> int:
-        """What the command queue must hold."""
+        """Required capacity of the command queue."""
         return self.settings.max_pending + _CONTROL_COMMANDS + 2 * len(self.sessions)
 
     @property
     def active_sessions(self) -> int:
-        """How many users are logged in."""
+        """Number of users logged in."""
         return sum(session.connection is not None for session in self.sessions.values())
 
     def attach(self, queue: CommandQueue) -> None:
-        """Name the cluster; to be called once, before anything else."""
+        """Set the cluster's command queue. Call once, before anything else."""
         self._queue = queue
 
     def close_left_open(self) -> None:
-        """An earlier process of this gateway may have died with sessions open."""
+        """Close the sessions that an earlier process of this gateway may have left open."""
         for session in self.sessions.values():
             self._submit_close(session)
 
     # ---- connections ----
 
     def connection_opened(self, connection: Connection) -> None:
-        """Count a new connection. When there are too many, one that has not logged in gives way,
-        the oldest of the address with most of them: silent connections keep nobody out."""
+        """Register a new connection. At the limit it displaces one that has not logged in, the
+        oldest of the address with the most, so idle connections cannot exhaust the limit."""
         self.counters.connections += 1
         if self._is_abandoned:
             connection.abort()
             return
         if len(self._connections) >= self.settings.max_connections:
             self.counters.connections_refused += 1
-            is_checked = self._passwords.is_under_way  # that it waits is not its fault
+            is_checked = self._passwords.is_under_way  # these wait for the gateway
             waiting = (each for each in self._not_logged_in if not is_checked(each))
             oldest = oldest_of_the_crowd(waiting, lambda each: each.peer.rpartition(":")[0])
             if oldest is None:
@@ -198,8 +200,8 @@ class OuchOrderEntry:
         self._connections[connection] = self._not_logged_in[connection] = None
 
     def connection_ends(self, connection: Connection) -> None:
-        """Nothing is read from it or written to it any more: its user is logged out. (Its socket
-        may be open for a while: then nobody must take it for one that is logged in.)"""
+        """Log out the user of a connection that no longer reads or writes. Its socket may stay open
+        for a while, but it must not count as logged in."""
         self._not_logged_in.pop(connection, None)
         self._passwords.forget(connection)
         session = self.sessions.get(connection.username)
@@ -214,14 +216,14 @@ class OuchOrderEntry:
             self._submit_close(session)
 
     def connection_lost(self, connection: Connection) -> None:
-        """The socket is gone."""
+        """Forget a connection whose socket is closed."""
         self._connections.pop(connection, None)
         self._stalled.pop(connection, None)
         self.connection_ends(connection)
 
     def accept(self, connection: Connection, packets: list[Packet], received_ns: int) -> int:
-        """Take packets, at least one, in the order of arrival; returns how many of them. 0: none
-        now; drain() will be called again."""
+        """Accept packets from a non-empty list, in order of arrival, and return how many. After 0,
+        drain() is called again later."""
         if connection.state is ConnectionState.OPENING:
             return 0
         if connection.state is ConnectionState.READING:
@@ -231,7 +233,7 @@ class OuchOrderEntry:
         if connection.state is ConnectionState.CONNECTED:
             if self._passwords.is_under_way(connection):
                 return 0
-            # Looked at even when nothing is taken: a stranger's packets are not kept.
+            # Checked even if the queue is full: unauthenticated packets are not buffered.
             login = self._login_of(connection, packets[0])
             if login is None:
                 return 0 if self._passwords.is_under_way(connection) else 1
@@ -254,13 +256,13 @@ class OuchOrderEntry:
 
     @property
     def _room(self) -> int:
-        """How many commands the cluster's queue takes now, 0 or less for none."""
+        """Number of commands that the queue accepts now; 0 or less means none."""
         assert self._queue is not None, "attach() comes first"
         return self.settings.max_pending - self._queue.pending
 
     def _take(self, connection: Connection, packets: list[Packet], received_ns: int) -> int:
-        """Messages become commands, up to the first packet that carries none, or to a message that
-        cannot be read, which ends the connection; returns how many packets that are."""
+        """Translate and submit messages, up to the first packet without one or a malformed message,
+        which ends the connection. Returns the number of packets consumed."""
         assert self._queue is not None, "attach() comes first"
         session = self.sessions[connection.username]
         username, firm = session.settings.username, session.settings.firm
@@ -285,13 +287,13 @@ class OuchOrderEntry:
             connection.malformed(problem)
         return taken
 
-    # ---- login and its end ----
+    # ---- login and logout ----
 
     def _login_of(
         self, connection: Connection, packet: Packet
     ) -> tuple[ClientSession, LoginRequest] | None:
-        """Who wants to log in; None when the connection was refused, or its password is being
-        checked."""
+        """Return the session and request of a login; None if the connection was refused or its
+        password is being checked."""
         if packet[0] != LOGIN_REQUEST:
             connection.malformed("the first packet is not a Login Request")
             return None
@@ -315,8 +317,8 @@ class OuchOrderEntry:
         return None
 
     def _open(self, connection: Connection, session: ClientSession, request: LoginRequest) -> None:
-        """Ask the cluster; whoever was logged in before is replaced: it may be a connection whose
-        other end is gone without a word."""
+        """Submit OpenSession. The new connection replaces an existing one, whose peer may have
+        vanished without closing it."""
         assert self._queue is not None, "attach() comes first"
         self._replace_connection(session, connection, "this user has logged in again")
         settings = session.settings
@@ -339,15 +341,16 @@ class OuchOrderEntry:
     def _replace_connection(
         self, session: ClientSession, connection: Connection | None, reason: str
     ) -> None:
-        """End the connection of a session without a CloseSession: the cluster knows, or hears of
-        the next one. What of the old one's messages is no command yet never becomes one."""
+        """End a session's connection without CloseSession: the cluster already knows, or gets the
+        next OpenSession. Messages of the old connection not yet submitted are discarded."""
         before, session.connection = session.connection, connection
         if before is not None:
             self.counters.disconnects += 1
             before.finish(reason)
 
     def _opened(self, session: ClientSession) -> None:
-        """The cluster has answered, and everything before its answer is in the stream."""
+        """Complete a login. The cluster has answered, and all earlier messages are in the
+        stream."""
         session.opening = None
         connection = session.connection
         if connection is None:
@@ -365,7 +368,7 @@ class OuchOrderEntry:
         self.call_soon(connection.drain)
 
     def _submit_close(self, session: ClientSession) -> None:
-        """Tell the cluster that a session ended; on_time() tries again when the queue is full."""
+        """Submit CloseSession; if the queue is full, on_time() retries."""
         assert self._queue is not None, "attach() comes first"
         name = session.settings.username
         try:
@@ -390,7 +393,7 @@ class OuchOrderEntry:
             session = self.sessions.get(owner)
             if session is not None and not session.is_disabled:
                 first = events.number(0) if type(events) is NumberedEvents else events[0][0]
-                is_new = first > session.event_seq  # as always but after a start
+                is_new = first > session.event_seq  # false only after a start
                 self._deliver(
                     session, events if is_new else session.unsaved_events(events), timestamp
                 )
@@ -408,7 +411,7 @@ class OuchOrderEntry:
     def _deliver(
         self, session: ClientSession, events: Iterable[tuple[int, Event]], timestamp: int
     ) -> None:
-        """Number the messages that the next events of a session make, and send them."""
+        """Convert a session's next events to messages, number them and send them."""
         owner = session.settings.username
         session.has_changed = True
         messages: list[bytes] = []
@@ -421,7 +424,7 @@ class OuchOrderEntry:
             try:
                 message = make_message(event, timestamp)
             except Exception as error:
-                # A bug; every gateway would meet it at this event again. It must cost one session.
+                # A bug that every gateway would hit at this event: limit it to one session.
                 session.disable(event_seq, error)
                 break
             if message is not None:
@@ -443,14 +446,14 @@ class OuchOrderEntry:
             self._send(session, messages)
 
     def _send(self, session: ClientSession, messages: Sequence[bytes]) -> None:
-        """Number messages of a session, and tell its client."""
+        """Number a session's messages and send them to its client."""
         packets = session.stream.append(messages)
         self.counters.messages_out += len(messages)
         if session.connection is not None:
             session.connection.write_new(packets, len(messages))
 
     def _observe(self, answered: int) -> None:
-        """Count the slowest of the answers that a batch has brought."""
+        """Record the latency of the slowest answer in a batch."""
         unanswered = self._unanswered
         if unanswered and unanswered[0][0] <= answered:
             self._observe_latency_ns(self.clock_ns() - unanswered[0][1])
@@ -472,7 +475,7 @@ class OuchOrderEntry:
     # ---- time ----
 
     def on_time(self) -> None:
-        """Heartbeats and time limits. To be called about ten times a second."""
+        """Send heartbeats and enforce timeouts. Call about ten times per second."""
         if self._is_abandoned:
             return
         now_ns = self.clock_ns()
@@ -495,8 +498,8 @@ class OuchOrderEntry:
             self._save_some(now_ns)
 
     def _save_some(self, now_ns: int) -> None:
-        """Save the changed session that the next process would have to read most events for, and
-        that all others are as they were saved. It takes a fiftieth of the time at most."""
+        """Save the changed session with the oldest saved state, and the positions of the unchanged
+        ones. Saving takes at most 2 % of the time."""
         far_behind = self.last_event_seq - SAVED_EVERY_EVENTS
         if self._positions_seq > far_behind:
             return
@@ -513,12 +516,12 @@ class OuchOrderEntry:
         self._next_save_ns = now_ns + 50 * (self.clock_ns() - now_ns)
 
     def save(self, session: ClientSession) -> None:
-        """Let the next process go on with a session from here. Raises OSError."""
+        """Save a session for the next process. Raises OSError."""
         self._days.save()
         session.save(self.settings.session, self.last_event_seq)
 
     def _save_positions(self) -> None:
-        """Sessions in which nothing has happened need not be saved again."""
+        """Advance the positions of unchanged sessions, which need not be saved again."""
         for session in self.sessions.values():
             if not session.has_changed:
                 session.event_seq = max(session.event_seq, self.last_event_seq)
@@ -527,15 +530,16 @@ class OuchOrderEntry:
         }
         write_positions(self._directory / POSITIONS, positions)
 
-    # ---- the end ----
+    # ---- shutdown ----
 
     def log_out_all(self, text: str) -> None:
-        """Before the gateway stops. No End of Session: the day goes on at the other gateways."""
+        """Disconnect all clients before the gateway stops. No End of Session is sent, because the
+        day continues at the other gateways."""
         for connection in list(self._connections):
             connection.finish(text)
 
     def abandon(self) -> None:
-        """Something went wrong: be like a killed process from now on."""
+        """After a failure, behave like a killed process."""
         self._is_abandoned = True
         for session in self.sessions.values():
             session.connection = None
@@ -565,9 +569,9 @@ class OuchOrderEntry:
         session.connection.finish("disconnected by the operator")
 
     def reset(self, name: str) -> None:
-        """Never possible. Raises Refused."""
+        """Raise Refused: OUCH sequence numbers cannot be reset."""
         raise Refused(f"{name} is an OUCH user: its sequence numbers restart with each trading day")
 
     def session_facts(self) -> list[dict[str, Any]]:
-        """What ClientSession.facts tells of each."""
+        """Return ClientSession.facts of every session."""
         return [session.facts() for session in self.sessions.values()]

@@ -1,8 +1,8 @@
-"""What an OUCH order wants besides side, quantity and price -> its terms (oms/terms.py).
+"""Attributes of an OUCH order besides side, quantity and price -> its terms (oms/terms.py).
 
-An Enter Order says it by its Display, its Time in Force and the tags of its appendage; a Replace
-says what changes, and leaves the rest as it is. What is not offered here is a Refusal.
-Source: Nasdaq OUCH 5.0, Enter Order, Replace Order and Appendix A.
+An Enter Order specifies them by Display, Time in Force and the tags of its appendage. A Replace
+specifies only changes. An unsupported value yields a Refusal. Source: Nasdaq OUCH 5.0, Enter Order,
+Replace Order and Appendix A.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ _NO_AIQ: Final = ("", AiqStrategy.DISABLED, AiqStrategy.PORT_DEFAULT)
 
 
 class Refusal(NamedTuple):
-    """With which RejectReason a command must be refused, and what was found; (0, "") for none."""
+    """The RejectReason for a command, and the offending value; (0, "") for no refusal."""
 
     reason: int
     found: str
@@ -84,7 +84,7 @@ OFFERED: Final[dict[str, tuple[tuple[Any, ...], RejectReason]]] = {
     "side": (("", None), RejectReason.INVALID_INSTRUCTION),
     "aiq_strategy": ((*_NO_AIQ, *_AIQ_ACTIONS, None), RejectReason.INVALID_SELF_TRADE),
 }
-"""Tags of which not every value is taken: those that are, and with what others are refused."""
+"""Tags with restricted values: the accepted values, and the reject reason for others."""
 JUDGED_BY_THE_EXCHANGE: Final = frozenset({
     "min_qty", "max_floor", "random_reserves", "peg_offset", "expire_time", "aiq_group_id",
     "group_id",
@@ -94,7 +94,7 @@ assert set(Appendage._fields) == set(OFFERED) | JUDGED_BY_THE_EXCHANGE | WITHOUT
 
 
 def refusal_of_tags(m: EnterOrder | ReplaceOrder) -> Refusal:
-    """The first tag of an Enter or Replace that asks for something that is not offered."""
+    """Return the refusal for the first unsupported tag of an Enter or Replace."""
     appendage = m.appendage
     for name, (taken, reason) in OFFERED.items():
         value = getattr(appendage, name)
@@ -111,7 +111,7 @@ def refusal_of_tags(m: EnterOrder | ReplaceOrder) -> Refusal:
 
 
 def order_type_and_price(price: int, appendage: Appendage) -> tuple[int, int]:
-    """200,000 and above means a market order, and of a pegged order that it has no limit."""
+    """A price of 200,000 or more means a market order, or a pegged order without a limit."""
     if appendage is not NO_APPENDAGE and appendage.price_type in _PEGS:
         return _PEGGED, 0 if price >= MARKET_PRICE else price
     return (_LIMIT, price) if price < MARKET_PRICE else (_MARKET, 0)
@@ -143,8 +143,8 @@ def entered_terms(m: EnterOrder) -> tuple[int, ...] | None:
 
 
 def changed_terms(m: ReplaceOrder) -> tuple[int | None, ...] | None:
-    """What changes by a Replace without a refusal (oms.commands.ReplaceNumberedOrder), None when it
-    says only that the order is displayed."""
+    """The terms changed by a Replace without a refusal (oms.commands.ReplaceNumberedOrder); None if
+    it specifies only that the order is displayed."""
     tags = m.appendage
     is_hidden = m.display == Display.HIDDEN
     post_only = _POST_ONLY << KEPT
@@ -172,15 +172,15 @@ def changed_terms(m: ReplaceOrder) -> tuple[int | None, ...] | None:
 
 
 def _aiq_group(tags: Appendage) -> int:
-    """AIQ GroupID as a number, that of the firm as a whole when it is blank; 0 without strategy."""
+    """AIQ GroupID as a number; that of the whole firm if blank, 0 without a strategy."""
     if tags.aiq_strategy is None or tags.aiq_strategy in _NO_AIQ:
         return 0
     return int.from_bytes((tags.aiq_group_id or "").ljust(2).encode("ascii"), "big")
 
 
 def _lifetime_ns(expire_time: int | None) -> int | None:
-    """ExpireTime, seconds to live, in ns; None when it is not said. The exchange refuses what is
-    negative, which stands for a day and more."""
+    """ExpireTime (seconds to live) in ns; None if absent. A day or more yields a negative value,
+    which the exchange refuses."""
     if expire_time is None:
         return None
     return expire_time * NS_PER_SECOND if expire_time < SECONDS_PER_DAY else -1

@@ -1,8 +1,8 @@
 """Events of a session -> its OUCH messages: the n-th one of a day is the same at every gateway.
 
-An Outbound reads the events of one session from the first of the log on. What it remembers comes
-from those events alone: nothing that a gateway is told or does, no clock, no connection. So any
-gateway can serve any session from any number, live, or after it was killed.
+An Outbound reads one session's events from the start of the log. Its state depends only on those
+events, not on the gateway's settings, actions, clock or connections. So any gateway can serve any
+session from any number, live or after it was killed.
 """
 
 from __future__ import annotations
@@ -170,11 +170,11 @@ class Outbound:
     """One session. Memory: name and terms of its live orders, about 150 bytes each."""
 
     def __init__(self, orders: dict[str, bytes] | None = None, has_begun: bool = False) -> None:
-        """`orders` live on from the day before, or from before this process started."""
+        """`orders` are the live orders from the previous day or an earlier process."""
         self._orders: dict[str, bytes] = {} if orders is None else orders
-        """Terms (ouch50_tails) of the live orders that OUCH has entered, by name."""
+        """Terms (ouch50_tails) of the live orders entered by OUCH, by name."""
         self.has_begun = has_begun
-        """Whether the session has been told of the day."""
+        """Whether the day's first message has been produced."""
 
     def begin_day(self, timestamp: int) -> bytes:
         """The first message of a day."""
@@ -183,20 +183,20 @@ class Outbound:
 
     @property
     def live_orders(self) -> dict[str, bytes]:
-        """What an Outbound of the next day has to know of this one."""
+        """The live orders, which the next day's Outbound needs."""
         return dict(self._orders)
 
     def message(self, event: Event, timestamp: int) -> bytes | None:
-        """The message that an event of the session makes, None for one that makes none.
-        `timestamp` is that of the event, in ns since midnight."""
+        """Return the message for an event of the session, or None if it has none. `timestamp` is
+        the event's, in ns since midnight."""
         make = _MAKERS.get(event[0])
         return None if make is None else make(self, event, timestamp)
 
     def add_frequent(
         self, timestamp: int, messages: list[bytes], events: NumberedEvents, place: int
     ) -> int:
-        """Append the messages of the events from `place` on, as far as the compiled core makes
-        them. Returns the place of the first event that is left for `message`."""
+        """Append the messages of the events from index `place` on, as far as the compiled core
+        supports them. Returns the index of the first event left for `message`."""
         return native.core.ouch_answers(timestamp, self._orders, messages, events, place)
 
     # ---- orders ----
@@ -230,8 +230,8 @@ class Outbound:
         )
 
     def _busted(self, event: Event, timestamp: int) -> bytes | None:
-        """Broken Trade. Of an order that is over its UserRefNum is known still, its ClOrdID is
-        not. The UserRefNum of one of the day before may be that of another order by now: 0."""
+        """Broken Trade. For a closed order the UserRefNum is still known, the ClOrdID is not. For
+        an order of the previous day the UserRefNum is 0, because it may have been reused."""
         name = event[2]
         is_of_before = len(event) > _DAYS_BEFORE and event[_DAYS_BEFORE] > 0
         if name in self._orders and not is_of_before:
@@ -310,12 +310,12 @@ class Outbound:
         code = _reject_code(event[16], event[17])
         return encode_rejected(timestamp, number, code, cl_ord_id, channel)
 
-    # ---- the rest ----
+    # ---- other events ----
 
     def _number_rejected(self, event: Event, timestamp: int) -> bytes | None:
         _, _, channel, number, reason, found, memo = event
         if not memo:
-            return None  # of a request that OUCH answers with nothing
+            return None  # OUCH has no answer for this request
         cl_ord_id = _NO_CL_ORD_ID
         if memo[:1] == b"U":
             cl_ord_id = cl_ord_id_of_replace(replace_tail(memo[1:]))
@@ -339,24 +339,24 @@ class Outbound:
 
     def _numbers_reported(self, event: Event, timestamp: int) -> bytes | None:
         _, _, channel, next_number = event
-        # When all are used up there is no next one: a request under the last one is ignored, too.
+        # If all numbers are used, report the highest; a request with it is ignored too.
         next_number = min(next_number, _HIGHEST_NUMBER)
         appendage = user_ref_idx_appendage(channel)
         return ouch50.encode(messages.AccountQueryResponse(timestamp, next_number, appendage))
 
     def _opened(self, event: Event, timestamp: int) -> bytes | None:
-        """The first login of all begins the first day of a session."""
+        """A session's very first login starts its first day."""
         return None if self.has_begun else self.begin_day(timestamp)
 
     def _day_ended(self, event: Event, timestamp: int) -> bytes | None:
-        """Nobody hears the end of a day whose beginning was not told."""
+        """The end of a day is reported only if its start was."""
         if not self.has_begun:
             return None
         return ouch50.encode(messages.SystemEvent(timestamp, "E"))
 
 
 def rejection_text(event: Event) -> str:
-    """Why a request was rejected, in words: of the event that made a Rejected."""
+    """Return the reason for a Rejected as text, given its event."""
     if event[0] == EventKind.ORDER_REJECTED:
         name, reason, found = event[2], event[16], event[17]
     else:
@@ -372,8 +372,8 @@ def rejection_text(event: Event) -> str:
 
 
 def _reject_code(reason: int, found: int | str) -> int:
-    """OUCH has more codes than there are reasons: for a Display that is not offered (what else is
-    about the display is about Max Floor), and for an order at the open that comes too late."""
+    """Return the OUCH reject code. Two codes have no RejectReason of their own: an unsupported
+    Display (other display errors concern Max Floor), and a late order for the open."""
     if reason == RejectReason.INVALID_DISPLAY and str(found).startswith("display "):
         return int(ouch50_codes.RejectReason.INVALID_DISPLAY)
     if reason == RejectReason.NOT_IN_THIS_STATE and found == _AT_THE_OPEN:
@@ -382,8 +382,8 @@ def _reject_code(reason: int, found: int | str) -> int:
 
 
 def _aiq_canceled(timestamp: int, name: str, quantity: int, prevented: tuple[int, ...]) -> bytes:
-    """AIQ Canceled. Where both sides were canceled, which OUCH has no strategy for, each is told
-    what happened to itself: the incoming order was the newest, the other one the oldest."""
+    """AIQ Canceled. OUCH has no strategy for canceling both sides, so each side reports its own
+    cancel: the incoming order as the newest, the resting order as the oldest."""
     prevented_qty, price, liquidity, action = prevented
     if action == SelfTradeAction.CANCEL_BOTH:
         is_incoming = liquidity == Liquidity.REMOVED
@@ -433,8 +433,8 @@ _MAKERS: Final[dict[int, Callable[[Outbound, Event, int], bytes | None]]] = {
 
 
 def _is_number(name: str) -> bool:
-    """Whether a name is one that an order entered by OUCH can have; the same session may have
-    entered others by FIX."""
+    """Whether an order name has the form used by OUCH; the same session may have entered other
+    orders by FIX."""
     found = _NUMBERED.fullmatch(name)
     if found is None:
         return False
@@ -444,7 +444,7 @@ def _is_number(name: str) -> bool:
 
 def _numbers(name: str) -> tuple[int, int]:
     """(UserRefIdx, UserRefNum) of the name of a numbered order."""
-    if ":" not in name:  # as nearly always
+    if ":" not in name:  # the common case
         return 0, int(name)
     channel, _, number = name.partition(":")
     return int(channel), int(number)

@@ -1,8 +1,7 @@
-"""What an OUCH gateway writes down of its sessions, so that its next process need not read the day.
+"""Saved state of OUCH sessions, so that a restarted gateway need not read the whole day.
 
-All of it follows from the log, so nothing is lost with it: what is missing, damaged or of another
-program is read from the cluster's events again. Each session says by itself up to which event it
-goes.
+The state is derived from the log: if a file is missing, damaged or of another version, the gateway
+rebuilds it from the cluster's events. Each session records the last event that it covers.
 """
 
 from __future__ import annotations
@@ -20,12 +19,12 @@ from gateway.ouch.stream import SavedStream
 logger = logging.getLogger(__name__)
 
 _HEAD: Final = b"OUCH session, version 1, checksum "
-"""The version rises when the same events make other messages, too."""
+"""Also raise the version when the same events produce different messages."""
 
 
 class SavedSession(NamedTuple):
-    """A session behind the event `event_seq`. `first` is the SoupBinTCP session of the first day;
-    the others are fields of ClientSession and Outbound."""
+    """A session as of event `event_seq`. `first` is the SoupBinTCP session of the first day; the
+    other fields are those of ClientSession and Outbound."""
 
     first: str
     event_seq: int
@@ -39,13 +38,13 @@ class SavedSession(NamedTuple):
 
 
 def write_session(path: Path, saved: SavedSession) -> None:
-    """Replace the content, so that it is whole after a crash. Raises OSError."""
+    """Replace the file atomically. Raises OSError."""
     before = None if saved.previous_stream is None else tuple(saved.previous_stream)
     _write(path, (*saved[:-2], tuple(saved.stream), before))
 
 
 def read_session(path: Path, first: str) -> SavedSession | None:
-    """What was written for this first session; None when there is nothing that can be used."""
+    """Return the state saved for this first session; None if there is no usable one."""
     content = _read(path)
     saved = None if content is None else SavedSession._make(content)
     if saved is None or saved.first != first:
@@ -55,13 +54,13 @@ def read_session(path: Path, first: str) -> SavedSession | None:
 
 
 def write_positions(path: Path, positions: dict[str, tuple[int, int]]) -> None:
-    """By user: the `event_seq` with which its session is saved, and the last event until which
-    nothing has changed in it. Raises OSError."""
+    """Write, by user, the `event_seq` of the saved session and the last event up to which it is
+    unchanged. Raises OSError."""
     _write(path, positions)
 
 
 def read_positions(path: Path) -> dict[str, tuple[int, int]]:
-    """What was written; {} when there is nothing that can be used."""
+    """Return the saved positions; {} if there are no usable ones."""
     return _read(path) or {}
 
 

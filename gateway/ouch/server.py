@@ -1,4 +1,4 @@
-"""The OUCH gateway process: its order entry and connections in what every gateway process is."""
+"""The OUCH gateway process: a GatewayProcess with OUCH order entry and connections."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class OuchGateway(GatewayProcess):
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OuchOrderEntry:
         self._ouch = OuchOrderEntry(
             self.settings,
-            clock_ns=time.monotonic_ns,  # messages bear the time of their events
+            clock_ns=time.monotonic_ns,  # messages carry the time of their events
             call_soon=loop.call_soon,
             run_aside=self._threads.run_aside,
             observe_latency_ns=self._metrics.observe_latency_ns,

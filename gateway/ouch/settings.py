@@ -1,4 +1,4 @@
-"""What the OUCH gateway must be told. Made by exchange/config/settings.py."""
+"""Settings of the OUCH gateway, built by exchange/config/settings.py."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from cluster.settings import Address
 
 
 class SelfTrades(StrEnum):
-    """What becomes of a trade between orders of one firm, by the AIQ Strategy of OUCH."""
+    """Self-trade prevention between orders of one firm, as an OUCH AIQ Strategy."""
 
     ALLOWED = ""
     CANCEL_NEWEST = "W"
@@ -28,32 +28,32 @@ class SelfTrades(StrEnum):
 class OuchUserSettings:
     """One client: its user name, which is the name of its trading session, and its password.
 
-    SoupBinTCP compares both without regard to case and blanks at the end.
+    SoupBinTCP compares both ignoring case and trailing blanks.
     """
 
     username: str
     password: str
     account: str
     firm: str = ""
-    """What the field Firm may say besides blanks."""
+    """The value accepted in the field Firm, besides blanks."""
     cancel_on_disconnect: bool = False
     """Whether open orders are canceled when the connection ends."""
     silence_ms: int = 0
-    """Silence after which this client is disconnected; 0: that of the gateway."""
+    """Silence after which this client is disconnected; 0: the gateway's setting."""
     self_trades: SelfTrades = SelfTrades.ALLOWED
-    """AIQ Strategy of orders that say none."""
+    """AIQ Strategy of orders that specify none."""
     password_hash: PasswordHash | None = None
-    """Counts instead of `password`."""
+    """Takes precedence over `password`."""
     allowed_addresses: tuple[Network, ...] = ()
-    """Where the client may connect from; none: from anywhere."""
+    """Networks that the client may connect from; empty: any."""
     certificate_name: str = ""
-    """DNS name in the certificate that the client must show; "": it may be any."""
+    """DNS name required in the client's certificate; "": any."""
 
 
 @dataclass(frozen=True)
 class OuchSettings:
-    """The keys of [ouch] in exchange.toml that a gateway reads as they are. Times are in the unit
-    that the name ends in, sizes in bytes or messages."""
+    """The keys of [ouch] in exchange.toml that a gateway uses unchanged. Times are in the unit that
+    ends the name, sizes in bytes or messages."""
 
     heartbeat_ms: Annotated[int, Meta(ge=10, le=60_000)] = 1_000
     """The gateway sends a heartbeat when it has sent nothing for this long."""
@@ -83,14 +83,14 @@ class OuchGatewaySettings(OuchSettings):
     nodes: dict[int, Address]
     """Client protocol addresses of all nodes."""
     data_dir: Path
-    """Holds the outbound messages of today and of the day before."""
+    """Holds the outbound messages of the current and the previous day."""
     http_names: tuple[str, ...] = ()
-    """Host names under which HTTP is asked: see cluster/known_hosts.py."""
+    """Host names accepted in HTTP requests: see cluster/known_hosts.py."""
     users: dict[str, OuchUserSettings] = field(default_factory=dict)
     """By user name."""
     tls: ListenerTls | None = None
-    """None: clients speak plain TCP."""
+    """None: clients use plain TCP."""
     gateway_id: str = "ouch-1"
     session: str = "EXCH000001"
-    """SoupBinTCP session of the first trading day, the same at every OUCH gateway; the digits at
-    its end count the days up."""
+    """SoupBinTCP session of the first trading day, the same at every OUCH gateway. Its trailing
+    digits increase each day."""

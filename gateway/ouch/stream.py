@@ -1,8 +1,8 @@
 """The outbound messages of one session and day, numbered from 1, in a file.
 
-Nothing here need survive: a gateway can make it anew from the cluster's events. But a day has
-millions of them, so it goes on with what an earlier process has left, where `save` has said what
-that is: what is behind that in the file, or not as it was, does not count.
+The file need not be durable, because a gateway can rebuild it from the cluster's events. But a day
+has millions of events, so a gateway reuses an earlier process's file as far as `save` recorded it.
+Data beyond that point, or data that has changed, is discarded.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from cluster.storage.disk import RealDiskFile
 from protocols.soupbintcp import HEADER_LENGTH, encode_sequenced
 
 PIECE_BYTES = 256 << 10
-"""About how much `read` returns at once."""
+"""Approximate size of one result of `read`."""
 
 _WRITE_BACK_BYTES = 1 << 20
-"""The disk gets what was written in pieces of this size, as it comes, so that nobody's sync waits
-for a whole day."""
+"""Data is written back to disk in pieces of this size as it arrives, so that no other sync has to
+wait for a whole day's data."""
 _ENDS = ".ends"
 
 
 class SavedStream(NamedTuple):
-    """What a stream was when it was saved: how many messages, and the checksums of its files."""
+    """A stream when it was saved: the number of messages and the checksums of its files."""
 
     messages: int
     checksum: int
@@ -38,15 +38,15 @@ class SavedStream(NamedTuple):
 
 
 class StreamLost(Exception):
-    """The files are not what was saved, or another process writes them."""
+    """The files do not match the saved state, or another process writes them."""
 
 
 class MessageStream:
-    """Appended by the events, read by whoever is behind. Memory: 8 bytes per message."""
+    """Appended to as events arrive, read by lagging clients. Memory: 8 bytes per message."""
 
     def __init__(self, path: Path, saved: SavedStream | None = None) -> None:
-        """Begin a new file, or go on with what was saved of an old one. Raises OSError when no file
-        can be made there, StreamLost when what was saved is not there."""
+        """Create a new file, or continue a saved one. Raises OSError if the file cannot be created,
+        StreamLost if the saved data is missing."""
         self._path = path
         self._ends = array("Q", [0])
         """Bytes of the first n messages, without the headers of their packets."""
@@ -79,7 +79,7 @@ class MessageStream:
         self._saved_ends, self._checksum_of_ends = saved.messages, saved.checksum_of_ends
 
     def save(self) -> SavedStream:
-        """What a later process needs to go on from here. Raises OSError for a full disk."""
+        """Return the state from which a later process continues. Raises OSError on a full disk."""
         new = self._ends[self._saved_ends + 1 :].tobytes()
         self._content_of_ends.write_at(8 * self._saved_ends, new)
         self._checksum_of_ends = crc32c(new, self._checksum_of_ends)
@@ -88,11 +88,11 @@ class MessageStream:
 
     @property
     def count(self) -> int:
-        """How many messages there are."""
+        """Number of messages."""
         return len(self._ends) - 1
 
     def append(self, messages: Sequence[bytes]) -> bytes:
-        """Number some more; returns them as SoupBinTCP packets. Raises OSError for a full disk."""
+        """Append messages and return them as SoupBinTCP packets. Raises OSError on a full disk."""
         packets = encode_sequenced(messages)
         ends = array("Q", accumulate(map(len, messages), initial=self._ends[-1]))[1:]
         start = self._offset(self.count)
@@ -128,23 +128,23 @@ class MessageStream:
 
     @property
     def paths(self) -> tuple[Path, Path]:
-        """Its files."""
+        """The stream's files."""
         return self._path, self._path.with_suffix(_ENDS)
 
     def close(self) -> None:
-        """Close the files; they stay."""
+        """Close the files without deleting them."""
         for descriptor in self._files:
             os.close(descriptor)
         self._files = []
 
     def remove(self) -> None:
-        """Give the space back, once the files are closed."""
+        """Delete the files, once they are closed."""
         for path in self.paths:
             path.unlink(missing_ok=True)
 
 
 def _open(path: Path, is_new: bool) -> int:
-    """Open a file, and keep other processes from going on with it."""
+    """Open a file and lock it against other processes."""
     flags = os.O_RDWR | (os.O_CREAT | os.O_EXCL if is_new else 0)
     try:
         descriptor = os.open(path, flags, 0o600)

@@ -1,10 +1,10 @@
-"""The trading days of an OUCH gateway: the name of each one's SoupBinTCP session, and from which
-event on a gateway that starts must read.
+"""Trading days of an OUCH gateway: their SoupBinTCP session names and first events.
 
-All that a gateway tells follows from the log, but nobody asks for messages of long ago: it is
-enough to read from the beginning of the day before on. What had to be known there is in a small
-file that is written once a day. Where it is missing or damaged the log is read from its beginning,
-if the nodes still have that."""
+All messages derive from the log, but clients can request only the current and the previous day, so
+a starting gateway reads from the start of the previous day. A small file, written once a day, holds
+the state at that point. If it is missing or damaged, the gateway reads the whole log, provided the
+nodes still have it.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ _HEAD: Final = "OUCH gateway, beginning of a trading day, version 1, checksum "
 
 
 def session_of_day(first: str, day: int) -> str:
-    """The SoupBinTCP session of a trading day, 1 for the first one: the digits at the end of
-    `first` count up, and begin anew when they are used up."""
+    """Return the SoupBinTCP session of a trading day (the first is 1). The trailing digits of
+    `first` count up and wrap around."""
     head = first.rstrip("0123456789")
     width = len(first) - len(head)
     number = int(first[len(head) :] or 0) + day - 1
@@ -34,8 +34,8 @@ def session_of_day(first: str, day: int) -> str:
 
 @dataclass(frozen=True, slots=True)
 class SessionAtDayStart:
-    """What is known of a session when a day begins: the gateway that holds it, "" for none, and the
-    terms of the orders that live on (gateway/ouch/outbound.py)."""
+    """A session at the start of a day: the gateway that holds it ("" for none), and the terms of
+    its live orders (gateway/ouch/outbound.py)."""
 
     holder: str
     orders: dict[str, bytes]
@@ -43,8 +43,8 @@ class SessionAtDayStart:
 
 @dataclass(slots=True)
 class DayStart:
-    """Where a trading day begins in the log: at the event `event_seq`, the first that is to be
-    read. `day` is the number of the day before it, in which all sessions are until then."""
+    """The start of a trading day in the log. `event_seq` is the first event to read; `day` is the
+    number of the preceding day, which all sessions are in until then."""
 
     event_seq: int = 1
     day: int = 1
@@ -52,13 +52,13 @@ class DayStart:
 
 
 class DayFile:
-    """Holds the beginning of the day before this one."""
+    """Stores the start of the previous day."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def read(self, session: str, users: Collection[str]) -> DayStart:
-        """Where a gateway with this first session and these users has to begin."""
+        """Return where a gateway with this first session and these users must start reading."""
         try:
             head, _, text = self._path.read_text(encoding="ascii").partition("\n")
         except FileNotFoundError:
@@ -83,8 +83,7 @@ class DayFile:
         return DayStart(content["event_seq"], content["day"], sessions)
 
     def write(self, session: str, beginning: DayStart) -> None:
-        """Replace the content, so that it is whole after a crash. When that cannot be done, the
-        next start reads more of the log."""
+        """Replace the file atomically. If that fails, the next start reads more of the log."""
         sessions = {
             name: {
                 "holder": known.holder,
@@ -111,8 +110,8 @@ class DayFile:
 
 
 class DayStarts:
-    """Where the trading days begin in the log, for a gateway with these users: `first` is the one
-    from which on it reads."""
+    """The starts of trading days in the log, for a gateway with these users. The gateway reads from
+    `first` on."""
 
     def __init__(self, path: Path, session: str, users: Collection[str]) -> None:
         self._file = DayFile(path)
@@ -121,27 +120,27 @@ class DayStarts:
         self._users = users
         self.first = self._file.read(session, users)
         self._starts: dict[int, DayStart] = {}
-        """Of the day that is under way, by its number."""
+        """The start of the current day, by its number."""
         self._is_saved = True
         today = self._file_of_today.read(session, ())
         if today.sessions:
             self._starts[today.day + 1] = today
 
     def knows(self, user: str, day: int) -> bool:
-        """Whether it is known how this day of a user began: only then may a gateway begin to read
-        in the middle of it."""
+        """Whether the start of this day is known for a user. Only then may a gateway start reading
+        in the middle of the day."""
         beginning = self._starts.get(day)
         return day == 1 or (beginning is not None and user in beginning.sessions)
 
     def save(self) -> None:
-        """Write down how the day that is under way has begun, unless that was done."""
+        """Save the start of the current day, unless it is saved."""
         if not self._is_saved:
             self._is_saved = True
             self._file_of_today.write(self._session, self._starts[max(self._starts)])
 
     def note_start(self, user: str, day: int, event_seq: int, before: SessionAtDayStart) -> None:
-        """The next day of a user begins at this event. Write down where the present one, `day`, has
-        begun: from there a gateway reads that starts from now on."""
+        """Record that a user's next day starts at this event, and save the start of the ending day,
+        `day`: a restarted gateway now reads from there."""
         beginning = self._starts.get(day + 1)
         if beginning is None:
             known = self._starts.pop(day, None)

@@ -1,12 +1,12 @@
 """OUCH messages of a client -> commands. Pure: the same bytes are the same command all day.
 
-Whatever must be answered becomes a command, also what this exchange does not offer: then the
-command says with which reason it must be refused. A gateway never answers by itself, because the
-n-th message of a session must be the same at every gateway (gateway/ouch/outbound.py).
+Every message that needs an answer becomes a command, even an unsupported one, whose command carries
+the reject reason. A gateway never answers by itself, because the n-th message of a session must be
+the same at every gateway (gateway/ouch/outbound.py).
 
-Nearly all messages of a day are plain: an order of a usual kind, or a cancel, that says at most its
-channel in its appendage. Those become their command straight from their bytes; what is not plain
-goes the general way, through the codec, which is several times as long and gives the same command.
+Nearly all messages are plain: a common kind of order, or a cancel, with at most the channel in the
+appendage. A fast path translates them straight from their bytes. The general path uses the codec,
+is slower and yields the same command.
 """
 
 from __future__ import annotations
@@ -84,9 +84,9 @@ _CONTINUOUS: Final = str(CrossType.CONTINUOUS)
 def translate(
     message: bytes, session: str, firm: str, days_before: int = 0, aiq_default: str = ""
 ) -> Command:
-    """The command of a message that comes in the trading day with so many before it. Raises
-    Ouch50Error for bytes that are not one message. `aiq_default` is the AIQ Strategy of the user's
-    orders that say none."""
+    """Translate a message received after `days_before` trading days. Raises Ouch50Error unless the
+    bytes are exactly one message. `aiq_default` is the AIQ Strategy of the user's orders that
+    specify none."""
     if aiq_default and message[:1] in _WITH_AIQ:
         return translate_any(message, session, firm, days_before, aiq_default)
     bare, channel = message, days_before << CHANNEL_BITS
@@ -104,7 +104,7 @@ def translate(
 def translate_any(
     message: bytes, session: str, firm: str, days_before: int = 0, aiq_default: str = ""
 ) -> Command:
-    """As `translate`, the general way only: what tests compare it with."""
+    """As `translate`, by the general path only; tests compare the two."""
     decoded = ouch50.decode_inbound(message)
     if aiq_default and isinstance(
         decoded, ouch50_messages.EnterOrder | ouch50_messages.ReplaceOrder
@@ -118,16 +118,16 @@ def translate_any(
 def _with_aiq(
     m: ouch50_messages.EnterOrder | ouch50_messages.ReplaceOrder, aiq_default: str
 ) -> ouch50_messages.EnterOrder | ouch50_messages.ReplaceOrder:
-    """An order with the user's AIQ Strategy where it asks for that, or says none; a Replace that
-    says none keeps the one that the order has."""
+    """Apply the user's AIQ Strategy to an order that requests it or specifies none. A Replace that
+    specifies none keeps the order's strategy."""
     said = m.appendage.aiq_strategy
     if said in _PORT_DEFAULTS or (said is None and isinstance(m, ouch50_messages.EnterOrder)):
         return m._replace(appendage=m.appendage._replace(aiq_strategy=aiq_default))
     return m
 
 
-# --- plain messages: None when one is not as plain as its length promises ------------------------
-# `bare` is the message without an appendage that says its channel.
+# --- plain messages: None if a message of a plain length is not plain ----------------------------
+# `bare` is the message without the appendage that carries its channel.
 
 _LIMIT: Final = int(OrderType.LIMIT)
 _PLAIN_SIDES: Final = {code.encode(): side for code, side in SIDES.items()}
@@ -270,7 +270,7 @@ def _replace(m: ouch50_messages.ReplaceOrder, message: bytes, session: str, firm
 def _refusal_of_order(
     m: ouch50_messages.EnterOrder | ouch50_messages.ReplaceOrder, appendage: Appendage, firm: str
 ) -> Refusal:
-    """What is not offered, among that which Enter and Replace have in common."""
+    """Return the refusal for an unsupported value in the fields that Enter and Replace share."""
     if m.display not in _DISPLAYS:
         return Refusal(int(RejectReason.INVALID_DISPLAY), f"display {m.display!r}")
     if m.intermarket_sweep != "N":
@@ -312,7 +312,7 @@ _NOTHING: Final = ("", "N", "L", "*", 0, None)
 
 
 def _refusal_of_mass_cancel(appendage: Appendage) -> Refusal:
-    """The first tag that says something of an order."""
+    """Return the refusal for the first tag that describes an order."""
     for name, value in appendage._asdict().items():
         if name not in _OF_A_MASS_CANCEL and value not in _NOTHING:
             reason = OFFERED[name][1] if name in OFFERED else RejectReason.INVALID_INSTRUCTION
