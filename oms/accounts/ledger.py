@@ -250,7 +250,7 @@ class AccountState(DaySums):
     * `held_buys`: the value of open buy orders.
     * `weighs`: margin and exposure are kept current; otherwise they are unused.
     * `is_paced`: a limit on the order rate applies.
-    * `is_measured`: a limit on a percentage share applies.
+    * `is_measured`: `weighs` is set, or a limit on the share of the volume applies.
     * `equity_before`: the equity at the previous close, plus deposits and withdrawals since.
     * `quotes`: market maker protection by symbol ("": all).
     * `touched`: the Ledger list to which the account adds itself when its meters must be read.

@@ -167,8 +167,8 @@ def _after(
 ) -> tuple[OrderKind, Sequence[Any] | None]:
     """Return what an order becomes after a replace; the terms are None if unchanged.
 
-    A replace cannot specify an auction. A pegged order stays pegged unless the change says
-    otherwise; the price is then its limit, if any.
+    A replace cannot specify an auction. A pegged order stays pegged unless the change
+    specifies otherwise; the price is then its limit, if any.
     """
     side = order.side
     if change is None:

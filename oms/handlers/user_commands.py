@@ -1,6 +1,6 @@
 """Users of the web interfaces: added, revoked, reported.
 
-Each function with (state, command) carries out one command of oms.commands.
+Each function with (state, command) applies one command of oms.commands.
 """
 
 from __future__ import annotations

@@ -217,7 +217,7 @@ class Names:
     # --- all of them ------------------------------------------------------------------------------
 
     def forget(self, order: Order) -> None:
-        """Permanently replace the order under its name by its final OrdStatus."""
+        """Map an order's name permanently to its final OrdStatus."""
         self._set(order.number_key, order.cl_ord_id, order.ord_status)
 
     def rename(self, order: Order, name: str, number_key: int) -> None:

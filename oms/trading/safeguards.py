@@ -104,9 +104,7 @@ def _protect(state: ExchangeState, listing: Listing, values: InstrumentProtectio
             listing.protection.restore_history(history)
     if listing.has_luld:
         if not had_luld:
-            listing.band_low = listing.band_high = (
-                0  # force a report: the collar may be equal, but is not published
-            )
+            listing.band_low = listing.band_high = 0  # report the band even if it equals the collar
         set_band(trading)
     elif had_luld:
         listing.set_collar()
