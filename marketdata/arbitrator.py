@@ -1,14 +1,12 @@
 """Arbitrator: datagrams of both lines -> one stream of messages without a gap. Pure.
 
-The lines carry the same messages under the same numbers, so whichever datagram brings a number
-first is taken and the other is a duplicate. A number that is ahead of the next one, in data or in a
-heartbeat, shows a gap: what came early is kept, and `poll` says what to ask for and when. The rules
-of time: wait a moment for the other line, then ask, then ask again with growing pauses; when an
-answer has brought the stream forward, ask for the rest at once.
+Both lines carry the same messages under the same numbers, so the first copy is used and the second
+is a duplicate. A number beyond the next one, in data or in a heartbeat, reveals a gap. Early
+messages are buffered, and `poll` returns the requests to make: after a short wait for the other
+line, then with growing pauses, and at once when an answer has advanced the stream.
 
-Starting in the middle of the day is a gap from message 1 and needs no rule of its own. Whoever gets
-the beginning elsewhere, as from a snapshot, has it hold everything back until that says where to go
-on.
+A start in the middle of the day is an ordinary gap from message 1. A receiver that starts from a
+snapshot holds all messages back until the snapshot gives the number to continue at.
 """
 
 from __future__ import annotations
@@ -24,10 +22,10 @@ NS_PER_MS = 1_000_000
 
 
 class GapTiming(NamedTuple):
-    """When to ask for what is missing, and for how much."""
+    """Timing and size of the requests for missing messages."""
 
     wait_ns: int = 5 * NS_PER_MS
-    """For the other line, before the first request."""
+    """Wait for the other line before the first request."""
     retry_ns: int = 50 * NS_PER_MS
     """From the first request to the second; doubles each time."""
     longest_retry_ns: int = 1_000 * NS_PER_MS
@@ -36,7 +34,7 @@ class GapTiming(NamedTuple):
 
 
 class MissingMessages(NamedTuple):
-    """What to ask for: `message_count` messages from `first` on; attempts count from 1."""
+    """A request for `message_count` messages from `first` on; attempts count from 1."""
 
     first: int
     message_count: int
@@ -45,36 +43,36 @@ class MissingMessages(NamedTuple):
 
 @dataclass(slots=True)
 class LineCounters:
-    """What came over one line. Messages, unless it says otherwise."""
+    """Counts of one line, in messages unless noted."""
 
     datagrams: int = 0
     heartbeats: int = 0
     malformed: int = 0  # datagrams
     other_session: int = 0  # datagrams
     received: int = 0
-    duplicates: int = 0  # already there, from the other line or from a request
-    missed: int = 0  # numbers that this line left out
+    duplicates: int = 0  # already received from the other line or by request
+    missed: int = 0  # numbers that this line skipped
     next_sequence_number: int = 0  # 0: nothing yet
     last_heard_ns: int | None = None
 
 
 @dataclass(slots=True)
 class StreamCounters:
-    """What became of it."""
+    """Counts of the merged stream."""
 
     gaps: int = 0
     requests: int = 0
-    filled: int = 0  # messages that came by request
-    lost: int = 0  # messages given up
-    overflowed: int = 0  # messages ahead for which there was no room
+    filled: int = 0  # messages received by request
+    lost: int = 0  # messages skipped
+    overflowed: int = 0  # early messages dropped because the buffer was full
     lines: dict[str, LineCounters] = field(default_factory=dict)
 
 
 class Arbitrator:
-    """Takes datagrams, gives messages in order.
+    """Takes datagrams and returns messages in order.
 
-    `receive`, `fill` and `skip_gap` return the messages that are now in order; the number of the
-    last of them is `next_sequence_number` - 1. `now_ns` is any clock that does not go back.
+    `receive`, `fill` and `skip_gap` return the messages that are now in order; the last of them has
+    the number `next_sequence_number` - 1. `now_ns` is any monotonic clock.
     """
 
     def __init__(
@@ -88,9 +86,9 @@ class Arbitrator:
         accept: Callable[[list[bytes]], bool] | None = None,
         hold: bool = False,
     ) -> None:
-        """`start_at` None begins with the first message that is heard. `max_ahead` bounds the
-        messages kept beyond a gap. A datagram whose messages `accept` refuses is malformed.
-        With `hold`, all messages wait for `continue_at`, and `start_at` must be a number."""
+        """`start_at` None starts with the first message received. `max_ahead` limits the messages
+        buffered beyond a gap. A datagram whose messages `accept` refuses is malformed. With `hold`,
+        all messages wait for `continue_at`, and `start_at` must be a number."""
         assert start_at is not None or not hold, "hold needs a number to start at"
         self.session = session
         self._session_field = moldudp64.session_field(session)
@@ -104,7 +102,7 @@ class Arbitrator:
         self._accept = accept
         self._held = hold
         self._ahead: dict[int, bytes] = {}
-        self._announced = self.next_sequence_number  # the highest "next number" heard of
+        self._announced = self.next_sequence_number  # the highest "next number" received
         self._ask_at_ns: int | None = None  # None: no gap
         self._attempts = 0
 
@@ -115,16 +113,16 @@ class Arbitrator:
 
     @property
     def missing(self) -> int:
-        """How many numbers are known to exist and have not been given out."""
+        """Number of messages known to exist but not yet delivered."""
         return self._announced - self.next_sequence_number
 
     @property
     def next_poll_ns(self) -> int | None:
-        """When `poll` will have something to say; None while there is no gap."""
+        """When `poll` next returns a request; None without a gap."""
         return self._ask_at_ns
 
     def receive(self, line: str, datagram: bytes, now_ns: int) -> list[bytes]:
-        """Take a datagram of a line. Never raises: what is not a packet of ours is counted."""
+        """Take a datagram from a line. Never raises: invalid and foreign packets are counted."""
         counters = self.counters.lines[line]
         counters.datagrams += 1
         first, count = self._all_known(datagram)
@@ -173,7 +171,7 @@ class Arbitrator:
         return released
 
     def poll(self, now_ns: int) -> MissingMessages | None:
-        """What to ask for now, if anything. The next time for it is `next_poll_ns`."""
+        """Return the request that is due, if any. The next one is due at `next_poll_ns`."""
         if self._ask_at_ns is None or now_ns < self._ask_at_ns:
             return None
         timing = self._timing
@@ -189,15 +187,15 @@ class Arbitrator:
         return MissingMessages(first, count, self._attempts)
 
     def announce(self, next_sequence_number: int, now_ns: int) -> None:
-        """A node says that this number comes next: whatever is missing up to it is a gap."""
+        """Take a node's next message number; missing messages before it are a gap."""
         self._announced = max(self._announced, next_sequence_number)
         self._watch_gap(now_ns, now_ns + self._timing.wait_ns, progress=False)
 
     def confirm_position(self, next_sequence_number: int, now_ns: int) -> None:
-        """A node says that this number comes next: forget what datagrams claimed beyond it.
+        """Take a node's next message number, and discard what datagrams claimed beyond it.
 
-        Anybody can send a heartbeat to a group. If the node was merely behind, the next datagram
-        announces the same again.
+        Anyone can send a heartbeat to a group. If the node was merely behind, the next datagram
+        repeats the claim.
         """
         if next_sequence_number >= self._announced:
             return
@@ -213,8 +211,8 @@ class Arbitrator:
         self._watch_gap(now_ns, now_ns + self._timing.wait_ns, progress=False)
 
     def continue_at(self, next_sequence_number: int, now_ns: int) -> list[bytes]:
-        """End `hold`: messages before this number are known from elsewhere, the stream goes on
-        with it. From now on what is missing is a gap."""
+        """End `hold` and continue with this number; earlier messages are known from elsewhere. From
+        now on, missing messages are a gap."""
         self._held = False
         self.next_sequence_number = next_sequence_number
         self._announced = max(self._announced, next_sequence_number)
@@ -228,9 +226,10 @@ class Arbitrator:
         return released
 
     def skip_gap(self, now_ns: int) -> list[bytes]:
-        """Give up on what is missing and go on with the first message beyond it.
+        """Skip the missing messages and continue with the first one after the gap.
 
-        Without one only an announcement is forgotten: the next message will show the gap again.
+        Without such a message only the announcement is discarded: the next message reveals the gap
+        again.
         """
         if not self._ahead:
             self._announced = self.next_sequence_number
@@ -243,9 +242,8 @@ class Arbitrator:
         return released
 
     def _all_known(self, datagram: bytes) -> tuple[int, int]:
-        """First number and count of a datagram whose numbers were all given out; count 0 for every
-        other. Of what the other line has brought already, which is half of all datagrams, nobody
-        will look at the messages."""
+        """Return first number and count of a datagram whose messages were all delivered; count 0
+        for any other. Half of all datagrams are such duplicates and need no decoding."""
         session, first, count = moldudp64.peek(datagram)
         is_known = (
             session == self._session_field
@@ -258,7 +256,7 @@ class Arbitrator:
         return (first, count) if is_known else (0, 0)
 
     def _already_there(self, first: int, end: int) -> int:
-        """How many of these numbers were given out or wait beyond a gap."""
+        """Count the numbers in this range that were delivered or are buffered."""
         count = max(0, min(end, self.next_sequence_number) - first)
         if self._ahead:
             start = max(first, self.next_sequence_number)

@@ -1,9 +1,9 @@
 """Candles in a SQLite file, with the number of the next feed message in the same transaction.
 
-The file also has the trades of the last dates, because a busted trade can have been the highest one
-of its minute: the candle is then made again from the others.
+The file also holds the trades of the last few dates: a busted trade may have been the high of its
+minute, and the candle is then rebuilt from the other trades.
 
-Not for several threads at a time.
+Not thread-safe.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from marketdata.candles import (
 
 NS_PER_MINUTE: Final = 60_000_000_000
 TRADED_DATES_KEPT: Final = 3
-"""Trades of a trading day and of the day before can be busted, also in the night after it."""
+"""Trades of the current and the previous trading day can be busted, also in the following night."""
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS position (
@@ -63,8 +63,8 @@ Minute = tuple[str, int]
 
 
 class _Kept(NamedTuple):
-    """A trade as it is packed: six integers of 64 bits. Those of an auction are its parts, and the
-    whole auction is a trade as well."""
+    """A stored trade: six 64-bit integers. An auction is stored as its individual trades and also
+    as one trade for the whole."""
 
     number: int
     time_ns: int
@@ -75,14 +75,14 @@ class _Kept(NamedTuple):
 
 
 class CandleStore:
-    """Candles of all instruments and intervals. Its methods raise sqlite3.Error when the file
-    cannot be read or written; what a method writes is then not written at all."""
+    """Candles of all instruments and intervals. Methods are atomic, and raise sqlite3.Error if the
+    file cannot be read or written."""
 
     def __init__(self, path: Path, zone: tzinfo = UTC) -> None:
-        """Open a file, or make it. `zone` decides about the date of a trade."""
+        """Open or create a file. `zone` determines the date of a trade."""
         path.parent.mkdir(parents=True, exist_ok=True)
         self._calendar = Calendar(zone)
-        # Used by the threads of one executor that has only one.
+        # Used only from an executor with a single thread.
         self._database = sqlite3.connect(path, check_same_thread=False)
         self._database.execute("PRAGMA journal_mode = WAL")
         self._database.execute("PRAGMA synchronous = NORMAL")
@@ -95,24 +95,24 @@ class CandleStore:
 
     @property
     def next_number(self) -> int:
-        """The first feed message that was never seen; the missing ones before it are in `gaps`."""
+        """The first feed message not yet seen; missing earlier ones are in `gaps`."""
         row = self._database.execute("SELECT next_number FROM position").fetchone()
         return 1 if row is None else int(row[0])
 
     @property
     def gaps(self) -> list[tuple[int, int]]:
-        """Messages that are missing: the first of them, and the one behind the last."""
+        """Ranges of missing messages, as first number and exclusive end."""
         return list(self._database.execute("SELECT first, end FROM gaps ORDER BY first"))
 
     def clear(self) -> None:
-        """Forget everything, for a feed that starts again at 1."""
+        """Delete everything, for a feed that restarts at 1."""
         with self._database as database:
             for table in ("position", "gaps", "candles", "trades", "breaks"):
                 database.execute(f"DELETE FROM {table}")
         self._newest_date = 0
 
     def skip(self, end: int) -> None:
-        """Go on with message `end`; those before it are a gap."""
+        """Continue with message `end`, and record the skipped messages as a gap."""
         first = self.next_number
         if first < end:
             with self._database as database:
@@ -126,8 +126,8 @@ class CandleStore:
         breaks: Sequence[tuple[str, int]],
         next_number: int,
     ) -> None:
-        """Take everything up to message `next_number`: trades, the single trades of auctions, and
-        symbol and match number of busted trades."""
+        """Store everything up to message `next_number`: trades, the individual trades of auctions,
+        and symbol and match number of busted trades."""
         with self._database:
             self._take(trades, parts, breaks)
             self._go_on_at(next_number)
@@ -140,7 +140,7 @@ class CandleStore:
         gap: tuple[int, int],
         next_number: int,
     ) -> None:
-        """Take everything of a gap up to message `next_number`; the rest of it stays a gap."""
+        """Store a gap's trades up to message `next_number`; the rest remains a gap."""
         first, end = gap
         with self._database as database:
             self._take(trades, parts, breaks)
@@ -151,8 +151,8 @@ class CandleStore:
     def candles(
         self, symbol: str, interval: str, start_s: int | None, end_s: int | None, limit: int
     ) -> tuple[list[tuple[int, Candle]], int | None]:
-        """Start and values of candles, the oldest first, and where the next one starts if `limit`
-        cut them off. Without `start_s` they are the last ones."""
+        """Return start and values of candles, oldest first, and the start of the next one if
+        `limit` was reached. Without `start_s`, return the latest candles."""
         low, high = start_s or 0, 1 << 62 if end_s is None else end_s
         order = "DESC" if start_s is None else "ASC"
         rows = self._database.execute(
@@ -177,7 +177,7 @@ class CandleStore:
         breaks: Sequence[tuple[str, int]],
     ) -> None:
         known = {match for (match,) in self._database.execute("SELECT match_number FROM breaks")}
-        # A trade of a gap can have been busted by a message behind the gap.
+        # A message after the gap may have busted a trade in the gap.
         broken_before = {
             (each.symbol, each.match_number)
             for each in (*trades, *parts)
@@ -220,7 +220,7 @@ class CandleStore:
         return sorted(_Kept(*values[at : at + size]) for at in range(0, len(values), size))
 
     def _join(self, minutes: dict[Minute, Candle]) -> None:
-        """Join candles of a minute with those of all intervals in the file."""
+        """Merge a minute's candles into the stored candles of all intervals."""
         joined: dict[Key, Candle] = {}
         for (symbol, start_s), candle in minutes.items():
             for interval_s in INTERVALS.values():
@@ -250,7 +250,7 @@ class CandleStore:
                 self._make_again(minute, rest)
 
     def _make_again(self, minute: Minute, trades: Sequence[_Kept]) -> None:
-        """Make the candles of a minute from its trades, and the longer ones from the minutes."""
+        """Rebuild a minute's candles from its trades, and the longer ones from the minutes."""
         symbol, minute_s = minute
         printed = [
             DatedTrade(number, time_ns, symbol, price, shares, match_number)
@@ -297,7 +297,7 @@ class CandleStore:
             self._database.execute("DELETE FROM trades WHERE minute_s < ?", (first,))
 
     def _dates(self) -> list[int]:
-        """The daily candles that there are, of any instrument."""
+        """The dates that have a daily candle of any instrument."""
         with closing(
             self._database.execute(
                 "SELECT DISTINCT start_s FROM candles WHERE interval_s = ?", (DAY_S,)
@@ -307,13 +307,13 @@ class CandleStore:
 
 
 def _without(trades: Sequence[_Kept], match_number: int) -> list[_Kept]:
-    """Trades without one of them. That of an auction also goes off the whole auction, whose match
-    number is the next one behind those of its trades."""
+    """Return the trades without a busted one. A busted auction trade is also subtracted from the
+    whole auction, whose match number follows those of its trades."""
     busted = [trade for trade in trades if trade.match_number == match_number]
     rest = [trade for trade in trades if trade.match_number != match_number]
     if not busted or not busted[0].is_part:
         return rest
-    # Both sides can have been displayed, with different quantities: the larger one is nearer.
+    # Both sides may have been displayed, with different quantities; the larger is more accurate.
     shares = max(trade.shares for trade in busted)
     facts = (busted[0].time_ns, busted[0].price)
     auction = min(

@@ -1,7 +1,7 @@
-"""Candles: what trades of a time make together, without a clock or a database.
+"""Candles: aggregates of the trades in an interval. No clock, no database.
 
-A candle is a row of numbers that can be joined with another one in any order: it knows the feed
-numbers of its first and its last trade, which decide about open and close.
+Candles can be merged in any order, because each holds the feed numbers of its first and last trade,
+which determine open and close.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 MINUTE_S: Final = 60
 DAY_S: Final = 86_400
 INTERVALS: Final = {"1m": MINUTE_S, "5m": 300, "15m": 900, "1h": 3_600, "1d": DAY_S}
-"""Length in seconds by the name in requests."""
+"""Length in seconds, by the name used in requests."""
 
 
 class DatedTrade(NamedTuple):
@@ -29,8 +29,8 @@ class DatedTrade(NamedTuple):
 
 
 class Candle(NamedTuple):
-    """Prices are in 1/10,000. `value` is the sum of price x shares; it is a float because that of a
-    busy day can exceed the integers of a database, and only an average is made of it."""
+    """Prices are in 1/10,000. `value` is the sum of price x shares. It is a float because a busy
+    day can exceed the database's integers, and it is used only for an average."""
 
     first_number: int
     last_number: int
@@ -54,7 +54,7 @@ def candle_of(trades: Sequence[DatedTrade]) -> Candle:
 
 
 def join(one: Candle, other: Candle) -> Candle:
-    """The candle of all trades of both."""
+    """Merge two candles."""
     first = one if one.first_number <= other.first_number else other
     last = one if one.last_number >= other.last_number else other
     return Candle(
@@ -71,7 +71,7 @@ def join(one: Candle, other: Candle) -> Candle:
 
 
 def join_all(candles: Iterable[Candle]) -> Candle | None:
-    """The candle of all trades of all; None without any."""
+    """Merge candles; None if there are none."""
     total: Candle | None = None
     for candle in candles:
         total = candle if total is None else join(total, candle)
@@ -79,17 +79,17 @@ def join_all(candles: Iterable[Candle]) -> Candle | None:
 
 
 class Calendar:
-    """Where candles start. A daily one has the trades of a date in the exchange's time zone and is
-    named by midnight UTC of that date, so its name is the date everywhere."""
+    """Computes where candles start. A daily candle holds the trades of a date in the exchange's
+    time zone and is labeled with midnight UTC of that date, so the label is the date everywhere."""
 
     def __init__(self, zone: tzinfo) -> None:
         self._zone = zone
         self._day = range(0)
-        """The seconds of the date that was asked for last."""
+        """The seconds of the most recently requested date."""
         self._day_name = 0
 
     def start_of(self, time_s: int, interval_s: int) -> int:
-        """The start of the candle that has this second."""
+        """The start of the candle that contains this second."""
         if interval_s != DAY_S:
             return time_s - time_s % interval_s
         if time_s not in self._day:
@@ -99,7 +99,7 @@ class Calendar:
         return self._day_name
 
     def seconds_of(self, start_s: int, interval_s: int) -> range:
-        """The seconds whose trades a candle has."""
+        """The seconds that a candle covers."""
         if interval_s != DAY_S:
             return range(start_s, start_s + interval_s)
         date = datetime.fromtimestamp(start_s, UTC).date()

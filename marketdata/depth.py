@@ -1,15 +1,15 @@
 """ITCH messages -> books, trades, trading states. Strict enough to be an oracle in tests.
 
     depth = MarketDepth()
-    depth.apply(messages)                          raises FeedError on whatever cannot be
+    depth.apply(messages)                          raises FeedError on an inconsistency
     depth.book("AAPL").bids(5)                     five price levels, best first
     depth.book("AAPL").orders(SideCode.BUY)        every order, in priority
 
-The rules are those of Nasdaq TotalView-ITCH 5.0: E, C and X take shares off an order, which is gone
-at 0; U moves it to the end of its new level; P and Q never touch the book; a C that is not
-printable is no trade for the tape; B takes a trade back. A day names each order that stays in the
-books before any instrument opens: the first A then empties the books of the day before. (Feeds of
-rules 3 name none, and the books go on.)
+The rules are those of Nasdaq TotalView-ITCH 5.0: E, C and X reduce an order, which is removed at 0;
+U moves it to the end of its new level; P and Q do not change the book; a non-printable C is not a
+trade for the tape; B breaks a trade. Each day adds the carried-over orders again before any
+instrument opens, and its first A clears the previous day's books. (Feeds of rules 3 add none, and
+the books continue.)
 
 feed_orders.py keeps the orders.
 """
@@ -36,18 +36,18 @@ _decode_delete = itch50.body_decoder("D")
 _decode_replace = itch50.body_decoder("U")
 
 TAPE_MESSAGES: Final = frozenset((b"E", b"C", b"P", b"Q", b"B"))
-"""By the first byte: each of them becomes one TapeEntry."""
+"""Message types, by first byte, that become one TapeEntry each."""
 
 
 class TapeKind(IntEnum):
-    """What a message says about trades."""
+    """The kind of trade information in a message."""
 
     PRINT = 0
     """A trade, or a whole auction."""
     PART_OF_AUCTION = 1
     """One trade of an auction, whose PRINT includes it."""
     BREAK = 2
-    """A trade is taken back. Price and shares are 0."""
+    """A trade is broken. Price and shares are 0."""
 
 
 _PRINT: Final = TapeKind.PRINT
@@ -71,11 +71,11 @@ class MarketDepth:
     def __init__(self, trades_kept: int = 1_000) -> None:
         self.next_sequence_number = 1
         self.system_events: list[m.SystemEvent] = []
-        """Those of the day, which begins with O."""
+        """The System Events of the current day, starting with O."""
         self.timestamp = 0
-        """Of the last message, in ns since midnight UTC."""
+        """Time of the last message, in ns since midnight UTC."""
         self.tape: list[TapeEntry] | None = None
-        """Where trades are noted, in order, for a reader who empties the list; None: nowhere."""
+        """Trades are appended here in order, and the reader empties the list; None: disabled."""
         self._trades_kept = trades_kept
         self._books: dict[int, InstrumentBook] = {}
         self._symbols: dict[str, InstrumentBook] = {}
@@ -83,7 +83,7 @@ class MarketDepth:
         self._sides: dict[int, Side] = {}
         self._sides_of_fields: dict[tuple[int, bytes, bytes], Side] = {}
         """By stock locate, stock and Buy/Sell Indicator as they are in messages."""
-        # By the first byte: nearly all that comes on a day.
+        # Frequent messages, by first byte.
         self._handlers: dict[bytes, Callable[[bytes], None]] = {
             b"A": self._add_order,
             b"F": self._add_order_mpid,
@@ -94,9 +94,9 @@ class MarketDepth:
             b"U": self._order_replace,
         }
         self.awaits_orders = False
-        """Whether a day has begun and may name the orders that stay: what is in the books is of the
-        day before."""
-        # By class: the rest, of which types that are not here say nothing of books and trades.
+        """True while a new day may still add the carried-over orders; the books are then the
+        previous day's."""
+        # Other messages, by class. Types not listed affect neither books nor trades.
         self._rare_handlers: dict[type, Callable[..., None]] = {
             m.SystemEvent: self._system_event,
             m.StockDirectory: self._stock_directory,
@@ -107,9 +107,9 @@ class MarketDepth:
         }
 
     def apply(self, messages: Sequence[bytes]) -> None:
-        """Take the next messages. Raises FeedError when one contradicts those before it, ItchError
-        when one is no ITCH message; the books are then no longer to be trusted, and
-        `next_sequence_number` is the number of that message."""
+        """Apply the next messages. Raises FeedError if one contradicts earlier ones, ItchError if
+        one is not an ITCH message. The books are then unreliable, and `next_sequence_number` is the
+        number of that message."""
         handler_of, rare = self._handlers.get, self._rare
         frequent = self._orders.apply_frequent
         first, place = self.next_sequence_number, 0
@@ -133,16 +133,16 @@ class MarketDepth:
             self.timestamp = itch50.timestamp_of(messages[-1])
 
     def continue_at(self, next_sequence_number: int) -> None:
-        """What was applied is a snapshot, and the message of that number comes next."""
+        """Set the next message number after a snapshot was applied."""
         self.next_sequence_number = next_sequence_number
 
     def set_totals(self, stock_locate: int, last_price: int, volume: int) -> None:
-        """What has traded in an instrument, as somebody else knows it; a `last_price` of 0: nothing
-        ever. The trades themselves are not known then."""
+        """Set an instrument's totals from another source, without the individual trades. A
+        `last_price` of 0 means that it has never traded."""
         self._book_at(stock_locate).set_totals(last_price or None, volume)
 
     def move_last(self, order_reference_number: int) -> None:
-        """Put an order, if it is here, behind all others of its price."""
+        """Move an order, if present, to the end of its price level."""
         self._orders.move_last(order_reference_number)
 
     def has_order(self, order_reference_number: int) -> bool:
@@ -185,14 +185,14 @@ class MarketDepth:
         return DisplayedOrder(reference, SideCode(self._sides[side].code.decode()), price, shares)
 
     def orders(self) -> Iterator[tuple[Side, int, int, int]]:
-        """Side, reference number, price and shares of every order, in the sequence in which they
-        took their places: those of a level are in priority. Nothing may be applied meanwhile."""
+        """Side, reference number, price and shares of every order, in the order in which they got
+        their priority. Nothing may be applied during the iteration."""
         sides = self._sides
         for side, reference, price, shares in self._orders.in_sequence():
             yield sides[side], reference, price, shares
 
     def check_invariants(self) -> None:
-        """Assert what must hold after every message."""
+        """Assert the invariants that hold after every message."""
         sums: dict[tuple[int, int], tuple[int, int]] = {}
         for side, reference, price, shares in self._orders.in_sequence():
             assert shares, f"order {reference} has no shares"
@@ -229,7 +229,7 @@ class MarketDepth:
         self._handlers[b"F"] = self._first_order if awaits else self._add_order_mpid
 
     def _first_order(self, message: bytes) -> None:
-        """The first order that a day names before an instrument opens."""
+        """Handle the first order that a day adds before an instrument opens."""
         self._await_orders(awaits=False)
         self._orders.clear()
         self._handlers[message[:1]](message)
@@ -324,13 +324,13 @@ class MarketDepth:
     def _cross_trade(self, message: m.CrossTrade) -> None:
         book = self._book_of(message.stock_locate, message.stock)
         facts = (message.timestamp, message.cross_price, message.shares, message.match_number)
-        if message.shares:  # a cross of nothing is told too
+        if message.shares:  # a cross without shares is also published
             book.print_trade(*facts)
         if self.tape is not None:
             self.tape.append(TapeEntry(_PRINT, message.stock_locate, *facts))
 
     def _broken_trade(self, message: m.BrokenTrade) -> None:
-        # A trade too old to be remembered is no error: only `trades_kept` of them are.
+        # An unknown trade is not an error: only the last `trades_kept` are kept.
         self._book_at(message.stock_locate).break_trade(message.match_number)
         if self.tape is not None:
             facts = (message.stock_locate, message.timestamp, 0, 0, message.match_number)

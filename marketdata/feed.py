@@ -1,7 +1,7 @@
 """ItchFeed: events of the exchange -> numbered ITCH 5.0 messages. A pure function of the log.
 
-Every node runs one over the same batches, so every node has the same message under the same number,
-which is what lets line B go on when the leader dies and lets any node fill any gap.
+Every node runs one over the same batches and gets the same messages under the same numbers. So line
+B continues when the leader fails, and any node can fill any gap.
 
 | event                          | messages                                                   |
 |--------------------------------|------------------------------------------------------------|
@@ -22,13 +22,12 @@ which is what lets line B go on when the leader dies and lets any node fill any 
 | BookDeleted                    | D                                                          |
 | BookReplaced                   | U                                                          |
 
-All other events are private, or have no message of their own (PriceBandSet), and leave no trace.
-The taking side of a trade never stood in the book, so it is not shown. The time stamp is the
-batch's, in ns since midnight UTC. Source: Nasdaq TotalView-ITCH 5.0.
+All other events are private or have no message of their own (PriceBandSet). The taking side of a
+trade never rested in the book, so it is not shown. The timestamp is the batch's, in ns since
+midnight UTC. Source: Nasdaq TotalView-ITCH 5.0.
 
-Batches of rules 3 lead to the messages that the release with these rules made of them, so numbers
-and bytes stay as they were: C is the first message of the next day there, and the reference price
-of I is that of the auction.
+Batches of rules 3 yield the same numbers and bytes as in the release with those rules: C is the
+first message of the next day, and the reference price in I is the auction's.
 """
 
 from __future__ import annotations
@@ -81,7 +80,7 @@ EVENT_CODES = {
     SystemEventCode.END_OF_MESSAGES: EventCode.END_OF_MESSAGES,
 }
 TRADING_STATES = {
-    # ITCH has no state "closed"; what a receiver must know of both is that nothing trades.
+    # ITCH has no state "closed"; for a receiver both mean that nothing trades.
     TradingState.CLOSED: TradingStateCode.HALTED,
     TradingState.HALTED: TradingStateCode.HALTED,
     TradingState.TRADING: TradingStateCode.TRADING,
@@ -92,7 +91,7 @@ TRADING_STATES = {
     TradingState.EMERGENCY_CLOSED: TradingStateCode.HALTED,
 }
 CROSS_TYPES = {
-    # Orders that were collected before a halt trade when it is over, as those of a call do.
+    # Orders collected before a halt trade when it ends, like those of an auction call.
     TradingState.HALTED: "H",
     TradingState.CLOSED: "H",
     TradingState.EMERGENCY_CLOSED: "H",
@@ -103,7 +102,7 @@ CROSS_TYPES = {
 }
 SIDES = {Side.BUY: b"B", Side.SELL: b"S", Side.SELL_SHORT: b"S", Side.SELL_SHORT_EXEMPT: b"S"}
 
-# Plain integers: events carry those, and looking them up costs less than members of an enumeration.
+# Events carry plain integers, which are faster to look up than enumeration members.
 _SIDES = {int(side): code for side, code in SIDES.items()}
 _ORDER_EXECUTED = int(EventKind.ORDER_EXECUTED)
 _BOOK_ADDED = int(EventKind.BOOK_ADDED)
@@ -131,7 +130,7 @@ DATES_KEPT: Final = 1_000
 
 class DatedMessage(NamedTuple):
     """From message `number` on the date is `day`, in days since 1970 (UTC). `starts_day`: the
-    message is System Event O, and from here on books can be built from nothing."""
+    message is System Event O, from which books can be built without earlier messages."""
 
     number: int
     day: int
@@ -154,7 +153,7 @@ class FeedDates:
         return self._entries[-1].day if self._entries else None
 
     def append(self, entry: DatedMessage) -> None:
-        """Add an entry behind all others."""
+        """Append an entry with a higher number than all others."""
         assert not self._entries or entry.number > self._entries[-1].number, f"{entry} is not new"
         self._entries.append(entry)
         del self._entries[:-DATES_KEPT]
@@ -164,20 +163,20 @@ class FeedDates:
         return self._entries[max(0, self._index_of(number)) :]
 
     def merge(self, newer: Iterable[DatedMessage]) -> None:
-        """Take what `since` returned elsewhere."""
+        """Merge the result of `since` on another table."""
         known = {entry.number for entry in self._entries}
         self._entries += (entry for entry in newer if entry.number not in known)
         self._entries.sort()
         del self._entries[:-DATES_KEPT]
 
     def day_of(self, number: int) -> int | None:
-        """The date of a message that exists, None when it is older than the table."""
+        """The date of an existing message; None if it is older than the table."""
         at = self._index_of(number)
         return self._entries[at].day if at >= 0 else None
 
     def starts(self, number: int) -> list[int]:
-        """Where a reader that needs the messages from `number` on can start, the best place first:
-        the last start of a day up to there, then each later one."""
+        """Starting points for a reader that needs the messages from `number` on, best first: the
+        last start of a day up to that number, then each later one."""
         numbers = [entry.number for entry in self._entries if entry.starts_day]
         return numbers[max(0, bisect_right(numbers, number) - 1) :]
 
@@ -197,9 +196,9 @@ class ItchFeed:
         self._day_ended = False
         """True from System Event C to the next O."""
         self._day_starts = False
-        """True while the batch at hand has a System Event O that is not in `dates` yet."""
+        """True while the current batch has a System Event O that is not in `dates` yet."""
         self._rules = RULES_VERSION
-        """Those of the batch at hand."""
+        """The rules version of the current batch."""
         self._stocks: dict[int, bytes] = {}
         self._locates: dict[str, int] = {}
         self._rare_encoders: dict[int, Callable[[Event, int], Sequence[Message]]] = {
@@ -228,8 +227,8 @@ class ItchFeed:
         if type(events) is PackedEvents:
             frequent = native.core.itch_messages
             events = events.left_by(partial(frequent, time_ns, stocks, self._locates, messages))
-        # The frequent events are written out: every node does this with every event, and a call
-        # costs as much as the work.
+        # Frequent events are inlined: every node runs this for every event, and a call costs as
+        # much as the work.
         for event in events:
             kind = event[0]
             if kind == _BOOK_ADDED:
@@ -266,7 +265,7 @@ class ItchFeed:
         self.messages(batch)
 
     def snapshot(self) -> dict[str, Any]:
-        """Where the feed stands: the next number, whether the day has ended, (locate, symbol) of
+        """Return the feed's state: the next number, whether the day has ended, (locate, symbol) of
         every instrument, and the dates of the messages."""
         return {
             "next_sequence_number": self.next_sequence_number,
@@ -276,7 +275,7 @@ class ItchFeed:
         }
 
     def restore(self, state: Any) -> None:
-        """Go on from where `snapshot` was taken; None: from the first message."""
+        """Continue from a result of `snapshot`; None: from the first message."""
         state = state or {"next_sequence_number": 1, "ended": False, "instruments": []}
         self.next_sequence_number = state["next_sequence_number"]
         self._day_ended = state["ended"]
@@ -288,7 +287,7 @@ class ItchFeed:
         }
 
     def _date(self, messages: list[bytes], day: int) -> None:
-        """Note the date of a batch that is the first of a date, or in which a day starts."""
+        """Record the date of a batch that is the first of a date, or in which a day starts."""
         first = self.next_sequence_number
         starts = [
             first + index
@@ -302,13 +301,13 @@ class ItchFeed:
         self._day_starts = False
 
     def _order_executed(self, event: Event, timestamp: bytes) -> bytes:
-        """Of the side that stood in the book."""
+        """Return the message for the resting side of a trade."""
         locate = self._locates[event[_SYMBOL]]
         quantity, match = event[_LAST_QTY], event[_MATCH_NUMBER]
         if event[_LIQUIDITY] == _ADDED:
             reference = event[_REFERENCE]
             return pack_order_executed(b"E", locate, timestamp, reference, quantity, match)
-        # P tells neither the side nor the number of the hidden order (since 2014).
+        # P reveals neither the side nor the number of the hidden order (since 2014).
         stock, price = self._stocks[locate], event[_LAST_PRICE]
         return pack_trade(b"P", locate, timestamp, 0, b"B", quantity, stock, price, match)
 
@@ -350,7 +349,7 @@ class ItchFeed:
     def _instrument_added(self, event: Event, timestamp: int) -> Sequence[Message]:
         added = e.InstrumentAdded(*event)
         locate = added.stock_locate
-        known = self._locates.get(added.symbol)  # since another day, which names all of them again
+        known = self._locates.get(added.symbol)  # every day announces all instruments again
         assert known == locate or (known is None and locate not in self._stocks), (
             f"stock_locate {locate} was added twice"
         )
@@ -363,7 +362,7 @@ class ItchFeed:
     def _trading_action(self, event: Event, timestamp: int) -> Sequence[Message]:
         action = e.TradingAction(*event)
         state = TRADING_STATES[TradingState(action.trading_state)]
-        # Operators write sentences; the feed has four characters and a list of codes.
+        # Operators write free text; the feed allows only listed four-character codes.
         reason = action.reason.strip().upper()
         reason = reason if reason in HALT_REASONS else ""
         locate, symbol = action.stock_locate, action.symbol
@@ -371,9 +370,9 @@ class ItchFeed:
 
     def _short_sales_restricted(self, event: Event, timestamp: int) -> Sequence[Message]:
         if self._day_ended:
-            return ()  # the next day says what holds then
+            return ()  # the next day publishes the restriction
         restricted = e.ShortSalesRestricted(*event)
-        action = "021"[restricted.days]  # 2 days: it has fallen today; 1: yesterday
+        action = "021"[restricted.days]  # 2 days: the price fell today; 1: yesterday
         return (
             RegShoRestriction(restricted.stock_locate, 0, timestamp, restricted.symbol, action),
         )
@@ -404,8 +403,8 @@ class ItchFeed:
 
 
 def _price_variation(price: int, reference: int) -> str:
-    """How far the price is from the reference price: L below 1 %, then 1 to 9 by the percent, A
-    from 10, B from 20, C from 30; blank without a price."""
+    """The distance of the price from the reference price: L below 1 %, then 1 to 9 by the percent,
+    A from 10, B from 20, C from 30; blank without a price."""
     if not price:
         return ""
     percent = abs(price - reference) * 100 // reference
@@ -413,7 +412,7 @@ def _price_variation(price: int, reference: int) -> str:
 
 
 def _directory(added: e.InstrumentAdded, timestamp: int) -> StockDirectory:
-    """R: what this exchange knows of an instrument; the rest is blank, which means not available.
+    """Return an instrument's R. Fields without a value here are blank, meaning not available.
 
     Orders must be multiples of the lot, so a lot of more than one share means round lots only.
     """

@@ -1,18 +1,18 @@
 """The orders and price levels of all books of a feed.
 
-A feed has a million orders and few readers, so an order costs little and reading may cost more.
+A feed has a million orders and few readers, so the layout favors updates over reads.
 
 * An order is one integer in a dictionary by reference number. A level is one integer in a
-  dictionary by place. The garbage collector has nothing to look at.
+  dictionary by place. The garbage collector has nothing to traverse.
 
       side    stock locate 16 bits | 1 bit, set for a sell
       place   side | rank 32 bits
       order   place | shares 32 bits
       level   number of orders | their shares 64 bits
 
-* The lower rank is the better one: it is the price of a sell, and the complement of the price of a
-  buy. So the places of a side are in the order of its prices (matching/level_keys.py).
-* A dictionary keeps its keys in the order of insertion, so the orders of a level are in priority.
+* A lower rank is better: it is the price of a sell, or the complement of the price of a buy. So the
+  places of a side sort like its prices (matching/level_keys.py).
+* A dictionary keeps insertion order, so the orders of a level are in priority.
 
 The compiled core has a class with the same methods (native/src/feed_orders.c).
 """
@@ -40,7 +40,7 @@ Orders: TypeAlias = "FeedOrders | core.FeedOrders"
 
 
 class FeedError(ValueError):
-    """A message contradicts those before it: the feed, or its reader, is wrong."""
+    """A message contradicts earlier ones: the feed or its reader is wrong."""
 
 
 def new_orders() -> Orders:
@@ -65,8 +65,8 @@ class FeedOrders:
         return len(self._orders)
 
     def apply_frequent(self, messages: Sequence[bytes], place: int) -> int:
-        """Apply ITCH messages from a place on while they only add, move or remove orders, and
-        return where that ends. Only the compiled class takes any."""
+        """Apply ITCH messages from an index on while they only add, move or remove orders, and
+        return the index reached. Only the compiled class applies any."""
         return place
 
     def add_side(self, side: int, stock: bytes) -> None:
@@ -89,14 +89,14 @@ class FeedOrders:
             self._levels[place] = level + _ONE_ORDER + shares
 
     def remove(self, locate: int, reference: int) -> int:
-        """Take an order out. Returns its side."""
+        """Remove an order and return its side."""
         order = self._order_of(locate, reference)
         del self._orders[reference]
         self._reduce(order >> _BITS, _ONE_ORDER + (order & _LOW_BITS))
         return order >> 2 * _BITS
 
     def take_off(self, locate: int, reference: int, shares: int) -> int:
-        """Take shares off an order, which leaves with the last one. Returns its price."""
+        """Reduce an order, remove it at 0 shares, and return its price."""
         order = self._order_of(locate, reference)
         place, left = order >> _BITS, (order & _LOW_BITS) - shares
         if left < 0 or not shares:
@@ -121,7 +121,7 @@ class FeedOrders:
         return order
 
     def _reduce(self, place: int, part: int) -> None:
-        """Take a part off a level, which leaves with its last order."""
+        """Reduce a level, and remove it with its last order."""
         left = self._levels[place] - part
         if left:
             self._levels[place] = left
@@ -130,7 +130,7 @@ class FeedOrders:
             self._places[place >> _BITS].remove(place)
 
     def move_last(self, reference: int) -> None:
-        """Put an order, if it is here, behind all others of its price."""
+        """Move an order, if present, to the end of its price level."""
         if reference in self._orders:
             self._orders[reference] = self._orders.pop(reference)
 
@@ -146,8 +146,8 @@ class FeedOrders:
         return None if order is None else _described(reference, order)
 
     def in_sequence(self, side: int = -1) -> Iterator[FeedOrder]:
-        """The orders of a side (-1: of all) in the sequence in which they took their places.
-        O(orders of all books). Nothing may change meanwhile."""
+        """The orders of a side (-1: of all), in the order in which they got their priority.
+        O(orders of all books). Nothing may change during the iteration."""
         for reference, order in self._orders.items():
             if side < 0 or order >> 2 * _BITS == side:
                 yield _described(reference, order)

@@ -1,17 +1,15 @@
-"""GLIMPSE 5.0: the state of all books, for who comes in the middle of the day. The server.
+"""The GLIMPSE 5.0 server: the state of all books, for clients that join during the day.
 
-A client logs in over SoupBinTCP and gets, as sequenced data: the System Events of the day, the
-Stock Directory and the trading state of every instrument, every order in the books (with its own
-order reference number and the shares that are left, those of a price in priority), and End of
-Snapshot (G) with the number of the MoldUDP64 message to apply next. Then the session ends. Source:
-Nasdaq GLIMPSE 5.0.
+A client logs in over SoupBinTCP and receives as sequenced data: the day's System Events, the Stock
+Directory and trading state of every instrument, every order in the books (with its order reference
+number and remaining shares, in priority at each price), and End of Snapshot (G) with the number of
+the next MoldUDP64 message to apply. Then the session ends. Source: Nasdaq GLIMPSE 5.0.
 
-All of it is of one moment: it is made in one turn of the event loop, after the login, and of
-everything that has arrived on the lines by then. So a client that listens to the lines before it
-logs in misses nothing in between.
+A snapshot is built in one turn of the event loop, after the login, from everything received on the
+lines by then. So a client that joins the lines before it logs in misses nothing.
 
-Making a snapshot keeps the process busy (0.6 us per order). Those who log in while that is too soon
-after the last one wait and share the next.
+Building a snapshot blocks the process for a time proportional to the number of orders. Clients that
+log in too soon after the last snapshot wait and share the next one.
 """
 
 from __future__ import annotations
@@ -41,37 +39,38 @@ MAX_CLIENT_PACKET_BYTES = 512
 PIECE_BYTES = 128 << 10
 """Written in one turn of the event loop."""
 BUSY_SHARE = 0.25
-"""Of the time, at most, goes into making snapshots."""
+"""Maximum share of the time spent building snapshots."""
 COMPLETE_WITHIN_S = 5.0
 """How long a login may wait for the books to be complete before it is refused."""
 RETRY_S = 0.02
 STALLED_S = 2.0
-"""A client that takes nothing for so long gives way when there are too many."""
+"""A client that reads nothing for this long can be displaced at the connection limit."""
 PASSWORDS_S = 0.1
-"""How often those that had to wait are looked at."""
+"""Interval at which waiting password checks are continued."""
 
 _of_strangers = LimitedLog(logging.getLogger(__name__))
 
 
 @dataclass(slots=True)
 class GlimpseCounters:
-    """Connections by what became of them."""
+    """Connections by outcome."""
 
     connections: int = 0  # open now
-    snapshots: int = 0  # made
+    snapshots: int = 0  # built
     served: int = 0  # handed to the network in full
     too_many: int = 0
     not_authorized: int = 0
     session_not_available: int = 0
     malformed: int = 0
-    timed_out: int = 0  # no login, or too slow in reading
+    timed_out: int = 0  # no login, or read too slowly
 
 
 def snapshot_messages(depth: MarketDepth) -> list[bytes]:
     """The snapshot of all books, G included.
 
-    S, R and H are those of the feed; the orders have the time stamp of the last message. When a day
-    starts there are none until the feed has named the first: the next messages name them all.
+    S, R and H are those of the feed; the orders have the timestamp of the last message. At the
+    start of a day the snapshot has no orders until the feed has added the first one, because the
+    next messages add them all.
     """
     books = [book for symbol in depth.symbols if (book := depth.book(symbol)) is not None]
     messages = [itch50.encode(event) for event in depth.system_events]
@@ -88,13 +87,13 @@ def snapshot_messages(depth: MarketDepth) -> list[bytes]:
 
 
 class GlimpseServer:
-    """Listens, and serves whoever logs in."""
+    """Listens, and serves a snapshot to each client that logs in."""
 
     def __init__(
         self, settings: GlimpseSettings, session: str, books: Callable[[], MarketDepth | None]
     ) -> None:
-        """`session` is that of the feed. `books` says the books, up to everything that has arrived
-        by now; None while they are not complete."""
+        """`session` is the feed's. `books` returns the books with everything received so far, or
+        None while they are incomplete."""
         self.settings = settings
         self.session = session
         self.counters = GlimpseCounters()
@@ -109,12 +108,12 @@ class GlimpseServer:
         self._passwords_timer: asyncio.TimerHandle | None = None
         self._connections: dict[_Connection, None] = {}
         self._waiting: dict[_Connection, float] = {}
-        """Logged in, and when each is refused."""
+        """Logged-in connections, each with the time at which it is refused."""
         self._timer: asyncio.TimerHandle | None = None
         self._earliest_s = 0.0
 
     async def start(self) -> None:
-        """Listen. Raises OSError when the address is taken or the certificate cannot be used."""
+        """Listen. Raises OSError if the address is in use or the certificate is unusable."""
         settings = self.settings
         listener = client_listener(
             "GLIMPSE port",
@@ -126,7 +125,7 @@ class GlimpseServer:
         self._listener = listener
 
     async def close(self) -> None:
-        """Stop listening, disconnect everybody. May be called twice."""
+        """Stop listening and disconnect all clients. Idempotent."""
         for timer in (self._timer, self._passwords_timer):
             if timer is not None:
                 timer.cancel()
@@ -139,13 +138,12 @@ class GlimpseServer:
 
     @property
     def address(self) -> Address:
-        """Where it listens; tells the port when the settings said 0."""
+        """The listening address, with the actual port if the settings gave 0."""
         assert self._listener is not None, "address before start"
         return self._listener.address
 
     def admit(self, connection: _Connection) -> bool:
-        """Whether there is room for another connection. If there is none, another one may give
-        way."""
+        """Admit a connection, displacing another one if necessary. False if there is no room."""
         if len(self._connections) >= self.settings.max_connections:
             self.counters.too_many += 1
             other = self._to_displace(connection.origin)
@@ -157,9 +155,9 @@ class GlimpseServer:
         return True
 
     def _to_displace(self, newcomer: str) -> _Connection | None:
-        """Who makes room for a client from an address: one that has not logged in, else one that
-        does not read, else one of an address that would still have as many as the newcomer's. Of
-        these the oldest one of the address that has the most."""
+        """Choose the connection to displace for a new client: one that has not logged in, else one
+        that does not read, else one whose address would still have as many as the new client's.
+        Among these, choose the oldest of the address with the most."""
         held = Counter(each.origin for each in self._connections)
         strangers = [each for each in self._connections if not each.is_logged_in]
         stalled = [each for each in self._connections if each.is_stalled]
@@ -170,7 +168,7 @@ class GlimpseServer:
         return None
 
     def forget(self, connection: _Connection) -> None:
-        """The connection is gone."""
+        """Forget a closed connection."""
         self._passwords.forget(connection)
         self._connections.pop(connection, None)
         self._waiting.pop(connection, None)
@@ -209,7 +207,7 @@ class GlimpseServer:
         self._check_passwords()
 
     def _check_passwords(self) -> None:
-        """Go on with those that had to wait, until there is none."""
+        """Continue waiting password checks until none is left."""
         self._passwords.on_time()
         if self._passwords_timer is not None:
             self._passwords_timer.cancel()
@@ -219,7 +217,7 @@ class GlimpseServer:
             self._passwords_timer = loop.call_later(PASSWORDS_S, self._check_passwords)
 
     def serve(self, connection: _Connection) -> None:
-        """Have the connection get the next snapshot."""
+        """Queue the connection for the next snapshot."""
         connection.is_logged_in = True
         loop = asyncio.get_running_loop()
         self._waiting[connection] = loop.time() + COMPLETE_WITHIN_S
@@ -254,9 +252,8 @@ class GlimpseServer:
 
 
 class _Connection(asyncio.Protocol):
-    """One client: login, snapshot, end. What it holds is bounded: a packet that is not complete,
-    the pieces the transport has, and a snapshot that it shares with others, for so long and no
-    longer."""
+    """One client: login, snapshot, end. It holds at most one incomplete packet, the transport's
+    buffer and, for a limited time, a shared snapshot."""
 
     def __init__(self, server: GlimpseServer, names: Names) -> None:
         """`names` are those in the client's certificate."""
@@ -264,7 +261,7 @@ class _Connection(asyncio.Protocol):
         self.peer = self.origin = ""
         self.is_logged_in = False
         self._has_asked = False
-        """Whether a Login Request has come."""
+        """Whether a Login Request was received."""
         self._server = server
         self._reader = PacketReader(Direction.CLIENT_TO_SERVER, MAX_CLIENT_PACKET_BYTES)
         self._loop = asyncio.get_running_loop()
@@ -272,14 +269,14 @@ class _Connection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._ended = False
         self._moved_s: float | None = None
-        """When the client has taken something last, from the first answer on."""
+        """When the client last accepted data; None before the first answer."""
         self._paused = False
         self._rest = memoryview(b"")
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are no subclasses of asyncio's
+        # uvloop's transports do not derive from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
-        name = transport.get_extra_info("peername")  # None when it has gone already
+        name = transport.get_extra_info("peername")  # None if already disconnected
         self.peer = ":".join(map(str, name[:2])) if name else "unknown"
         self.origin = origin(self.peer)
         if not self._server.admit(self):
@@ -295,7 +292,7 @@ class _Connection(asyncio.Protocol):
         self._server.forget(self)
 
     def eof_received(self) -> None:
-        """Who sends no more is not there any more, unless all was said."""
+        """Treat the end of input as a disconnect, unless everything was sent."""
         if not self._ended:
             self.abort()
 
@@ -307,7 +304,7 @@ class _Connection(asyncio.Protocol):
         self._write_on()
 
     def data_received(self, data: bytes) -> None:
-        """Act on the packets of the client; whoever breaks the rules is disconnected."""
+        """Handle the client's packets; a protocol violation disconnects it."""
         if self._ended:
             return
         try:
@@ -335,11 +332,11 @@ class _Connection(asyncio.Protocol):
 
     @property
     def is_stalled(self) -> bool:
-        """Whether the client does not read, or does not close what is over."""
+        """Whether the client does not read, or does not close a finished connection."""
         return self._moved_s is not None and self._loop.time() - self._moved_s > STALLED_S
 
     def refuse(self, reason: LoginRejectReason) -> None:
-        """Say why not, and end."""
+        """Send Login Rejected and end."""
         assert self._transport is not None
         self._set_timer(self._server.settings.login_timeout_s)
         if reason is LoginRejectReason.NOT_AUTHORIZED:
@@ -356,7 +353,7 @@ class _Connection(asyncio.Protocol):
         self._write_on()
 
     def _write_on(self) -> None:
-        """Write the next piece; one in each turn, because a fast client must not stop the feed."""
+        """Write the next piece. One per turn, so that a fast client cannot stall the feed."""
         if self._ended or self._paused or not self._rest:
             return
         assert self._transport is not None
@@ -370,10 +367,12 @@ class _Connection(asyncio.Protocol):
             self._end()
 
     def _end(self) -> None:
-        """All is said. The client closes once it has read it, and the timer goes on until then:
-        closing here would reset the connection if a heartbeat of the client had not been read, and
-        the kernel would throw away what it has not sent yet. TLS has no half of a connection to
-        close: there the client has End of Session or Login Rejected only."""
+        """Finish sending and wait, under the timer, for the client to close.
+
+        Closing here with an unread client heartbeat would reset the connection, and the kernel
+        would discard unsent data. TLS has no half-close, so a TLS client sees only End of Session
+        or Login Rejected.
+        """
         assert self._transport is not None
         self._ended = True
         self._moved_s = self._loop.time()
@@ -381,7 +380,7 @@ class _Connection(asyncio.Protocol):
             self._transport.write_eof()
 
     def abort(self) -> None:
-        """End at once: it is served nothing more."""
+        """Close at once."""
         self._ended = True
         self._server.forget(self)
         if self._transport is not None:

@@ -1,12 +1,12 @@
-"""GLIMPSE 5.0, the client: books from the middle of the day on.
+"""The GLIMPSE 5.0 client: complete books for a receiver that starts during the day.
 
     books = BooksFromSnapshot(lines, glimpse, "GLIMPS", "password", rerequest=address)
     await books.start()                    the books are complete, and follow the lines from now on
     books.depth.book("AAPL").bids(5)
 
-The procedure is the documented one: listen to the lines and keep what comes; log in; apply the
-snapshot; drop what came with a number before that in End of Snapshot; apply the rest, and go on. A
-message that both lines have lost in between is a gap like any other.
+It follows the documented procedure: join the lines and buffer their messages; log in; apply the
+snapshot; drop buffered messages before the number in End of Snapshot; apply the rest and continue.
+A message lost on both lines meanwhile is an ordinary gap.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from protocols.soupbintcp import Direction, PacketReader, SoupBinTCPError
 
 HEARTBEAT_S = 1.0
 SILENCE_S = 15.0
-"""Without a byte for so long the server counts as gone."""
+"""The server counts as lost after this long without a byte."""
 READ_BYTES = 256 << 10
 
 
 class GlimpseError(Exception):
-    """No snapshot: refused, cut off, or not one."""
+    """No snapshot was received: the login was refused, or the data is truncated or invalid."""
 
 
 class Snapshot(NamedTuple):
@@ -55,10 +55,10 @@ async def fetch_snapshot(
     tls: ssl.SSLContext | None = None,
     server_hostname: str | None = None,
 ) -> Snapshot:
-    """Log in and take a snapshot; `session` "" is the current one. With `tls` the server's
-    certificate must carry `server_hostname`; None: its host.
+    """Log in and fetch a snapshot; `session` "" is the current one. With `tls` the server's
+    certificate must carry `server_hostname` (None: its host).
 
-    Raises GlimpseError, also when the server is not there or silent for `silence_s`.
+    Raises GlimpseError, also if the server is unreachable or silent for `silence_s`.
     """
     try:
         login = soupbintcp.encode_login_request(
@@ -124,9 +124,9 @@ async def _receive(stream: asyncio.StreamReader, silence_s: float) -> Snapshot:
 
 
 class BooksFromSnapshot:
-    """All books, from now on. `start`, and `close` at the end.
+    """Keeps all books current between `start` and `close`.
 
-    A feed that contradicts itself ends it: `failure` says why, and the books stay as they are.
+    An inconsistent feed stops it: `failure` has the reason, and the books no longer change.
     """
 
     def __init__(
@@ -142,9 +142,9 @@ class BooksFromSnapshot:
         tls: ssl.SSLContext | None = None,
         server_hostname: str | None = None,
     ) -> None:
-        """`on_messages` is told of all that was applied after the snapshot, `on_snapshot` of that.
-        Without `rerequest` a message that both lines lose makes the books fail. `tls` and
-        `server_hostname` are those of fetch_snapshot()."""
+        """`on_snapshot` receives the snapshot, `on_messages` everything applied after it. Without
+        `rerequest`, a message lost on both lines is a failure. `tls` and `server_hostname` are
+        those of fetch_snapshot()."""
         self.depth = MarketDepth()
         self.failure: FeedError | None = None
         self._lines = lines
@@ -169,7 +169,7 @@ class BooksFromSnapshot:
         )
 
     async def start(self) -> None:
-        """Join the lines, take a snapshot, apply what came meanwhile.
+        """Join the lines, fetch a snapshot, and apply the messages received meanwhile.
 
         Raises OSError when a line cannot be joined, GlimpseError when there is no snapshot.
         """
@@ -191,7 +191,7 @@ class BooksFromSnapshot:
         self.receiver.continue_at(snapshot.next_sequence_number)
 
     async def close(self) -> None:
-        """Leave the lines. May be called twice."""
+        """Leave the lines. Idempotent."""
         await self.receiver.close()
         self._client.close()
 

@@ -1,9 +1,8 @@
-"""TradeHistory: trades of the feed to candles, over restarts and with dates from the nodes.
+"""TradeHistory: turns the feed's trades into candles, across restarts, with dates from the nodes.
 
-The stream hands trades over at once; once a second those that a node has dated are written in a
-thread. Missed messages are a gap in the store: a second reader builds books from the start
-of that day on, because the feed does not repeat the price of an order when it trades, and adds the
-trades of the gap.
+The stream delivers trades at once; once per second a thread writes those that a node has dated.
+Missed messages are a gap in the store. To fill it, a second reader builds books from the start of
+that day, because an execution message does not repeat the order's price.
 """
 
 from __future__ import annotations
@@ -30,15 +29,15 @@ from protocols.itch50 import ItchError
 
 INTERVAL_S: Final = 1.0
 MAX_WAITING: Final = 1_000_000
-"""Trades that wait for a node to date them, or for the disk; beyond it they become a gap."""
+"""Maximum number of trades waiting for a date or the disk; beyond it they become a gap."""
 BUSY_SHARE: Final = 0.25
-"""Of the time, at most, this process and a node are busy with a gap."""
+"""Maximum share of the time that this process and a node spend on a gap."""
 ATTEMPTS: Final = 30
-"""To get the next messages of a gap."""
+"""Attempts to get the next messages of a gap."""
 QUIET_S: Final = 60.0
-"""Without trades the position is written so often: a restart reads less again."""
+"""Interval at which the position is written without trades, so that a restart reads less."""
 FEED_WAIT_S: Final = 10.0
-"""A node that is behind the stored candles for longer has another feed."""
+"""A node that stays behind the stored candles for longer has a different feed."""
 
 T = TypeVar("T")
 
@@ -52,11 +51,11 @@ class _Noted(NamedTuple):
 
 
 class TradeHistory:
-    """`start`, `begin_at` the first message of the stream, `take` what trades, `close`."""
+    """Call `start`, then `run` from the stream's first message, `take` for trades, and `close`."""
 
     def __init__(self, path: Path, zone: tzinfo, nodes: Nodes) -> None:
         self.failed: str | None = None
-        """Why the file could not be read or written the last time."""
+        """The latest error in reading or writing the file."""
         self.version = 0
         """Rises whenever candles may have changed."""
         self._path = path
@@ -67,17 +66,17 @@ class TradeHistory:
         self._store: CandleStore | None = None
         self._waiting: list[_Noted] = []
         self._seen = 0
-        """The number behind the last message that was taken."""
+        """The number after the last message taken."""
         self._dated = 0
-        """The number behind the last message whose date is known."""
+        """The number after the last message whose date is known."""
         self._written_s = 0.0
 
     async def start(self) -> None:
-        """Open the file. Its errors stop no trading: `failed` reports them."""
+        """Open the file. File errors do not stop trading; `failed` reports them."""
         self._store = await self._do(lambda: CandleStore(self._path, self._zone))
 
     async def close(self) -> None:
-        """Write what is dated, and close the file."""
+        """Write the dated trades and close the file."""
         if self._store is not None:
             await self._write_dated()
             await self._do(self._store.close)
@@ -85,7 +84,7 @@ class TradeHistory:
         self._thread.shutdown()
 
     def take(self, first: int, messages: Sequence[bytes], depth: MarketDepth) -> None:
-        """Note the trades of messages that the books have just taken."""
+        """Queue the trades of messages that were just applied to the books."""
         self._seen = first + len(messages)
         if depth.tape and self._store is not None:
             self._waiting += _noted(first, messages, depth)
@@ -116,7 +115,7 @@ class TradeHistory:
         return await self._do(lambda: store.candles(symbol, interval, start_s, end_s, limit))
 
     async def _find_place(self, store: CandleStore, first: int) -> None:
-        """Make what the process has missed a gap."""
+        """Record the messages that the process missed as a gap."""
         stored = await self._do(lambda: store.next_number) or 1
         deadline_s = time.monotonic() + FEED_WAIT_S
         while True:
@@ -155,14 +154,14 @@ class TradeHistory:
             await self._write_dated()
 
     async def _write_dated(self) -> None:
-        """Write the trades whose dates are known, and how far that is."""
+        """Write the trades whose dates are known, and the position reached."""
         store, waiting, end = self._store, self._waiting, min(self._dated, self._seen)
         assert store is not None, "write before start"
         count = next((at for at, each in enumerate(waiting) if each.number >= end), len(waiting))
         stored = await self._do(lambda: store.next_number)
         if stored is None or stored >= end:
             return
-        # A node whose books were the start can have been behind the one of the last start.
+        # The node that supplied the books may have been behind the one at the previous start.
         fresh = [each for each in waiting[:count] if each.number >= stored]
         await self._do(partial(store.add, *_dated(fresh, self._dates), end))
         if self.failed is None:
@@ -171,7 +170,7 @@ class TradeHistory:
             self.version += 1
 
     async def _fill_gaps(self, store: CandleStore) -> None:
-        """Fill one gap after the other, the newest first."""
+        """Fill the gaps one at a time, newest first."""
         while True:
             gaps = await self._do(lambda: store.gaps)
             if gaps:
@@ -218,7 +217,7 @@ class TradeHistory:
             await asyncio.sleep(max(0.001, (time.monotonic() - begun_s) / BUSY_SHARE))
 
     async def _do(self, work: Callable[[], T]) -> T | None:
-        """Do something with the file, in its thread; None when that fails."""
+        """Run a file operation in the file's thread; None if it fails."""
         try:
             result = await asyncio.get_running_loop().run_in_executor(self._thread, work)
         except (sqlite3.Error, OSError) as error:

@@ -55,25 +55,25 @@ class InstrumentBook:
     """One instrument: its orders by price and priority, its trades, its state."""
 
     def __init__(self, symbol: str, stock_locate: int, trades_kept: int, orders: Orders) -> None:
-        """`orders` are those of all books."""
+        """`orders` holds the orders of all books."""
         self.symbol = symbol
         self.stock_locate = stock_locate
         self.trading_state = TradingStateCode.HALTED
         self.round_lot_size = 1
         self.directory: m.StockDirectory | None = None
         self.trading_action: m.StockTradingAction | None = None
-        """The last ones; the rest of an instrument's state is in them."""
+        """The latest R and H, which hold the rest of the instrument's state."""
         self.last_price: int | None = None
         self.volume = 0
-        """Shares traded since the day began."""
+        """Shares traded since the start of the day."""
         self.trades_kept = trades_kept
         stock = itch50.stock_field(symbol)
         self.sides = {code: Side(stock_locate, stock, code) for code in SideCode}
         self._orders = orders
         for side in self.sides.values():
             orders.add_side(side.key, stock)
-        self._last_match_before = 0  # the last trade of the days before
-        self._price_before: int | None = None  # before those trades, if it was told
+        self._last_match_before = 0  # the last trade of earlier days
+        self._price_before: int | None = None  # last price before the kept trades, if known
         self._trades: deque[tuple[int, int, int, int]] = deque(maxlen=trades_kept)
 
     def bids(self, depth: int | None = None) -> list[PriceLevel]:
@@ -91,30 +91,30 @@ class InstrumentBook:
         return next(iter(self.asks(1)), None)
 
     def orders(self, side: SideCode) -> list[DisplayedOrder]:
-        """Every order of a side, in priority: by price, then by time. Looks through the orders of
-        all books; for those of all there is MarketDepth.orders."""
+        """Every order of a side, in price-time priority. Scans the orders of all books; use
+        MarketDepth.orders to list them all."""
         found = [
             DisplayedOrder(reference, side, price, shares)
             for _, reference, price, shares in self._orders.in_sequence(self.sides[side].key)
         ]
         sign = -1 if side is SideCode.BUY else 1
-        return sorted(found, key=lambda order: sign * order.price)  # equal ones stay as they are
+        return sorted(found, key=lambda order: sign * order.price)  # the sort is stable
 
     def _side(self, code: SideCode, depth: int | None) -> list[PriceLevel]:
         return list(map(PriceLevel._make, self._orders.levels(self.sides[code].key, depth)))
 
     def trades(self, limit: int | None = None) -> list[TradePrint]:
-        """Recent trades, the last one first; at most `limit`, None: all that are kept."""
+        """Recent trades, newest first; at most `limit`, or all that are kept for None."""
         return [TradePrint(*trade) for trade in islice(reversed(self._trades), limit)]
 
     def begin_day(self) -> None:
-        """Nothing has traded today; the last price and the recent trades stay."""
+        """Reset the day's volume; the last price and the recent trades stay."""
         self.volume = 0
         if self._trades:
             self._last_match_before = self._trades[-1][3]
 
     def set_totals(self, last_price: int | None, volume: int) -> None:
-        """What has traded so far, without the trades."""
+        """Set last price and volume without the individual trades."""
         self._trades.clear()
         self.last_price = self._price_before = last_price
         self.volume = volume
@@ -125,7 +125,7 @@ class InstrumentBook:
         self.volume += shares
 
     def break_trade(self, match_number: int) -> None:
-        """Take a trade back, if it is still remembered."""
+        """Remove a broken trade, if it is still kept."""
         for trade in self._trades:
             if trade[3] == match_number:
                 self._trades.remove(trade)

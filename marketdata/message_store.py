@@ -1,8 +1,8 @@
 """The messages of the day by number, for re-requests: recent ones in memory, all in files.
 
-The files are those of cluster/storage/day_files.py. A node keeps them over a restart, cut back to
-the message that its snapshot names; a market-data process asks the nodes and begins anew. The
-payload of a block is a row of messages as in BinaryFILE.
+The files are those of cluster/storage/day_files.py. A node keeps them across a restart, truncated
+to the message that its snapshot names; a market-data process starts empty and asks the nodes. A
+block's payload is a sequence of messages as in BinaryFILE.
 """
 
 from __future__ import annotations
@@ -32,11 +32,10 @@ from protocols.binaryfile import PREFIX_LENGTH, frame, unframe
 MESSAGE_FILES: Final = FileKind(b"EXCHMSG\n", "itch-", ".messages")
 _REAL_DISK: Final = RealDisk()
 _MESSAGES_PER_CHUNK: Final = 256
-"""Who reads one message has as many split at most, however long the batch that it came in."""
+"""Reading one message splits at most this many, however large its batch was."""
 
 _BLOCKS_READ_AGAIN: Final = 16
-"""So many clients may read from the files at a time, each at its own place, with one read of a file
-for all requests that a block answers."""
+"""Cached blocks. This many clients can read at different positions with one file read per block."""
 
 log = logging.getLogger(__name__)
 
@@ -45,12 +44,12 @@ class MessageStore:
     """Messages 1, 2, 3, ... of one session, in a folder.
 
     Opening keeps the messages before `resume_at` as far as the files have them without a gap, and
-    drops the rest; 1 begins anew. Messages to go on from that are of another session are a
-    ForeignDayFile. `memory_bytes` of recent messages stay in memory. When the files have more than
-    `max_bytes`, the oldest one of `segment_bytes` goes.
+    drops the rest; 1 starts empty. Resuming another session's messages raises ForeignDayFile.
+    `memory_bytes` of recent messages stay in memory. When the files exceed `max_bytes`, the oldest
+    file of `segment_bytes` is deleted.
 
-    A disk that fails does not stop trading: the error is logged once, `failed` says it, and from
-    then on only what is in memory, or was in the files by then, can be read.
+    A disk failure does not stop trading: the error is logged once and reported by `failed`. After
+    it, only messages in memory or already in the files can be read.
     """
 
     def __init__(
@@ -78,13 +77,13 @@ class MessageStore:
             max_bytes=max_bytes,
         )
         self._open = _Block(resume_at)
-        """The one that is being gathered."""
+        """The block being filled."""
         self._recent: deque[_Block] = deque(maxlen=max(1, memory_bytes // BLOCK_BYTES))
         self._read_again: dict[int, list[bytes]] = {}
-        """Blocks that were read from files last, by their first message, the oldest first."""
+        """Blocks recently read from files, by their first message, oldest first."""
 
     def begin_at(self, number: int) -> None:
-        """Let message `number` be the first, in a store that is empty."""
+        """Set the first message number of an empty store."""
         assert self.next_sequence_number == self._files.next_number == 1, "there are messages"
         self.next_sequence_number = number
         self._files.begin_at(number)
@@ -96,8 +95,8 @@ class MessageStore:
         return min(self._files.first_number, self._oldest_in_memory)
 
     def append(self, messages: Sequence[bytes], framed: bytes | None = None) -> None:
-        """Take the next messages; `framed` is what binaryfile.frame makes of them, for who needs it
-        anyway. Does not raise."""
+        """Append messages. `framed` is binaryfile.frame(messages), if the caller already has it.
+        Does not raise."""
         framed = frame(messages) if framed is None else framed
         begin = 0
         for at in range(0, len(messages), _MESSAGES_PER_CHUNK):
@@ -110,8 +109,8 @@ class MessageStore:
                 self.flush()
 
     def read(self, first: int, count: int, max_bytes: int) -> list[bytes]:
-        """Messages from `first` on: at most `count`, at most `max_bytes` long in all, but at least
-        one if it is there. Empty when `first` is not published yet, or can no longer be read."""
+        """Return messages from `first` on: at most `count` and `max_bytes`, but at least one if it
+        is available. Empty if `first` is not published yet or can no longer be read."""
         found: list[bytes] = []
         end = min(first + count, self.next_sequence_number)
         size = 0
@@ -137,7 +136,7 @@ class MessageStore:
         count = block.end - block.first
         if not count:
             return
-        block.payload = bytes(block.payload)  # it grows no more
+        block.payload = bytes(block.payload)  # complete now
         if self.failed is None:
             try:
                 self._files.append(block.first, count, block.payload)
@@ -151,15 +150,16 @@ class MessageStore:
         self._open = _Block(self.next_sequence_number)
 
     def files(self) -> list[tuple[str, int]]:
-        """Name and length of each file, oldest first, after a flush. Raises NoSpace while a full
-        disk keeps them from being whole.
+        """Flush, and return name and length of each file, oldest first. Raises NoSpace while a full
+        disk leaves the files incomplete.
 
-        A file that is not the last never changes, the last one only grows."""
+        Only the last file changes, and it only grows.
+        """
         self.flush()
         return self._files.files()
 
     def close(self) -> None:
-        """Write what is still in memory only, and close the files."""
+        """Flush and close the files."""
         self.flush()
         self._files.close()
 
@@ -168,14 +168,14 @@ class MessageStore:
         return self._recent[0].first if self._recent else self._open.first
 
     def remember(self, first: int, messages: list[bytes]) -> None:
-        """Have messages from before the first one at hand for a while, as if read from a file."""
+        """Cache messages older than the first one, as if they were read from a file."""
         if len(self._read_again) >= _BLOCKS_READ_AGAIN:
             del self._read_again[next(iter(self._read_again))]
         self._read_again[first] = messages
 
     def _chunk_of(self, number: int) -> tuple[int, list[bytes]]:
-        """Messages among which is `number`, which was published, and the number of the first of
-        them; nothing when it can no longer be read."""
+        """Return the chunk with the published message `number`, and the chunk's first number; no
+        messages if it can no longer be read."""
         if number >= self._open.first:
             return self._open.chunk_of(number)
         if self._recent and number >= self._recent[0].first:
@@ -190,7 +190,7 @@ class MessageStore:
         return first, messages
 
     def _read_block(self, number: int) -> tuple[int, list[bytes]]:
-        """A block from a file; empty, with a line in the log, when that is not possible."""
+        """Read a block from a file. On failure, log it and return an empty block."""
         if not self._files.first_number <= number < self._files.next_number:
             return number, []
         try:
@@ -202,10 +202,11 @@ class MessageStore:
 
 
 class _Block:
-    """Messages side by side as in the files, in chunks of those that came together.
+    """Contiguous messages as in the files, in chunks that were appended together.
 
-    An object for each would be twice the memory, of which nothing is in the processor's caches any
-    more when it makes room for a new one."""
+    One object per message would double the memory, and would have left the CPU cache by the time it
+    is freed.
+    """
 
     __slots__ = ("_firsts", "_offsets", "end", "first", "payload")
 
@@ -214,7 +215,7 @@ class _Block:
         self.payload: bytes | bytearray = bytearray()
         self._firsts = array("Q")
         self._offsets = array("Q")
-        """Of each chunk: the number of its first message, and where that begins."""
+        """For each chunk: the number and the offset of its first message."""
 
     def append(self, count: int, framed: bytes) -> None:
         self._firsts.append(self.end)
@@ -236,7 +237,7 @@ def stored_session(directory: Path) -> str | None:
 
 
 def is_message_file(path: Path) -> bool:
-    """Whether a file begins as those of a MessageStore do. Raises OSError."""
+    """Whether a file starts like those of a MessageStore. Raises OSError."""
     with path.open("rb") as file:
         return file.read(len(MESSAGE_FILES.magic)) == MESSAGE_FILES.magic
 

@@ -1,4 +1,4 @@
-"""What the market-data process asks the nodes: where the feed is, messages, and all books."""
+"""Queries from the market-data process to the nodes: feed position, messages and books."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from protocols.itch50 import ItchError
 
 QUERY_TIMEOUT_S: Final = 1.0
 PIECE_TIMEOUT_S: Final = 5.0
-"""A node may be busy with a long auction, and what was read until then would be read again."""
+"""A node may be busy with a long auction, and after a timeout all pieces are read again."""
 RETRY_S: Final = 0.1
 
 T = TypeVar("T")
 
 
 class DatesAnswer(NamedTuple):
-    """Where the feed is, the time at the node, and the dates that were asked for."""
+    """The feed's position, the node's time, and the requested dates."""
 
     next_sequence_number: int
     now_ns: int
@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 
 
 class NodeQueries(Protocol):
-    """What is needed of cluster.client.ClusterClient."""
+    """The part of cluster.client.ClusterClient that is used here."""
 
     @property
     def leader_id(self) -> int | None: ...
@@ -50,8 +50,8 @@ class NodeQueries(Protocol):
 
 
 class Nodes:
-    """Questions are to the leader unless they name a node; None says that there is no answer, or
-    that it is nonsense, and `failures` counts those."""
+    """Queries go to the leader unless they name a node. A missing or invalid answer yields None and
+    is counted in `failures`."""
 
     def __init__(self, cluster: NodeQueries, node_ids: list[int], session: str) -> None:
         self.failures = 0
@@ -79,8 +79,8 @@ class Nodes:
         return await self._ask(request, _messages, node_id, timeout_s)
 
     async def books(self, trades_kept: int) -> MarketDepth:
-        """All books as they are now, with the number of the next message; returns when some node
-        has given them. Followers come first: for what they do nobody waits."""
+        """Return the current books, with the next message number, once a node has supplied them.
+        Followers are asked first, because no client waits for their work."""
         leader_id = self._cluster.leader_id
         for node_id in cycle(sorted(self._node_ids, key=lambda each: each == leader_id)):
             try:
@@ -139,7 +139,7 @@ class Nodes:
             return None
 
 
-# --- answers as they come off the wire, where arrays are tuples; they raise on nonsense -----------
+# --- decoders of answers, in which arrays are tuples; they raise on invalid input -----------------
 
 
 def _number(answer: Any) -> int:

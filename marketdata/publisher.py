@@ -1,14 +1,13 @@
 """ItchPublisher: the event sink in a node that publishes ITCH over MoldUDP64.
 
-Every node derives every message and keeps it. The LEADER multicasts them on line A, the STANDBY on
-line B, a FOLLOWER (and a node that replays its journal is one) is silent. Datagrams leave inside
-`on_batch`, which the node calls before it tells any gateway: nobody hears of an order from its
-report before the market could.
+Every node derives and stores every message. The LEADER multicasts them on line A and the STANDBY on
+line B; a FOLLOWER, including a node that replays its journal, sends nothing. Datagrams are sent in
+`on_batch`, which the node calls before it notifies any gateway, so no private report precedes the
+public message.
 
-A node that takes a line over sends a heartbeat with its next number at once and goes on with the
-exact next message. What the old sender had published and the new one publishes again is a
-duplicate, which receivers drop; what neither published shows as a gap against that heartbeat, and
-receivers ask for it.
+A node that takes over a line at once sends a heartbeat with its next number, and continues with
+that message. Receivers drop messages that both senders published. The heartbeat reveals messages
+that neither published as a gap, which receivers request.
 """
 
 from __future__ import annotations
@@ -36,10 +35,10 @@ MAX_QUERY_BYTES = 256 << 10
 
 
 class LineSender:
-    """Sends datagrams to multicast groups without ever waiting.
+    """Sends datagrams to multicast groups without blocking.
 
-    A full socket buffer, a missing route or any other refusal of the kernel drops the datagram and
-    counts it: receivers recover from a lost datagram, while a node must not wait for its network.
+    On a full socket buffer, a missing route or any other error, the datagram is dropped and
+    counted: receivers recover from a loss, but a node must not wait for its network.
     """
 
     def __init__(self, interface: str, ttl: int) -> None:
@@ -73,12 +72,14 @@ class ItchPublisher:
     """An EventSink. Register it under SINK_NAME.
 
     Queries (cluster.client.ClusterClient.query):
-    ["messages", session, first, count] -> list of messages from `first` on, cut at
-    MAX_QUERY_MESSAGES and MAX_QUERY_BYTES, empty when `first` is not there yet, or any more;
-    ["books", session, key] -> a marketdata.snapshot_pieces.Piece of the books as they are now;
-    ["dates", first] -> number of the next message, time of this node's clock in ns since 1970, and
-    the marketdata.feed.DatedMessages that date the messages from `first` on;
-    ["position"] -> number of the next message; ["status"] -> dict of counts.
+
+    * ["messages", session, first, count] -> messages from `first` on, limited by MAX_QUERY_MESSAGES
+      and MAX_QUERY_BYTES; empty if `first` is not yet or no longer stored
+    * ["books", session, key] -> a marketdata.snapshot_pieces.Piece of the current books
+    * ["dates", first] -> the next message number, this node's time in ns since 1970, and the
+      marketdata.feed.DatedMessages for the messages from `first` on
+    * ["position"] -> the next message number
+    * ["status"] -> a dict of counts
     """
 
     def __init__(self, settings: FeedSettings, sender: LineSender | None = None) -> None:
@@ -98,12 +99,12 @@ class ItchPublisher:
         self._snapshots = SnapshotPieces()
 
     def restore(self, state: Any) -> None:
-        """Go on with the message that an ItchFeed's snapshot names; None: with the first."""
+        """Continue from an ItchFeed's snapshot; None: from the first message."""
         assert self._store is None, "restore after start"
         self.feed.restore(state)
 
     async def start(self) -> None:
-        """Open the socket and the store. Raises OSError when either is not possible."""
+        """Open the socket and the store. Raises OSError if either fails."""
         settings = self._settings
         self._loop = asyncio.get_running_loop()
         if self._sender is None:
@@ -118,7 +119,7 @@ class ItchPublisher:
         self._timer = self._loop.call_later(self._interval_s, self._on_timer)
 
     async def close(self) -> None:
-        """Fall silent; close socket and file."""
+        """Stop publishing; close the socket and the store."""
         self._line = None
         if self._timer is not None:
             self._timer.cancel()
@@ -128,7 +129,7 @@ class ItchPublisher:
             self._store.close()
 
     def on_batch(self, batch: AppliedBatch) -> None:
-        """Number, keep and publish the messages of a batch."""
+        """Number, store and publish the messages of a batch."""
         first = self.feed.next_sequence_number
         messages = self.feed.messages(batch)
         if not messages:
@@ -147,7 +148,7 @@ class ItchPublisher:
         store.append(messages, framed)
 
     def on_role(self, role: NodeRole) -> None:
-        """Take the role's line, or fall silent."""
+        """Publish on the role's line, or stop publishing."""
         lines = {
             NodeRole.LEADER: self._settings.line_a,
             NodeRole.STANDBY: self._settings.line_b,
@@ -174,7 +175,7 @@ class ItchPublisher:
                 return self.feed.next_sequence_number
             case ["status"]:
                 return self._status()
-        # It is not repeated here: arrays may stand in one another so deep that repr raises.
+        # The text omits the request, because repr raises on deeply nested arrays.
         raise ValueError(
             "no such query; supported are ['messages', session, first, count], ['books', "
             "session, key], ['dates', first], ['position'], ['status']"
@@ -211,7 +212,7 @@ class ItchPublisher:
         }
 
     def _on_timer(self) -> None:
-        """Send a heartbeat when the line was silent for the interval; wake up when it may be."""
+        """Send a heartbeat if the line was idle for the interval, and schedule the next check."""
         assert self._loop is not None
         self._snapshots.forget_idle(time.monotonic())
         now_s = self._loop.time()

@@ -1,7 +1,7 @@
-"""Quotes, books and candles as JSON for people's programs: the pages under /v1.
+"""Quotes, books and candles as JSON: the HTTP routes under /v1.
 
-Prices are decimal text, quantities integers, times RFC 3339 in UTC. Each answer is encoded once for
-all who ask before the next feed message.
+Prices are decimal text, quantities integers, times RFC 3339 in UTC. Each answer is encoded once and
+cached until the next feed message.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ MAX_DEPTH: Final = 1_000
 DEFAULT_CANDLES: Final = 500
 MAX_CANDLES: Final = 1_000
 MAX_SYMBOLS: Final = 500
-"""Named in one request."""
+"""Maximum number of symbols in one request."""
 ANSWERS_KEPT: Final = 1_000
-"""Encoded ones; beyond it all are forgotten."""
+"""Maximum number of cached answers; beyond it the cache is cleared."""
 
 TRADING_STATES: Final = {
     TradingStateCode.TRADING: "TRADING",
@@ -39,14 +39,14 @@ TRADING_STATES: Final = {
 
 
 class DatedBooks(Protocol):
-    """The books, and when they were like that."""
+    """The books and their time."""
 
     depth: MarketDepth
     history: TradeHistory
 
     @property
     def time_ns(self) -> int:
-        """Of the last feed message, in ns since 1970."""
+        """Time of the last feed message, in ns since 1970."""
 
 
 class NodeClock:
@@ -56,11 +56,11 @@ class NodeClock:
         self._offset_ns = time.time_ns() - time.monotonic_ns()
 
     def set(self, now_ns: int) -> None:
-        """The time at a node, just now."""
+        """Set the clock to a node's current time."""
         self._offset_ns = now_ns - time.monotonic_ns()
 
     def date(self, timestamp: int) -> int:
-        """Of all times with this time of day (ns since midnight UTC) the one nearest to now."""
+        """Return the time nearest to now with this time of day (ns since midnight UTC)."""
         now_ns = time.monotonic_ns() + self._offset_ns
         days = (now_ns - timestamp + NS_PER_DAY // 2) // NS_PER_DAY
         return days * NS_PER_DAY + timestamp
@@ -78,7 +78,7 @@ def time_text(time_ns: int) -> str:
 
 
 def top_of_book(book: InstrumentBook) -> dict[str, Any]:
-    """The best prices, and what was traded."""
+    """The best prices, last price and volume."""
     bid, ask = book.best_bid(), book.best_ask()
     return {
         "bid": format_price(bid.price) if bid else None,
@@ -96,7 +96,7 @@ class QuotePages:
     def __init__(self, view: DatedBooks) -> None:
         self._view = view
         self._answers: dict[str, bytes] = {}
-        """By path and query, as long as the books stay as they are."""
+        """Cached answers by path and query, valid while the books are unchanged."""
         self._answers_at = 0
         self._histories: dict[tuple[Any, ...], bytes] = {}
         self._histories_at = 0
@@ -206,7 +206,7 @@ class QuotePages:
         }
 
     def _books(self, request: web.Request) -> list[InstrumentBook]:
-        """The books that `symbols` names, all of them without it."""
+        """The books named by the parameter `symbols`; all books without it."""
         named = request.query.get("symbols")
         symbols = self._view.depth.symbols if named is None else named.split(",")
         if len(symbols) > MAX_SYMBOLS:
@@ -221,7 +221,7 @@ class QuotePages:
 
 
 def known_book(depth: MarketDepth, symbol: str) -> InstrumentBook:
-    """The book of an instrument. Raises HTTPNotFound with the symbols that there are."""
+    """The book of an instrument. Raises HTTPNotFound with the known symbols."""
     book = depth.book(symbol)
     if book is None:
         known = ", ".join(depth.symbols[:20]) or "none yet"
@@ -240,11 +240,11 @@ def levels_as_json(levels: Iterable[PriceLevel]) -> list[dict[str, Any]]:
 
 
 def positive(request: web.Request, name: str, default: int, highest: int) -> int:
-    """A number of the query. Raises HTTPBadRequest with what is allowed."""
+    """Parse a numeric query parameter. Raises HTTPBadRequest with the allowed range."""
     text = request.query.get(name)
     if text is None:
         return default
-    # Four digits are enough for what is allowed, and int() of a megabyte of digits is not.
+    # Allowed values have at most four digits, and int() of a megabyte of digits is slow.
     if not (text.isascii() and text.isdigit() and len(text) <= 9 and 1 <= int(text) <= highest):
         raise web.HTTPBadRequest(
             text=f"{name}={text[:40]!r} is not a number from 1 to {highest}; example: {name}=10."
@@ -264,7 +264,7 @@ def _period(request: web.Request) -> tuple[str, int | None, int | None, int]:
 
 
 def _second(request: web.Request, name: str) -> int | None:
-    """A time of the query in seconds since 1970, rounded up: candles start at whole seconds."""
+    """Parse a time parameter to seconds since 1970, rounded up: candles start at whole seconds."""
     text = request.query.get(name)
     if text is None:
         return None

@@ -14,17 +14,17 @@ from protocols import itch50
 
 LINE_NAMES = ("A", "B")
 DATAGRAMS_PER_TURN = 64
-"""Read from one line before the loop may do something else."""
+"""Datagrams read from one line before yielding to the loop."""
 MAX_WAITING_DATAGRAMS = 4_000
-"""Read from one line by `read_waiting`: full ones would be more than its socket buffer holds."""
+"""Limit per line for `read_waiting`; this many full datagrams exceed the socket buffer."""
 _LARGEST_DATAGRAM = 65_535
 
 OnMessages = Callable[[int, list[bytes]], None]
 """Number of the first message, and messages in order. Called without gaps, on the event loop."""
 
 Request = Callable[[int, int, int], None]
-"""First number, count, attempt: get these messages and give them to `FeedReceiver.fill`. Must
-return at once. Called again, with growing pauses, for as long as they are missing."""
+"""Arguments: first number, count, attempt. Must return at once, and later pass the messages to
+`FeedReceiver.fill`. Called again, with growing pauses, while they are missing."""
 
 
 def open_line(line: Address, interface: str, receive_buffer_bytes: int) -> socket.socket:
@@ -38,7 +38,7 @@ def open_line(line: Address, interface: str, receive_buffer_bytes: int) -> socke
         line_socket.setblocking(False)
         line_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         line_socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer_bytes)
-        # Bound to the group, not to any address: other groups on this port stay out.
+        # Binding to the group, not to any address, excludes other groups on this port.
         line_socket.bind(line)
         membership = socket.inet_aton(line.host) + socket.inet_aton(interface)
         line_socket.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
@@ -51,8 +51,8 @@ def open_line(line: Address, interface: str, receive_buffer_bytes: int) -> socke
 class FeedReceiver:
     """Joins both lines and calls `on_messages` with every message once, in order.
 
-    `request` None means that nobody can be asked: then, and when `skip_after` requests for the same
-    messages had no answer, the stream goes on behind the gap and `counters.lost` says so.
+    If `request` is None, or `skip_after` requests for the same messages go unanswered, the stream
+    continues after the gap and `counters.lost` counts the loss.
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class FeedReceiver:
         timing: GapTiming | None = None,
         hold: bool = False,
     ) -> None:
-        """`hold`: no message is given out, or asked for, before `continue_at`."""
+        """`hold`: no message is delivered or requested before `continue_at`."""
         self._settings = settings
         self._on_messages = on_messages
         self._request = request
@@ -107,8 +107,8 @@ class FeedReceiver:
         self._sockets.clear()
 
     def pause(self) -> None:
-        """Stop reading and asking, because whoever takes the messages is slow. What the kernel
-        then drops becomes a gap and is asked for after `resume`."""
+        """Stop reading and requesting, for a slow consumer. Datagrams that the kernel then drops
+        become a gap, which is requested after `resume`."""
         if self._reading and self._loop is not None:
             for line_socket in self._sockets.values():
                 self._loop.remove_reader(line_socket)
@@ -116,7 +116,7 @@ class FeedReceiver:
         self._set_timer()
 
     def resume(self) -> None:
-        """Read on after `pause`."""
+        """Continue reading after `pause`."""
         assert self._loop is not None, "resume before start"
         if not self._reading:
             for line, line_socket in self._sockets.items():
@@ -125,23 +125,23 @@ class FeedReceiver:
         self._set_timer()
 
     def read_waiting(self) -> None:
-        """Take everything that has arrived on both lines by now."""
+        """Read everything that has arrived on both lines."""
         for line, line_socket in self._sockets.items():
             if self._reading:
                 self._on_readable(line, line_socket, MAX_WAITING_DATAGRAMS)
 
     def continue_at(self, next_sequence_number: int) -> None:
-        """End `hold`: the stream goes on with this number; see Arbitrator.continue_at."""
+        """End `hold` and continue with this number; see Arbitrator.continue_at."""
         self._give_out(self._arbitrator.continue_at(next_sequence_number, time.monotonic_ns()))
 
     @property
     def next_sequence_number(self) -> int:
-        """The number that `on_messages` will begin with."""
+        """The first number of the next call of `on_messages`."""
         return self._arbitrator.next_sequence_number
 
     @property
     def missing(self) -> int:
-        """Messages that are known to exist and have not been given out."""
+        """Number of messages known to exist but not yet delivered."""
         return self._arbitrator.missing
 
     @property
@@ -154,7 +154,7 @@ class FeedReceiver:
         return self._arbitrator.counters
 
     def silent_ns(self) -> int | None:
-        """Time since either line was heard; None before the first packet."""
+        """Time since the last packet on either line; None before the first."""
         heard = [
             line.last_heard_ns
             for line in self.counters.lines.values()
@@ -163,7 +163,7 @@ class FeedReceiver:
         return time.monotonic_ns() - max(heard) if heard else None
 
     def fill(self, first: int, messages: list[bytes]) -> None:
-        """The answer to a request. Takes what is an ITCH message of those missing."""
+        """Take the answer to a request. Only valid ITCH messages that are missing are used."""
         for index, message in enumerate(messages):
             if not itch50.is_well_formed(message):
                 messages = messages[:index]
@@ -171,12 +171,12 @@ class FeedReceiver:
         self._give_out(self._arbitrator.fill(first, messages, time.monotonic_ns()))
 
     def announce(self, next_sequence_number: int) -> None:
-        """A node says which number comes next: messages up to it exist, heard of or not."""
+        """Take a node's next message number: all earlier messages exist, received or not."""
         self._arbitrator.announce(next_sequence_number, time.monotonic_ns())
         self._set_timer()
 
     def confirm_position(self, next_sequence_number: int) -> None:
-        """A node says which number comes next: see Arbitrator.confirm_position."""
+        """Take a node's next message number; see Arbitrator.confirm_position."""
         self._arbitrator.confirm_position(next_sequence_number, time.monotonic_ns())
         self._set_timer()
 

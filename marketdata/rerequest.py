@@ -1,11 +1,12 @@
-"""MoldUDP64 re-requests over UDP: the server that answers them and the client that asks.
+"""MoldUDP64 re-requests over UDP: server and client.
 
-An answer is one ordinary downstream packet, cut at one datagram; the client asks again for the
-rest. Garbage, other sessions and numbers not published yet get no answer. A request of 20 bytes can
-draw an answer of 1,400 towards whatever source address it claims, so each source host gets so many
-answers per second and no more, all together get so many bytes, and sources may be limited to the
-networks of members. An answer from the files may cost a hundred times what a recent one
-does: all of those together get a tenth of the process's time.
+An answer is one ordinary downstream packet in one datagram; the client requests the rest again.
+Malformed requests, other sessions and unpublished numbers get no answer.
+
+A 20-byte request with a forged source can draw a 1,400-byte answer. So the server limits the
+answers per second of each source host and the total bytes per second, and can restrict sources to
+the members' networks. An answer from the files costs far more than one from memory, so these
+together get a tenth of the process's time.
 """
 
 from __future__ import annotations
@@ -24,30 +25,30 @@ from protocols import moldudp64
 from protocols.moldudp64 import DataPacket, MoldUDP64Error
 
 BUCKETS = 4_096
-"""Of source hosts."""
+"""Token buckets shared by all source hosts."""
 BYTES_BURST_S = 0.25
-"""A member that starts asks for much at once."""
+"""Allows the burst of requests from a member that is starting."""
 REQUESTS_PER_TURN = 64
-"""Answered before the loop may do something else."""
+"""Requests answered before yielding to the loop."""
 BUSY_SHARE = 0.1
-"""Of the time, at most, goes into answers from the files."""
+"""Maximum share of the time spent on answers from the files."""
 BURST_S = 0.05
-"""So much time may go into them at once, after a rest."""
+"""Time that such answers may take in one burst after an idle period."""
 _BURST_DEBT_S = BURST_S / BUSY_SHARE
 LARGEST_REQUEST = 64
-"""Read of a datagram; a request has 20 bytes and a longer one is malformed in any case."""
+"""Bytes read of a datagram; a request has 20, and a longer one is malformed."""
 
 
 @dataclass(slots=True)
 class ReRequestCounters:
-    """Requests by what became of them."""
+    """Requests by outcome."""
 
     answered: int = 0
     malformed: int = 0
     other_session: int = 0
     not_published: int = 0
     rate_limited: int = 0
-    not_allowed: int = 0  # from outside the networks that are answered
+    not_allowed: int = 0  # from outside the allowed networks
     dropped: int = 0  # the kernel did not take the answer
     messages: int = 0  # sent in answers
 
@@ -55,9 +56,9 @@ class ReRequestCounters:
 class RateLimiter:
     """Token buckets of source hosts: `per_second` requests on average, as many again in a burst.
 
-    A source can be forged, so there may be any number of them. They share a fixed number of buckets
-    by their hash, which is another one in each process: no number of sources makes this forget one,
-    and nobody can choose whose bucket he empties.
+    Sources can be forged, so their number is unbounded. They share a fixed number of buckets by a
+    hash that differs per process: no flood of sources evicts a bucket, and an attacker cannot
+    choose whose bucket to drain.
     """
 
     def __init__(self, per_second: int, buckets: int = BUCKETS) -> None:
@@ -77,7 +78,7 @@ class RateLimiter:
 
 
 class ByteRate:
-    """Bytes per second of everything that is sent, and those of BYTES_BURST_S at once."""
+    """Limits the total bytes per second, with a burst of BYTES_BURST_S."""
 
     def __init__(self, per_second: int) -> None:
         self._per_second = per_second
@@ -91,15 +92,14 @@ class ByteRate:
         return self._left > 0
 
     def spend(self, count: int) -> None:
-        """So many bytes are sent. The last datagram may be more than what was left."""
+        """Count sent bytes. The last datagram may exceed the remaining budget."""
         self._left -= count
 
 
 class ReRequestServer:
     """Answers from a MessageStore on a UDP socket.
 
-    Nothing is ever queued: an answer that the kernel does not take at once is dropped and counted,
-    as any datagram may be.
+    Nothing is queued: an answer that the kernel does not accept at once is dropped and counted.
     """
 
     def __init__(
@@ -113,9 +113,9 @@ class ReRequestServer:
         networks: Sequence[IPv4Network | IPv6Network] = (),
         on_older: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """`requests_per_s` are those of a source host, `bytes_per_s` those of all answers. Only
-        `networks` are answered, if there are any. `on_older` is told of a message that was asked
-        for and is older than all in the store."""
+        """`requests_per_s` is per source host, `bytes_per_s` for all answers. If `networks` is not
+        empty, only these are answered. `on_older` is called with the number of a requested message
+        that is older than the store."""
         self._on_older = on_older
         self.counters = ReRequestCounters()
         self._session = session
@@ -127,10 +127,10 @@ class ReRequestServer:
         self._networks = networks
         self._socket: socket.socket | None = None
         self._made_up_s = 0.0
-        """When the answers from files will have taken no more than their share of the time."""
+        """When the answers from files will be back within their share of the time."""
 
     def start(self, bind: Address) -> None:
-        """Listen, on the running event loop. Raises OSError when the address is taken."""
+        """Listen on the running event loop. Raises OSError if the address is in use."""
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         try:
             self._socket.setblocking(False)
@@ -141,7 +141,7 @@ class ReRequestServer:
         asyncio.get_running_loop().add_reader(self._socket, self._on_readable, self._socket)
 
     def close(self) -> None:
-        """Stop listening. May be called twice."""
+        """Stop listening. Idempotent."""
         if self._socket is not None:
             asyncio.get_running_loop().remove_reader(self._socket)
             self._socket.close()
@@ -149,7 +149,7 @@ class ReRequestServer:
 
     @property
     def address(self) -> Address:
-        """Where requests are taken; tells the port when `start` was given 0."""
+        """The listening address, with the actual port if `start` was given 0."""
         assert self._socket is not None, "address before start"
         return Address(*self._socket.getsockname())
 
@@ -157,7 +157,7 @@ class ReRequestServer:
         for _ in range(REQUESTS_PER_TURN):
             try:
                 data, source = server_socket.recvfrom(LARGEST_REQUEST)
-            except OSError:  # nothing left; or ICMP says that an asker is gone
+            except OSError:  # nothing left, or an ICMP error from a requester
                 return
             answer = self.answer(data, source[0], time.monotonic())
             if answer is None:
@@ -204,8 +204,8 @@ class ReRequestServer:
         return answer
 
     def _read_files(self, first: int, count: int, now_s: float) -> list[bytes]:
-        """Messages, and the time that they take is written down; a disk that hangs is not made up
-        for."""
+        """Read messages and charge the time taken, capped so that a hung disk is not charged in
+        full."""
         begun_s = time.perf_counter()
         messages = self._store.read(first, count, self._max_payload)
         debt_s = max(self._made_up_s - now_s, 0) + (time.perf_counter() - begun_s) / BUSY_SHARE
@@ -214,10 +214,10 @@ class ReRequestServer:
 
 
 class ReRequestClient(asyncio.DatagramProtocol):
-    """Asks a re-request server and hands over what it answers: (first number, messages).
+    """Sends re-requests and delivers the answers as (first number, messages).
 
-    `request` has the shape that FeedReceiver wants. An answer may bring less than was asked for, or
-    not come at all; who asks must ask again.
+    `request` has the signature that FeedReceiver expects. An answer may be partial or lost; the
+    caller must repeat the request.
     """
 
     def __init__(self, session: str, on_messages: Callable[[int, list[bytes]], None]) -> None:
@@ -246,7 +246,7 @@ class ReRequestClient(asyncio.DatagramProtocol):
         self._transport = cast(asyncio.DatagramTransport, transport)
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        """Hand over the messages of an answer; ignore anything else."""
+        """Deliver the messages of an answer; ignore anything else."""
         try:
             packet = moldudp64.decode_downstream(data)
         except MoldUDP64Error:
@@ -255,4 +255,4 @@ class ReRequestClient(asyncio.DatagramProtocol):
             self._on_messages(packet.sequence_number, packet.messages)
 
     def error_received(self, exc: Exception) -> None:
-        """Nobody listens there (ICMP port unreachable): the same as no answer."""
+        """Treat ICMP port unreachable as no answer."""

@@ -1,13 +1,13 @@
 """MarketDataServer: the market-data process.
 
-It starts with the books as a node has them and goes on with the message that comes next, however
-long the history. Both lines in, one stream without a gap, every book; re-requests over UDP,
-snapshots over SoupBinTCP and HTTP out. What is missing is asked for at the nodes: the leader first,
-then one node after the other, because after a failover the new leader may not have applied yet what
-the old one published. When no node knows the messages that a datagram spoke of, the leader's
-position counts.
+It loads the current books from a node and continues with the next message, however long the
+history. It merges both lines into one stream, keeps every book, and serves re-requests over UDP,
+snapshots over SoupBinTCP, and HTTP. It requests missing messages from the leader first and then
+from each node, because after a failover the new leader may not yet have applied what the old one
+published. If no node knows the messages that a datagram announced, the leader's position is
+authoritative.
 
-A feed that contradicts itself is a bug: `run` raises FeedError, and the process should stop.
+An inconsistent feed is a bug: `run` raises FeedError, and the process should stop.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from protocols.itch50 import NS_PER_DAY, ItchError
 
 POSITION_INTERVAL_S = 1.0
 BUSY_SHARE = 0.1
-"""Of the time, at most, a node is asked for messages from before our start."""
+"""Maximum share of the time spent fetching messages from before this process started."""
 
 log = logging.getLogger(__name__)
 
@@ -55,14 +55,13 @@ class MarketDataServer:
         tls: ssl.SSLContext | None = None,
         cluster_id: str = "",
     ) -> None:
-        """`cluster` replaces the ClusterClient that would be made from the settings, with `tls` and
-        `cluster_id` as it has them."""
+        """`cluster` replaces the ClusterClient built from the settings, `tls` and `cluster_id`."""
         self.depth = MarketDepth(settings.trades_kept)
         self.receiver = FeedReceiver(
             settings.lines, on_messages=self._on_messages, request=self._on_missing, hold=True
         )
         self.first_kept = 1
-        """The oldest message that the nodes had a moment ago, and re-requests reach back to."""
+        """The oldest message that the nodes last reported; re-requests reach back to it."""
         self._settings = settings
         self._cluster = cluster or ClusterClient(
             settings.client_id,
@@ -75,9 +74,9 @@ class MarketDataServer:
         self._node_ids = sorted(settings.nodes)
         self._nodes = Nodes(self._cluster, self._node_ids, settings.lines.session)
         self.has_books = False
-        """Whether a node has given them, and the stream goes on from there."""
+        """Whether a node has supplied the books, from which the stream continues."""
         self.time_ns = 0
-        """Of the last feed message, in ns since 1970."""
+        """Time of the last feed message, in ns since 1970."""
         self.history = TradeHistory(
             settings.store_dir / f"candles-{settings.lines.session}.sqlite3",
             settings.time_zone,
@@ -89,7 +88,7 @@ class MarketDataServer:
         self._filling = False
         self._asking_older = False
         self._older_s = 0.0
-        """When messages of before may be asked for again."""
+        """When older messages may be fetched again."""
         self._store: MessageStore | None = None
         self._rerequests: ReRequestServer | None = None
         self._glimpse = GlimpseServer(
@@ -99,7 +98,7 @@ class MarketDataServer:
         self._stopped: asyncio.Future[None] | None = None
 
     async def start(self) -> None:
-        """Open everything; the nodes may come later. Raises OSError when an address is taken."""
+        """Open all sockets; the nodes may start later. Raises OSError if an address is in use."""
         settings = self._settings
         session = settings.lines.session
         loop = asyncio.get_running_loop()
@@ -130,12 +129,12 @@ class MarketDataServer:
         self._spawn(self._follow_nodes())
 
     async def run(self) -> None:
-        """Return after `close`. Raises FeedError when the feed contradicts itself."""
+        """Return after `close`. Raises FeedError if the feed is inconsistent."""
         assert self._stopped is not None, "run before start"
         await asyncio.shield(self._stopped)
 
     async def close(self) -> None:
-        """Stop everything. May be called twice."""
+        """Stop everything. Idempotent."""
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -157,19 +156,19 @@ class MarketDataServer:
 
     @property
     def http_address(self) -> Address:
-        """Where HTTP listens; tells the port when the settings said 0."""
+        """The HTTP address, with the actual port if the settings gave 0."""
         assert self._http is not None, "http_address before start"
         return self._http.address
 
     @property
     def rerequest_address(self) -> Address:
-        """Where re-requests are answered; tells the port when the settings said 0."""
+        """The re-request address, with the actual port if the settings gave 0."""
         assert self._rerequests is not None, "rerequest_address before start"
         return self._rerequests.address
 
     @property
     def glimpse_address(self) -> Address:
-        """Where snapshots are served; tells the port when the settings said 0."""
+        """The GLIMPSE address, with the actual port if the settings gave 0."""
         return self._glimpse.address
 
     @property
@@ -185,7 +184,7 @@ class MarketDataServer:
         return self._nodes.failures
 
     def not_ready(self) -> str | None:
-        """Why the books are not to be relied on at the moment, None when they are."""
+        """The reason why the books are currently unreliable; None if they are reliable."""
         silent_ns = self.receiver.silent_ns()
         if silent_ns is None:
             return "nothing has been received on either line yet"
@@ -199,13 +198,13 @@ class MarketDataServer:
         return None
 
     def _complete_books(self) -> MarketDepth | None:
-        """The books with everything that has arrived; None while they are not to be relied on."""
+        """The books with everything received so far; None while they are unreliable."""
         self.receiver.read_waiting()
         failed = self._stopped is None or self._stopped.done()
         return None if failed or self.not_ready() is not None else self.depth
 
     def _on_messages(self, first: int, messages: list[bytes]) -> None:
-        """Take the next messages of the stream into books and store."""
+        """Apply the stream's next messages to the books and the store."""
         store = self._store
         assert store is not None, "messages before start"
         assert first == store.next_sequence_number, f"{first}, not {store.next_sequence_number}"
@@ -225,12 +224,12 @@ class MarketDataServer:
         self._stop_with(error if isinstance(error, FeedError) else FeedError(str(error)))
 
     def _stop_with(self, error: BaseException) -> None:
-        """Let `run` raise."""
+        """Make `run` raise the error."""
         if self._stopped is not None and not self._stopped.done():
             self._stopped.set_exception(error)
 
     def _on_missing(self, first: int, count: int, attempt: int) -> None:
-        """Ask the nodes, one question at a time; the receiver asks again while it matters."""
+        """Query the nodes, one query at a time; the receiver repeats while the gap lasts."""
         if not self._filling:
             self._filling = True
             self._spawn(self._fill(first, count, attempt))
@@ -252,8 +251,8 @@ class MarketDataServer:
             self.receiver.confirm_position(position)
 
     async def _follow_nodes(self) -> None:
-        """Begin with the books of a node; then keep an eye on the nodes' position while the lines
-        are silent: on a network without multicast that keeps the books going, a second behind."""
+        """Load the books from a node, then poll the nodes' position while the lines are silent.
+        Without multicast this keeps the books about a second behind."""
         await self._cluster.start()
         depth = await self._nodes.books(self._settings.trades_kept)
         assert self._store is not None, "books before start"
@@ -276,7 +275,7 @@ class MarketDataServer:
             await asyncio.sleep(POSITION_INTERVAL_S)
 
     async def _date_of(self, depth: MarketDepth) -> int:
-        """When books were like that, by the clock and the dates of a node."""
+        """Return the time of the books, from a node's clock and dates."""
         answer = await self._nodes.dates(max(1, depth.next_sequence_number - 1))
         if answer is None:
             return self._clock.date(depth.timestamp)
@@ -285,7 +284,7 @@ class MarketDataServer:
         return depth.timestamp + (day or 0) * NS_PER_DAY
 
     def _on_older(self, first: int) -> None:
-        """A client wants messages from before our start, and will ask again: have them by then."""
+        """Fetch messages from before this process started, for the client's next request."""
         if self.has_books and not self._asking_older and time.monotonic() >= self._older_s:
             self._asking_older = True
             self._spawn(self._ask_older(first))
@@ -307,4 +306,4 @@ class MarketDataServer:
 
 
 def _ignore(_: EventBatch) -> None:
-    """owners=() means no events; batches still tell the position, which is not needed here."""
+    """Ignore a batch: with owners=() it carries only the position, which is not needed here."""

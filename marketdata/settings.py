@@ -1,4 +1,4 @@
-"""What the publisher in a node and the market-data process must be told. Made by exchange/."""
+"""Settings of a node's publisher and of the market-data process, built by exchange/."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ def _check_payload(max_payload: int) -> None:
 class LineSettings:
     """The two multicast lines. Raises ValueError for a session that MoldUDP64 cannot carry.
 
-    `session` names the numbering of a cluster's feed, 1 to 10 ASCII letters and digits; all nodes
-    and receivers must have the same. `interface` is the IPv4 address of the network interface to
-    send and to listen on; "0.0.0.0" leaves the choice to the kernel's routes.
+    `session` identifies the feed's message numbers: 1 to 10 ASCII letters and digits, the same for
+    all nodes and receivers. `interface` is the IPv4 address of the interface to send and listen on;
+    with "0.0.0.0" the kernel's routes decide.
     """
 
     session: str = DEFAULT_SESSION
@@ -70,7 +70,7 @@ class PublisherSettings:
 
 @dataclass(frozen=True)
 class ServerSettings(PublisherSettings):
-    """Those that the market-data process reads."""
+    """The keys of [marketdata] that the market-data process reads."""
 
     http_max_connections: Annotated[int, Meta(ge=4, le=100_000)] = 1_000
     """HTTP connections open at once, at most a quarter of them from one address. At a limit a new
@@ -91,17 +91,17 @@ class ServerSettings(PublisherSettings):
 
 @dataclass(frozen=True, kw_only=True)
 class FeedSettings(PublisherSettings):
-    """The ITCH publisher of one node. Raises ValueError for a session MoldUDP64 cannot carry, or a
-    payload that no datagram has."""
+    """The ITCH publisher of one node. Raises ValueError for a session that MoldUDP64 cannot carry,
+    or a payload size out of range."""
 
     store_dir: Path
-    """A folder of this node's own, DATA/node-N/itch, for the day's messages."""
+    """This node's folder for the day's messages, DATA/node-N/itch."""
     session: str = DEFAULT_SESSION
     line_a: Address = LINE_A
     line_b: Address = LINE_B
     interface: str = LOOPBACK
     store_bytes: int = 16 << 30
-    """Messages kept in files, at most; the oldest go first."""
+    """Maximum size of the message files; the oldest are deleted first."""
 
     def __post_init__(self) -> None:
         moldudp64.session_field(self.session)
@@ -110,18 +110,18 @@ class FeedSettings(PublisherSettings):
 
 @dataclass(frozen=True)
 class GlimpseSettings:
-    """Snapshots over SoupBinTCP. User name and password are compared without regard to case and
-    blanks at either end, as SoupBinTCP has it."""
+    """Snapshots over SoupBinTCP, which compares user name and password ignoring case and
+    surrounding blanks."""
 
     bind: Address = GLIMPSE
     username: str = "GLIMPS"
     password: str = "password"
     password_hash: PasswordHash | None = None
-    """Counts instead of `password`."""
+    """Takes precedence over `password`."""
     allowed_addresses: tuple[Network, ...] = ()
-    """Where clients may connect from; none: from anywhere."""
+    """Networks that clients may connect from; empty: any."""
     tls: ListenerTls | None = None
-    """None: clients speak plain TCP."""
+    """None: clients use plain TCP."""
     max_connections: int = 16
     login_timeout_s: int = 10
     """A connection without a Login Request by then is closed."""
@@ -134,18 +134,18 @@ class MarketDataSettings(ServerSettings):
     """The market-data process."""
 
     nodes: dict[int, Address]
-    """Client addresses of the nodes, where missing messages are asked for."""
+    """Client addresses of the nodes, from which missing messages are requested."""
     store_dir: Path
-    """A folder of its own, DATA/marketdata, for the day's messages."""
+    """The process's folder for the day's messages, DATA/marketdata."""
     lines: LineSettings = field(default_factory=LineSettings)
     client_id: str = "md-1"
     rerequest_bind: Address = REREQUEST
     http_bind: Address = HTTP
     http_names: tuple[str, ...] = ()
-    """Host names under which HTTP is asked: see cluster/known_hosts.py."""
+    """Host names accepted in HTTP requests: see cluster/known_hosts.py."""
     glimpse: GlimpseSettings = field(default_factory=GlimpseSettings)
     time_zone: tzinfo = UTC
-    """Of the exchange: it decides to which date a trade belongs."""
+    """The exchange's time zone, which determines the date of a trade."""
 
     def __post_init__(self) -> None:
         _check_payload(self.max_payload)

@@ -1,16 +1,16 @@
-"""All books of a node while it trades, piece by piece: for a market-data process that starts.
+"""Transfers all books of a trading node, piece by piece, to a starting market-data process.
 
 A million orders are too many for one turn of a node's event loop, so they are read a thousand at a
-time, and between two pieces the books change. Each piece is true at a message of its own, the next
-one of the feed at that moment, and whoever puts them together also reads the messages in between:
+time, and the books change between pieces. Each piece is valid as of the feed's next message at that
+moment. The reader also applies the messages between pieces:
 
-* What a message says of an order that is not known yet is in the piece that brings the order.
-* An order of a piece that is known already came by its own message, and is as it should be.
+* A message about an order that is still unknown is reflected in the piece that has the order.
+* An order in a piece that is already known arrived by its own message and is up to date.
 
-For this to hold every order that rests when the reading begins must come in a piece, whatever
-number and price it has by then. So the orders of an instrument are listed in one go, as the objects
-that they are, and each is looked at when its piece is made. The list has them in the sequence in
-which they came to rest; those that came, or lost their place, since then stand behind them.
+This requires that every order resting when the read starts appears in a piece, whatever its number
+and price by then. So an instrument's order objects are listed in one step, and each is examined
+when its piece is built. The list is in the order in which they came to rest; orders that arrived or
+lost priority since then rank behind them.
 """
 
 from __future__ import annotations
@@ -31,20 +31,20 @@ from oms.trading.reports import book_added
 from protocols import itch50
 
 PIECE_ORDERS: Final = 1_000
-"""Looked at for one piece: a millisecond."""
+"""Orders examined for one piece."""
 READERS: Final = 4
-"""At a time; a further one ends that of the oldest."""
+"""Concurrent readers; a further one ends the oldest read."""
 IDLE_S: Final = 10.0
-"""Whoever does not ask for the next piece by then has given up."""
+"""A read is abandoned if the next piece is not requested within this time."""
 
 _OF_AN_ORDER: Final = (b"E", b"C", b"X", b"D", b"U")
-"""That came by a message before."""
+"""Types of message that refer to an order added earlier."""
 _OF_ALL: Final = (b"S", b"R")
 
 
 class Piece(NamedTuple):
-    """As it travels. `next_key` asks for the piece after this one, 0: there is none. `totals` are
-    (stock locate, last price or 0, volume of the day) of the instruments that end here."""
+    """A piece as it is sent. `next_key` requests the next piece; 0: there is none. `totals` are
+    (stock locate, last price or 0, volume of the day) of the instruments that end in this piece."""
 
     next_key: int
     next_sequence_number: int
@@ -53,15 +53,15 @@ class Piece(NamedTuple):
 
 
 class SnapshotPieces:
-    """Those who read the books of one node."""
+    """The reads in progress on one node."""
 
     def __init__(self) -> None:
         self._readers: dict[int, _Reader] = {}
         self._keys = count(1)
 
     def read(self, key: int, state: ExchangeState, next_number: int, now_s: float) -> Piece:
-        """The piece of a key, 0: the first one; the feed is at `next_number`. Raises ValueError for
-        a key that is not known."""
+        """Return the piece for a key (0: the first piece); the feed is at `next_number`. Raises
+        ValueError for an unknown key."""
         reader = self._readers.pop(key, None) if key else _Reader(state)
         if reader is None:
             raise ValueError(f"no snapshot is being read with key {key}: start again with key 0")
@@ -76,14 +76,14 @@ class SnapshotPieces:
         return Piece(next_key, next_number, messages, totals)
 
     def forget_idle(self, now_s: float) -> None:
-        """Let go of the orders that are kept for those who have given up."""
+        """Release the orders held for abandoned reads."""
         for key, reader in list(self._readers.items()):
             if now_s - reader.asked_s > IDLE_S:
                 del self._readers[key]
 
 
 class _Reader:
-    """How far one of them has come."""
+    """The progress of one read."""
 
     def __init__(self, state: ExchangeState) -> None:
         self.asked_s = 0.0
@@ -104,9 +104,9 @@ class _Reader:
 
 
 def _describe(state: ExchangeState) -> Iterator[Event | None]:
-    """The events that would lead to the books as they are when each is taken; None for an order
-    that is not displayed any more. The totals of an instrument stand behind its orders, since the
-    price of a trade is not known before the order is."""
+    """Yield events that rebuild the books, each as of the moment it is taken; None for an order
+    that is no longer displayed. An instrument's totals follow its orders, because the price of a
+    trade is unknown until its order is known."""
     for code in _system_events(state):
         yield e.SystemEvent(EventKind.SYSTEM_EVENT, "", code)
     for listing in list(state.listings.values()):
@@ -121,13 +121,13 @@ def _describe(state: ExchangeState) -> Iterator[Event | None]:
             yield book_added(order, locate) if listing.is_displayed(order) else None
         day = listing.day.values()
         if not (state.market_hours_started or state.system_hours_ended):
-            day = DayStatistics().values()  # those are still of the day before
+            day = DayStatistics().values()  # the statistics are still the previous day's
         head = (EventKind.INSTRUMENT_DAY_ENDED, "", locate, listing.symbol)
         yield e.InstrumentDayEnded(*head, *day, listing.last_price)
 
 
 def _system_events(state: ExchangeState) -> list[SystemEventCode]:
-    """Those of the day. Of one that is over the state does not tell whether anything traded."""
+    """The day's System Events. For a finished day the state does not show whether it traded."""
     if not state.is_loaded:
         return []
     codes = [SystemEventCode.START_OF_MESSAGES, SystemEventCode.START_OF_SYSTEM_HOURS]
@@ -139,15 +139,15 @@ def _system_events(state: ExchangeState) -> list[SystemEventCode]:
 
 
 class BooksFromPieces:
-    """Puts `depth` together. `take` a piece when `follow` has had all messages before it."""
+    """Assembles `depth`. Call `take` for a piece once `follow` has had all earlier messages."""
 
     def __init__(self, trades_kept: int) -> None:
         self.depth = MarketDepth(trades_kept)
         self._took_places: dict[int, None] = {}
-        """Orders by the last message that gave them a place, the latest last."""
+        """Orders by the last message that set their priority, oldest first."""
 
     def take(self, piece: Piece) -> None:
-        """Add what is in a piece. Raises FeedError, ItchError."""
+        """Add the content of a piece. Raises FeedError, ItchError."""
         depth = self.depth
         assert piece.next_sequence_number == depth.next_sequence_number, "messages are missing"
         depth.apply(
@@ -165,7 +165,7 @@ class BooksFromPieces:
                 depth.move_last(reference)
 
     def follow(self, messages: Sequence[bytes]) -> None:
-        """Apply the next messages, as far as they concern what is known. Raises as `take`."""
+        """Apply those of the next messages that concern known state. Raises as `take`."""
         depth = self.depth
         number = depth.next_sequence_number + len(messages)
         for message in messages:

@@ -24,9 +24,9 @@ from protocols.binaryfile import END, BinaryFileError, BinaryFileReader, frame
 
 READ_BYTES = 1 << 20
 MAX_WAITING = 100_000
-"""Messages that may wait for whoever iterates; beyond it the lines are not read."""
+"""Messages buffered for the consumer; beyond this the lines are not read."""
 ATTEMPTS = 8
-"""Requests for the same messages before a live tape goes on without them."""
+"""Requests for the same messages before a live tape skips them."""
 
 _PRICE_FIELDS = frozenset(
     {
@@ -51,13 +51,13 @@ _PRICE_8_FIELDS = frozenset({"level_1", "level_2", "level_3"})
 
 
 class Tape:
-    """Describes messages, and remembers from Stock Directory which stock a locate number means."""
+    """Describes messages, and maps stock locates to symbols using Stock Directory messages."""
 
     def __init__(self) -> None:
         self._stocks: dict[int, str] = {}
 
     def describe(self, sequence: int, message: bytes) -> dict[str, Any]:
-        """A message as values that JSON has: prices as decimal text, times as ns and as text.
+        """Return a message as JSON values: prices as decimal text, times as ns and as text.
 
         Raises ItchError when it is not an ITCH 5.0 message.
         """
@@ -93,17 +93,17 @@ class Tape:
 
 
 def describe(sequence: int, message: bytes) -> dict[str, Any]:
-    """As Tape.describe, of one message alone: "stock" is None where the message does not say it."""
+    """As Tape.describe, for a single message: "stock" is None if the message has none."""
     return Tape().describe(sequence, message)
 
 
 def line(sequence: int, message: bytes) -> str:
-    """As Tape.line, of one message alone."""
+    """As Tape.line, for a single message."""
     return format_line(describe(sequence, message))
 
 
 def format_line(described: dict[str, Any]) -> str:
-    """The line of text for what `describe` returned; blank fields are left out."""
+    """Format a result of `describe` as one line; blank fields are omitted."""
     stock = described.get("stock") or (described["stock_locate"] or "-")
     rest = [
         f"{name}={value}"
@@ -118,7 +118,7 @@ _IN_HEAD = frozenset({"sequence", "type", "name", "timestamp", "time", "stock_lo
 
 
 def format_time(timestamp: int) -> str:
-    """ns since midnight as hh:mm:ss.nnnnnnnnn. A 48-bit field can say more than a day has."""
+    """Format ns since midnight as hh:mm:ss.nnnnnnnnn. A 48-bit field can exceed one day."""
     seconds, ns = divmod(timestamp, 1_000_000_000)
     return f"{seconds // 3600:02d}:{seconds // 60 % 60:02d}:{seconds % 60:02d}.{ns:09d}"
 
@@ -131,7 +131,7 @@ class CaptureWriter:
         self._file = path.open("wb")
 
     def write(self, messages: Sequence[bytes]) -> None:
-        """Append messages. An empty one cannot be told from the end and raises BinaryFileError."""
+        """Append messages. An empty one would read as the end and raises BinaryFileError."""
         if not all(messages):
             raise BinaryFileError("a BinaryFILE cannot hold an empty message: that marks its end")
         self._file.write(frame(messages))
@@ -141,7 +141,7 @@ class CaptureWriter:
         self._file.flush()
 
     def close(self) -> None:
-        """Write the end. May be called twice."""
+        """Write the end marker. Idempotent."""
         if not self._file.closed:
             self._file.write(END)
             self._file.close()
@@ -161,10 +161,10 @@ class CaptureWriter:
 def read_capture(path: Path, first: int = 1) -> Iterator[tuple[int, bytes]]:
     """Number and bytes of each message in a BinaryFILE, or in a message store's folder or file.
 
-    `first` is the number of the first message of a BinaryFILE. A file without an end, as one that
-    is still being written, is read up to its last whole message; a message cut short raises
-    BinaryFileError after all whole ones were given. Raises OSError when it cannot be read, and
-    DayFileError for a damaged message store.
+    `first` is the number of a BinaryFILE's first message. A file without an end marker, such as one
+    still being written, is read up to its last whole message; a truncated message then raises
+    BinaryFileError. Raises OSError if the file cannot be read, and DayFileError for a damaged
+    message store.
     """
     if path.is_dir() or message_store.is_message_file(path):
         yield from message_store.scan(path)
@@ -185,11 +185,11 @@ def read_capture(path: Path, first: int = 1) -> Iterator[tuple[int, bytes]]:
 async def live(
     lines: LineSettings, *, rerequest: Address | None = None, start_at: int | None = None
 ) -> AsyncIterator[tuple[int, bytes]]:
-    """Number and bytes of each message as it is published, in order, for ever.
+    """Yield number and bytes of each message as it is published, in order, indefinitely.
 
-    `start_at` None begins with the first message that is heard, a number with that one, which needs
-    a re-request server. What that server does not answer is left out; the numbers show it.
-    Raises OSError when a line cannot be joined.
+    `start_at` None starts with the first message received; a number starts there and needs a
+    re-request server. Messages that the server does not supply are skipped, as the numbers show.
+    Raises OSError if a line cannot be joined.
     """
     waiting: deque[tuple[int, bytes]] = deque()
     arrived = asyncio.Event()

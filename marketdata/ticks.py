@@ -21,11 +21,11 @@ from oms.price import format_price
 INTERVAL_S: Final = 0.1
 HEARTBEAT_S: Final = 5.0
 SEND_TIMEOUT_S: Final = 10.0
-"""A reader that takes nothing for so long is disconnected."""
+"""A reader that accepts nothing for this long is disconnected."""
 BOOK_DEPTH: Final = 20
 MAX_REQUEST_BYTES: Final = 64 << 10
 TOO_SLOW: Final = 4408
-"""Close code, after HTTP's 408."""
+"""Close code, modeled on HTTP's 408."""
 ALL: Final = "*"
 EXAMPLE: Final = '{"action": "subscribe", "symbols": ["AAPL"]}'
 
@@ -44,12 +44,12 @@ class Reader:
         self.socket = socket
         self.topics: set[Topic] = set()
         self.last_sequence = 0
-        """The last feed message that was written, as far as the reader needed it."""
+        """Feed number of the last message written to this reader."""
         self._waiting: dict[Topic | str, tuple[bytes, int]] = {}
         self._wake = asyncio.Event()
 
     def put(self, key: Topic | str, message: bytes, sequence: int) -> None:
-        """Send a message soon, instead of an older one with the same key."""
+        """Queue a message, replacing an older one with the same key."""
         self._waiting[key] = (message, sequence)
         self._wake.set()
 
@@ -70,7 +70,7 @@ class TickStream:
 
     def __init__(self, view: DatedBooks) -> None:
         self.dropped = 0
-        """Readers that were too slow."""
+        """Number of readers disconnected for being too slow."""
         self._view = view
         self._readers: set[Reader] = set()
         self._topics: dict[Topic, set[Reader]] = {}
@@ -84,7 +84,7 @@ class TickStream:
         return len(self._readers)
 
     async def close(self) -> None:
-        """Disconnect everybody."""
+        """Disconnect all readers."""
         if self._task is not None:
             self._task.cancel()
         closing = (
@@ -126,7 +126,7 @@ class TickStream:
             reason = f"too slow; last sequence {reader.last_sequence}".encode()
             await reader.socket.close(code=TOO_SLOW, message=reason, drain=False)
         except (OSError, aiohttp.ClientError):
-            pass  # it has left: `serve` notices
+            pass  # the reader disconnected; `serve` handles that
 
     # --- requests ---------------------------------------------------------------------------------
 
@@ -247,7 +247,7 @@ def _encode(message: dict[str, Any]) -> bytes:
 
 
 def _refuse_foreign_pages(request: web.Request) -> None:
-    """A browser lets any page open a WebSocket anywhere, and says in Origin which page it is."""
+    """Refuse cross-origin pages. Browsers let any page open a WebSocket, and name it in Origin."""
     origin = request.headers.get("Origin")
     if origin is not None and urlsplit(origin).netloc != request.host:
         raise web.HTTPForbidden(

@@ -1,35 +1,33 @@
-"""StreamValidator: is a stream of ITCH messages true to itself? Pure: messages in, findings out.
+"""StreamValidator: checks a stream of ITCH messages for consistency. Pure.
 
     validator = StreamValidator()
     findings = validator.receive(sequence_number, message)       bytes; mostly []
     findings = validator.finish()                                at the end of a capture
     validator.summary()                                          counts
 
-It needs nothing but the messages, from the first one on, and goes on after a finding, so one
-mistake may be found in many messages. The rules are those of Nasdaq TotalView-ITCH 5.0 and of our
-feed (marketdata/feed.py); marketdata/findings.py names them. Those that need a thought:
+It needs only the messages, from the first one on. It continues after a finding, so one error may
+cause many findings. The rules are those of Nasdaq TotalView-ITCH 5.0 and of this feed
+(marketdata/feed.py); marketdata/findings.py lists them. The less obvious ones follow.
 
-Crossed books. In our feed an incoming order trades first (D, E) and is added last (A), and only A,
-F and U can make a book crossed. So in state T the book must be sound right after each of these.
-The one other way to a crossed book in state T is the H that opens a stock whose orders were
-gathered while it did not trade. That book may be crossed until the executions that follow have
-cleared it: they are of the same command, so they have the same time stamp. When the time moves on,
-when an order is added, or when the stream ends, it must be sound.
+Crossed books. In this feed an incoming order trades first (D, E) and is added last (A), and only A,
+F and U can cross a book. So in state T the book must be uncrossed after each of these. The only
+exception is the H that opens a stock whose orders were collected while it did not trade. That book
+may stay crossed until the following executions, which have the same timestamp, clear it. It must be
+uncrossed when the time advances, an order is added or the stream ends.
 
-Time. Time stamps start again at midnight. A step back of more than an hour is taken for a midnight
-between the two messages, a smaller one is a finding.
+Time. Timestamps restart at midnight. A step back of more than an hour counts as midnight; a smaller
+one is a finding.
 
-Days. After C only corrections come until the next O: D, X, B, H. Each order that is in the books
-then is added once more, with what is left of it, before an instrument opens. Feeds of rules 3 add
-none of them; there C and O are of one moment, and the books go on.
+Days. Between C and the next O only corrections occur: D, X, B, H. Each order still in the books is
+then added again, with its remaining shares, before an instrument opens. Feeds of rules 3 add none;
+there C and O have the same time, and the books continue.
 
-Match numbers. E, P, Q and a printable C each have a number of their own, above all before. Of the
-two orders that trade in a cross both are displayed: the two C of one trade, which are not printable
-because Q prints the cross, may have the same number if they are of opposite sides. Q of a cross
-without shares has no number.
+Match numbers. E, P, Q and a printable C each have their own number, above all earlier ones. In a
+cross both orders of a trade may be displayed: their two C, non-printable because Q prints the
+cross, may share a number if their sides are opposite. A Q without shares has no number.
 
-Executions. E, P and a printable C happen in state T only, and E hits the first order of its side. C
-need not, because a cross serves orders that are not displayed, too.
+Executions. E, P and a printable C occur only in state T, and E hits the first order of its side. C
+need not, because a cross also executes hidden orders.
 """
 
 from __future__ import annotations
@@ -47,7 +45,7 @@ from protocols.itch50_messages import EventCode, TradingStateCode
 MIDNIGHT_STEP_NS = 3_600_000_000_000
 """A time stamp that goes back by more has passed midnight."""
 MARKET_WIDE = frozenset([m.SystemEvent, m.MwcbDeclineLevel, m.MwcbStatus])
-"""Types that are about no stock; their stock locate is 0."""
+"""Types that concern no stock; their stock locate is 0."""
 CORRECTIONS = frozenset([m.OrderDelete, m.OrderCancel, m.BrokenTrade, m.StockTradingAction])
 """Types that may come between two days."""
 SIDES = frozenset("BS")
@@ -76,9 +74,9 @@ class StreamValidator:
         self._is_morning = False
         """True from the O of a further day until an instrument opens."""
         self._goes_on = False
-        """Whether that day need not name the orders that stay."""
+        """Whether that day need not add the carried-over orders again."""
         self._stayed: dict[int, OrderInBook] | None = None
-        """Those that a morning has yet to name; None before it names the first."""
+        """Carried-over orders not yet added again; None before the first is added."""
         self._stocks: dict[int, StockInBooks] = {}
         self._locates: dict[str, int] = {}
         self._orders: dict[int, OrderInBook] = {}
@@ -105,8 +103,7 @@ class StreamValidator:
         }
 
     def receive(self, sequence_number: int | None, message: bytes) -> list[Finding]:
-        """Check the next message. None as its number means that it is not known: it is counted
-        on."""
+        """Check the next message. If its number is None (unknown), it follows the previous one."""
         self._findings = []
         self._messages += 1
         expected = self._last_number + 1
@@ -128,14 +125,14 @@ class StreamValidator:
         return self._findings
 
     def finish(self) -> list[Finding]:
-        """Check what only the end of the stream decides."""
+        """Run the checks that need the end of the stream."""
         self._findings = []
         self._check_opened_books()
         self._found += len(self._findings)
         return self._findings
 
     def summary(self) -> dict[str, int]:
-        """Counts so far. Broken trades are no longer among trades and volume."""
+        """Return the counts so far. Trades and volume exclude broken trades."""
         return {
             "messages": self._messages,
             "last_sequence": self._last_number,
@@ -155,7 +152,7 @@ class StreamValidator:
         kind = type(message)
         if self._ended:
             if kind is m.SystemEvent and message.event_code == EventCode.START_OF_MESSAGES:
-                self._time = 0  # another day, which may begin at any time of the day
+                self._time = 0  # a new day, which may start at any time
             elif kind not in CORRECTIONS:
                 text = "a message comes after System Event C, the end of messages"
                 self._find(Check.AFTER_END, text)
@@ -209,7 +206,7 @@ class StreamValidator:
         self._ended_at = message.timestamp
 
     def _end_morning(self) -> None:
-        """All orders that stay must have been named."""
+        """Check that all carried-over orders were added again."""
         left = self._orders if self._stayed is None else self._stayed
         if self._is_morning and left and not (self._goes_on and self._stayed is None):
             text = (
@@ -221,7 +218,7 @@ class StreamValidator:
         self._stayed = None
 
     def _directory(self, message: m.StockDirectory) -> None:
-        """R may come again for the same stock and locate."""
+        """R may be repeated for the same stock and locate."""
         locate, symbol = message.stock_locate, message.stock
         known = self._stocks.get(locate)
         if not symbol or locate == 0:

@@ -1,7 +1,7 @@
-"""What the validator remembers: books, used numbers, trades. Independent of marketdata/depth.py.
+"""The validator's state: books, used numbers, trades. Independent of marketdata/depth.py.
 
-The validator is to find mistakes in the feed and in the books made of it, so it shares no code with
-those who make them: levels lie in plain dictionaries, and heaps tell the best price.
+The validator must find errors in the feed and in books built from it, so it shares no code with
+them: levels are plain dictionaries, and heaps give the best price.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _PAGE_BITS = 1024
 
 
 class OrderInBook:
-    """One displayed order and what is left of it."""
+    """One displayed order with its remaining shares."""
 
     __slots__ = ("book", "price", "reference", "shares", "side")
 
@@ -33,7 +33,7 @@ class OrderInBook:
 
 
 class _Side:
-    """Orders of one side by price; a dictionary keeps those of a price in their order of time."""
+    """Orders of one side by price; a dictionary keeps each price's orders in time order."""
 
     __slots__ = ("_levels", "_prices", "_sign")
 
@@ -53,7 +53,7 @@ class _Side:
         return None
 
     def first(self) -> OrderInBook | None:
-        """The order that must trade next: of the best price the oldest."""
+        """The order that must trade next: the oldest at the best price."""
         price = self.best_price()
         return None if price is None else next(iter(self._levels[price].values()))
 
@@ -84,10 +84,10 @@ class StockInBooks:
         self.clear()
 
     def clear(self) -> None:
-        """Begin with empty books."""
+        """Empty the book."""
         self.sides = {"B": _Side(-1), "S": _Side(1)}
         self.crossed_reported = False
-        """True from the finding that it is crossed until it is so no more."""
+        """True from the finding of a crossed book until the book is uncrossed."""
 
     def crossed(self) -> tuple[int, int] | None:
         """Best bid and offer when they could trade with each other: crossed, or locked."""
@@ -98,13 +98,13 @@ class StockInBooks:
 
 
 class NumberSet:
-    """A set of integers that stays small when they lie close together: 0.3 bytes each."""
+    """A set of integers that is compact when they are dense: 0.3 bytes each."""
 
     def __init__(self) -> None:
         self._pages: dict[int, bytearray] = {}
 
     def add(self, number: int) -> bool:
-        """True when it was not there."""
+        """Add a number; True if it is new."""
         page_number, bit = divmod(number, _PAGE_BITS)
         page = self._pages.get(page_number)
         if page is None:
@@ -136,8 +136,7 @@ class Trades:
     def add(
         self, match_number: int, locate: int, printed_shares: int, *, is_of_cross: bool
     ) -> None:
-        """Take a trade whose number is above `last`; `printed_shares` is 0 when it is not to be
-        counted."""
+        """Add a trade whose number is above `last`; `printed_shares` is 0 if it does not count."""
         self._numbers.append(match_number)
         self._locates.append(locate)
         self._shares.append(printed_shares)
@@ -146,10 +145,11 @@ class Trades:
         self.volume += printed_shares
 
     def locate_of(self, match_number: int) -> int | None:
-        """The stock locate of a trade, None when there was none of that number.
+        """The stock locate of a trade; None for an unknown match number.
 
-        A cross prints its trades as one. Those of two orders that nobody had displayed have numbers
-        all the same, which stand before the next one of the cross."""
+        A cross prints its trades as one. Trades between two hidden orders still have numbers, which
+        precede the next number of the cross.
+        """
         index = bisect_left(self._numbers, match_number)
         if index == len(self._numbers):
             return None
@@ -157,7 +157,7 @@ class Trades:
         return self._locates[index] if is_told or self._of_cross[index] else None
 
     def break_trade(self, match_number: int) -> bool:
-        """Take the trade of a known number back; False when it was taken back before."""
+        """Break a known trade; False if it was already broken."""
         if not self._broken.add(match_number):
             return False
         index = bisect_left(self._numbers, match_number)

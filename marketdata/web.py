@@ -1,4 +1,4 @@
-"""HTTP of the market-data process: books, trades, health, metrics. All answers but metrics JSON."""
+"""HTTP of the market-data process: books, trades, health and metrics. All but metrics is JSON."""
 
 from __future__ import annotations
 
@@ -49,14 +49,14 @@ class MarketDataView(DatedBooks, Protocol):
 
     @property
     def first_kept(self) -> int:
-        """The oldest message that can be asked for."""
+        """The oldest message that can be requested."""
 
     @property
     def query_failures(self) -> int:
-        """Questions to the nodes that had no usable answer."""
+        """Number of queries to the nodes without a usable answer."""
 
     def not_ready(self) -> str | None:
-        """Why the books are not to be relied on at the moment, None when they are."""
+        """The reason why the books are currently unreliable; None if they are reliable."""
 
 
 def make_app(view: MarketDataView) -> web.Application:
@@ -79,7 +79,7 @@ def make_app(view: MarketDataView) -> web.Application:
             web.get("/v1/quotes/{symbol}", in_turn(share, quotes.quote)),
             web.get("/v1/book", in_turn(share, quotes.books)),
             web.get("/v1/book/{symbol}", in_turn(share, quotes.book)),
-            # These wait for a thread, for which the others should not wait.
+            # These wait for a thread, and must not delay the other routes.
             web.get("/v1/history", in_turn(share_of_history, quotes.histories)),
             web.get("/v1/history/{symbol}", in_turn(share_of_history, quotes.history)),
             web.get("/v1/ticks", view.ticks.serve),
@@ -89,11 +89,11 @@ def make_app(view: MarketDataView) -> web.Application:
 
 
 def status(view: MarketDataView) -> dict[str, Any]:
-    """The /status page: where the stream stands and how it got there."""
+    """The /status page: the stream's position and counters."""
     receiver = view.receiver
     counters = asdict(receiver.counters)
     for line in counters["lines"].values():
-        del line["last_heard_ns"]  # of a clock that means nothing elsewhere
+        del line["last_heard_ns"]  # a process-local clock
     silent_ns = receiver.silent_ns()
     return {
         "sequence": receiver.next_sequence_number - 1,
@@ -124,7 +124,7 @@ class _Pages:
         self._registry.register(_MetricsOfView(view, share))
 
     async def index(self, request: web.Request) -> web.Response:
-        """The paths that there are, for who tries the address."""
+        """List the available paths."""
         paths = [page.canonical for page in request.app.router.resources()]
         return web.json_response({"paths": paths})
 
@@ -215,7 +215,7 @@ async def _errors_as_json(request: web.Request, handler: _Page) -> web.StreamRes
 
 
 class _MetricsOfView(Collector):
-    """Reads the counters when Prometheus asks, so that counting costs the stream nothing."""
+    """Reads the counters when Prometheus scrapes, so that counting does not slow the stream."""
 
     def __init__(self, view: MarketDataView, share: ReaderShare) -> None:
         self._view = view
