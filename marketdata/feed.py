@@ -6,7 +6,7 @@ B continues when the leader fails, and any node can fill any gap.
 | event                          | messages                                                   |
 |--------------------------------|------------------------------------------------------------|
 | SystemEvent                    | S; C, the end of messages, comes right behind E            |
-| InstrumentAdded                | R, then H with state H: halted until a TradingAction says T |
+| InstrumentAdded                | R, then H with state H: halted until a TradingAction with T |
 | TradingAction                  | H: TRADING is T; HALTED and CLOSED are H; auctions are Q   |
 | BookAdded                      | A                                                          |
 | OrderExecuted, Liquidity.ADDED | E; at 0 shares left the order is gone, no D follows        |
