@@ -145,7 +145,7 @@ def test_the_time_is_part_of_the_state():
     assert early.state_hash() != late.state_hash()
 
 
-@pytest.mark.parametrize("kind", sorted(set(SAMPLES) - {20, 30, 33, 36, 42, 48, 56, 60, 61}))
+@pytest.mark.parametrize("kind", sorted(set(SAMPLES) - {20, 30, 33, 36, 38, 42, 48, 56, 60, 61}))
 def test_no_value_of_one_field_stops_the_exchange(kind):
     for position in range(1, len(SAMPLES[kind])):
         hostile = {str: HOSTILE_STRINGS, bytes: HOSTILE_BYTES, bool: (False, True)}.get(
@@ -171,7 +171,7 @@ def spoiled(value):
         yield from {str: HOSTILE_STRINGS, bool: (False, True)}.get(type(value), HOSTILE_INTEGERS)
 
 
-@pytest.mark.parametrize("kind", range(45, 59))
+@pytest.mark.parametrize("kind", [38, *range(45, 59)])
 def test_no_value_in_a_command_about_accounts_stops_an_exchange_that_counts(kind):
     for is_open in (False, True):
         for fields in spoiled(SAMPLES[kind][1:]):
