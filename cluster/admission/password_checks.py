@@ -117,7 +117,7 @@ class PasswordChecks:
         `stored` in clear and this address is not being delayed."""
         who, now_ns = (name, origin(peer)), self._clock_ns()
         digest, until_ns = self._right.get(who, (b"", 0))
-        if hmac.compare_digest(digest, self._digest(password)) and now_ns < until_ns:
+        if hmac.compare_digest(digest, self._digest(stored, password)) and now_ns < until_ns:
             return True
         if (
             not isinstance(stored, str)
@@ -127,7 +127,7 @@ class PasswordChecks:
             or self._count(who) >= self._max_per_name
         ):
             return False
-        self._remember(who, password)
+        self._remember(who, stored, password)
         return True
 
     def start(
@@ -179,10 +179,12 @@ class PasswordChecks:
         """How many checks of a name from an address are under way."""
         return sum(check.who == who for check in self._checks.values())
 
-    def _remember(self, who: tuple[str, str], password: str) -> None:
+    def _remember(
+        self, who: tuple[str, str], stored: PasswordHash | str | None, password: str
+    ) -> None:
         until_ns = self._clock_ns() + MEMORY_S * NS_PER_SECOND
         self._right.pop(who, None)
-        self._right[who] = self._digest(password), until_ns
+        self._right[who] = self._digest(stored, password), until_ns
         bound(self._right)
 
     def _make_room(self, address: str) -> bool:
@@ -216,7 +218,7 @@ class PasswordChecks:
         if is_right:
             self._of_names.forget(check.who)
             self._of_addresses.was_right(check.address)
-            self._remember(check.who, check.password)
+            self._remember(check.who, check.stored, check.password)
         for client, other in self._checks.items():
             if other is check:
                 del self._checks[client]
@@ -224,8 +226,10 @@ class PasswordChecks:
                 break
         self.on_time()
 
-    def _digest(self, password: str) -> bytes:
-        return hashlib.blake2b(password.encode(), key=self._key).digest()
+    def _digest(self, stored: PasswordHash | str | None, password: str) -> bytes:
+        """It covers `stored`, so a remembered password stops counting when that is changed."""
+        against = stored.digest if isinstance(stored, PasswordHash) else stored
+        return hashlib.blake2b(repr((against, password)).encode(), key=self._key).digest()
 
 
 class CheckThreads:
