@@ -425,9 +425,10 @@ class ClusterClient:
         executed. Used to withdraw commands that wait for a leader."""
         self._queue.change(change)
 
-    def follow(self, owners: Sequence[str]) -> None:
+    def follow(self, owners: Sequence[str], max_pending: int | None = None) -> None:
         """Replace the set of sessions whose events are received, from the next event on."""
         self._owners = tuple(owners)
+        self._max_pending = max_pending or self._max_pending  # more sessions need a longer queue
         leader = self._leader
         if leader is not None:
             # Events in transit were filtered for the old sessions: the leader resends them.

@@ -282,6 +282,9 @@ class ClientConnection(asyncio.Protocol):
             if self._refused > _REFUSALS_MAX:
                 raise CodecError("the client keeps sending queries without reading the answers")
             raise ValueError("read the answers to earlier queries first")
+        match request:
+            case (_, "node", ("events", tuple(owners), int(from_event_seq), bool(needs_all))):
+                return self._past_events(owners, from_event_seq, needs_all)
         if self.names is not None and self._port.has_roles:
             check_query(
                 self._host.grants,
@@ -291,6 +294,30 @@ class ClientConnection(asyncio.Protocol):
                 self._host.service.queries,
             )
         return self._port.answer(request.sink, request.request)
+
+    def _past_events(self, owners: tuple[Any, ...], from_event_seq: int, needs_all: bool) -> Any:
+        """Answer the query ("events", owners, from_event_seq, needs_all) with a piece of the store:
+        (event_seq, time_ns, event) of these sessions, the event to ask for next, and whether that
+        one is yet to come. The rules of access are those of a hello. Events that are no longer kept
+        are left out, or raise ValueError if `needs_all`."""
+        if self.hello is None or not all(type(owner) is str for owner in owners):
+            raise ValueError("a query for events follows a hello, and names sessions")
+        if self.names is not None and self._port.has_roles:
+            check_introduction(self.hello.client_id, self._grant(self.hello.client_id), owners)
+        events, wanted = self._port.events, frozenset(owners)
+        next_seq = from_event_seq if needs_all else max(from_event_seq, events.first_event_seq)
+        found = []
+        try:
+            for batch in events.read_from(next_seq, _CATCH_UP_EVENTS):
+                found += [
+                    (event_seq, batch.time_ns, event)
+                    for event_seq, event in enumerate(batch.events, batch.first_event_seq)
+                    if event_seq >= next_seq and event[1] in wanted
+                ]
+                next_seq = batch.first_event_seq + len(batch.events)
+        except EventStoreError as error:
+            raise ValueError(str(error)) from error
+        return found, next_seq, next_seq >= events.next_event_seq
 
     def _grant(self, client_id: str) -> Grant:
         """Return the permissions of this connection's certificate under this client name."""

@@ -418,3 +418,24 @@ def test_a_client_that_has_seen_more_than_the_exchange_knows_is_refused() -> Non
     assert level.heard(FrameKind.WELCOME)
     assert f"event 11 {NOT_YET}, the last one is 9" in ahead.heard(FrameKind.REFUSED)[0][0]
     assert ahead.is_gone
+
+
+def test_past_events_are_for_clients_that_may_follow_their_session() -> None:
+    lab = Lab(events=3)
+    host: Any = lab.port.host
+    (stored,) = batch(2).events
+    host.grants, lab.port.has_roles = {"md-1": Grant(Role.READER, (stored[1],))}, True
+    client = Client(lab.port, frozenset({client_name("md-1")}))
+
+    def ask(owner: str) -> tuple[Any, ...]:
+        client.say((FrameKind.QUERY, 1, "node", ("events", (owner,), 2, True)))
+        return client.heard(FrameKind.ANSWER)[-1][1:]
+
+    assert ask(stored[1]) == (False, "a query for events follows a hello, and names sessions")
+    client.hello("md-1")
+    is_good, (found, next_seq, is_end) = ask(stored[1])
+    assert (is_good, found[0], next_seq, is_end) == (True, (2, batch(2).time_ns, stored), 4, True)
+    is_good, text = ask("OTHER")
+    assert not is_good
+    assert "may not receive events of session OTHER" in text
+    assert not client.is_gone
