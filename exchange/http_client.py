@@ -10,7 +10,7 @@ from typing import Any
 
 from cluster.http_library import aiohttp
 from cluster.settings import Address
-from gateway.control import FILE_NAME, short_name
+from gateway.control import FILE_NAME, Refused, short_name
 
 CONNECT_ERRORS = (aiohttp.ClientError, TimeoutError, OSError)
 
@@ -48,13 +48,31 @@ async def tell_gateway(
 ) -> str | None:
     """Send a command of gateway/control.py to the gateway with this data folder. Returns None, or
     the reason for a refusal. Raises one of CONNECT_ERRORS if the gateway is not listening."""
+    async with _post(folder, order, {"session": session}, timeout_s) as response:
+        return None if response.status == 200 else (await response.text()).strip()
+
+
+async def reload_gateway(folder: Path, timeout_s: float = 600.0) -> dict[str, list[str]]:
+    """Make the gateway with this data folder read its file; returns gateway.reload.Changes by name.
+    Raises Refused, or one of CONNECT_ERRORS if the gateway is not listening."""
+    async with _post(folder, "reload", {}, timeout_s) as response:
+        if response.status != 200:
+            raise Refused((await response.text()).strip())
+        changes: dict[str, list[str]] = await response.json()
+        return changes
+
+
+@asynccontextmanager
+async def _post(
+    folder: Path, route: str, body: dict[str, str], timeout_s: float
+) -> AsyncIterator[aiohttp.ClientResponse]:
     timeout = aiohttp.ClientTimeout(total=timeout_s)
     with short_name(folder / FILE_NAME) as name:
         async with (
             aiohttp.ClientSession(connector=aiohttp.UnixConnector(name), timeout=timeout) as client,
-            client.post(f"http://gateway/{order}", json={"session": session}) as response,
+            client.post(f"http://gateway/{route}", json=body) as response,
         ):
-            return None if response.status == 200 else (await response.text()).strip()
+            yield response
 
 
 async def is_ready(address: Address, timeout_s: float = 1.0, *, has_https: bool = False) -> bool:

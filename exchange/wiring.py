@@ -6,6 +6,7 @@ Each process imports only its own components.
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import errno
 import fcntl
 import functools
@@ -16,7 +17,7 @@ import resource
 import signal
 from collections.abc import Callable
 from pkgutil import resolve_name
-from typing import Any
+from typing import Any, TypeVar
 
 import uvloop
 
@@ -26,8 +27,8 @@ from cluster.storage.segment import JournalError
 from exchange import log
 from exchange.certificate_checks import certificates_of
 from exchange.comparison import ComparingService, Service, read_from_nodes
-from exchange.config.exposure import check_exposure
-from exchange.config.file import Config
+from exchange.config.exposure import Unsafe, check_exposure
+from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE, Process
 from exchange.config.settings import (
@@ -53,6 +54,7 @@ from exchange.processes import (
     write_started_mark,
 )
 from exchange.stored_feed import check_feed_session
+from gateway.control import Refused
 from oms.state.replicated_configuration import ReplicatedConfiguration, replicated_configuration
 
 EXIT_OK = 0
@@ -65,6 +67,8 @@ WARN_DAYS = 30
 _STOP = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 _REOPEN = (signal.SIGHUP, signal.SIGUSR1)
 """Signals of log rotation tools. Without a handler they would end the process."""
+
+_Settings = TypeVar("_Settings")
 
 logger = logging.getLogger(__name__)
 
@@ -118,8 +122,10 @@ def fix_gateway(config: Config, process: Process) -> Callable[[], Service]:
     """Order entry over FIX."""
     from gateway.fix.server import FixGateway
 
-    settings = fix_gateway_settings(config, process.number)
-    return _comparing(config, process, functools.partial(FixGateway, settings))
+    settings = functools.partial(fix_gateway_settings, number=process.number)
+    reread = functools.partial(reread_settings, config, process, settings)
+    gateway = functools.partial(FixGateway, settings(config), reread=reread)
+    return _comparing(config, process, gateway)
 
 
 def drop_copy_gateway(config: Config, process: Process) -> Callable[[], Service]:
@@ -127,7 +133,10 @@ def drop_copy_gateway(config: Config, process: Process) -> Callable[[], Service]
     from gateway.fix.server import DropCopyGateway
 
     return functools.partial(
-        DropCopyGateway, drop_copy_settings(config), cluster=_cluster_client(config, process)
+        DropCopyGateway,
+        drop_copy_settings(config),
+        cluster=_cluster_client(config, process),
+        reread=functools.partial(reread_settings, config, process, drop_copy_settings),
     )
 
 
@@ -135,8 +144,10 @@ def ouch_gateway(config: Config, process: Process) -> Callable[[], Service]:
     """Order entry over OUCH."""
     from gateway.ouch.server import OuchGateway
 
-    settings = ouch_gateway_settings(config, process.number)
-    return _comparing(config, process, functools.partial(OuchGateway, settings))
+    settings = functools.partial(ouch_gateway_settings, number=process.number)
+    reread = functools.partial(reread_settings, config, process, settings)
+    gateway = functools.partial(OuchGateway, settings(config), reread=reread)
+    return _comparing(config, process, gateway)
 
 
 def web_gateway(config: Config, process: Process) -> Callable[[], Service]:
@@ -169,6 +180,27 @@ def market_data(config: Config, process: Process) -> Callable[[], Service]:
         tls=client_tls(config, process.name),
         cluster_id=configured_exchange(config),
     )
+
+
+def reread_settings(
+    started: Config, process: Process, settings_of: Callable[[Config], _Settings]
+) -> _Settings:
+    """The settings that the file has now for a running gateway. Raises Refused if the file is wrong
+    or unsafe."""
+    if started.source is None:
+        raise Refused(f"the gateway was started without an {FILE_NAME}: restart it with one")
+    try:
+        config = load(started.source)
+        settings = settings_of(config)
+        check_exposure(config, {process.name})
+        # The new clients meet the ports and certificates with which the process was started.
+        clients = {process.kind.clients: getattr(config, process.kind.clients)}
+        check_exposure(dataclasses.replace(started, **clients), {process.name})
+    except Unsafe as error:
+        raise Refused(f"the file is unsafe: {'; '.join(error.sentences[1:-1])}") from error
+    except ConfigError as error:
+        raise Refused(str(error)) from error
+    return settings
 
 
 def _comparing(

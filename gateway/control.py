@@ -5,6 +5,7 @@ can open this socket (mode 0600).
 
     POST /disconnect  {"session": "CLIENT1"}    200 {"session": "CLIENT1"}
     POST /reset       {"session": "CLIENT1"}    409 and a sentence: that cannot be done
+    POST /reload                                200 {"added", "changed", "needs_restart"}, or 409
 """
 
 from __future__ import annotations
@@ -35,6 +36,9 @@ class Refused(Exception):
 Order = Callable[[str], None]
 """Takes the name of a session. Raises Refused."""
 
+Reload = Callable[[], Awaitable[Mapping[str, list[str]]]]
+"""See gateway/reload.py. Raises Refused."""
+
 Handler = Callable[[web.Request], Awaitable[web.Response]]
 
 
@@ -52,9 +56,12 @@ def short_name(path: Path) -> Iterator[str]:
 class Control:
     """The control socket of one gateway. `orders` has a function for each route."""
 
-    def __init__(self, path: Path, orders: Mapping[str, Order]) -> None:
+    def __init__(
+        self, path: Path, orders: Mapping[str, Order], reload: Reload | None = None
+    ) -> None:
         self._path = path
         self._orders = orders
+        self._reload = reload
         self._runner: web.AppRunner | None = None
         self._server: asyncio.AbstractServer | None = None
 
@@ -63,6 +70,8 @@ class Control:
         application = web.Application(client_max_size=_MAX_BODY_BYTES)
         for page, order in self._orders.items():
             application.router.add_post(f"/{page}", self._handler(page, order))
+        if self._reload is not None:
+            application.router.add_post("/reload", self._handle_reload)
         # A request whose handler hit a bug is never answered, so shutdown must not wait for it.
         runner = web.AppRunner(application, access_log=None, shutdown_timeout=_SHUTDOWN_TIMEOUT_S)
         await runner.setup()
@@ -88,6 +97,14 @@ class Control:
             self._path.unlink(missing_ok=True)
         if self._runner is not None:
             await self._runner.cleanup()
+
+    async def _handle_reload(self, request: web.Request) -> web.Response:
+        assert self._reload is not None, "the route exists only with it"
+        try:
+            return web.json_response(await self._reload())
+        except Refused as refusal:
+            logger.warning("reload refused: %s", refusal)
+            return web.Response(text=f"{refusal}\n", status=409)
 
     def _handler(self, page: str, order: Order) -> Handler:
         async def handle(request: web.Request) -> web.Response:

@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import fields
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, cast
 
 from prometheus_client import CollectorRegistry, Histogram, generate_latest
 from prometheus_client.core import (
@@ -39,6 +39,7 @@ from cluster.tls import Listener
 from gateway.control import FILE_NAME as CONTROL_SOCKET
 from gateway.control import Control
 from gateway.outage import TICKS_PER_S
+from gateway.reload import Follower, Reloadable, Reloader
 from oms.commands import Command
 
 logger = logging.getLogger(__name__)
@@ -260,7 +261,14 @@ class GatewayProcess(ABC):
     if_events_are_gone: str
     """Advice for the operator when the nodes have dropped events that this gateway has not seen."""
 
-    def __init__(self, settings: ProcessSettings, cluster: ClusterFactory = ClusterClient) -> None:
+    def __init__(
+        self,
+        settings: ProcessSettings,
+        cluster: ClusterFactory = ClusterClient,
+        reread: Callable[[], ProcessSettings] | None = None,
+    ) -> None:
+        """`reread` is for a gateway whose order entry is Reloadable: see gateway/reload.py."""
+        self._reread = reread
         self._process_settings = settings
         self._make_cluster = cluster
         self._cluster: Cluster | None = None
@@ -355,7 +363,11 @@ class GatewayProcess(ABC):
         await listener.start(settings.bind)
         self._listener = listener
         orders = {"disconnect": order_entry.disconnect, "reset": order_entry.reset}
-        self._control = Control(settings.data_dir / CONTROL_SOCKET, orders)
+        reload = None
+        if self._reread is not None:
+            parts = cast(Reloadable, order_entry), cast(Follower, self._cluster)
+            reload = Reloader(*parts, self._reread, self._fail).reload
+        self._control = Control(settings.data_dir / CONTROL_SOCKET, orders, reload)
         await self._control.start()
         self._tick()
         logger.info("%s gateway %s listens on %s", self.protocol, settings.gateway_id, self.address)

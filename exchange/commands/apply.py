@@ -24,6 +24,12 @@ from exchange.commands.acting import (
 )
 from exchange.commands.options import EXIT_PROBLEM, ExitWith, json_option, verb
 from exchange.commands.reading import ask
+from exchange.commands.reloading import (
+    check_reloaded,
+    gateways_with_clients,
+    reload_gateways,
+    reload_lines,
+)
 from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS
 from exchange.config.file import Config
 from exchange.config.reference_data import ReferenceData
@@ -61,8 +67,8 @@ def register(cli: click.Group) -> None:
 
         Instruments, accounts and sessions take part at once; those that the exchange has keep
         their values, unless --changes is given. A new instrument is closed until the schedule or
-        `exchange market open SYMBOL` opens it. Restart the gateways of new sessions, so that these
-        can log on.
+        `exchange market open SYMBOL` opens it. The gateways of this machine take new clients and
+        changed credentials; on other machines run `exchange sessions --reload` afterwards.
         """
         held, wanted = _held(config), reference_data(config)
         instruments, accounts, sessions = missing = _missing(wanted, held)
@@ -85,14 +91,19 @@ def register(cli: click.Group) -> None:
         raises = config.operators.approvals > 1 and ask(config, "proposals")["approvals"] == 1
         if raises:
             act_or_fail(config, SetApprovals(CommandKind.SET_APPROVALS, config.operators.approvals))
-        if as_json:
-            print_json({key.removeprefix("new ").replace(" ", "_"): names[key] for key in names})
-            return
+        gateways = reload_gateways(config)
         lines = [f"{what}: {listed(some)}" for what, some in names.items() if some]
         lines += ["a change that adds risk takes two operators"] if raises else []
-        if sessions:
-            lines.append("restart the gateways of the new sessions, so that these can log on")
-        click.echo("\n".join(lines) or "the exchange has all that exchange.toml names")
+        lines += reload_lines(gateways)
+        others = [name for name in gateways_with_clients(config) if name not in gateways]
+        if others and (sessions or any(result["changed"] for result in gateways.values())):
+            lines.append(f"run `exchange sessions --reload` on the machines of {listed(others)}")
+        if as_json:
+            rows_of = {key.removeprefix("new ").replace(" ", "_"): names[key] for key in names}
+            print_json({**rows_of, "gateways": gateways})
+        else:
+            click.echo("\n".join(lines) or "the exchange has all that exchange.toml names")
+        check_reloaded(gateways)
 
 
 def _add_accounts(config: Config, accounts: Sequence[Any]) -> list[int]:

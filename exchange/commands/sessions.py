@@ -1,4 +1,4 @@
-"""sessions: show, disconnect and reset client sessions."""
+"""sessions: show, disconnect, reset and reload client sessions."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from exchange.commands.options import (
     name_exchange,
     verb,
 )
+from exchange.commands.reloading import check_reloaded, reload_gateways, reload_lines
 from exchange.config.differences import unknown_sessions
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
@@ -50,20 +51,32 @@ def register(cli: click.Group) -> None:
         metavar="NAME",
         help="Restart both sequence numbers of this FIX session at 1.",
     )
+    @click.option(
+        "--reload",
+        is_flag=True,
+        help="Make this machine's gateways take new clients and credentials from the file.",
+    )
     @config_option
     @json_option
-    def sessions(config: Config, as_json: bool, disconnect: str | None, reset: str | None) -> None:
+    def sessions(
+        config: Config, as_json: bool, disconnect: str | None, reset: str | None, reload: bool
+    ) -> None:
         """Show the FIX and OUCH sessions: state, next numbers.
 
         in, out: the next message numbers; waiting: unanswered requests. An OUCH session is shown
         from the gateway where it is open. "unknown" is a session in the file that the exchange does
-        not have; it cannot log on. Run --disconnect and --reset on the gateway's machine, as its
-        user. A disconnected client may reconnect at once. --reset also disconnects and discards the
-        messages stored for resends: coordinate it with the client.
+        not have; it cannot log on. Run --disconnect, --reset and --reload on the gateway's machine,
+        as its user. A disconnected client may reconnect at once. --reset also disconnects and
+        discards the messages stored for resends: coordinate it with the client. --reload
+        disconnects nobody, and names the changes that need a restart.
         """
         if disconnect is not None and reset is not None:
             raise click.UsageError("--disconnect and --reset exclude each other")
-        if disconnect is not None:
+        if reload and (disconnect, reset) != (None, None):
+            raise click.UsageError("--reload excludes --disconnect and --reset")
+        if reload:
+            _reload(config, as_json)
+        elif disconnect is not None:
             _tell(config, "disconnect", disconnect, "is disconnected", as_json)
         elif reset is not None:
             _tell(config, "reset", reset, "restarts at 1 in both directions", as_json)
@@ -82,6 +95,20 @@ def _show(config: Config, as_json: bool) -> None:
     else:
         rows = [[session[key] for key in _COLUMNS.values()] for session in found]
         print_table("sessions", list(_COLUMNS), rows)
+
+
+def _reload(config: Config, as_json: bool) -> None:
+    results = reload_gateways(config)
+    if not results:
+        problem = f"no FIX or OUCH gateway of {config.data_dir} answers this user on this machine"
+        raise ExitWith(EXIT_UNREACHABLE, problem)
+    if as_json:
+        print_json({"gateways": results})
+    else:
+        unchanged = [f"{name}: unchanged" for name in results if not any(results[name].values())]
+        for line in (*reload_lines(results), *unchanged):
+            click.echo(line)
+    check_reloaded(results)
 
 
 def _tell(config: Config, order: str, name: str, result: str, as_json: bool) -> None:

@@ -47,12 +47,16 @@ class ConnectionAdmission:
         clock_ns: Callable[[], int],
     ) -> None:
         self.connections: dict[Connection, None] = {}
-        self._settings = settings
         self._sessions = sessions
         self._counters = counters
         self._clock_ns = clock_ns
         self._passwords = passwords
-        self._hides_names = any(each.settings.password_hash for each in sessions.values())
+        self.configure(settings)
+
+    def configure(self, settings: FixGatewaySettings) -> None:
+        """Use these settings, which the sessions have too, for Logons from now on."""
+        self._settings = settings
+        self._hides_names = any(each.password_hash for each in settings.sessions.values())
         """Without password hashes, CompIDs can be guessed anyway."""
 
     def enter(self, connection: Connection, now_ns: int) -> None:
@@ -149,7 +153,8 @@ class ConnectionAdmission:
             if connection.closing_since_ns:
                 return
             if verdict == RIGHT or (verdict == WRONG and isinstance(stored, str)):
-                connection.was_password_checked = True
+                # A password that was changed during the check is checked again.
+                connection.was_password_checked = stored == _password_of(self._sessions[comp_id])
                 connection.drain()
             else:
                 refusal = problem or f"{comp_id}: {verdict}"

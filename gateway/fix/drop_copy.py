@@ -115,8 +115,21 @@ class DropCopy(OrderEntry):
         sending_time: str,
         transact_time: str,
     ) -> None:
-        """Copy the report of an event of COPIED_KINDS; ignore other events."""
-        if event[0] not in COPIED_KINDS or event_seq <= session.store.last_event_seq:
+        """Copy an event, unless it was stored before a crash."""
+        if event_seq > session.store.last_event_seq:
+            self._on_past_event(session, event_seq, event, sending_time, transact_time)
+
+    def _on_past_event(
+        self,
+        session: ClientSession,
+        event_seq: int,
+        event: Event,
+        sending_time: str,
+        transact_time: str,
+    ) -> None:
+        """Copy the report of an event of COPIED_KINDS, even if the store has later events of other
+        sessions; ignore other events."""
+        if event[0] not in COPIED_KINDS:
             return
         dialect = session.dialect
         msg_type, body = application_message(

@@ -22,6 +22,7 @@ if the client resends it after a crash.
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 from collections.abc import Callable
 from typing import Any, Final
@@ -66,9 +67,10 @@ from gateway.fix.session_layer.session import (
 )
 from gateway.fix.session_layer.session import Event as SessionEvent
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.fix.session_layer.store import ProgressFile, SessionStore
+from gateway.fix.session_layer.store import ProgressFile, SessionStore, StoreError
 from gateway.outage import OutageMonitor, expire_stale
 from gateway.process import CommandQueue
+from gateway.reload import PastEvent
 from oms.commands import CloseSession, CommandKind, OpenSession
 from oms.events import Event, EventKind
 from protocols.fix import (
@@ -104,6 +106,8 @@ _OUTAGE_NEWS: Final = {
 class OrderEntry:
     """All sessions of one gateway. Everything runs on one event loop and nothing blocks."""
 
+    clients_field = "sessions"
+    needs_all_past_events = False
     _queue: CommandQueue
 
     def __init__(
@@ -139,18 +143,37 @@ class OrderEntry:
         self.sessions: dict[str, ClientSession] = {}
         self._audience: dict[str, tuple[ClientSession, ...]] = {}
         """Trading session -> the client sessions that receive its events."""
-        for comp_id, client in settings.sessions.items():
-            path = settings.data_dir / f"{quote(comp_id, safe='')}.store"
-            store = SessionStore(path, sync=settings.store_sync)
-            session = ClientSession(client, settings, store, self.counters)
-            self.sessions[comp_id] = session
-            for owner in self._owners(client):
-                self._audience[owner] = (*self._audience.get(owner, ()), session)
+        self._set_clients(settings)
+        self._started_at = self.last_event_seq
         passwords = PasswordChecks(clock_ns, run_aside or a_turn_later(call_soon))
         self._periods = Periods(settings.schedule)
         self._admission = ConnectionAdmission(
             settings, self.sessions, passwords, self.counters, clock_ns
         )
+
+    def _set_clients(self, settings: FixGatewaySettings) -> None:
+        """Open the stores of new clients and give all their settings. Raises StoreError, and has
+        then changed nothing."""
+        stores: dict[str, SessionStore] = {}
+        try:
+            for comp_id in settings.sessions:
+                if comp_id not in self.sessions:
+                    path = settings.data_dir / f"{quote(comp_id, safe='')}.store"
+                    stores[comp_id] = SessionStore(path, sync=settings.store_sync)
+        except StoreError:
+            for store in stores.values():
+                store.close()
+            raise
+        self.settings, self._audience = settings, {}
+        for comp_id, client in settings.sessions.items():
+            if comp_id in stores:
+                self.sessions[comp_id] = ClientSession(
+                    client, settings, stores[comp_id], self.counters
+                )
+            session = self.sessions[comp_id]
+            session.settings = client
+            for owner in self._owners(client):
+                self._audience[owner] = (*self._audience.get(owner, ()), session)
 
     def _owners(self, client: FixSessionSettings) -> tuple[str, ...]:
         """The trading sessions whose events this client receives: its own."""
@@ -179,6 +202,56 @@ class OrderEntry:
         clients connect."""
         for session in self.sessions.values():
             self._close_in_cluster(session)
+
+    # ---- reload (gateway/reload.py) ----
+
+    def owners_of(self, clients: dict[str, FixSessionSettings]) -> list[str]:
+        """The trading sessions whose events these clients receive."""
+        return list(dict.fromkeys(name for each in clients.values() for name in self._owners(each)))
+
+    def first_past_event_seq(self) -> int:
+        """The first event of this process: a store may have the earlier ones of any session."""
+        return self._started_at + 1
+
+    def take_clients(
+        self,
+        clients: dict[str, FixSessionSettings],
+        wanted: FixGatewaySettings,
+        past: list[PastEvent],
+    ) -> None:
+        """Serve these clients, and report the past events of new sessions. Raises Refused."""
+        if self._is_abandoned:
+            raise Refused("the gateway is stopping")
+        now_ns = self.clock_ns()
+        self._follow_schedule(now_ns)
+        elsewhere = {**self.settings.elsewhere, **wanted.elsewhere}
+        settings = dataclasses.replace(self.settings, sessions=clients, elsewhere=elsewhere)
+        try:
+            self._set_clients(settings)
+        except StoreError as error:
+            raise Refused(str(error)) from error
+        self._admission.configure(settings)
+        self._periods.until_ns = 0  # new sessions need their period
+        self._follow_schedule(now_ns)
+        sending_time = format_utc_timestamp(now_ns)
+        for event_seq, time_ns, event in past:
+            if event_seq <= self.last_event_seq:
+                transact_time = self._transact_times.format(time_ns)
+                for session in self._audience[event[1]]:
+                    self._on_past_event(session, event_seq, event, sending_time, transact_time)
+        for session in self.sessions.values():
+            self._flush(session, now_ns)
+
+    def _on_past_event(
+        self,
+        session: ClientSession,
+        event_seq: int,
+        event: Event,
+        sending_time: str,
+        transact_time: str,
+    ) -> None:
+        """Process an event of a session that was not followed before."""
+        self._on_event(session, event_seq, event, sending_time, transact_time)
 
     # ---- messages of clients ----
 

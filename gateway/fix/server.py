@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Callable
 
 from prometheus_client import CollectorRegistry
 
@@ -30,16 +31,20 @@ class FixGateway(GatewayProcess):
     _order_entry_class: type[OrderEntry] = OrderEntry
 
     def __init__(
-        self, settings: FixGatewaySettings, *, cluster: ClusterFactory = ClusterClient
+        self,
+        settings: FixGatewaySettings,
+        *,
+        cluster: ClusterFactory = ClusterClient,
+        reread: Callable[[], FixGatewaySettings] | None = None,
     ) -> None:
-        super().__init__(settings, cluster)
+        super().__init__(settings, cluster, reread)
         self.settings = settings
         self._metrics = GatewayMetrics("exchange_fix")
         self._fix: OrderEntry
 
     @property
     def _owners(self) -> list[str]:
-        return list(self.settings.sessions)
+        return self._fix.owners_of(self.settings.sessions)
 
     @property
     def _registry(self) -> CollectorRegistry:
@@ -88,8 +93,3 @@ class DropCopyGateway(FixGateway):
     protocol = "FIX drop copy"
     if_events_are_gone = _IF_EVENTS_ARE_GONE
     _order_entry_class = DropCopy
-
-    @property
-    def _owners(self) -> list[str]:
-        readers = self.settings.sessions.values()
-        return list(dict.fromkeys(name for reader in readers for name in reader.copies_of))

@@ -158,6 +158,14 @@ class ClientSession:
         self.outbound = Outbound(self.outbound.live_orders)
         self.last_rejection = ""
 
+    def skip_to(self, day: int) -> None:
+        """Move a session without messages to a later day: the exchange did not have it before."""
+        if day > self.day and not self.stream.count and self.previous_stream is None:
+            self.stream.close()
+            self.stream.remove()
+            self.day = day
+            self.stream = MessageStream(self._path_of(day))
+
     @property
     def streams(self) -> list[MessageStream]:
         """The streams of today and, if known, of the previous day."""

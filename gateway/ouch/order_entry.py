@@ -10,6 +10,7 @@ cover, and rebuilds unsaved ones from the events of the current and the previous
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -37,6 +38,7 @@ from gateway.ouch.trading_days import DayStarts, SessionAtDayStart, session_of_d
 from gateway.ouch.translate import translate
 from gateway.outage import OutageMonitor, expire_stale
 from gateway.process import CommandQueue
+from gateway.reload import PastEvent
 from native.events import NumberedEvents
 from oms.commands import CloseSession, Command, CommandKind, OpenSession
 from oms.events import Event, EventKind
@@ -77,6 +79,9 @@ def _by_owner(events: Sequence[tuple[int, Event]]) -> Mapping[str, Sequence[tupl
 
 class OuchOrderEntry:
     """All sessions of one gateway. Everything runs on one event loop and nothing blocks."""
+
+    clients_field = "users"
+    needs_all_past_events = True
 
     def __init__(
         self,
@@ -177,6 +182,50 @@ class OuchOrderEntry:
         """Close the sessions that an earlier process of this gateway may have left open."""
         for session in self.sessions.values():
             self._submit_close(session)
+
+    # ---- reload (gateway/reload.py) ----
+
+    def owners_of(self, clients: dict[str, OuchUserSettings]) -> list[str]:
+        """Each user receives the events of its own session."""
+        return list(clients)
+
+    def first_past_event_seq(self) -> int:
+        """The start of the previous day: the events since then show whether a user is new today."""
+        return self._days.first_needed()
+
+    def take_clients(
+        self,
+        clients: dict[str, OuchUserSettings],
+        wanted: OuchGatewaySettings,
+        past: list[PastEvent],
+    ) -> None:
+        """Serve these users, and number the past messages of new ones. Raises Refused."""
+        if self._is_abandoned:
+            raise Refused("the gateway is stopping")
+        for _, _, event in past:
+            if event[0] == _TRADING_DAY_STARTED:
+                raise Refused(
+                    f"the exchange had {event[1]} before this trading day: restart the gateway, "
+                    "which then reads the earlier days"
+                )
+        self.settings = dataclasses.replace(self.settings, users=clients)
+        new = {
+            name: ClientSession(user, self._directory, self._days.today, None)
+            for name, user in clients.items()
+            if name not in self.sessions
+        }
+        self.sessions |= new
+        for name, user in clients.items():
+            self.sessions[name].settings = user
+        self._logins = Logins(self.settings.session, self.sessions.values(), self._passwords)
+        if new:
+            self._days.add_users(new)
+        for event_seq, time_ns, event in past:
+            if event_seq <= self.last_event_seq and not new[event[1]].is_disabled:
+                self._deliver(new[event[1]], [(event_seq, event)], time_ns % NS_PER_DAY)
+        for session in new.values():
+            if not session.is_disabled:
+                self.save(session)
 
     # ---- connections ----
 
@@ -409,18 +458,23 @@ class OuchOrderEntry:
                 connection.drain()
 
     def _deliver(
-        self, session: ClientSession, events: Iterable[tuple[int, Event]], timestamp: int
+        self, session: ClientSession, events: Sequence[tuple[int, Event]], timestamp: int
     ) -> None:
         """Convert a session's next events to messages, number them and send them."""
         owner = session.settings.username
         session.has_changed = True
+        if session.day < self._days.today and events:
+            # A user that was added on a later day shares the SoupBinTCP session of the others.
+            first_seq, first = events[0]
+            session.skip_to(self._days.day_of(first_seq) - (first[0] == _TRADING_DAY_STARTED))
         messages: list[bytes] = []
         make_message = session.outbound.message
+        left: Iterable[tuple[int, Event]] = events
         if type(events) is NumberedEvents:
-            events = events.left_by(
+            left = events.left_by(
                 lambda packed, at: session.outbound.add_frequent(timestamp, messages, packed, at)
             )
-        for event_seq, event in events:
+        for event_seq, event in left:
             try:
                 message = make_message(event, timestamp)
             except Exception as error:

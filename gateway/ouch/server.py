@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import time
+from collections.abc import Callable
 
 from prometheus_client import CollectorRegistry
 
@@ -26,9 +27,13 @@ class OuchGateway(GatewayProcess):
     )
 
     def __init__(
-        self, settings: OuchGatewaySettings, *, cluster: ClusterFactory = ClusterClient
+        self,
+        settings: OuchGatewaySettings,
+        *,
+        cluster: ClusterFactory = ClusterClient,
+        reread: Callable[[], OuchGatewaySettings] | None = None,
     ) -> None:
-        super().__init__(settings, functools.partial(cluster, keeps_packed=True))
+        super().__init__(settings, functools.partial(cluster, keeps_packed=True), reread)
         self.settings = settings
         self._ouch: OuchOrderEntry
         self._metrics = new_metrics()

@@ -123,8 +123,35 @@ class DayStarts:
         """The start of the current day, by its number."""
         self._is_saved = True
         today = self._file_of_today.read(session, ())
-        if today.sessions:
+        # A user that neither file has needs the days of the whole log counted again.
+        if today.sessions and (self.first.sessions or set(users) <= set(today.sessions)):
             self._starts[today.day + 1] = today
+        self._first_events = {each.day + 1: each.event_seq for each in self._starts.values()}
+        """Day -> its first event, as far as this process knows."""
+        if self.first.sessions:
+            self._first_events[self.first.day + 1] = self.first.event_seq
+        self.today = max(self._first_events, default=1)
+
+    def day_of(self, event_seq: int) -> int:
+        """The trading day of an event, counted by the users that the exchange has had longest."""
+        return max((day for day, seq in self._first_events.items() if seq <= event_seq), default=1)
+
+    def first_needed(self) -> int:
+        """The event from which a process that starts now would read."""
+        return self._first_events.get(self.today - 1, 1)
+
+    def add_users(self, users: Collection[str]) -> None:
+        """Record that these users had no events before today, so that the next process need not
+        read the whole log for them."""
+        self._users = [*self._users, *users]
+        nothing = dict.fromkeys(users, SessionAtDayStart("", {}))
+        previous = self._file.read(self._session, ())
+        if previous.sessions:
+            previous.sessions |= nothing
+            self._file.write(self._session, previous)
+        if self.today in self._starts:
+            self._starts[self.today].sessions |= nothing
+            self._is_saved = False
 
     def knows(self, user: str, day: int) -> bool:
         """Whether the start of this day is known for a user. Only then may a gateway start reading
@@ -152,6 +179,8 @@ class DayStarts:
         self._is_saved = False
         beginning.event_seq = min(beginning.event_seq, event_seq)
         beginning.sessions[user] = before
+        self._first_events[day + 1] = min(self._first_events.get(day + 1, event_seq), event_seq)
+        self.today = max(self.today, day + 1)
 
 
 def _head_of(text: str) -> str:

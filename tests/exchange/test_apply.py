@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -27,6 +26,10 @@ firm = "NEWFIRM"
 
 [[fix_sessions]]
 comp_id = "MEMBER77"
+account = "ACC77"
+
+[[ouch_users]]
+username = "OUCH77"
 account = "ACC77"
 """
 
@@ -61,23 +64,25 @@ def test_what_is_new_in_the_file_takes_part_at_once(tls: bool, tmp_path: Path) -
             assert local.config.tls.roles is tls
             source = local.config.source
             assert source is not None
-            assert await exchange(source, "apply") == {
-                "instruments": [],
-                "accounts": [],
-                "sessions": [],
-            }
+            nothing = await exchange(source, "apply")
+            assert not any(any(each.values()) for each in nothing.pop("gateways").values())
+            assert nothing == {"instruments": [], "accounts": [], "sessions": []}
             source.write_text(source.read_text() + NEW)
-            assert await exchange(source, "apply", "--reason", "an IPO") == {
+            added = await exchange(source, "apply", "--reason", "an IPO")
+            gateways = added.pop("gateways")
+            assert gateways["gateway-fix"]["added"] == ["MEMBER77"]
+            assert gateways["gateway-ouch-1"]["added"] == ["OUCH77"]
+            assert not any(each["needs_restart"] for each in gateways.values())
+            assert added == {
                 "instruments": ["NEWCO"],
                 "accounts": ["ACC77"],
-                "sessions": ["MEMBER77"],
+                "sessions": ["MEMBER77", "OUCH77"],
             }
+            again = await exchange(source, "sessions", "--reload")
+            assert not any(any(each.values()) for each in again["gateways"].values())
             done = await exchange(source, "audit", "list")
             assert "apply" in [row["action"] for row in done if row["reason"] == "an IPO"]
             await exchange(source, "market", "open", "NEWCO")
-            local.signal("gateway-fix", signal.SIGTERM)
-            await local.gone("gateway-fix")
-            await local.restart("gateway-fix")
             reports = await reports_of_a_trade(local)
             assert sorted(reports) == [("0", "0"), ("0", "0"), ("F", "2"), ("F", "2")]
             with pytest.raises(AssertionError, match="NEWCO is not closed"):

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import signal
 import sys
 import tarfile
 from pathlib import Path
@@ -28,7 +27,8 @@ from exchange.exchange_ids import configured_exchange, running_exchanges
 from exchange.http_client import get_json
 from exchange.stored_configuration import held_on_this_machine
 from harness.local import LocalExchange, free_base_port, wait_for
-from harness.trading.fix_client import FixClient
+from harness.trading.fix_client import FixClient, new_order_single
+from harness.trading.ouch_client import OuchClient
 from protocols.fix import FixMessage
 
 ARCHIVES = sorted((Path(__file__).parent / "releases").glob("*.tar.xz"))
@@ -85,8 +85,8 @@ def test_a_folder_of_a_release_opens_whole(archive: Path, tmp_path: Path) -> Non
         assert cluster_id
         assert configured_exchange(config) == cluster_id
 
-    async def trade() -> None:
-        """A client goes on with its numbers, and may not use a name of before again."""
+    async def trade(again: LocalExchange) -> None:
+        """A client goes on with its numbers, and stays logged on while the exchange grows."""
         reports: list[FixMessage] = []
         client = FixClient(
             config.fix_address("CLIENT1"), "CLIENT1", lambda message, _: reports.append(message)
@@ -100,6 +100,18 @@ def test_a_folder_of_a_release_opens_whole(archive: Path, tmp_path: Path) -> Non
         client.send("D", [(11, "after the upgrade"), *order, (60, "20260101-00:00:00")])
         await wait_for(lambda: reports, "the order is answered", 10)
         assert (reports[0].get(11), reports[0].get(39)) == ("after the upgrade", "0")
+        growing = asyncio.create_task(grow(again))
+        sent = 1
+        while not growing.done():
+            sent += 1
+            client.send("D", new_order_single(f"meanwhile {sent}", "AAPL", "1", 1, price="90.00"))
+            await asyncio.wait([growing], timeout=0.02)
+        await growing
+        await wait_for(lambda: len(reports) >= sent, "all orders are answered", 10)
+        assert [report.get(39) for report in reports] == ["0"] * sent
+        (address,) = config.addresses.fix_http
+        rows = {row["comp_id"]: row for row in await get_json(address, "/sessions")}
+        assert rows["CLIENT1"]["next_in"] == numbers["next_in"] + 1 + sent, "one Logon"
         await client.stop()
 
     async def grow(again: LocalExchange) -> None:
@@ -108,11 +120,11 @@ def test_a_folder_of_a_release_opens_whole(archive: Path, tmp_path: Path) -> Non
         assert source is not None
         source.write_text(source.read_text() + NEW)
         added = await verb_of(source, "apply")
-        assert [len(names) for names in added.values()] == [1, 1, 1]
+        assert [len(added[kind]) for kind in ("instruments", "accounts", "sessions")] == [1, 1, 2]
         await verb_of(source, "market", "open", "NEWCO")
-        again.signal("gateway-fix", signal.SIGTERM)
-        await again.gone("gateway-fix")
-        await again.restart("gateway-fix")
+        user = OuchClient(config.addresses.ouch, "OUCH77", lambda number, message: None)
+        await user.start()
+        await user.stop()
         reports = await reports_of_a_trade(again)
         assert reports[-2:] == [("F", "2"), ("F", "2")]
 
@@ -139,8 +151,7 @@ def test_a_folder_of_a_release_opens_whole(archive: Path, tmp_path: Path) -> Non
         await again.start()  # what this program has added opens as well
         try:
             await look()
-            await trade()
-            await grow(again)
+            await trade(again)
         finally:
             await again.stop()
 

@@ -7,7 +7,8 @@ test says so, or by themselves in the next turn of the event loop (`is_automatic
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
 from cluster.client import ConnectionState, EventBatch, QueueFull
 from cluster.clients.submission import reader_of
@@ -80,6 +81,10 @@ class FakeCluster:
         first_event_seq = len(self.events) + 1
         self.events += self.machine.apply(tuple(command), self.time_ns, first_event_seq)
 
+    def event_times(self) -> Iterator[tuple[int, Event, int]]:
+        """(event number, event, time) of everything so far."""
+        return ((number, event, self.time_ns) for number, event in enumerate(self.events, 1))
+
     def client(
         self,
         client_id: str,
@@ -109,6 +114,7 @@ class FakeClusterClient:
     """What a gateway sees of the cluster."""
 
     refusal = "another process has taken over"
+    query_refusal = ""
 
     def __init__(
         self,
@@ -148,6 +154,19 @@ class FakeClusterClient:
 
     def change_pending(self, change: Callable[[Command], Command]) -> None:
         self._submitted = list(map(change, self._submitted))
+
+    def follow(self, owners: Sequence[str], max_pending: int | None = None) -> None:
+        self._owners, self._max_pending = owners, max_pending or self._max_pending
+
+    async def query(self, sink: str, request: Any) -> Any:
+        """Only the query for past events, in pieces of five."""
+        _, owners, first, _ = request
+        if self.query_refusal:
+            raise ValueError(self.query_refusal)
+        await asyncio.sleep(0)
+        piece = list(self._cluster.event_times())[first - 1 :][:5]
+        found = [(number, at, event) for number, event, at in piece if event[1] in owners]
+        return found, first + len(piece), first + len(piece) > len(self._cluster.events)
 
     def kill(self) -> None:
         """The process is gone: what is not in the log is lost, nothing is delivered any more."""
