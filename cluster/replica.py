@@ -129,18 +129,10 @@ class Replica:
         self.last_client_ids = [frame.client_id for frame in batch.frames]
         self.last_gaps.clear()
         for frame in batch.frames:
-            first_event_seq = self.next_event_seq + len(events)
-            if self.service.apply_packed and self._take_whole(frame):
-                assert isinstance(events, PackedEvents)
-                self.service.apply_packed(frame.commands, now_ns, first_event_seq, events)
-                continue
-            commands = self._unseen_commands(frame)
-            self.applied_commands += len(commands)
-            # The cluster's own commands are alone in their frames (submission.read_commands).
-            if commands and commands[0][0] <= MARK_STATE:
-                events.extend(self._apply_own(commands[0], log_index, now_ns, first_event_seq))
-            elif commands:
-                events.extend(self.service.apply(commands, now_ns, first_event_seq))
+            if frame.client_id and frame.first_number == 0:
+                self._open(frame.client_id, frame.incarnation, opening_number(frame))
+            else:
+                self._apply_frame(frame, log_index, now_ns, events)
         first_event_seq = self.next_event_seq
         self.next_event_seq += len(events)
         return AppliedBatch(log_index, term, now_ns, first_event_seq, events, batch.rules)
@@ -190,45 +182,50 @@ class Replica:
         replica.service = service.restore(parts)
         return replica
 
-    def _take_whole(self, frame: ClientFrame) -> bool:
-        """Fast path: count a frame's commands without unpacking them, if they are service commands
-        and exactly the client's next ones."""
-        record = self.clients.get(frame.client_id)
-        if record is None or record.incarnation != frame.incarnation:
-            return False
-        is_next = frame.first_number == record.last_number + 1
-        count = count_service_commands(frame.commands) if is_next else 0
-        if count:
-            self.applied_commands += count
-            record.last_number += count
-            self.clients[frame.client_id] = self.clients.pop(frame.client_id)
-        return count > 0
+    def _apply_frame(
+        self, frame: ClientFrame, log_index: int, now_ns: int, events: list[Event] | PackedEvents
+    ) -> None:
+        """Apply the new commands of a frame and append their events. If all are new and the service
+        has compiled code, they are not unpacked."""
+        first_event_seq = self.next_event_seq + len(events)
+        apply_packed = self.service.apply_packed
+        packed_count = count_service_commands(frame.commands) if apply_packed else 0
+        commands = () if packed_count else unpack_commands(frame.commands)
+        new = self._take_new(frame, packed_count or len(commands))
+        self.applied_commands += new
+        if new == 0:
+            return
+        if new == packed_count and apply_packed and type(events) is PackedEvents:
+            apply_packed(frame.commands, now_ns, first_event_seq, events)
+            return
+        commands = (commands or unpack_commands(frame.commands))[-new:]
+        # The cluster's own commands are alone in their frames (submission.read_commands).
+        if commands[0][0] <= MARK_STATE:
+            events.extend(self._apply_own(commands[0], log_index, now_ns, first_event_seq))
+        else:
+            events.extend(self.service.apply(commands, now_ns, first_event_seq))
 
-    def _unseen_commands(self, frame: ClientFrame) -> tuple[Command, ...]:
+    def _take_new(self, frame: ClientFrame, count: int) -> int:
+        """Return how many of the last of a frame's `count` commands are new, and record them."""
         if not frame.client_id:
-            return unpack_commands(frame.commands)
-        if frame.first_number == 0:
-            self._open(frame.client_id, frame.incarnation, opening_number(frame))
-            return ()
+            return count
         record = self.clients.get(frame.client_id)
         if record is None or record.incarnation != frame.incarnation:
             self.fenced_frames += 1
-            return ()
-        commands = unpack_commands(frame.commands)
+            return 0
         seen = record.last_number + 1 - frame.first_number
         if seen < 0:
             # An earlier frame was lost on its way to the leader, and the client resends both.
             # Applying this one now would reorder its commands.
             self.fenced_frames += 1
             self.last_gaps.append(frame.client_id)
-            return ()
-        if seen > 0:
-            self.duplicate_commands += min(seen, len(commands))
-            commands = commands[seen:]
-        if commands:
-            record.last_number += len(commands)
-            self.clients[frame.client_id] = self.clients.pop(frame.client_id)
-        return commands
+            return 0
+        self.duplicate_commands += min(seen, count)
+        if seen >= count:
+            return 0
+        record.last_number += count - seen
+        self.clients[frame.client_id] = self.clients.pop(frame.client_id)
+        return count - seen
 
     def _open(self, client_id: str, incarnation: int, first_number: int) -> None:
         record = self.clients.pop(client_id, None)

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from cluster import core
 from cluster.clock import ClockComparison, NodeClock
-from cluster.codec import ClientFrame, unpack_commands
+from cluster.codec import ClientFrame
 from cluster.consensus import guard
 from cluster.consensus.disk_gate import DiskGate
 from cluster.consensus.election import Elections
@@ -32,7 +32,6 @@ from cluster.storage.journal import Journal
 from cluster.storage.segment import SegmentWriter
 from harness.simulation.checks import Checks
 from harness.simulation.run import run_seed
-from oms.commands import Command
 
 Without = Callable[[Any], Any]
 
@@ -100,15 +99,8 @@ def _without_next_index_cap(real: Callable[..., Delivery]) -> Callable[..., Deli
     return check
 
 
-def _without_suppression(
-    real: Callable[[Replica, ClientFrame], tuple[Command, ...]],
-) -> Callable[[Replica, ClientFrame], tuple[Command, ...]]:
-    def unseen(replica: Replica, frame: ClientFrame) -> tuple[Command, ...]:
-        if frame.client_id and frame.first_number:
-            return unpack_commands(frame.commands)
-        return real(replica, frame)
-
-    return unseen
+def _without_suppression(real: object) -> Callable[[Replica, ClientFrame, int], int]:
+    return lambda replica, frame, count: count
 
 
 _VOTES_ARE_COUNTED = (VoteCount, "counts", always(True))
@@ -314,7 +306,7 @@ PROMISES = (
         "duplicates",
         "commands that are sent again take effect again",
         Replica,
-        "_unseen_commands",
+        "_take_new",
         _without_suppression,
     ),
 )
