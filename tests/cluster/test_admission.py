@@ -185,13 +185,17 @@ def test_a_member_elsewhere_does_not_notice_who_guesses(gate: Gate) -> None:
 
 
 def test_nor_does_one_who_was_let_in_from_the_same_address_before(gate: Gate) -> None:
-    assert gate.answer_after_s("MEMBER", "right") == (RIGHT, 0)
+    heard: list[str] = []
+    gate.checks.start("first", "MEMBER", HERE, hash_of("right"), "right", heard.append)
+    gate.finish()
+    assert heard == [RIGHT]
     for number in range(50):
         gate.answer_after_s("MEMBER", f"guess {number}")
     assert gate.knows("MEMBER", "right", HERE)
     assert not gate.knows("MEMBER", "guess 1", HERE)
     assert not gate.knows("OTHER", "right", HERE)
     assert not gate.knows("MEMBER", "right", THERE), "what is known there is no use here"
+    assert not gate.checks.knows("MEMBER", HERE, hash_of("changed"), "right")
     gate.now_ns += MEMORY_S * NS_PER_SECOND
     assert not gate.knows("MEMBER", "right", HERE)
 

@@ -204,4 +204,4 @@ def test_a_folder_with_a_wrong_first_entry_says_what_to_do(tmp_path: Path) -> No
     checked = CliRunner().invoke(cli, ["check-config", "--config", str(path)])
     for stderr in (done.stderr, checked.stderr):
         assert "instrument 'AAPL '" in stderr
-        assert "move the folders node-* and gateway-* in data_dir away" in done.stderr
+        assert "move the folders node-* and gateway-* out of data_dir" in done.stderr
