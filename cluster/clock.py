@@ -12,6 +12,9 @@ for two hours. Three rules prevent this:
   lead anyway, it writes the cluster's time.
 * Log time advances at nearly its usual speed, even when the log is ahead of all clocks.
 
+A log that has no time yet gives nothing to continue from. So its first time needs clocks that
+agree, or a third clock that decides between them (`knows_time`).
+
 Only `now_ns` and `log_reached` are on the path of an order.
 """
 
@@ -120,16 +123,20 @@ class ClockComparison:
         """Return the cluster's time: the middle clock of three, the second of four, the earlier of
         two. This node's clock, `own_ns` ahead of its steady clock, is one of them.
 
-        The earlier one counts because log time cannot be taken back once orders have expired. Lower
-        and upper ends are sorted separately, so the result contains the true value whatever the
-        exact distances are."""
+        The earlier one counts because log time cannot be taken back once orders have expired."""
+        return self._ranked(len(self._readings) // 2, own_ns, now_ns)
+
+    def split_ns(self, own_ns: int, now_ns: int) -> int:
+        """Return how far the two middle clocks of an even number are apart at least; else 0."""
+        later = self._ranked((len(self._readings) + 1) // 2, own_ns, now_ns)
+        return later.gap_ns(self.right(own_ns, now_ns))
+
+    def _ranked(self, rank: int, own_ns: int, now_ns: int) -> Distance:
+        """Return the clock with `rank` earlier ones. Lower and upper ends are sorted separately, so
+        the result contains the true value whatever the exact distances are."""
         known = [self.distance(node_id, now_ns) for node_id in self._readings]
-        known.append(Distance(own_ns, own_ns))
-        middle = (len(known) - 1) // 2
-        return Distance(
-            sorted(distance.low_ns for distance in known)[middle],
-            sorted(distance.high_ns for distance in known)[middle],
-        )
+        lows, highs = zip(*known, Distance(own_ns, own_ns), strict=True)
+        return Distance(sorted(lows)[rank], sorted(highs)[rank])
 
 
 class NodeClock:
@@ -150,6 +157,8 @@ class NodeClock:
         set."""
         self.error_ms = 0.0
         """How far the wall clock is ahead of the cluster's time."""
+        self.knows_time = False
+        """Whether the log has a time to continue from, or the known clocks settle on one."""
         self._node_id = node_id
         self._network = network
         self._limit_ns = max_difference_ms * 1_000_000
@@ -184,8 +193,9 @@ class NodeClock:
         return now_ns
 
     def log_reached(self, time_ns: int) -> None:
-        """An entry of this time was applied."""
+        """An entry of this time was applied, or a snapshot with it was loaded."""
         if time_ns > self._last_ns:
+            self.knows_time = True
             self._last_ns = time_ns
             self._last_steady_ns = self._steady_clock_ns()
 
@@ -249,6 +259,9 @@ class NodeClock:
         now_ns = self._steady_clock_ns()
         own_ns = self._wall_clock_ns() - now_ns
         right = self._others.right(own_ns, now_ns)
+        if not self._last_ns:
+            is_split = self._others.split_ns(own_ns, now_ns) > self._limit_ns
+            self.knows_time = bool(self._others.nodes) and not is_split
         earliest_ns, latest_ns = right.widened(self._limit_ns)
         self.error_ms = round((own_ns - right.middle_ns) / 1e6, 3)
         if earliest_ns <= own_ns <= latest_ns:
@@ -285,6 +298,11 @@ class NodeClock:
         found = [self._about(node_id, error_ns) for node_id, error_ns in self._wrong.items()]
         if self._log_ahead_ns:
             found.append(_about_log(self._log_ahead_ns))
+        if found and not self.knows_time:
+            found.append(
+                "a new exchange takes no orders while its clocks are split: set the clocks, or "
+                "start the missing node"
+            )
         return found
 
     def _note(self, right: Distance, own_ns: int, now_ns: int) -> None:

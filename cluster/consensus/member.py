@@ -115,6 +115,7 @@ class Consensus:
         self.clock = NodeClock(
             node_id, settings.max_clock_difference_ms, network, wall_clock_ns, steady_clock_ns
         )
+        self.clock.log_reached(storage.replica.last_time_ns)
         self._core: RaftCore = RaftCore(
             settings,
             journal,
@@ -202,10 +203,12 @@ class Consensus:
 
     @property
     def is_ready(self) -> bool:
-        """Whether this node leads and has applied all that earlier leaders committed."""
+        """Whether this node leads, has applied all that earlier leaders committed, and knows which
+        time to write. Once true, it stays so until the node stops leading."""
         core = self._core
         noop = core.noop_index
-        return core.is_leader and noop is not None and core.applied_index >= noop
+        has_applied = core.is_leader and noop is not None and core.applied_index >= noop
+        return has_applied and (self._was_ready or self.clock.knows_time)
 
     @property
     def is_leader(self) -> bool:
@@ -340,6 +343,8 @@ class Consensus:
         kind, core = message["type"], self._core
         if kind in CLOCK_MESSAGES:
             self.clock.handle(peer_id, message)
+            if self.is_ready and not self._was_ready:
+                self._schedule_tick()
             return
         if kind == "append_entries":
             self._append_entries(peer_id, message)

@@ -459,7 +459,14 @@ CLOCKS = (
         "of two clocks that are known the one that is ahead counts",
         ClockComparison,
         "right",
-        edited("(len(known) - 1) // 2", "len(known) // 2"),
+        edited("len(self._readings) // 2", "(len(self._readings) + 1) // 2"),
+    ),
+    Mutation(
+        "clock: the first time",
+        "a new log starts with the earlier of two clocks, which may be days behind",
+        ClockComparison,
+        "split_ns",
+        always(0),
     ),
     Mutation(
         "clock: time goes on",

@@ -12,6 +12,7 @@ from harness.simulation.member import Member
 from harness.simulation.member_settings import SESSIONS
 from harness.simulation.options import calm_options
 from harness.simulation.run import Run, as_it_was
+from harness.simulation.world import EPOCH_NS
 
 
 @pytest.fixture
@@ -258,6 +259,55 @@ def test_a_follower_whose_clock_is_wrong_is_not_elected_and_delays_nobody(place:
             leader.crash(power_loss=False)
             run.world.run_until(1.55)
             assert leader_of(run) is followers[1 - place], f"seed {seed}"
+
+
+def restart_two_with_one_clock_behind(run: Run) -> None:
+    for member in run.members:
+        member.crash(power_loss=False)
+    run.members[1].clock_offset_ns = -30 * 86_400 * 10**9
+    for member in run.members[:2]:
+        member.start()
+    run.world.run_until(run.world.now_s + 2.0)
+
+
+def log_behind_s(run: Run) -> float:
+    return run.world.now_s - (leader_of(run).core.replica.last_time_ns - EPOCH_NS) / 1e9
+
+
+def test_a_new_exchange_with_two_clocks_that_differ_waits_for_the_third():
+    with as_it_was():
+        run = Run(1, with_limit(calm_options()))
+        while not all(member.is_voter for member in run.members):
+            run.world.run_until(run.world.now_s + 0.001)
+        assert run.checks.log == []
+        restart_two_with_one_clock_behind(run)
+        assert run.checks.log == []
+        for member in run.members[:2]:
+            assert "takes no orders while its clocks are split" in member.core.clock.warnings[-1]
+        run.members[2].start()
+        run.world.run_until(run.world.now_s + 2.0)
+        assert answers(run) > 0
+        assert min(batch.time_ns for batch in run.checks.log) > EPOCH_NS
+        assert abs(log_behind_s(run)) < 1
+
+
+def test_time_continues_from_a_snapshot_that_no_entry_follows():
+    with as_it_was():
+        run = Run(1, with_limit(calm_options()))
+        run.world.run_until(1.0)
+        run.gateways[0].trading = False
+        run.world.run_until(1.2)
+        for member in run.members:
+            member.take_snapshot()
+        run.world.run_until(1.5)
+        assert all(
+            m.journal.last_index == m.core.snapshots.status()["snapshot_index"] for m in run.members
+        )
+        restart_two_with_one_clock_behind(run)
+        run.gateways[0].trading = True
+        run.gateways[0].enter()
+        run.world.run_until(run.world.now_s + 1.0)
+        assert 0 < log_behind_s(run) < 1
 
 
 def test_the_leader_knows_how_many_entries_each_follower_lacks(quiet: Run):

@@ -42,6 +42,7 @@ NOTICED_BY = {
     "clock: hand over": 41,
     "clock: jumps": 137,
     "clock: the earlier of two": 65,
+    "clock: the first time": 5025311,
     "clock: the time that counts, with hand over out": 65,
     "clock: time goes on": 41,
     "day files are synced once": 20,
@@ -157,12 +158,12 @@ def test_a_rule_that_is_taken_out_is_noticed(mutation: Mutation):
 
 
 @pytest.mark.parametrize(
-    "seed", [25693, 32502, 60386, 63862, 91168, 95055, 1104219, 1164466, 1210275, 2024205]
+    "seed", [25693, 32502, 60386, 63862, 91168, 95055, 1104219, 1164466, 1210275, 2024205, 5025311]
 )
 def test_seeds_that_found_something_find_it_no_more(seed: int):
     """Two lists of one snapshot (twice), a power loss in a call of the simulator's own, a failed
     disk told by an error without its cause, acknowledgements of a member that lost its disk, a log
     begun anew with a snapshot while a flush was under way that would have reached it, a start whose
     only sync fails (the simulator took the disk for a good one), a vote in a term that only two
-    lost disks knew."""
+    lost disks knew, a first entry stamped by the earlier of two clocks."""
     assert run_seed(seed).violation is None
