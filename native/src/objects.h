@@ -17,6 +17,7 @@
     X(ExchangeState, days_before) X(ExchangeState, last_order_reference_number)                    \
     X(ExchangeState, last_time_ns) X(ExchangeState, ledger) X(ExchangeState, match_numbers)        \
     X(ExchangeState, trades) X(MatchNumbers, last)                                                 \
+    X(Trades, _count) X(Trades, _events_kept) X(Trades, _made)                                     \
     X(Session, account) X(Session, guard) X(Session, last_msg_seq_num) X(Session, last_numbers)    \
     X(Session, name) X(Session, takes_orders)                                                      \
     X(Listing, band_high) X(Listing, band_low) X(Listing, books) X(Listing, day)                   \

@@ -25,7 +25,7 @@ typedef struct {
     int64_t now_ns;
     uint64_t days_before, last_reference, last_match;
     PyObject *touched;      /* the ledger's, borrowed; NULL without a ledger */
-    PyObject *traded;       /* a list for Trades.remember_all */
+    PyObject *traded;       /* a list for `remember_traded` */
     size_t first_execution; /* of the command at hand, in `events` */
 } Run;
 
@@ -42,6 +42,27 @@ static void load(Run *run)
     run->fits = fits && run->last_reference < HIGHEST_REFERENCE - UINT32_MAX;
 }
 
+/* Trades.remember_all for the commands in `traded`, which is empty afterwards. */
+static bool remember_traded(Run *run)
+{
+    bool fits = true;
+    PyObject *trades = FIELD(run->state, ExchangeState, trades);
+    PyObject *made = FIELD(trades, Trades, _made);
+    wide count = NUMBER(trades, Trades, _count), most = NUMBER(trades, Trades, _events_kept);
+    for (Py_ssize_t i = 0; i < PyList_GET_SIZE(run->traded); i++)
+        count += number_of(PyTuple_GET_ITEM(PyList_GET_ITEM(run->traded, i), 1), &fits);
+    PyObject *popleft = PyObject_GetAttrString(made, "popleft");
+    bool ok = popleft && returned(PySequence_InPlaceConcat(made, run->traded));
+    while (ok && count > most && PyObject_Length(made) > 1) {
+        PyObject *oldest = PyObject_CallNoArgs(popleft);
+        count -= oldest ? number_of(PyTuple_GET_ITEM(oldest, 1), &fits) : 0;
+        ok = returned(oldest);
+    }
+    Py_XDECREF(popleft);
+    SET_NUMBER(trades, Trades, _count, count);
+    return ok && PyList_SetSlice(run->traded, 0, PY_SSIZE_T_MAX, NULL) == 0;
+}
+
 static bool save(Run *run)
 {
     if (run->fits) {
@@ -49,11 +70,7 @@ static bool save(Run *run)
         SET_NUMBER(FIELD(run->state, ExchangeState, match_numbers), MatchNumbers, last,
                    run->last_match);
     }
-    if (PyList_GET_SIZE(run->traded) == 0)
-        return true;
-    PyObject *trades = FIELD(run->state, ExchangeState, trades);
-    return returned(PyObject_CallMethod(trades, "remember_all", "(O)", run->traded)) &&
-           PyList_SetSlice(run->traded, 0, PY_SSIZE_T_MAX, NULL) == 0;
+    return PyList_GET_SIZE(run->traded) == 0 || remember_traded(run);
 }
 
 /* --- sessions --------------------------------------------------------------------------------- */

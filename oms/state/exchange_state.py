@@ -354,7 +354,7 @@ class ExchangeState:
 
 if native.IS_COMPILED:
     _READ_BY_THE_CORE = (
-        *(ExchangeState, MatchNumbers, Order, Session, Account),
+        *(ExchangeState, MatchNumbers, Order, Session, Account, Trades),
         *(Listing, Instrument, DayStatistics, PriceProtection),
         *(InstrumentBooks, OrderPool, BookSide, PriceLevel),
         *(Ledger, SessionGuard, Security, Limits),

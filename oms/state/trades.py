@@ -71,11 +71,12 @@ class Trades:
     before the trades that count for the current day's statistics.
     """
 
-    __slots__ = ("_count", "_made", "busted", "last_numbers")
+    __slots__ = ("_count", "_events_kept", "_made", "busted", "last_numbers")
 
     def __init__(self) -> None:
         self._made: deque[Made] = deque()
         self._count = 0
+        self._events_kept = EVENTS_KEPT  # a slot, so that the compiled core can read it
         self.busted: dict[int, Bust] = {}
         self.last_numbers = (0, 0, 0)
 
@@ -92,7 +93,7 @@ class Trades:
         made = self._made
         made.extend(commands)
         count = self._count + sum(map(_event_count, commands))
-        while count > EVENTS_KEPT and len(made) > 1:
+        while count > self._events_kept and len(made) > 1:
             count -= made.popleft()[1]
         self._count = count
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 import weakref
 from itertools import islice
 from random import Random
@@ -73,6 +74,20 @@ def test_plain_orders_are_no_python_objects():
     applied(machine, [order(n, 1, 100, 99_0000 - n) for n in range(1, 5_001)])
     assert machine.left_to_python == 2
     assert machine.state.store.record_counts() == (5_000, 0)
+
+
+def test_a_plain_trade_calls_no_rule_in_python(monkeypatch):
+    monkeypatch.setattr(trades, "EVENTS_KEPT", 6)
+    machine = Counting()
+    applied(machine, [LOAD, OPEN, order(1, 1, 100, 99_0000)])
+    files = set()
+    sys.setprofile(lambda frame, *_: files.add(frame.f_code.co_filename))
+    try:
+        applied(machine, [order(n, 2, 10, 99_0000) for n in range(2, 7)])
+    finally:
+        sys.setprofile(None)
+    assert not [name for name in files if "/oms/state/" in name or "/oms/trading/" in name]
+    assert machine.state.trades.heads() == [(10, 3), (13, 3)]
 
 
 def test_orders_that_python_has_read_become_records_again():
