@@ -11,14 +11,13 @@ import asyncio
 import contextlib
 import logging
 import secrets
-import socket
 import ssl
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple
 
 import native
 from cluster.codec import (
@@ -38,6 +37,7 @@ from cluster.failures import report_failure, reports_disk_errors
 from cluster.resolver import Resolver
 from cluster.service import Command, Event
 from cluster.settings import Address
+from cluster.tcp import TcpConnection
 from cluster.timings import Timings
 from cluster.tls import PeerRefused, PeerWarnings, dial_options
 from native.events import NumberedEvents
@@ -161,7 +161,7 @@ class ClientQueue:
         return completed
 
 
-class NodeLink(asyncio.Protocol):
+class NodeLink(TcpConnection):
     """The TCP connection to one node."""
 
     def __init__(self, client: ClusterClient, node_id: int, time: Callable[[], float]) -> None:
@@ -170,7 +170,6 @@ class NodeLink(asyncio.Protocol):
         self.lost_by: Exception | None = None
         self.has_answered = False
         self._client = client
-        self._transport: asyncio.Transport | None = None
         self._reader = FrameReader(MAX_FRAME_BYTES)
         self._time = time
         self._last_received_s = time()
@@ -181,12 +180,7 @@ class NodeLink(asyncio.Protocol):
         return self._time() - self._last_received_s
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports do not derive from asyncio's.
-        transport = cast(asyncio.Transport, transport)
-        self._transport = transport
-        raw = transport.get_extra_info("socket")
-        if raw is not None:
-            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        super().connection_made(transport)
         self._client.connected(self)
 
     @reports_disk_errors
@@ -202,7 +196,7 @@ class NodeLink(asyncio.Protocol):
 
     @reports_disk_errors
     def connection_lost(self, exc: Exception | None) -> None:
-        self._transport = None
+        self.transport = None
         self.lost_by = self.lost_by or exc
         self.closed.set()
         self._client.disconnected(self)
@@ -215,13 +209,8 @@ class NodeLink(asyncio.Protocol):
 
     def write(self, *values: tuple[Any, ...]) -> None:
         """Send frames in one write."""
-        if self._transport is not None:
-            self._transport.write(b"".join(map(frame, values)))
-
-    def abort(self) -> None:
-        """Close at once."""
-        if self._transport is not None:
-            self._transport.abort()
+        if self.transport is not None:
+            self.transport.write(b"".join(map(frame, values)))
 
 
 class ClusterClient:

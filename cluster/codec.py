@@ -11,10 +11,12 @@ the reason. Nothing is unpickled.
 
 from __future__ import annotations
 
+import functools
+import operator
 import struct
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Annotated, Any, Final, Literal, NamedTuple
 
 import msgpack
 import msgspec
@@ -154,6 +156,62 @@ def unpack_commands(blob: bytes) -> tuple[Command, ...]:
     """Unpack commands from the log; they were validated on submission."""
     commands: tuple[Command, ...] = msgpack.unpackb(blob, use_list=False, raw=False)
     return commands
+
+
+_Name = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_LENGTH)]
+_Text = Annotated[str, msgspec.Meta(max_length=REASON_LENGTH)]
+
+
+class _Command(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
+    """A command of the cluster."""
+
+
+class _Grant(_Command, tag=GRANT):
+    name: _Name
+    role: Literal["gateway", "reader", "operator", "nobody"]
+    sessions: Annotated[tuple[_Text, ...], msgspec.Meta(max_length=MAX_OWNERS)]
+
+
+class _Mark(_Command, tag=MARK_STATE):
+    mark_id: str
+
+
+class SubmissionReader:
+    """Validates submitted commands, of a service and of the cluster, field by field.
+
+    A node validates a command before proposing it, because the service is defined only for commands
+    that pass here. No field may have type Any: msgspec, the decoder here, accepts values for it
+    that msgpack, the log's decoder, refuses, and an unreadable entry stops every node permanently.
+    """
+
+    def __init__(self, service: type[Service]) -> None:
+        given = functools.reduce(operator.or_, service.operator_commands, _Grant)
+        fields = [("operator", _Name), ("reason", _Text), ("command", given)]
+        operated = msgspec.defstruct("Operated", fields, bases=(_Command,), tag=OPERATE)
+        self._own = frozenset({_Mark, _Grant, operated})
+        command: Any = functools.reduce(operator.or_, (_Mark, _Grant, operated, *service.commands))
+        submission: Any = Annotated[list[command], msgspec.Meta(min_length=1)]
+        self._decode = msgspec.msgpack.Decoder(submission).decode
+
+    def __call__(self, blob: Any, *, is_tool: bool = False) -> list[Any]:
+        """Return the commands in a client's blob, or raise CodecError. Tools may submit one of the
+        cluster's own commands, alone: a mark costs a hash of the whole state on every node."""
+        if type(blob) is not bytes:
+            raise CodecError("the commands of a submission must be bytes")
+        try:
+            commands: list[Any] = self._decode(blob)
+        except (msgspec.MsgspecError, ValueError, TypeError, RecursionError) as error:
+            # Older versions of msgspec raise plain errors for a string that is not UTF-8.
+            raise CodecError(f"invalid command in a submission: {error}") from error
+        if not self._own.isdisjoint(map(type, commands)) and not (is_tool and len(commands) == 1):
+            raise CodecError(
+                "only tools may submit state marks and operator actions, one at a time"
+            )
+        return commands
+
+
+reader_of = functools.cache(SubmissionReader)
+"""The reader for a service, built once per process."""
 
 
 def count_service_commands(blob: bytes) -> int:
@@ -404,29 +462,22 @@ _RAFT_FIELDS: Final[dict[str, dict[str, type]]] = {
 }
 """Messages that a peer may send, with the types of their fields. The names are pysyncobj's."""
 
-_OPTIONAL: Final = {"append_entries": {"standby": str}}
-
 
 def decode_raft_message(body: bytes) -> dict[str, Any]:
     """Decode a message from a peer and validate every field. Raises CodecError."""
-    try:
-        message = msgpack.unpackb(body, use_list=False, raw=False, strict_map_key=True)
-    except (ValueError, TypeError, msgpack.UnpackException, RecursionError) as error:
-        raise CodecError(f"not msgpack: {error}") from error
+    message = unpack(body)
     if type(message) is not dict:
         raise CodecError("a raft message must be a map")
     kind = message.get("type")
-    fields = _RAFT_FIELDS.get(kind) if type(kind) is str else None
-    if fields is None:
+    if type(kind) is not str or kind not in _RAFT_FIELDS:
         raise CodecError(f"raft message type {safe_repr(kind)} is not allowed")
-    assert isinstance(kind, str)
-    optional = _OPTIONAL.get(kind, {})
-    for name, value in message.items():
-        expected = fields.get(name) or optional.get(name)
-        if name != "type" and (expected is None or type(value) is not expected):
-            raise CodecError(f"raft message {kind}: field {name!r} is {type(value).__name__}")
-    if len(message) - 1 - sum(name in message for name in optional) != len(fields):
-        raise CodecError(f"raft message {kind}: a field is missing")
+    found, fields = dict(zip(message, map(type, message.values()), strict=True)), _RAFT_FIELDS[kind]
+    del found["type"]
+    if kind == "append_entries" and found.get("standby") is str:  # the only optional field
+        del found["standby"]
+    if found != fields:
+        wrong = [f"field {n!r} is {t.__name__}" for n, t in found.items() if fields.get(n) is not t]
+        raise CodecError(f"raft message {kind}: {wrong[0] if wrong else 'a field is missing'}")
     for offered in message.get("files", ()):
         if type(offered) is not tuple or tuple(map(type, offered)) != _FILE_TYPES:
             raise CodecError("raft message snapshot_files: a file is not (folder, name, size)")

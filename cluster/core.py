@@ -22,6 +22,7 @@ from cluster.access import Grant
 from cluster.clock import LeaderClock, steady_clock_ns
 from cluster.codec import GRANT, IDENTIFY, TOOL_PREFIX, ClientFrame, encode_batch, pack_commands
 from cluster.consensus.member import Consensus
+from cluster.garbage import EVENTS_PER_COLLECTION
 from cluster.identity import Identity, Membership, check_identity, listed, new_cluster_id
 from cluster.interface import AppliedBatch, EventSink, LeaderTask, NodeRole
 from cluster.replica import ClientRecord
@@ -127,7 +128,7 @@ class NodeCore:
     * `on_snapshot_received(index)`: the node must close and restart on the leader's snapshot.
     * `wall_clock_ns` stamps batches. `steady_clock_ns` cannot be set and so reveals clock jumps.
     * `upkeep` returns the commands that are due as time passes.
-    * `on_forgotten(count)`: the events of a batch were published and released.
+    * `collect_garbage()` follows each few thousand events, once they are published and released.
     """
 
     def __init__(
@@ -144,7 +145,7 @@ class NodeCore:
         steady_clock_ns: Callable[[], int] = steady_clock_ns,
         rng: random.Random | None = None,
         upkeep: LeaderTask | None = None,
-        on_forgotten: Callable[[int], None] = lambda count: None,
+        collect_garbage: Callable[[], None] = lambda: None,
     ) -> None:
         self.settings = settings
         self.node_id = settings.node_id
@@ -205,7 +206,8 @@ class NodeCore:
         self._sinks = sinks
         self._runtime = runtime
         self._upkeep = upkeep
-        self._on_forgotten = on_forgotten
+        self._collect_garbage = collect_garbage
+        self._collect_at_event = 0
         self._ticks = LeaderClock(
             runtime, self.clock.now_ns, settings.clock_tick_ms, self._submit_due
         )
@@ -355,10 +357,12 @@ class NodeCore:
 
     def _apply(self, index: int, term: int, payload: bytes) -> None:
         """A committed batch, on every node, in log order."""
-        self._on_forgotten(self._apply_and_tell(index, term, payload))
+        self._apply_and_publish(index, term, payload)
+        if self.replica.next_event_seq >= self._collect_at_event:
+            self._collect_at_event = self.replica.next_event_seq + EVENTS_PER_COLLECTION
+            self._collect_garbage()
 
-    def _apply_and_tell(self, index: int, term: int, payload: bytes) -> int:
-        """Returns the number of events; nobody has them any more."""
+    def _apply_and_publish(self, index: int, term: int, payload: bytes) -> None:
         begun_s = time.perf_counter()
         batch = self.replica.apply(index, term, payload)
         self.clock.log_reached(batch.time_ns)
@@ -374,7 +378,7 @@ class NodeCore:
         for sink in self._sinks.values():
             sink.on_batch(batch)
         if not self.raft.is_ready:
-            return len(batch.events)
+            return
         applied_s = time.perf_counter()
         self.timings["apply"].add(applied_s - begun_s)
         self.clients.publish(batch, self.replica.last_client_ids)
@@ -384,7 +388,6 @@ class NodeCore:
         if (more := self.service.continuation()) is not None and self.can_take_more:
             self._submit_own(more)
         self.timings["egress"].add(time.perf_counter() - applied_s)
-        return len(batch.events)
 
     # --- roles ---
 

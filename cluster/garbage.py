@@ -15,7 +15,8 @@ _YOUNG_ONLY: Final = (50_000, 10, 1 << 30)
 """Thresholds. Python's first threshold, 700, scans the events of every batch several times,
 although all are released with the batch. A full collection scans every order: half a second for a
 million, during which nothing is matched and the other nodes elect a new leader."""
-_EVENTS: Final = 2_000
+EVENTS_PER_COLLECTION: Final = 2_000
+"""Each pause then stays near 0.5 ms."""
 
 
 @contextmanager
@@ -33,7 +34,7 @@ def no_collection() -> Iterator[None]:
 
 
 class IncrementalGc:
-    """Collects the young generation every 2,000 events, so that each pause stays near 0.5 ms.
+    """Collects the young generation in small steps.
 
     Python collects when allocations exceed deallocations by a threshold. That hardly happens in a
     node where as many orders end as are entered: 200,000 young objects accumulate, and one
@@ -45,17 +46,11 @@ class IncrementalGc:
     since similar ones may still have been alive.
     """
 
-    __slots__ = ("_events", "_found_some")
+    _found_some = False
 
-    def __init__(self) -> None:
-        self._events = 0
-        self._found_some = False
-
-    def add(self, count: int) -> None:
-        """Count events that were applied, published and released."""
-        self._events += count
-        if self._events >= _EVENTS and gc.isenabled():
-            self._events = 0
+    def collect(self) -> None:
+        """Take one step, unless the collector is disabled."""
+        if gc.isenabled():
             self._found_some = gc.collect(1 if self._found_some else 0) > 0
             if not self._found_some:
                 gc.freeze()

@@ -113,7 +113,7 @@ class Node:
             on_snapshot_received=self._snapshot_received,
             on_fatal=self._fatal,
             upkeep=self._upkeep,
-            on_forgotten=IncrementalGc().add,
+            collect_garbage=IncrementalGc().collect,
         )
         self._port = ClientPort(
             self.core,

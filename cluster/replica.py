@@ -199,7 +199,7 @@ class Replica:
             apply_packed(frame.commands, now_ns, first_event_seq, events)
             return
         commands = (commands or unpack_commands(frame.commands))[-new:]
-        # The cluster's own commands are alone in their frames (submission.read_commands).
+        # The cluster's own commands are alone in their frames (codec.SubmissionReader).
         if commands[0][0] <= MARK_STATE:
             events.extend(self._apply_own(commands[0], log_index, now_ns, first_event_seq))
         else:

@@ -13,9 +13,10 @@ import time
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
 
+from cluster.identity import Membership
 from cluster.settings import NodeSettings
 from cluster.storage.journal import FlushDone, FlushJob, FlushThread, Journal
-from cluster.transport import Members, PeerNetwork
+from cluster.transport import PeerNetwork
 
 T = TypeVar("T")
 Message = dict[str, Any]
@@ -64,7 +65,7 @@ class Runtime(Protocol):
     def network(
         self,
         settings: NodeSettings,
-        members: Members,
+        members: Membership,
         *,
         on_message: Callable[[int, int, Message], None],
         on_connected: Callable[[int, int], None],
@@ -102,7 +103,7 @@ class LiveRuntime:
     def network(
         self,
         settings: NodeSettings,
-        members: Members,
+        members: Membership,
         *,
         on_message: Callable[[int, int, Message], None],
         on_connected: Callable[[int, int], None],

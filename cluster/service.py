@@ -57,6 +57,9 @@ class Service(ABC):
     apply_packed: Callable[[bytes, int, int, PackedEvents], None] | None = None
     """apply_packed(commands, now_ns, first_event_seq, events). The same for a msgpack array of
     commands, appending to `events`, if the service has compiled code for it."""
+    continuation: Callable[[], Command | None] = staticmethod(lambda: None)
+    """Returns the command that continues a long operation, which passes through the log in parts.
+    The leader calls it after each entry."""
 
     @abstractmethod
     def snapshot_parts(self) -> Iterator[Part]:
@@ -89,11 +92,6 @@ class Service(ABC):
     def due_commands(self, now_ns: int) -> Sequence[Command]:
         """Return the commands that are due. They may be lost with a leader, or be applied twice."""
         return ()
-
-    def continuation(self) -> Command | None:
-        """Return the command that continues a long operation, which passes through the log in
-        parts. Called after each entry."""
-        return None
 
     def clients_in_use(self) -> Iterable[str]:
         """Yield the clients whose loss matters (lost_client_commands)."""

@@ -14,19 +14,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import socket
 from collections.abc import Callable
-from typing import Any, Final, Protocol, cast
+from typing import Any, Final
 
 from cluster.access import Names
 from cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
 from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, safe_repr, unpack
 from cluster.connection_slots import ConnectionSlots
 from cluster.failures import report_failure
-from cluster.identity import Introduction, PeerMismatch, read_introduction
+from cluster.identity import Membership, PeerMismatch, read_introduction
 from cluster.limited_log import LimitedLog
 from cluster.resolver import Resolver
 from cluster.settings import Address, TlsSettings
+from cluster.tcp import TcpConnection
 from cluster.timings import PEER_STALL_FACTOR
 from cluster.tls import (
     Listener,
@@ -56,13 +56,6 @@ logger = logging.getLogger(__name__)
 _of_strangers = LimitedLog(logger)
 
 
-class Members(Protocol):
-    """The introduction for peers and the check of theirs; see cluster.identity.Membership."""
-
-    def introduction(self, peer_id: int) -> Introduction: ...
-    def check(self, peer_id: int, theirs: Introduction) -> None: ...
-
-
 class PeerNetwork:
     """The connections of one node to all its peers. Every callback runs on the event loop, and
     never inside a call of `send`."""
@@ -77,7 +70,7 @@ class PeerNetwork:
         on_connected: Callable[[int, int], None],
         on_disconnected: Callable[[int, int], None],
         first_epoch: int,
-        members: Members,
+        members: Membership,
         tls: TlsSettings | None = None,
     ) -> None:
         """The callbacks get (peer_id, epoch[, message]). `first_epoch` is another one in each
@@ -103,7 +96,6 @@ class PeerNetwork:
         self._resolver = Resolver()
         self._warnings = PeerWarnings()
         self._tasks: list[asyncio.Task[None]] = []
-        self.bytes_sent = 0
 
     async def start(self) -> None:
         """Listen, and dial the peers with a lower id until closed. Raises OSError when the port is
@@ -152,10 +144,8 @@ class PeerNetwork:
             logger.warning("node %d does not read: connection closed", peer_id)
             link.abort()
             return
-        data = frame(message)
-        self.bytes_sent += len(data)
         link.sent = True
-        link.transport.write(data)
+        link.transport.write(frame(message))
 
     def _accept(self, names: Names | None) -> _Link:
         """The protocol of a connection that a peer made. Raises PeerRefused."""
@@ -269,7 +259,7 @@ class PeerNetwork:
         process = value.get("process")
         if there is not None and there.process != process:
             raise PeerMismatch(
-                f"another process is node {peer_id}, and connected from {there.peer_address}: stop "
+                f"another process is node {peer_id}, and connected from {there.host}: stop "
                 "one of the two. A copy of a folder must not run beside the original"
             )
         return peer_id, epoch, process if type(process) is int else 0
@@ -292,7 +282,7 @@ class PeerNetwork:
         if link.dials is not None:
             self._dialled[link.dials] = link
             return
-        displaced = self._unknown.enter(link, link.peer_address)
+        displaced = self._unknown.enter(link, link.host)
         if displaced is not None:
             displaced.abort()
 
@@ -321,7 +311,7 @@ class PeerNetwork:
             self.on_disconnected(link.peer_id, link.epoch)
 
 
-class _Link(asyncio.Protocol):
+class _Link(TcpConnection):
     """One connection. `dials` is the peer that this node dialled, None for an incoming connection.
     `names` are those in the certificate of an incoming peer, None without TLS. It is `settled` once
     the peer is known or the connection is lost."""
@@ -337,7 +327,6 @@ class _Link(asyncio.Protocol):
         self.lost_by: Exception | None = None
         self.epoch = epoch
         self.sent = False
-        self.transport: asyncio.Transport | None = None
         self.last_received_s = 0.0
         self._network = network
         self.dials = dials
@@ -346,22 +335,11 @@ class _Link(asyncio.Protocol):
         self._time = asyncio.get_running_loop().time
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are no subclasses of asyncio's
-        transport = cast(asyncio.Transport, transport)
-        self.transport = transport
+        super().connection_made(transport)
         self.last_received_s = self._time()
-        raw = transport.get_extra_info("socket")
-        if raw is not None:
-            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._network.opened(self)
-        if self.dials is not None:
-            transport.write(self._network.hello(self.dials, self.epoch))
-
-    @property
-    def peer_address(self) -> str:
-        """The address of the other end, for messages."""
-        found = None if self.transport is None else self.transport.get_extra_info("peername")
-        return found[0] if found else "an unknown address"
+        if self.dials is not None and self.transport is not None:
+            self.transport.write(self._network.hello(self.dials, self.epoch))
 
     def data_received(self, data: bytes) -> None:
         self.last_received_s = self._time()
@@ -430,8 +408,3 @@ class _Link(asyncio.Protocol):
         self.lost_by = self.lost_by or exc
         self.settled.set()
         self._network.closed(self)
-
-    def abort(self) -> None:
-        """Close at once; connection_lost follows on a later turn of the loop."""
-        if self.transport is not None:
-            self.transport.abort()

@@ -7,7 +7,7 @@ from typing import Final
 
 from cluster.codec import GRANT
 from cluster.service import Command, Event, Part, Service
-from oms.commands import CancelMore, ClockTick, CommandKind, GatewayLost
+from oms.commands import ClockTick, CommandKind, GatewayLost
 from oms.events import EventKind, OperatorActed
 from oms.handlers.market_commands import clock_is_due
 from oms.state.exchange_state import ExchangeState
@@ -31,7 +31,6 @@ _MANY_ORDERS: Final = 2_000
 """To trade with twice as many takes less than a fifth of the time after which a silent leader is
 suspected."""
 _CLOCK_TICK: Final = ClockTick(CommandKind.CLOCK_TICK)
-_CANCEL_MORE: Final = CancelMore(CommandKind.CANCEL_MORE)
 
 
 class ExchangeService(Service):
@@ -63,6 +62,7 @@ class ExchangeService(Service):
         self._machine = machine or ExchangeStateMachine()
         self.state = self._machine.state
         self.apply = self._machine.apply_all
+        self.continuation = self._machine.continuation
         if self.state.store is not None:
             self.apply_packed = self._machine.apply_packed
 
@@ -89,9 +89,6 @@ class ExchangeService(Service):
 
     def due_commands(self, now_ns: int) -> Sequence[Command]:
         return (_CLOCK_TICK,) if clock_is_due(self.state, now_ns) else ()
-
-    def continuation(self) -> Command | None:
-        return _CANCEL_MORE if self.state.cancels.waiting else None
 
     def clients_in_use(self) -> Iterator[str]:
         return (each.gateway_id for each in self.state.sessions.values() if each.is_open)

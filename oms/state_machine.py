@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from native.events import PackedEvents, unpack
-from oms.commands import Command, CommandKind
+from oms.commands import CancelMore, Command, CommandKind
 from oms.events import Event
 from oms.handlers import (
     account_commands,
@@ -222,6 +222,10 @@ class ExchangeStateMachine:
             events += made
         state.operator = ""
         return events
+
+    def continuation(self) -> Command | None:
+        """Return the command that continues a cancel of many orders, if one is under way."""
+        return CancelMore(CommandKind.CANCEL_MORE) if self.state.cancels.waiting else None
 
     @property
     def last_time_ns(self) -> int:

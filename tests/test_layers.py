@@ -46,7 +46,6 @@ HOMES = {
     "msgspec": {
         "cluster.codec",
         "native.events",
-        "cluster.clients.submission",
         "oms.submissions",
         "oms.state.trades",
         "cluster.settings",

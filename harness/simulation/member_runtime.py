@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
 
+from cluster.identity import Membership
 from cluster.settings import NodeSettings
 from cluster.storage.journal import FlushDone, FlushJob, Journal
-from cluster.transport import Members
 from harness.simulation.disk import PowerLoss
 from harness.simulation.network import Fabric, SimulatedNetwork
 from harness.simulation.world import Life, SimulatedFlusher, World
@@ -98,7 +98,7 @@ class MemberRuntime(Life):
     def network(
         self,
         settings: NodeSettings,
-        members: Members,
+        members: Membership,
         *,
         on_message: Callable[[int, int, dict[str, Any]], None],
         on_connected: Callable[[int, int], None],

@@ -14,8 +14,7 @@ from typing import Any
 
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
 from cluster.codec import decode_raft_message, pack
-from cluster.identity import PeerMismatch
-from cluster.transport import Members
+from cluster.identity import Membership, PeerMismatch
 from harness.simulation.world import Life, Violation, World
 
 SILENCE_S = 1.0
@@ -51,7 +50,7 @@ class SimulatedNetwork:
         fabric: Fabric,
         node_id: int,
         life: Life,
-        members: Members,
+        members: Membership,
         on_message: Callable[[int, int, dict[str, Any]], None],
         on_connected: Callable[[int, int], None],
         on_disconnected: Callable[[int, int], None],

@@ -18,7 +18,8 @@ from tls_lab import Certificates
 from cluster import admin
 from cluster.access import Grant, Role
 from cluster.clients import port as port_module
-from cluster.clients.port import CLIENTS_MAX, SAME_NAME_MAX, TOOLS_MAX, UNIDENTIFIED_MAX, ClientPort
+from cluster.clients.port import ClientPort
+from cluster.clients.slots import CLIENTS_MAX, SAME_NAME_MAX, TOOLS_MAX, UNIDENTIFIED_MAX
 from cluster.clients.turns import SLICE_S
 from cluster.codec import NOT_YET, TEMPORARY, FrameKind, FrameReader, frame, unpack
 from cluster.runtime import LiveRuntime

@@ -10,8 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster import codec
-from cluster.clients.submission import reader_of
-from cluster.codec import CodecError, FrameReader
+from cluster.codec import CodecError, FrameReader, reader_of
 from exchange.service import ExchangeService
 from oms import submissions
 from oms.commands import CommandKind, EnterOrder

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 import pytest
 
 from cluster import garbage
-from cluster.garbage import IncrementalGc, no_collection
+from cluster.garbage import EVENTS_PER_COLLECTION, IncrementalGc, no_collection
 
 
 @pytest.fixture
@@ -36,10 +36,8 @@ def test_what_events_leave_is_looked_at_once_and_soon(monkeypatch: pytest.Monkey
     monkeypatch.setattr(garbage.gc, "collect", lambda generation: looks.append(generation) or 0)
     monkeypatch.setattr(garbage.gc, "freeze", lambda: looks.append(-1))
     young = IncrementalGc()
-    young.add(1_999)
-    assert looks == []
     for _ in range(3):
-        young.add(2_000)
+        young.collect()
     assert looks == [0, -1] * 3
 
 
@@ -47,7 +45,7 @@ def test_nothing_is_looked_at_during_a_replay() -> None:
     gc.disable()
     try:
         kept = [[number] for number in range(100)]
-        IncrementalGc().add(10_000)
+        IncrementalGc().collect()
         assert any(each is kept for each in gc.get_objects(generation=0))
     finally:
         gc.enable()
@@ -60,7 +58,8 @@ def test_objects_that_are_kept_do_not_stay_young(as_in_a_node: None) -> None:
     for start in range(0, 100_000, 500):
         for number in range(start, start + 500):
             kept[number % len(kept)] = (number, "B")
-        young.add(500)
+        if start % EVENTS_PER_COLLECTION == 0:
+            young.collect()
     assert len(gc.get_objects(generation=0)) < 10_000
 
 
@@ -69,8 +68,8 @@ def test_garbage_is_found_also_when_it_was_in_use_while_other_garbage_was_found(
 ) -> None:
     young, in_use = IncrementalGc(), Ring()
     Ring()
-    young.add(2_000)
+    young.collect()
     assert Ring.alive == 1
     del in_use
-    young.add(2_000)
+    young.collect()
     assert Ring.alive == 0

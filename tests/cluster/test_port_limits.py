@@ -9,7 +9,7 @@ from local_cluster import free_offset
 from node_process import node_settings
 
 from cluster import admin
-from cluster.clients.port import UNIDENTIFIED_MAX
+from cluster.clients.slots import UNIDENTIFIED_MAX
 from cluster.node import Node
 from exchange.service import ExchangeService
 

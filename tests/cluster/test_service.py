@@ -13,8 +13,7 @@ from register_service import PUT, Register
 
 from cluster import admin
 from cluster.client import ClusterClient, EventBatch
-from cluster.clients.submission import reader_of
-from cluster.codec import CodecError, pack_commands
+from cluster.codec import CodecError, pack_commands, reader_of
 from cluster.node import Node
 from cluster.settings import NodeSettings
 from cluster.verify import verify

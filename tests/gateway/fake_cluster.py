@@ -11,8 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from cluster.client import ConnectionState, EventBatch, QueueFull
-from cluster.clients.submission import reader_of
-from cluster.codec import pack_commands, unpack_commands
+from cluster.codec import pack_commands, reader_of, unpack_commands
 from cluster.settings import Address
 from cluster.timings import Timings
 from exchange.service import ExchangeService

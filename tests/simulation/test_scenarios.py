@@ -1,6 +1,7 @@
 """Situations that random faults meet rarely, each once a finding of its own."""
 
 from collections.abc import Iterator
+from itertools import pairwise
 
 import pytest
 
@@ -308,6 +309,16 @@ def test_time_continues_from_a_snapshot_that_no_entry_follows():
         run.gateways[0].enter()
         run.world.run_until(run.world.now_s + 1.0)
         assert 0 < log_behind_s(run) < 1
+
+
+def test_garbage_is_collected_once_per_so_many_events(quiet: Run, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("cluster.core.EVENTS_PER_COLLECTION", 100)
+    core, events = leader_of(quiet).core, []
+    core._collect_at_event = 0
+    core._collect_garbage = lambda: events.append(core.replica.next_event_seq)
+    quiet.world.run_until(5.0)
+    assert len(events) > 2
+    assert all(100 <= after - before < 130 for before, after in pairwise(events))
 
 
 def test_the_leader_knows_how_many_entries_each_follower_lacks(quiet: Run):
