@@ -7,10 +7,8 @@ from typing import Any
 from cluster.settings import Address
 from exchange.config.file import Config
 from exchange.config.settings import line_settings
-from marketdata.depth import MarketDepth
-from marketdata.instrument_book import InstrumentBook, PriceLevel
+from marketdata.depth import InstrumentBook, MarketDepth, PriceLevel
 from marketdata.receiver import FeedReceiver
-from marketdata.rerequest import ReRequestClient
 from marketdata.settings import LineSettings
 from marketdata.validator import StreamValidator
 from oms.price import format_price
@@ -27,21 +25,15 @@ class FeedCapture:
     def __init__(self, lines: LineSettings, rerequest: Address) -> None:
         self.messages: list[bytes] = []
         self.depth = MarketDepth(trades_kept=EVERY_TRADE)
-        self._rerequest = rerequest
-        self._client = ReRequestClient(lines.session, self._filled)
-        self.receiver = FeedReceiver(
-            lines, on_messages=self._take, request=self._client.request, start_at=1
-        )
+        self.receiver = FeedReceiver(lines, on_messages=self._take, rerequest=rerequest)
 
     async def start(self) -> None:
         """Join both groups. Raises OSError when that is not possible."""
-        await self._client.start(self._rerequest)
         await self.receiver.start()
 
     async def close(self) -> None:
         """Leave the groups."""
         await self.receiver.close()
-        self._client.close()
 
     def executions(self) -> list[tuple[int, int, int, str]]:
         """(match number, quantity, price, symbol) of every execution so far."""
@@ -67,9 +59,6 @@ class FeedCapture:
         assert first == len(self.messages) + 1, f"message {first} after {len(self.messages)}"
         self.messages += messages
         self.depth.apply(messages)
-
-    def _filled(self, first: int, messages: list[bytes]) -> None:
-        self.receiver.fill(first, messages)
 
 
 def capture_of(config: Config) -> FeedCapture:

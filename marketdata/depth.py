@@ -16,27 +16,24 @@ feed_orders.py keeps the orders.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
-from typing import Final, NamedTuple, NoReturn
+from itertools import islice, pairwise
+from typing import Final, NamedTuple
 
 from marketdata.feed_orders import FeedError as FeedError  # noqa: PLC0414  raised here
-from marketdata.feed_orders import new_orders
-from marketdata.instrument_book import DisplayedOrder, InstrumentBook, Side
+from marketdata.feed_orders import Orders, new_orders, side_key
 from protocols import itch50
 from protocols import itch50_messages as m
 from protocols.itch50_messages import EventCode, SideCode, TradingStateCode
 
 _decode_add = itch50.body_decoder("A")
-_decode_add_mpid = itch50.body_decoder("F")
 _decode_executed = itch50.body_decoder("E")
 _decode_executed_with_price = itch50.body_decoder("C")
 _decode_cancel = itch50.body_decoder("X")
 _decode_delete = itch50.body_decoder("D")
 _decode_replace = itch50.body_decoder("U")
-
-TAPE_MESSAGES: Final = frozenset((b"E", b"C", b"P", b"Q", b"B"))
-"""Message types, by first byte, that become one TapeEntry each."""
 
 
 class TapeKind(IntEnum):
@@ -55,14 +52,141 @@ _PART_OF_AUCTION: Final = TapeKind.PART_OF_AUCTION
 
 
 class TapeEntry(NamedTuple):
-    """A message of the kinds E, C, P, Q or B. `timestamp` is in ns since midnight UTC."""
+    """Message `number` of the kinds E, C, P, Q or B. `timestamp` is in ns since midnight UTC."""
 
+    number: int
     kind: TapeKind
-    stock_locate: int
+    symbol: str
     timestamp: int
     price: int
     shares: int
     match_number: int
+
+
+class PriceLevel(NamedTuple):
+    """Level 2: the shares and the number of orders at one price."""
+
+    price: int
+    shares: int
+    orders: int
+
+
+class TradePrint(NamedTuple):
+    """A trade of the tape. `timestamp` is in ns since midnight UTC."""
+
+    timestamp: int
+    price: int
+    shares: int
+    match_number: int
+
+
+class DisplayedOrder(NamedTuple):
+    """Level 3: one order in the book."""
+
+    order_reference_number: int
+    side: SideCode
+    price: int
+    shares: int
+
+
+class Side(NamedTuple):
+    """One side of a book, by its fields in messages."""
+
+    stock_locate: int
+    stock: bytes
+    code: bytes
+
+
+class InstrumentBook:
+    """One instrument: its orders by price and priority, its trades, its state."""
+
+    def __init__(self, symbol: str, stock_locate: int, trades_kept: int, orders: Orders) -> None:
+        """`orders` holds the orders of all books."""
+        self.symbol = symbol
+        self.stock_locate = stock_locate
+        self.trading_state = TradingStateCode.HALTED
+        self.round_lot_size = 1
+        self.directory: m.StockDirectory | None = None
+        self.trading_action: m.StockTradingAction | None = None
+        """The latest R and H, which hold the rest of the instrument's state."""
+        self.last_price: int | None = None
+        self.volume = 0
+        """Shares traded since the start of the day."""
+        self.trades_kept = trades_kept
+        self._orders = orders
+        self._last_match_before = 0  # the last trade of earlier days
+        self._price_before: int | None = None  # last price before the kept trades, if known
+        self._trades: deque[tuple[int, int, int, int]] = deque(maxlen=trades_kept)
+
+    def bids(self, depth: int | None = None) -> list[PriceLevel]:
+        """Price levels to buy, the highest first; at most `depth`."""
+        return self._side(SideCode.BUY, depth)
+
+    def asks(self, depth: int | None = None) -> list[PriceLevel]:
+        """Price levels to sell, the lowest first; at most `depth`."""
+        return self._side(SideCode.SELL, depth)
+
+    def best_bid(self) -> PriceLevel | None:
+        return next(iter(self.bids(1)), None)
+
+    def best_ask(self) -> PriceLevel | None:
+        return next(iter(self.asks(1)), None)
+
+    def orders(self, side: SideCode) -> list[DisplayedOrder]:
+        """Every order of a side, in price-time priority. Scans the orders of all books; use
+        MarketDepth.orders to list them all."""
+        found = [
+            DisplayedOrder(reference, side, price, shares)
+            for _, reference, price, shares in self._orders.in_sequence(
+                side_key(self.stock_locate, side)
+            )
+        ]
+        sign = -1 if side is SideCode.BUY else 1
+        return sorted(found, key=lambda order: sign * order.price)  # the sort is stable
+
+    def _side(self, code: SideCode, depth: int | None) -> list[PriceLevel]:
+        levels = self._orders.levels(side_key(self.stock_locate, code), depth)
+        return list(map(PriceLevel._make, levels))
+
+    def trades(self, limit: int | None = None) -> list[TradePrint]:
+        """Recent trades, newest first; at most `limit`, or all that are kept for None."""
+        return [TradePrint(*trade) for trade in islice(reversed(self._trades), limit)]
+
+    def begin_day(self) -> None:
+        """Reset the day's volume; the last price and the recent trades stay."""
+        self.volume = 0
+        if self._trades:
+            self._last_match_before = self._trades[-1][3]
+
+    def set_totals(self, last_price: int | None, volume: int) -> None:
+        """Set last price and volume without the individual trades."""
+        self._trades.clear()
+        self.last_price = self._price_before = last_price
+        self.volume = volume
+
+    def print_trade(self, timestamp: int, price: int, shares: int, match_number: int) -> None:
+        self._trades.append((timestamp, price, shares, match_number))
+        self.last_price = price
+        self.volume += shares
+
+    def break_trade(self, match_number: int) -> None:
+        """Remove a broken trade, if it is still kept."""
+        for trade in self._trades:
+            if trade[3] == match_number:
+                self._trades.remove(trade)
+                if match_number > self._last_match_before:
+                    self.volume -= trade[2]
+                self.last_price = self._trades[-1][1] if self._trades else self._price_before
+                return
+
+    def check_invariants(self) -> None:
+        """Assert that the levels of each side are in order, and that the book is not crossed."""
+        for levels in (self.asks(), self.bids()[::-1]):
+            is_sorted = all(one.price < other.price for one, other in pairwise(levels))
+            assert is_sorted, f"{self.symbol}: levels out of order"
+        bid, ask = self.best_bid(), self.best_ask()
+        if bid is not None and ask is not None:
+            assert bid.price < ask.price, f"{self.symbol}: crossed, {bid} and {ask}"
 
 
 class MarketDepth:
@@ -72,21 +196,19 @@ class MarketDepth:
         self.next_sequence_number = 1
         self.system_events: list[m.SystemEvent] = []
         """The System Events of the current day, starting with O."""
-        self.timestamp = 0
-        """Time of the last message, in ns since midnight UTC."""
         self.tape: list[TapeEntry] | None = None
         """Trades are appended here in order, and the reader empties the list; None: disabled."""
         self._trades_kept = trades_kept
+        self._last_message = b""
         self._books: dict[int, InstrumentBook] = {}
         self._symbols: dict[str, InstrumentBook] = {}
         self._orders = new_orders()
         self._sides: dict[int, Side] = {}
-        self._sides_of_fields: dict[tuple[int, bytes, bytes], Side] = {}
-        """By stock locate, stock and Buy/Sell Indicator as they are in messages."""
+        self._side_keys: dict[tuple[int, bytes, bytes], int] = {}
         # Frequent messages, by first byte.
         self._handlers: dict[bytes, Callable[[bytes], None]] = {
             b"A": self._add_order,
-            b"F": self._add_order_mpid,
+            b"F": lambda message: self._add_order(message[:-4]),  # A and an attribution
             b"E": self._order_executed,
             b"C": self._order_executed_with_price,
             b"X": self._order_cancel,
@@ -120,7 +242,12 @@ class MarketDepth:
                 if place == len(messages):
                     break
                 message = messages[place]
-                handler_of(message[:1], rare)(message)
+                kind = message[:1]
+                if self.awaits_orders and kind in (b"A", b"F"):
+                    self.awaits_orders = False
+                    self._orders.clear()
+                self.next_sequence_number = first + place  # for the tape
+                handler_of(kind, rare)(message)
                 place += 1
         except FeedError as error:
             raise FeedError(f"message {first + place}: {error}") from None
@@ -130,7 +257,7 @@ class MarketDepth:
         finally:
             self.next_sequence_number = first + place
         if messages:
-            self.timestamp = itch50.timestamp_of(messages[-1])
+            self._last_message = messages[-1]
 
     def continue_at(self, next_sequence_number: int) -> None:
         """Set the next message number after a snapshot was applied."""
@@ -154,6 +281,11 @@ class MarketDepth:
         return stock_locate in self._books
 
     @property
+    def timestamp(self) -> int:
+        """Time of the last message, in ns since midnight UTC; 0 before the first."""
+        return itch50.timestamp_of(self._last_message)
+
+    @property
     def system_event(self) -> str:
         """Code of the last System Event, "" before the first."""
         return self.system_events[-1].event_code if self.system_events else ""
@@ -164,6 +296,11 @@ class MarketDepth:
         return list(self._symbols)
 
     @property
+    def books(self) -> list[InstrumentBook]:
+        """All books, in the same order."""
+        return list(self._symbols.values())
+
+    @property
     def order_count(self) -> int:
         """Orders in all books."""
         return len(self._orders)
@@ -171,10 +308,6 @@ class MarketDepth:
     def book(self, symbol: str) -> InstrumentBook | None:
         """The book of an instrument, None when the feed has not named it."""
         return self._symbols.get(symbol)
-
-    def symbol_of(self, stock_locate: int) -> str:
-        """The symbol of an instrument that the feed has named."""
-        return self._books[stock_locate].symbol
 
     def order(self, order_reference_number: int) -> DisplayedOrder | None:
         """An order in a book, None when there is none."""
@@ -211,48 +344,32 @@ class MarketDepth:
 
     def _add_order(self, message: bytes) -> None:
         locate, reference, code, shares, stock, price = _decode_add(message)
-        side = self._sides_of_fields.get((locate, stock, code))
-        self._orders.enter(
-            (side or self._no_side(locate, stock, code)).key, reference, shares, price
-        )
-
-    def _add_order_mpid(self, message: bytes) -> None:
-        locate, reference, code, shares, stock, price, _ = _decode_add_mpid(message)
-        side = self._sides_of_fields.get((locate, stock, code))
-        self._orders.enter(
-            (side or self._no_side(locate, stock, code)).key, reference, shares, price
-        )
-
-    def _await_orders(self, *, awaits: bool) -> None:
-        self.awaits_orders = awaits
-        self._handlers[b"A"] = self._first_order if awaits else self._add_order
-        self._handlers[b"F"] = self._first_order if awaits else self._add_order_mpid
-
-    def _first_order(self, message: bytes) -> None:
-        """Handle the first order that a day adds before an instrument opens."""
-        self._await_orders(awaits=False)
-        self._orders.clear()
-        self._handlers[message[:1]](message)
+        side = self._side_keys.get((locate, stock, code))
+        if side is None:
+            self._book_of(locate, stock.decode("ascii", "replace").rstrip(" "))
+            raise FeedError(f"side {code.decode('ascii', 'replace')!r} of an order is unknown")
+        self._orders.enter(side, reference, shares, price)
 
     def _order_executed(self, message: bytes) -> None:
-        locate, reference, shares, match_number = _decode_executed(message)
+        locate, reference, shares, match = _decode_executed(message)
         price = self._orders.take_off(locate, reference, shares)
-        timestamp = itch50.timestamp_of(message)
-        self._books[locate].print_trade(timestamp, price, shares, match_number)
-        if self.tape is not None:
-            self.tape.append(TapeEntry(_PRINT, locate, timestamp, price, shares, match_number))
+        book = self._books[locate]
+        self._traded(_PRINT, book, itch50.timestamp_of(message), price, shares, match)
 
     def _order_executed_with_price(self, message: bytes) -> None:
-        locate, reference, shares, match_number, printable, price = _decode_executed_with_price(
-            message
-        )
+        locate, reference, shares, match, printable, price = _decode_executed_with_price(message)
         self._orders.take_off(locate, reference, shares)
-        timestamp = itch50.timestamp_of(message)
-        if printable == b"Y":
-            self._books[locate].print_trade(timestamp, price, shares, match_number)
+        kind = _PRINT if printable == b"Y" else _PART_OF_AUCTION
+        self._traded(kind, self._books[locate], itch50.timestamp_of(message), price, shares, match)
+
+    def _traded(
+        self, kind: TapeKind, book: InstrumentBook, time: int, price: int, shares: int, match: int
+    ) -> None:
+        if kind is _PRINT and shares:  # a cross without shares is also published
+            book.print_trade(time, price, shares, match)
         if self.tape is not None:
-            kind = _PRINT if printable == b"Y" else _PART_OF_AUCTION
-            self.tape.append(TapeEntry(kind, locate, timestamp, price, shares, match_number))
+            number = self.next_sequence_number
+            self.tape.append(TapeEntry(number, kind, book.symbol, time, price, shares, match))
 
     def _order_cancel(self, message: bytes) -> None:
         locate, reference, shares = _decode_cancel(message)
@@ -265,10 +382,6 @@ class MarketDepth:
     def _order_replace(self, message: bytes) -> None:
         locate, original, reference, shares, price = _decode_replace(message)
         self._orders.enter(self._orders.remove(locate, original), reference, shares, price)
-
-    def _no_side(self, locate: int, stock: bytes, code: bytes) -> NoReturn:
-        self._book_of(locate, stock.decode("ascii", "replace").rstrip(" "))
-        raise FeedError(f"side {code.decode('ascii', 'replace')!r} of an order is unknown")
 
     # --- the rest of a day ------------------------------------------------------------------------
 
@@ -284,7 +397,7 @@ class MarketDepth:
             for book in self._books.values():
                 book.begin_day()
         if message.event_code != EventCode.START_OF_SYSTEM_HOURS:
-            self._await_orders(awaits=message.event_code == EventCode.START_OF_MESSAGES)
+            self.awaits_orders = message.event_code == EventCode.START_OF_MESSAGES
         self.system_events.append(message)
 
     def _stock_directory(self, message: m.StockDirectory) -> None:
@@ -295,9 +408,11 @@ class MarketDepth:
                 raise FeedError(f"{symbol} has the stock locates {locate} and another")
             book = InstrumentBook(symbol, locate, self._trades_kept, self._orders)
             self._books[locate] = self._symbols[symbol] = book
-            for side in book.sides.values():
-                self._sides[side.key] = side
-                self._sides_of_fields[locate, side.stock, side.code] = side
+            for code in SideCode:
+                key = side_key(locate, code)
+                side = self._sides[key] = Side(locate, itch50.stock_field(symbol), code.encode())
+                self._side_keys[side] = key
+                self._orders.add_side(key, side.stock)
         elif book.symbol != symbol:
             raise FeedError(f"stock locate {locate} is {symbol} and was {book.symbol}")
         book.directory = message
@@ -312,29 +427,21 @@ class MarketDepth:
         book.trading_state = state
         book.trading_action = message
         if state != TradingStateCode.HALTED:
-            self._await_orders(awaits=False)
+            self.awaits_orders = False
 
-    def _trade(self, message: m.Trade) -> None:
-        book = self._book_of(message.stock_locate, message.stock)
-        facts = (message.timestamp, message.price, message.shares, message.match_number)
-        book.print_trade(*facts)
-        if self.tape is not None:
-            self.tape.append(TapeEntry(_PRINT, message.stock_locate, *facts))
+    def _trade(self, trade: m.Trade) -> None:
+        book = self._book_of(trade.stock_locate, trade.stock)
+        self._traded(_PRINT, book, trade.timestamp, trade.price, trade.shares, trade.match_number)
 
-    def _cross_trade(self, message: m.CrossTrade) -> None:
-        book = self._book_of(message.stock_locate, message.stock)
-        facts = (message.timestamp, message.cross_price, message.shares, message.match_number)
-        if message.shares:  # a cross without shares is also published
-            book.print_trade(*facts)
-        if self.tape is not None:
-            self.tape.append(TapeEntry(_PRINT, message.stock_locate, *facts))
+    def _cross_trade(self, cross: m.CrossTrade) -> None:
+        book, price = self._book_of(cross.stock_locate, cross.stock), cross.cross_price
+        self._traded(_PRINT, book, cross.timestamp, price, cross.shares, cross.match_number)
 
     def _broken_trade(self, message: m.BrokenTrade) -> None:
         # An unknown trade is not an error: only the last `trades_kept` are kept.
-        self._book_at(message.stock_locate).break_trade(message.match_number)
-        if self.tape is not None:
-            facts = (message.stock_locate, message.timestamp, 0, 0, message.match_number)
-            self.tape.append(TapeEntry(TapeKind.BREAK, *facts))
+        book = self._book_at(message.stock_locate)
+        book.break_trade(message.match_number)
+        self._traded(TapeKind.BREAK, book, message.timestamp, 0, 0, message.match_number)
 
     def _book_at(self, stock_locate: int) -> InstrumentBook:
         book = self._books.get(stock_locate)

@@ -48,6 +48,11 @@ def new_orders() -> Orders:
     return native.core.FeedOrders(FeedError) if native.IS_COMPILED else FeedOrders()
 
 
+def side_key(stock_locate: int, code: str) -> int:
+    """The `side` of an instrument and a Buy/Sell Indicator."""
+    return stock_locate << 1 | (code == "S")
+
+
 def _flipped(side: int, value: int) -> int:
     """The rank of a price, or the price of a rank."""
     return value if side & 1 else value ^ _LOW_BITS

@@ -21,7 +21,6 @@ from typing import NamedTuple
 from cluster.settings import Address
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.receiver import FeedReceiver, OnMessages
-from marketdata.rerequest import ReRequestClient
 from marketdata.settings import LineSettings
 from protocols import itch50, soupbintcp
 from protocols.itch50 import ItchError
@@ -147,7 +146,6 @@ class BooksFromSnapshot:
         those of fetch_snapshot()."""
         self.depth = MarketDepth()
         self.failure: FeedError | None = None
-        self._lines = lines
         self._fetch = functools.partial(
             fetch_snapshot,
             glimpse,
@@ -157,16 +155,9 @@ class BooksFromSnapshot:
             tls=tls,
             server_hostname=server_hostname,
         )
-        self._rerequest = rerequest
         self._on_messages = on_messages
         self._on_snapshot = on_snapshot
-        self._client = ReRequestClient(lines.session, self._on_answer)
-        self.receiver = FeedReceiver(
-            lines,
-            on_messages=self._apply,
-            request=None if rerequest is None else self._client.request,
-            hold=True,
-        )
+        self.receiver = FeedReceiver(lines, on_messages=self._apply, rerequest=rerequest, hold=True)
 
     async def start(self) -> None:
         """Join the lines, fetch a snapshot, and apply the messages received meanwhile.
@@ -174,8 +165,6 @@ class BooksFromSnapshot:
         Raises OSError when a line cannot be joined, GlimpseError when there is no snapshot.
         """
         try:
-            if self._rerequest is not None:
-                await self._client.start(self._rerequest)
             await self.receiver.start()
             snapshot = await self._fetch()
             try:
@@ -193,10 +182,6 @@ class BooksFromSnapshot:
     async def close(self) -> None:
         """Leave the lines. Idempotent."""
         await self.receiver.close()
-        self._client.close()
-
-    def _on_answer(self, first: int, messages: list[bytes]) -> None:
-        self.receiver.fill(first, messages)
 
     def _apply(self, first: int, messages: list[bytes]) -> None:
         if self.failure is not None:

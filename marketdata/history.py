@@ -1,6 +1,6 @@
 """TradeHistory: turns the feed's trades into candles, across restarts, with dates from the nodes.
 
-The stream delivers trades at once; once per second a thread writes those that a node has dated.
+The books put their trades on a tape; once per second a thread writes those that a node has dated.
 Missed messages are a gap in the store. To fill it, a second reader builds books from the start of
 that day, because an execution message does not repeat the order's price.
 """
@@ -11,16 +11,16 @@ import asyncio
 import logging
 import sqlite3
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import tzinfo
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, TypeVar
 
 from marketdata.candle_store import CandleStore
 from marketdata.candles import Candle, DatedTrade
-from marketdata.depth import TAPE_MESSAGES, FeedError, MarketDepth, TapeEntry, TapeKind
+from marketdata.depth import FeedError, MarketDepth, TapeEntry, TapeKind
 from marketdata.feed import FeedDates
 from marketdata.nodes import Nodes
 from marketdata.publisher import MAX_QUERY_MESSAGES
@@ -44,14 +44,8 @@ T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 
-class _Noted(NamedTuple):
-    number: int
-    symbol: str
-    entry: TapeEntry
-
-
 class TradeHistory:
-    """Call `start`, then `run` from the stream's first message, `take` for trades, and `close`."""
+    """Call `start`, then `follow` with the books, and `close`."""
 
     def __init__(self, path: Path, zone: tzinfo, nodes: Nodes) -> None:
         self.failed: str | None = None
@@ -64,9 +58,8 @@ class TradeHistory:
         self._dates = FeedDates()
         self._thread = ThreadPoolExecutor(1, "candles")
         self._store: CandleStore | None = None
-        self._waiting: list[_Noted] = []
-        self._seen = 0
-        """The number after the last message taken."""
+        self._depth = MarketDepth()
+        self._waiting: list[TapeEntry] = []
         self._dated = 0
         """The number after the last message whose date is known."""
         self._written_s = 0.0
@@ -83,17 +76,14 @@ class TradeHistory:
             self._store = None
         self._thread.shutdown()
 
-    def take(self, first: int, messages: Sequence[bytes], depth: MarketDepth) -> None:
-        """Queue the trades of messages that were just applied to the books."""
-        self._seen = first + len(messages)
-        if depth.tape and self._store is not None:
-            self._waiting += _noted(first, messages, depth)
-        elif depth.tape:
-            depth.tape.clear()
+    def follow(self, depth: MarketDepth) -> Coroutine[None, None, None]:
+        """Collect the trades that these books apply from now on. The result writes their candles
+        until it is canceled."""
+        if self._store is not None:
+            self._depth, depth.tape = depth, self._waiting
+        return self._run(depth.next_sequence_number)
 
-    async def run(self, first: int) -> None:
-        """Write candles from message `first` on, with which the stream starts, until canceled."""
-        self._seen = max(self._seen, first)
+    async def _run(self, first: int) -> None:
         if self._store is None:
             return
         await self._find_place(self._store, first)
@@ -138,7 +128,7 @@ class TradeHistory:
 
     async def _write(self, store: CandleStore) -> None:
         if len(self._waiting) > MAX_WAITING:
-            end = self._seen
+            end = self._depth.next_sequence_number
             self._waiting.clear()
             log.error(
                 "%d trades are waiting for their date or the disk: they will be read again",
@@ -147,7 +137,8 @@ class TradeHistory:
             await self._do(lambda: store.skip(end))
         if not self._waiting and time.monotonic() < self._written_s + QUIET_S:
             return
-        answer = await self._nodes.dates(self._waiting[0].number if self._waiting else self._seen)
+        first = self._waiting[0].number if self._waiting else self._depth.next_sequence_number
+        answer = await self._nodes.dates(first)
         if answer is not None:
             self._dates.merge(answer.dates)
             self._dated = answer.next_sequence_number
@@ -155,7 +146,8 @@ class TradeHistory:
 
     async def _write_dated(self) -> None:
         """Write the trades whose dates are known, and the position reached."""
-        store, waiting, end = self._store, self._waiting, min(self._dated, self._seen)
+        store, waiting = self._store, self._waiting
+        end = min(self._dated, self._depth.next_sequence_number)
         assert store is not None, "write before start"
         count = next((at for at, each in enumerate(waiting) if each.number >= end), len(waiting))
         stored = await self._do(lambda: store.next_number)
@@ -206,7 +198,8 @@ class TradeHistory:
                 raise FeedError(f"no node has message {number}")
             if messages:
                 depth.apply(messages)
-                noted = [each for each in _noted(number, messages, depth) if each.number >= gap[0]]
+                noted = [each for each in depth.tape if each.number >= gap[0]]
+                depth.tape.clear()
                 number += len(messages)
                 if noted or number >= end:
                     await self._do(partial(store.fill, *_dated(noted, self._dates), gap, number))
@@ -229,26 +222,14 @@ class TradeHistory:
         return result
 
 
-def _noted(first: int, messages: Sequence[bytes], depth: MarketDepth) -> list[_Noted]:
-    """The trades that `depth` has noted, with the numbers of their messages."""
-    assert depth.tape is not None, "no tape"
-    numbers = [n for n, message in enumerate(messages, first) if message[:1] in TAPE_MESSAGES]
-    noted = [
-        _Noted(number, depth.symbol_of(entry.stock_locate), entry)
-        for number, entry in zip(numbers, depth.tape, strict=True)
-    ]
-    depth.tape.clear()
-    return noted
-
-
 def _dated(
-    noted: Sequence[_Noted], dates: FeedDates
+    noted: Sequence[TapeEntry], dates: FeedDates
 ) -> tuple[list[DatedTrade], list[DatedTrade], list[tuple[str, int]]]:
     """Trades, parts of auctions and busted trades, as CandleStore takes them."""
     trades: list[DatedTrade] = []
     parts: list[DatedTrade] = []
     breaks: list[tuple[str, int]] = []
-    for number, symbol, (kind, _, timestamp, price, shares, match_number) in noted:
+    for number, kind, symbol, timestamp, price, shares, match_number in noted:
         day = dates.day_of(number)
         if kind == TapeKind.BREAK:
             breaks.append((symbol, match_number))

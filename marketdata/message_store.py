@@ -26,8 +26,7 @@ from cluster.storage.day_files import (
     stored_label,
 )
 from cluster.storage.disk import Disk, RealDisk
-from protocols import moldudp64
-from protocols.binaryfile import PREFIX_LENGTH, frame, unframe
+from protocols.moldudp64 import frame, session_field, unframe
 
 MESSAGE_FILES: Final = FileKind(b"EXCHMSG\n", "itch-", ".messages")
 _REAL_DISK: Final = RealDisk()
@@ -70,7 +69,7 @@ class MessageStore:
         self._files = DayFiles(
             MESSAGE_FILES,
             directory,
-            label=moldudp64.session_field(session),
+            label=session_field(session),
             resume_at=resume_at,
             disk=disk,
             segment_bytes=segment_bytes,
@@ -95,18 +94,15 @@ class MessageStore:
         return min(self._files.first_number, self._oldest_in_memory)
 
     def append(self, messages: Sequence[bytes], framed: bytes | None = None) -> None:
-        """Append messages. `framed` is binaryfile.frame(messages), if the caller already has it.
-        Does not raise."""
-        framed = frame(messages) if framed is None else framed
-        begin = 0
-        for at in range(0, len(messages), _MESSAGES_PER_CHUNK):
-            chunk = messages[at : at + _MESSAGES_PER_CHUNK]
-            end = begin + sum(map(len, chunk)) + PREFIX_LENGTH * len(chunk)
-            self._open.append(len(chunk), framed[begin:end])
-            self.next_sequence_number += len(chunk)
-            begin = end
-            if len(self._open.payload) >= BLOCK_BYTES:
-                self.flush()
+        """Append messages. `framed` is frame(messages), if the caller has it. Does not raise."""
+        if len(messages) > _MESSAGES_PER_CHUNK:
+            for at in range(0, len(messages), _MESSAGES_PER_CHUNK):
+                self.append(messages[at : at + _MESSAGES_PER_CHUNK])
+            return
+        self._open.append(len(messages), framed or frame(messages))
+        self.next_sequence_number += len(messages)
+        if len(self._open.payload) >= BLOCK_BYTES:
+            self.flush()
 
     def read(self, first: int, count: int, max_bytes: int) -> list[bytes]:
         """Return messages from `first` on: at most `count` and `max_bytes`, but at least one if it

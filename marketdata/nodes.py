@@ -6,8 +6,9 @@ import asyncio
 import logging
 from collections.abc import Callable
 from itertools import cycle
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
+from cluster.client import ClusterClient
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.feed import DatedMessage
 from marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
@@ -34,29 +35,14 @@ class DatesAnswer(NamedTuple):
 log = logging.getLogger(__name__)
 
 
-class NodeQueries(Protocol):
-    """The part of cluster.client.ClusterClient that is used here."""
-
-    @property
-    def leader_id(self) -> int | None: ...
-
-    async def start(self) -> None: ...
-
-    async def close(self) -> None: ...
-
-    async def query(
-        self, sink: str, request: Any, *, timeout_s: float = 2.0, node_id: int | None = None
-    ) -> Any: ...
-
-
 class Nodes:
     """Queries go to the leader unless they name a node. A missing or invalid answer yields None and
     is counted in `failures`."""
 
-    def __init__(self, cluster: NodeQueries, node_ids: list[int], session: str) -> None:
+    def __init__(self, cluster: ClusterClient, node_ids: list[int], session: str) -> None:
         self.failures = 0
         self._cluster = cluster
-        self._node_ids = node_ids
+        self.ids = node_ids
         self._session = session
 
     async def position(self) -> int | None:
@@ -82,7 +68,7 @@ class Nodes:
         """Return the current books, with the next message number, once a node has supplied them.
         Followers are asked first, because no client waits for their work."""
         leader_id = self._cluster.leader_id
-        for node_id in cycle(sorted(self._node_ids, key=lambda each: each == leader_id)):
+        for node_id in cycle(sorted(self.ids, key=lambda each: each == leader_id)):
             try:
                 depth = await self._books_of(node_id, trades_kept)
             except (FeedError, ItchError) as error:

@@ -27,7 +27,6 @@ from marketdata.settings import FeedSettings
 from marketdata.snapshot_pieces import SnapshotPieces
 from oms.state.exchange_state import ExchangeState
 from protocols import moldudp64
-from protocols.binaryfile import frame
 
 SINK_NAME = "itch"
 MAX_QUERY_MESSAGES = 2_000
@@ -134,7 +133,7 @@ class ItchPublisher:
         messages = self.feed.messages(batch)
         if not messages:
             return
-        framed = frame(messages)
+        framed = moldudp64.frame(messages)
         store, sender, line = self._store, self._sender, self._line
         assert store is not None, "on_batch before start"
         if line is not None:

@@ -7,18 +7,15 @@ cached until the next feed message.
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from cluster.http_library import web
 from marketdata.candles import INTERVALS, Candle
-from marketdata.depth import MarketDepth
-from marketdata.history import TradeHistory
-from marketdata.instrument_book import InstrumentBook, PriceLevel
+from marketdata.depth import InstrumentBook, MarketDepth, PriceLevel
+from marketdata.live_books import LiveBooks
 from oms.price import format_price
-from protocols.itch50 import NS_PER_DAY
 from protocols.itch50_messages import TradingStateCode
 
 DEFAULT_DEPTH: Final = 10
@@ -36,34 +33,6 @@ TRADING_STATES: Final = {
     TradingStateCode.HALTED: "HALTED",
     TradingStateCode.PAUSED: "HALTED",
 }
-
-
-class DatedBooks(Protocol):
-    """The books and their time."""
-
-    depth: MarketDepth
-    history: TradeHistory
-
-    @property
-    def time_ns(self) -> int:
-        """Time of the last feed message, in ns since 1970."""
-
-
-class NodeClock:
-    """Dates messages that have just arrived, by the clock of a node."""
-
-    def __init__(self) -> None:
-        self._offset_ns = time.time_ns() - time.monotonic_ns()
-
-    def set(self, now_ns: int) -> None:
-        """Set the clock to a node's current time."""
-        self._offset_ns = now_ns - time.monotonic_ns()
-
-    def date(self, timestamp: int) -> int:
-        """Return the time nearest to now with this time of day (ns since midnight UTC)."""
-        now_ns = time.monotonic_ns() + self._offset_ns
-        days = (now_ns - timestamp + NS_PER_DAY // 2) // NS_PER_DAY
-        return days * NS_PER_DAY + timestamp
 
 
 def price_text(price: int | None) -> str | None:
@@ -93,7 +62,7 @@ def top_of_book(book: InstrumentBook) -> dict[str, Any]:
 class QuotePages:
     """The handlers of /v1/quotes, /v1/book and /v1/history."""
 
-    def __init__(self, view: DatedBooks) -> None:
+    def __init__(self, view: LiveBooks) -> None:
         self._view = view
         self._answers: dict[str, bytes] = {}
         """Cached answers by path and query, valid while the books are unchanged."""
@@ -202,7 +171,7 @@ class QuotePages:
     def _position(self) -> dict[str, Any]:
         return {
             "timestamp": time_text(self._view.time_ns),
-            "sequence": self._view.depth.next_sequence_number - 1,
+            "sequence": self._view.sequence,
         }
 
     def _books(self, request: web.Request) -> list[InstrumentBook]:

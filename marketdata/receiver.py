@@ -1,4 +1,15 @@
-"""FeedReceiver: both multicast lines on an event loop -> one stream of messages without a gap."""
+"""Datagrams of both multicast lines -> one stream of messages without a gap.
+
+Both lines carry the same messages under the same numbers, so the first copy is used and the second
+is a duplicate. A number beyond the next one, in data or in a heartbeat, reveals a gap. Early
+messages are buffered and the missing ones are requested: after a short wait for the other line,
+then with growing pauses, and at once when an answer has advanced the stream.
+
+A start in the middle of the day is an ordinary gap from message 1. A receiver that starts from a
+snapshot holds all messages back until the snapshot gives the number to continue at.
+
+Arbitrator has these rules and no I/O. FeedReceiver adds the sockets and the timer.
+"""
 
 from __future__ import annotations
 
@@ -6,12 +17,17 @@ import asyncio
 import socket
 import time
 from collections.abc import Callable
+from dataclasses import dataclass, field
+from itertools import takewhile
+from typing import NamedTuple
 
 from cluster.settings import Address
-from marketdata.arbitrator import Arbitrator, GapTiming, StreamCounters
+from marketdata.rerequest import ReRequestClient
 from marketdata.settings import LineSettings
-from protocols import itch50
+from protocols import itch50, moldudp64
+from protocols.moldudp64 import DataPacket, EndOfSession, MoldUDP64Error
 
+NS_PER_MS = 1_000_000
 LINE_NAMES = ("A", "B")
 DATAGRAMS_PER_TURN = 64
 """Datagrams read from one line before yielding to the loop."""
@@ -25,6 +41,260 @@ OnMessages = Callable[[int, list[bytes]], None]
 Request = Callable[[int, int, int], None]
 """Arguments: first number, count, attempt. Must return at once, and later pass the messages to
 `FeedReceiver.fill`. Called again, with growing pauses, while they are missing."""
+
+
+class GapTiming(NamedTuple):
+    """Timing and size of the requests for missing messages."""
+
+    wait_ns: int = 5 * NS_PER_MS
+    """Wait for the other line before the first request."""
+    retry_ns: int = 50 * NS_PER_MS
+    """From the first request to the second; doubles each time."""
+    longest_retry_ns: int = 1_000 * NS_PER_MS
+    max_count: int = 2_000
+    """Messages in one request."""
+
+
+class MissingMessages(NamedTuple):
+    """A request for `message_count` messages from `first` on; attempts count from 1."""
+
+    first: int
+    message_count: int
+    attempt: int
+
+
+@dataclass(slots=True)
+class LineCounters:
+    """Counts of one line, in messages unless noted."""
+
+    datagrams: int = 0
+    heartbeats: int = 0
+    malformed: int = 0  # datagrams
+    other_session: int = 0  # datagrams
+    received: int = 0
+    duplicates: int = 0  # already received from the other line or by request
+    missed: int = 0  # numbers that this line skipped
+    next_sequence_number: int = 0  # 0: nothing yet
+    last_heard_ns: int | None = None
+
+
+@dataclass(slots=True)
+class StreamCounters:
+    """Counts of the merged stream."""
+
+    gaps: int = 0
+    requests: int = 0
+    filled: int = 0  # messages received by request
+    lost: int = 0  # messages skipped
+    overflowed: int = 0  # early messages dropped because the buffer was full
+    lines: dict[str, LineCounters] = field(default_factory=dict)
+
+
+class Arbitrator:
+    """Takes datagrams and calls `on_messages` with every message once, in order."""
+
+    def __init__(
+        self,
+        session: str,
+        on_messages: OnMessages,
+        *,
+        start_at: int | None = 1,
+        hold: bool = False,
+        timing: GapTiming | None = None,
+        max_ahead: int = 65_536,
+        accept: Callable[[list[bytes]], bool] = itch50.are_well_formed,
+        clock_ns: Callable[[], int] = time.monotonic_ns,
+    ) -> None:
+        """`start_at` None starts with the first message received. With `hold`, no message is
+        delivered or requested before `continue_at`. `max_ahead` limits the messages buffered beyond
+        a gap. A datagram whose messages `accept` refuses is malformed."""
+        assert start_at is not None or not hold, "hold needs a number to start at"
+        self.next_sequence_number = start_at or 1
+        self.next_poll_ns: int | None = None
+        """When `poll` next returns a request; None without a gap."""
+        self.ended = False
+        """True after an End of Session, until data follows."""
+        self.counters = StreamCounters(lines={line: LineCounters() for line in LINE_NAMES})
+        self._session = session
+        self._session_field = moldudp64.session_field(session)
+        self._on_messages = on_messages
+        self._started = start_at is not None
+        self._held = hold
+        self._timing = timing or GapTiming()
+        self._max_ahead = max_ahead
+        self._accept = accept
+        self._clock_ns = clock_ns
+        self._ahead: dict[int, bytes] = {}
+        self._announced = self.next_sequence_number  # the highest "next number" received
+        self._attempts = 0
+
+    @property
+    def missing(self) -> int:
+        """Number of messages known to exist but not yet delivered."""
+        return self._announced - self.next_sequence_number
+
+    def silent_ns(self) -> int | None:
+        """Time since the last packet on either line; None before the first."""
+        heard = [line.last_heard_ns for line in self.counters.lines.values()]
+        last_ns = max((each for each in heard if each is not None), default=None)
+        return None if last_ns is None else self._clock_ns() - last_ns
+
+    def receive(self, line: str, datagram: bytes) -> None:
+        """Take a datagram from a line. Invalid and foreign packets are only counted."""
+        counters = self.counters.lines[line]
+        counters.datagrams += 1
+        session, first, count = moldudp64.peek(datagram)
+        messages: list[bytes] = []
+        # Half of all datagrams hold only delivered messages, and need no decoding.
+        is_known = (
+            first + count <= self.next_sequence_number
+            and session == self._session_field
+            and first > 0
+            and 0 < count <= moldudp64.MAX_MESSAGES
+            and len(datagram) >= moldudp64.HEADER_LENGTH + 2 * count
+        )
+        if not is_known:
+            try:
+                packet = moldudp64.decode_downstream(datagram)
+            except MoldUDP64Error:
+                counters.malformed += 1
+                return
+            if packet.session != self._session:
+                counters.other_session += 1
+                return
+            if isinstance(packet, DataPacket):
+                messages = packet.messages
+                if not self._accept(messages):
+                    counters.malformed += 1
+                    return
+            else:
+                count = 0
+                counters.heartbeats += 1
+                self.ended = isinstance(packet, EndOfSession)
+        if count:
+            counters.received += count
+            self.ended = False
+        counters.last_heard_ns = self._clock_ns()
+        if 0 < counters.next_sequence_number < first:
+            counters.missed += first - counters.next_sequence_number
+        counters.next_sequence_number = max(counters.next_sequence_number, first + count)
+        if not self._started:
+            self._started = True
+            self.next_sequence_number = self._announced = first
+        counters.duplicates += count if is_known else self._take(first, messages)
+
+    def fill(self, first: int, messages: list[bytes]) -> None:
+        """Take the answer to a request, up to its first message that is not accepted."""
+        if not self._accept(messages):
+            messages = list(takewhile(lambda message: self._accept([message]), messages))
+        duplicates = self._take(first, messages, is_answer=True)
+        self.counters.filled += len(messages) - duplicates
+
+    def poll(self) -> MissingMessages | None:
+        """Return the request that is due, if any. The next one is due at `next_poll_ns`."""
+        now_ns, timing = self._clock_ns(), self._timing
+        if self.next_poll_ns is None or now_ns < self.next_poll_ns:
+            return None
+        pause_ns = timing.retry_ns << min(self._attempts, 32)
+        self.next_poll_ns = now_ns + min(pause_ns, timing.longest_retry_ns)
+        self._attempts += 1
+        self.counters.requests += 1
+        first = self.next_sequence_number
+        end = min(self._announced, first + timing.max_count)
+        end = next((number for number in range(first + 1, end) if number in self._ahead), end)
+        return MissingMessages(first, end - first, self._attempts)
+
+    def announce(self, next_sequence_number: int) -> None:
+        """Take a node's next message number; missing messages before it are a gap."""
+        self._take(next_sequence_number, [])
+
+    def confirm_position(self, next_sequence_number: int) -> None:
+        """Take a node's next message number, and discard what datagrams claimed beyond it.
+
+        Anyone can send a heartbeat to a group. If the node was merely behind, the next datagram
+        repeats the claim.
+        """
+        if next_sequence_number >= self._announced:
+            return
+        end = self._announced = max(next_sequence_number, self.next_sequence_number)
+        self._ahead = {number: each for number, each in self._ahead.items() if number < end}
+        for line in self.counters.lines.values():
+            if (excess := line.next_sequence_number - end) > 0:
+                line.next_sequence_number = end
+                line.missed = max(0, line.missed - excess)
+        self._deliver([])
+
+    def continue_at(self, first: int) -> None:
+        """End `hold` and continue with message `first`; earlier ones are known from elsewhere."""
+        self._held = False
+        self.next_sequence_number = first
+        self._announced = max(self._announced, first)
+        self._ahead = {number: each for number, each in self._ahead.items() if number >= first}
+        self._deliver(self._release_ahead())
+
+    def skip_gap(self) -> None:
+        """Skip the missing messages and continue with the first one after the gap.
+
+        Without such a message only the announcement is discarded: the next message reveals the gap
+        again.
+        """
+        if self._ahead:
+            first = min(self._ahead)
+            self.counters.lost += first - self.next_sequence_number
+            self.next_sequence_number = first
+        else:
+            self._announced = self.next_sequence_number
+        self._deliver(self._release_ahead())
+
+    def _take(self, first: int, messages: list[bytes], *, is_answer: bool = False) -> int:
+        """Deliver or buffer the new ones of these messages; return the number of the others."""
+        end, expected, ahead = first + len(messages), self.next_sequence_number, self._ahead
+        self._announced = max(self._announced, end)
+        start = max(first, expected)
+        fresh = messages[start - first :]
+        duplicates = len(messages) - len(fresh)
+        if ahead:
+            duplicates += sum(number in ahead for number in range(start, end))
+        if first > expected or self._held:
+            for number, message in enumerate(fresh, start):
+                if len(ahead) < self._max_ahead:
+                    ahead.setdefault(number, message)
+                elif number not in ahead:
+                    self.counters.overflowed += 1
+            fresh = []
+        elif fresh:
+            self.next_sequence_number = end
+            if ahead:
+                for number in range(start, end):
+                    ahead.pop(number, None)
+                fresh += self._release_ahead()
+        self._deliver(fresh, is_answer=is_answer)
+        return duplicates
+
+    def _release_ahead(self) -> list[bytes]:
+        released: list[bytes] = []
+        while (message := self._ahead.pop(self.next_sequence_number, None)) is not None:
+            released.append(message)
+            self.next_sequence_number += 1
+        return released
+
+    def _deliver(self, messages: list[bytes], *, is_answer: bool = False) -> None:
+        """Pass on the messages before `next_sequence_number`, and plan the next request."""
+        if self._announced <= self.next_sequence_number or self._held:
+            if self.next_poll_ns is not None:
+                self._plan_request(None)
+        elif self.next_poll_ns is None:
+            self.counters.gaps += 1
+            self._plan_request(self._timing.wait_ns)
+        elif messages:
+            self._plan_request(0 if is_answer else self._timing.wait_ns)
+        if messages:
+            self._on_messages(self.next_sequence_number - len(messages), messages)
+
+    def _plan_request(self, delay_ns: int | None) -> None:
+        """Plan the first request for the missing messages; None: there is no gap."""
+        self.next_poll_ns = None if delay_ns is None else self._clock_ns() + delay_ns
+        self._attempts = 0
 
 
 def open_line(line: Address, interface: str, receive_buffer_bytes: int) -> socket.socket:
@@ -48,12 +318,8 @@ def open_line(line: Address, interface: str, receive_buffer_bytes: int) -> socke
     return line_socket
 
 
-class FeedReceiver:
-    """Joins both lines and calls `on_messages` with every message once, in order.
-
-    If `request` is None, or `skip_after` requests for the same messages go unanswered, the stream
-    continues after the gap and `counters.lost` counts the loss.
-    """
+class FeedReceiver(Arbitrator):
+    """An Arbitrator that reads both lines and makes its requests, on the event loop."""
 
     def __init__(
         self,
@@ -61,163 +327,91 @@ class FeedReceiver:
         *,
         on_messages: OnMessages,
         request: Request | None = None,
+        rerequest: Address | None = None,
         start_at: int | None = 1,
         skip_after: int | None = None,
         timing: GapTiming | None = None,
         hold: bool = False,
     ) -> None:
-        """`hold`: no message is delivered or requested before `continue_at`."""
+        """Missing messages are asked of `request`, or else of the re-request server `rerequest`.
+        Without either, or after `skip_after` unanswered requests for the same messages, the stream
+        continues after the gap and `counters.lost` counts the loss."""
+        super().__init__(settings.session, on_messages, start_at=start_at, hold=hold, timing=timing)
         self._settings = settings
-        self._on_messages = on_messages
-        self._request = request
-        self._skip_after = 0 if request is None else skip_after
-        self._arbitrator = Arbitrator(
-            settings.session,
-            LINE_NAMES,
-            start_at=start_at,
-            timing=timing,
-            accept=itch50.are_well_formed,
-            hold=hold,
-        )
+        self._rerequest = rerequest
+        self._client = ReRequestClient(settings.session, self.fill)
+        self._request = request or self._client.request
+        self._skip_after = skip_after if request or rerequest else 0
         self._sockets: dict[str, socket.socket] = {}
         self._reading = False
-        self._loop: asyncio.AbstractEventLoop | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_ns: int | None = None
 
     async def start(self) -> None:
         """Join the groups. Raises OSError when one cannot be joined."""
-        self._loop = asyncio.get_running_loop()
-        addresses = (self._settings.line_a, self._settings.line_b)
+        lines = self._settings
         try:
-            for line, address in zip(LINE_NAMES, addresses, strict=True):
-                self._sockets[line] = open_line(
-                    address, self._settings.interface, self._settings.receive_buffer_bytes
-                )
+            if self._rerequest is not None:
+                await self._client.start(self._rerequest)
+            for line, group in zip(LINE_NAMES, (lines.line_a, lines.line_b), strict=True):
+                self._sockets[line] = open_line(group, lines.interface, lines.receive_buffer_bytes)
         except OSError:
             await self.close()
             raise
         self.resume()
 
     async def close(self) -> None:
-        """Leave the groups."""
+        """Leave the groups. Idempotent."""
         self.pause()
-        for line_socket in self._sockets.values():
-            line_socket.close()
-        self._sockets.clear()
+        self._client.close()
+        while self._sockets:
+            self._sockets.popitem()[1].close()
 
     def pause(self) -> None:
         """Stop reading and requesting, for a slow consumer. Datagrams that the kernel then drops
         become a gap, which is requested after `resume`."""
-        if self._reading and self._loop is not None:
-            for line_socket in self._sockets.values():
-                self._loop.remove_reader(line_socket)
+        for line_socket in self._sockets.values():
+            asyncio.get_running_loop().remove_reader(line_socket)
         self._reading = False
         self._set_timer()
 
     def resume(self) -> None:
         """Continue reading after `pause`."""
-        assert self._loop is not None, "resume before start"
         if not self._reading:
             for line, line_socket in self._sockets.items():
-                self._loop.add_reader(line_socket, self._on_readable, line, line_socket)
-        self._reading = True
-        self._set_timer()
+                asyncio.get_running_loop().add_reader(line_socket, self._read, line)
+            self._reading = True
+            self._set_timer()
 
     def read_waiting(self) -> None:
         """Read everything that has arrived on both lines."""
-        for line, line_socket in self._sockets.items():
-            if self._reading:
-                self._on_readable(line, line_socket, MAX_WAITING_DATAGRAMS)
+        for line in self._sockets:
+            self._read(line, MAX_WAITING_DATAGRAMS)
 
-    def continue_at(self, next_sequence_number: int) -> None:
-        """End `hold` and continue with this number; see Arbitrator.continue_at."""
-        self._give_out(self._arbitrator.continue_at(next_sequence_number, time.monotonic_ns()))
-
-    @property
-    def next_sequence_number(self) -> int:
-        """The first number of the next call of `on_messages`."""
-        return self._arbitrator.next_sequence_number
-
-    @property
-    def missing(self) -> int:
-        """Number of messages known to exist but not yet delivered."""
-        return self._arbitrator.missing
-
-    @property
-    def ended(self) -> bool:
-        """True after an End of Session."""
-        return self._arbitrator.ended
-
-    @property
-    def counters(self) -> StreamCounters:
-        return self._arbitrator.counters
-
-    def silent_ns(self) -> int | None:
-        """Time since the last packet on either line; None before the first."""
-        heard = [
-            line.last_heard_ns
-            for line in self.counters.lines.values()
-            if line.last_heard_ns is not None
-        ]
-        return time.monotonic_ns() - max(heard) if heard else None
-
-    def fill(self, first: int, messages: list[bytes]) -> None:
-        """Take the answer to a request. Only valid ITCH messages that are missing are used."""
-        for index, message in enumerate(messages):
-            if not itch50.is_well_formed(message):
-                messages = messages[:index]
-                break
-        self._give_out(self._arbitrator.fill(first, messages, time.monotonic_ns()))
-
-    def announce(self, next_sequence_number: int) -> None:
-        """Take a node's next message number: all earlier messages exist, received or not."""
-        self._arbitrator.announce(next_sequence_number, time.monotonic_ns())
-        self._set_timer()
-
-    def confirm_position(self, next_sequence_number: int) -> None:
-        """Take a node's next message number; see Arbitrator.confirm_position."""
-        self._arbitrator.confirm_position(next_sequence_number, time.monotonic_ns())
-        self._set_timer()
-
-    def _on_readable(
-        self, line: str, line_socket: socket.socket, datagrams: int = DATAGRAMS_PER_TURN
-    ) -> None:
+    def _read(self, line: str, datagrams: int = DATAGRAMS_PER_TURN) -> None:
         for _ in range(datagrams):
-            try:
-                datagram = line_socket.recv(_LARGEST_DATAGRAM)
-            except (BlockingIOError, InterruptedError):
-                return
-            self._give_out(self._arbitrator.receive(line, datagram, time.monotonic_ns()))
             if not self._reading:
                 return
+            try:
+                datagram = self._sockets[line].recv(_LARGEST_DATAGRAM)
+            except (BlockingIOError, InterruptedError):
+                return
+            self.receive(line, datagram)
 
-    def _give_out(self, messages: list[bytes]) -> None:
-        if messages:
-            self._on_messages(self._arbitrator.next_sequence_number - len(messages), messages)
+    def _plan_request(self, delay_ns: int | None) -> None:
+        super()._plan_request(delay_ns)
         self._set_timer()
 
     def _set_timer(self) -> None:
-        due_ns = self._arbitrator.next_poll_ns if self._reading else None
-        if due_ns == self._timer_ns:
-            return
         if self._timer is not None:
             self._timer.cancel()
-            self._timer = None
-        self._timer_ns = due_ns
-        if due_ns is not None:
-            assert self._loop is not None
-            delay_s = max(0, due_ns - time.monotonic_ns()) / 1e9
-            self._timer = self._loop.call_later(delay_s, self._on_timer)
+        if self._reading and self.next_poll_ns is not None:
+            delay_s = max(0, self.next_poll_ns - self._clock_ns()) / 1e9
+            self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
 
     def _on_timer(self) -> None:
-        self._timer = self._timer_ns = None
-        now_ns = time.monotonic_ns()
-        missing = self._arbitrator.poll(now_ns)
-        if missing is not None:
+        if (missing := self.poll()) is not None:
             if self._skip_after is not None and missing.attempt > self._skip_after:
-                self._give_out(self._arbitrator.skip_gap(now_ns))
+                self.skip_gap()
             else:
-                assert self._request is not None
                 self._request(*missing)
         self._set_timer()

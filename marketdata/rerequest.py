@@ -14,13 +14,14 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
-from ipaddress import IPv4Network, IPv6Network, ip_address
+from ipaddress import ip_address
 from typing import cast
 
 from cluster.settings import Address
 from marketdata.message_store import MessageStore
+from marketdata.settings import ServerSettings
 from protocols import moldudp64
 from protocols.moldudp64 import DataPacket, MoldUDP64Error
 
@@ -106,25 +107,19 @@ class ReRequestServer:
         self,
         session: str,
         store: MessageStore,
-        *,
-        max_payload: int = moldudp64.MAX_PAYLOAD,
-        requests_per_s: int = 1_000,
-        bytes_per_s: int = 10_000_000,
-        networks: Sequence[IPv4Network | IPv6Network] = (),
+        settings: ServerSettings,
         on_older: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """`requests_per_s` is per source host, `bytes_per_s` for all answers. If `networks` is not
-        empty, only these are answered. `on_older` is called with the number of a requested message
-        that is older than the store."""
-        self._on_older = on_older
+        """`on_older` is called with the number of a requested message older than the store."""
         self.counters = ReRequestCounters()
         self._session = session
         self._session_field = moldudp64.session_field(session)
         self._store = store
-        self._max_payload = max_payload
-        self._limiter = RateLimiter(requests_per_s)
-        self._bytes = ByteRate(bytes_per_s)
-        self._networks = networks
+        self._on_older = on_older
+        self._max_payload = settings.max_payload
+        self._limiter = RateLimiter(settings.rerequests_per_s)
+        self._bytes = ByteRate(settings.rerequest_bytes_per_s)
+        self._networks = settings.rerequest_networks
         self._socket: socket.socket | None = None
         self._made_up_s = 0.0
         """When the answers from files will be back within their share of the time."""

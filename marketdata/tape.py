@@ -16,7 +16,6 @@ from typing import Any
 from cluster.settings import Address
 from marketdata import message_store
 from marketdata.receiver import FeedReceiver
-from marketdata.rerequest import ReRequestClient
 from marketdata.settings import LineSettings
 from oms.price import format_price
 from protocols import itch50
@@ -200,20 +199,10 @@ async def live(
         if len(waiting) > MAX_WAITING:
             receiver.pause()
 
-    def on_answer(first: int, messages: list[bytes]) -> None:
-        receiver.fill(first, messages)
-
-    client = ReRequestClient(lines.session, on_answer)
     receiver = FeedReceiver(
-        lines,
-        on_messages=on_messages,
-        request=None if rerequest is None else client.request,
-        start_at=start_at,
-        skip_after=ATTEMPTS,
+        lines, on_messages=on_messages, rerequest=rerequest, start_at=start_at, skip_after=ATTEMPTS
     )
     try:
-        if rerequest is not None:
-            await client.start(rerequest)
         await receiver.start()
         while True:
             await arrived.wait()
@@ -223,4 +212,3 @@ async def live(
             receiver.resume()
     finally:
         await receiver.close()
-        client.close()

@@ -14,8 +14,9 @@ from urllib.parse import urlsplit
 
 from cluster.failures import report_failure
 from cluster.http_library import aiohttp, web
-from marketdata.instrument_book import InstrumentBook, PriceLevel
-from marketdata.quotes import DatedBooks, price_text, top_of_book
+from marketdata.depth import InstrumentBook, PriceLevel
+from marketdata.live_books import LiveBooks
+from marketdata.quotes import price_text, top_of_book
 from oms.price import format_price
 
 INTERVAL_S: Final = 0.1
@@ -68,7 +69,7 @@ class Reader:
 class TickStream:
     """The handler of /v1/ticks, and the task that sends changes to readers."""
 
-    def __init__(self, view: DatedBooks) -> None:
+    def __init__(self, view: LiveBooks) -> None:
         self.dropped = 0
         """Number of readers disconnected for being too slow."""
         self._view = view
@@ -195,7 +196,7 @@ class TickStream:
         seen, heartbeat_s = 0, loop.time() + HEARTBEAT_S
         while True:
             await asyncio.sleep(INTERVAL_S)
-            sequence = self._view.depth.next_sequence_number - 1
+            sequence = self._view.sequence
             if sequence != seen:
                 seen = sequence
                 for topic, readers in self._topics.items():
@@ -223,11 +224,7 @@ class TickStream:
         return True
 
     def _position(self) -> dict[str, int]:
-        view = self._view
-        return {
-            "ts": view.time_ns // 1_000_000,
-            "sequence": view.depth.next_sequence_number - 1,
-        }
+        return {"ts": self._view.time_ns // 1_000_000, "sequence": self._view.sequence}
 
 
 def _tick(book: InstrumentBook) -> dict[str, Any]:

@@ -5,6 +5,8 @@ Without messages it is a heartbeat, with the count 0xFFFF the end of the session
 next number. A request asks for `message_count` messages from `sequence_number` on; the answer is an
 ordinary downstream packet. Numbers start at 1; an empty message consumes one too.
 
+Each message is a block: `u16 length | message`, big-endian. Files of messages use the same blocks.
+
 Datagrams are untrusted, so decoding is strict: anything but exactly one packet raises
 MoldUDP64Error, and no other exception.
 """
@@ -18,21 +20,28 @@ from functools import lru_cache
 from itertools import accumulate
 from typing import NamedTuple, TypeAlias
 
-from protocols.binaryfile import BinaryFileError, frame, unframe
+import native
 
 HEADER_LENGTH = 20
 SESSION_LENGTH = 10
 MAX_PAYLOAD = 1400
 """Datagram size that passes Ethernet and most tunnels unfragmented."""
 MAX_MESSAGES = 0xFFFE
+MAX_BLOCK_LENGTH = 0xFFFF
 END_OF_SESSION_COUNT = 0xFFFF
 MAX_SEQUENCE_NUMBER = (1 << 64) - 1
 
 _HEADER = struct.Struct(">10sQH")
+# Nearly all messages are shorter than 64 bytes; their length prefixes are made once.
+_SHORT_PREFIXES = [length.to_bytes(2) for length in range(64)]
 
 
 class MoldUDP64Error(ValueError):
     """A datagram that is not a MoldUDP64 packet, or a packet that cannot be built."""
+
+
+class BlockError(MoldUDP64Error):
+    """Bytes that are not whole blocks, or a message that is too long for one."""
 
 
 class DataPacket(NamedTuple):
@@ -78,6 +87,45 @@ def session_field(session: str) -> bytes:
     return session.encode("ascii").ljust(SESSION_LENGTH)
 
 
+def frame(messages: Sequence[bytes]) -> bytes:
+    """Messages as blocks, one after the other. Raises BlockError for a message
+    beyond 65,535 bytes."""
+    if native.IS_COMPILED and (framed := native.core.frame_blocks(messages, b"")) is not None:
+        return framed
+    parts = [b""] * (2 * len(messages))
+    parts[1::2] = messages
+    try:
+        parts[::2] = [_SHORT_PREFIXES[len(message)] for message in messages]
+    except IndexError:
+        parts[::2] = [_length_prefix(len(message)) for message in messages]
+    return b"".join(parts)
+
+
+def _length_prefix(length: int) -> bytes:
+    if length > MAX_BLOCK_LENGTH:
+        raise BlockError(f"message of {length} bytes: at most {MAX_BLOCK_LENGTH} are allowed")
+    return length.to_bytes(2)
+
+
+def unframe(data: bytes, offset: int = 0) -> list[bytes]:
+    """Messages of the blocks that fill `data` from `offset`. Raises BlockError when the last
+    one is cut short. A length of zero is an empty message here."""
+    if native.IS_COMPILED and (whole := native.core.split_blocks(data, offset)) is not None:
+        return whole
+    messages: list[bytes] = []
+    start, end = offset, len(data)
+    try:
+        while offset < end:
+            start = offset + 2
+            offset = start + (data[offset] << 8 | data[start - 1])
+            messages.append(data[start:offset])
+    except IndexError:
+        raise BlockError(f"length cut short at byte {offset} of {end}") from None
+    if offset > end:  # only the last block can exceed it
+        raise BlockError(f"message cut short: block at byte {start - 2} of {end}")
+    return messages
+
+
 def encode_data(
     session: bytes,
     first: int,
@@ -87,14 +135,13 @@ def encode_data(
 ) -> list[bytes]:
     """Datagrams of at most `max_payload` bytes that carry `messages`, numbered from `first`.
 
-    `session` comes from session_field. `framed` is binaryfile.frame(messages), if the caller
+    `session` comes from session_field. `framed` is frame(messages), if the caller
     already has it. Raises MoldUDP64Error if a single message is too long.
     """
-    try:
-        framed = frame(messages) if framed is None else framed
-    except BinaryFileError as error:
-        raise MoldUDP64Error(str(error)) from error
+    framed = frame(messages) if framed is None else framed
     room = max_payload - HEADER_LENGTH
+    if len(framed) <= room and 0 < len(messages) <= MAX_MESSAGES:
+        return [_HEADER.pack(session, first, len(messages)) + framed]
     ends = list(accumulate([len(message) + 2 for message in messages]))
     datagrams: list[bytes] = []
     begin = full = 0  # messages already in a datagram, and their bytes
@@ -164,10 +211,7 @@ def decode_downstream(data: bytes) -> DownstreamPacket:
         if len(data) != HEADER_LENGTH:
             raise MoldUDP64Error(f"{len(data) - HEADER_LENGTH} bytes after a packet of no messages")
         return (EndOfSession if count else Heartbeat)(session, sequence_number)
-    try:
-        messages = unframe(data, HEADER_LENGTH)
-    except BinaryFileError as error:
-        raise MoldUDP64Error(f"packet {sequence_number}: {error}") from error
+    messages = unframe(data, HEADER_LENGTH)
     if len(messages) != count:
         raise MoldUDP64Error(f"packet declares {count} messages but contains {len(messages)}")
     if sequence_number + count - 1 > MAX_SEQUENCE_NUMBER:

@@ -1,5 +1,5 @@
 /* Messages behind a length of two bytes: blocks of MoldUDP64 and BinaryFILE, packets of SoupBinTCP.
- * protocols/binaryfile.py and protocols/soupbintcp.py are the reference. */
+ * protocols/moldudp64.py and protocols/soupbintcp.py are the reference. */
 #include "codecs.h"
 
 enum { LENGTH_SIZE = 2 };

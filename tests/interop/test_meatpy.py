@@ -14,8 +14,7 @@ from every_type import every_type
 from meatpy.itch50 import ITCH50MarketProcessor, ITCH50MessageReader
 from meatpy.itch50.itch50_market_message import ITCH50MarketMessage
 
-from marketdata.depth import MarketDepth
-from marketdata.instrument_book import InstrumentBook, PriceLevel
+from marketdata.depth import InstrumentBook, MarketDepth, PriceLevel
 from protocols import itch50
 from protocols.binaryfile import frame
 from protocols.itch50_messages import SideCode

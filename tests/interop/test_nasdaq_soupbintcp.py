@@ -18,8 +18,7 @@ from nasdaq_protocols import soup
 
 from harness.capture import capture_of
 from harness.local import wait_for
-from marketdata.depth import MarketDepth
-from marketdata.instrument_book import InstrumentBook
+from marketdata.depth import InstrumentBook, MarketDepth
 from protocols import itch50
 from protocols.itch50_messages import SideCode
 

@@ -213,7 +213,7 @@ async def a_server(
     await server.start()
     try:
         if lab.cluster.reachable.is_set():
-            await until(lambda: server.has_books, "the books are here")
+            await until(lambda: server.books.has_books, "the books are here")
         yield server
     finally:
         await server.close()

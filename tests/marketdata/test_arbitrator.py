@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from marketdata.arbitrator import NS_PER_MS, Arbitrator, GapTiming, MissingMessages
+from marketdata.receiver import NS_PER_MS, Arbitrator, GapTiming, MissingMessages
 from protocols import moldudp64
 
 NAME = "EXCH000001"
@@ -33,12 +33,33 @@ def numbers(messages: list[bytes]) -> list[int]:
     return [int(one.split()[1]) for one in messages]
 
 
-def an_arbitrator(**options: object) -> Arbitrator:
-    return Arbitrator(NAME, timing=TIMING, **options)  # type: ignore[arg-type]
+class Stepped:
+    """An Arbitrator whose methods take the time last, and return the messages that they deliver."""
+
+    def __init__(self, accept=lambda _: True, **options):
+        self.now_ns, self.delivered = 0, []
+        self.inner = Arbitrator(
+            NAME, self.take, timing=TIMING, accept=accept, clock_ns=lambda: self.now_ns, **options
+        )
+
+    def take(self, first, messages):
+        assert numbers(messages) == [*range(first, first + len(messages))]
+        self.delivered += messages
+
+    def __getattr__(self, name):
+        found = getattr(self.inner, name)
+
+        def step(*arguments):
+            *arguments, self.now_ns = arguments
+            self.delivered = []
+            result = found(*arguments)
+            return result if name == "poll" else self.delivered
+
+        return step if callable(found) else found
 
 
 def test_whichever_line_is_first_is_taken_and_the_other_is_a_duplicate() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     assert numbers(arbitrator.receive("A", data(1, 3), 0)) == [1, 2, 3]
     assert arbitrator.receive("B", data(1, 3), 0) == []
     assert numbers(arbitrator.receive("B", data(4, 2), 0)) == [4, 5]
@@ -47,14 +68,14 @@ def test_whichever_line_is_first_is_taken_and_the_other_is_a_duplicate() -> None
     assert (lines["A"].received, lines["A"].duplicates, lines["A"].missed) == (7, 3, 0)
     assert (lines["B"].received, lines["B"].duplicates, lines["B"].missed) == (5, 3, 0)
     assert arbitrator.next_sequence_number == 7
-    assert not arbitrator.has_gap
+    assert not arbitrator.missing
 
 
 def test_what_one_line_lost_comes_from_the_other_without_a_request() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     arbitrator.receive("A", data(1), 0)
     assert arbitrator.receive("A", data(3), 0) == []
-    assert arbitrator.has_gap
+    assert arbitrator.missing
     assert arbitrator.poll(TIMING.wait_ns - 1) is None
     assert numbers(arbitrator.receive("B", data(2), TIMING.wait_ns - 1)) == [2, 3]
     assert arbitrator.poll(TIMING.wait_ns * 10) is None
@@ -64,7 +85,7 @@ def test_what_one_line_lost_comes_from_the_other_without_a_request() -> None:
 
 
 def test_a_gap_is_asked_for_after_a_moment_and_again_with_growing_pauses() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     arbitrator.receive("A", data(1), 0)
     arbitrator.receive("A", data(5), 0)
     asked = []
@@ -78,7 +99,7 @@ def test_a_gap_is_asked_for_after_a_moment_and_again_with_growing_pauses() -> No
 
 
 def test_an_answer_fills_the_gap_and_the_rest_is_asked_for_at_once() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     arbitrator.receive("A", data(201, 10), 0)
     assert arbitrator.poll(TIMING.wait_ns) == MissingMessages(1, 100, 1)
     later = TIMING.wait_ns + NS_PER_MS
@@ -93,7 +114,7 @@ def test_an_answer_fills_the_gap_and_the_rest_is_asked_for_at_once() -> None:
 
 
 def test_an_empty_answer_waits_for_the_next_attempt() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     arbitrator.receive("A", heartbeat(3), 0)
     assert arbitrator.poll(TIMING.wait_ns) == MissingMessages(1, 2, 1)
     assert arbitrator.fill(1, [], TIMING.wait_ns) == []
@@ -102,10 +123,10 @@ def test_an_empty_answer_waits_for_the_next_attempt() -> None:
 
 
 def test_a_heartbeat_ahead_shows_that_the_last_message_was_lost() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     arbitrator.receive("A", data(1), 0)
     arbitrator.receive("A", heartbeat(2), 0)
-    assert not arbitrator.has_gap
+    assert not arbitrator.missing
     arbitrator.receive("B", heartbeat(3), 0)
     assert arbitrator.missing == 1
     assert arbitrator.counters.lines["B"].missed == 0  # it was never there before
@@ -114,7 +135,7 @@ def test_a_heartbeat_ahead_shows_that_the_last_message_was_lost() -> None:
 
 
 def test_the_end_of_the_session_is_seen_and_its_number_counts() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     arbitrator.receive("A", data(1), 0)
     arbitrator.receive("A", moldudp64.encode_end_of_session(SESSION, 3), 0)
     assert (arbitrator.ended, arbitrator.missing) == (True, 1)
@@ -126,7 +147,7 @@ def test_other_sessions_and_garbage_are_counted_and_change_nothing() -> None:
     def accept(messages: list[bytes]) -> bool:
         return all(message.startswith(b"message") for message in messages)
 
-    arbitrator = an_arbitrator(accept=accept)
+    arbitrator = Stepped(accept=accept)
     other = moldudp64.session_field("OTHER")
     arbitrator.receive("A", moldudp64.encode_heartbeat(other, 99), 0)
     arbitrator.receive("A", b"garbage", 0)
@@ -139,7 +160,7 @@ def test_other_sessions_and_garbage_are_counted_and_change_nothing() -> None:
 
 
 def test_what_is_in_a_datagram_of_known_numbers_changes_nothing() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     arbitrator.receive("A", data(1, 5), 0)
     forged = data(1, 3).replace(b"message", b"mistake")
     assert arbitrator.receive("B", forged, 1) == []
@@ -157,7 +178,7 @@ def test_what_is_in_a_datagram_of_known_numbers_changes_nothing() -> None:
 
 
 def test_what_is_kept_beyond_a_gap_is_bounded() -> None:
-    arbitrator = an_arbitrator(max_ahead=10)
+    arbitrator = Stepped(max_ahead=10)
     for number in range(2, 100):
         arbitrator.receive("A", data(number), 0)
     assert len(arbitrator._ahead) == 10
@@ -168,7 +189,7 @@ def test_what_is_kept_beyond_a_gap_is_bounded() -> None:
 
 
 def test_a_number_that_no_node_knows_is_forgotten() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     arbitrator.receive("A", data(1, 5), 0)
     arbitrator.receive("A", heartbeat(2**60), 0)
     arbitrator.receive("A", data(2**61), 0)
@@ -181,7 +202,7 @@ def test_a_number_that_no_node_knows_is_forgotten() -> None:
 
 
 def test_a_node_that_is_behind_does_not_turn_the_stream_back() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     arbitrator.receive("A", data(1, 5), 0)
     arbitrator.confirm_position(3, 0)
     assert (arbitrator.next_sequence_number, arbitrator.missing) == (6, 0)
@@ -192,15 +213,15 @@ def test_a_node_that_is_behind_does_not_turn_the_stream_back() -> None:
 
 
 def test_a_stream_may_begin_with_what_is_heard_first() -> None:
-    arbitrator = an_arbitrator(start_at=None)
-    assert not arbitrator.has_gap
+    arbitrator = Stepped(start_at=None)
+    assert not arbitrator.missing
     assert numbers(arbitrator.receive("B", data(500, 2), 0)) == [500, 501]
     assert arbitrator.receive("A", data(499), 0) == []
-    assert not arbitrator.has_gap
+    assert not arbitrator.missing
 
 
 def test_a_gap_that_nobody_fills_can_be_given_up() -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     arbitrator.receive("A", data(1), 0)
     arbitrator.receive("A", data(4, 2), 0)
     arbitrator.receive("A", data(9), 0)
@@ -251,7 +272,7 @@ def test_every_message_comes_once_and_in_order_whatever_the_lines_do(
     queues = {line: spoil(datagrams_of(total, chance), chance, loss)[::-1] for line in ("A", "B")}
     for queue in queues.values():
         queue.insert(0, heartbeat(total + 1))  # heartbeats go on: the last one arrives
-    arbitrator = an_arbitrator(max_ahead=max_ahead)
+    arbitrator = Stepped(max_ahead=max_ahead)
     released: list[bytes] = []
     published = 0  # what the nodes have: nothing can be asked for before it was sent
     now_ns = 0
@@ -274,7 +295,7 @@ def test_every_message_comes_once_and_in_order_whatever_the_lines_do(
             released += arbitrator.fill(missing.first, answer[:keep], now_ns)
         assert numbers(released) == [*range(1, arbitrator.next_sequence_number)]
     assert numbers(released) == [*range(1, total + 1)]
-    assert not arbitrator.has_gap
+    assert not arbitrator.missing
     assert len(arbitrator._ahead) == 0
     counters = arbitrator.counters
     received = sum(line.received for line in counters.lines.values())
@@ -288,7 +309,7 @@ def test_every_message_comes_once_and_in_order_whatever_the_lines_do(
 
 @pytest.mark.parametrize("line", ["A", "B"])
 def test_one_dead_line_costs_nothing(line: str) -> None:
-    arbitrator = an_arbitrator()
+    arbitrator = Stepped()
     released = []
     for datagram in datagrams_of(200, random.Random(3)):
         released += arbitrator.receive(line, datagram, 0)
@@ -297,17 +318,17 @@ def test_one_dead_line_costs_nothing(line: str) -> None:
 
 
 def test_what_is_held_waits_and_goes_on_where_it_is_told() -> None:
-    arbitrator = an_arbitrator(hold=True)
+    arbitrator = Stepped(hold=True)
     assert arbitrator.receive("A", data(1, 6), 0) == []
     assert arbitrator.receive("B", data(5, 4), 0) == []
     assert arbitrator.next_poll_ns is None, "nothing is asked for while it holds"
     assert numbers(arbitrator.continue_at(4, 0)) == [4, 5, 6, 7, 8]
     assert numbers(arbitrator.receive("A", data(7, 3), 0)) == [9]
-    assert not arbitrator.has_gap
+    assert not arbitrator.missing
 
 
 def test_a_hole_where_it_goes_on_is_a_gap_like_any_other() -> None:
-    arbitrator = an_arbitrator(hold=True)
+    arbitrator = Stepped(hold=True)
     arbitrator.receive("A", data(10, 2), 0)
     assert arbitrator.continue_at(8, 100) == []
     assert arbitrator.poll(100 + TIMING.wait_ns) == MissingMessages(8, 2, 1)
@@ -315,16 +336,16 @@ def test_a_hole_where_it_goes_on_is_a_gap_like_any_other() -> None:
 
 
 def test_it_may_go_on_beyond_all_that_was_heard() -> None:
-    arbitrator = an_arbitrator(hold=True)
+    arbitrator = Stepped(hold=True)
     arbitrator.receive("A", data(1, 3), 0)
     assert arbitrator.continue_at(9, 0) == []
-    assert not arbitrator.has_gap
+    assert not arbitrator.missing
     assert arbitrator.receive("A", data(7, 2), 0) == []
     assert numbers(arbitrator.receive("A", data(8, 3), 0)) == [9, 10]
 
 
 def test_what_does_not_fit_while_it_holds_is_asked_for_later() -> None:
-    arbitrator = an_arbitrator(hold=True, max_ahead=3)
+    arbitrator = Stepped(hold=True, max_ahead=3)
     arbitrator.receive("A", data(1, 6), 0)
     assert arbitrator.counters.overflowed == 3
     assert numbers(arbitrator.continue_at(2, 0)) == [2, 3]

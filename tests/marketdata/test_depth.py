@@ -8,8 +8,7 @@ import random
 import pytest
 
 import native
-from marketdata.depth import FeedError, MarketDepth
-from marketdata.instrument_book import PriceLevel
+from marketdata.depth import FeedError, MarketDepth, PriceLevel
 from matching.level_keys import NEAR_MAX
 from protocols import itch50
 from protocols import itch50_messages as m

@@ -55,7 +55,7 @@ class Client:
 
 @asynccontextmanager
 async def a_client(server: MarketDataServer) -> AsyncIterator[Client]:
-    reader, writer = await asyncio.open_connection(*server.glimpse_address)
+    reader, writer = await asyncio.open_connection(*server.glimpse.address)
     try:
         yield Client(reader, writer)
     finally:
@@ -68,8 +68,8 @@ async def trading(folder: Path, **glimpse: Any) -> AsyncIterator[tuple[Lab, Mark
     async with a_lab(folder) as lab, a_server(lab, glimpse) as server:
         lab.publish(0)
         await lab.publish_many(60)
-        await until(lambda: server.not_ready() is None, "ready")
-        await until(lambda: server.receiver.next_sequence_number == lab.position, "caught up")
+        await until(lambda: server.books.not_ready() is None, "ready")
+        await until(lambda: server.books.receiver.next_sequence_number == lab.position, "caught up")
         yield lab, server
 
 
@@ -96,14 +96,14 @@ def test_a_snapshot_is_the_day_so_far_without_what_is_over(tmp_path: Path, loop:
             decoded = [itch50.decode(message) for message in messages]
             kinds = "".join(chr(message[0]) for message in messages)
             orders = kinds.count("A")
-            assert orders == server.depth.order_count > 20
+            assert orders == server.books.depth.order_count > 20
             assert kinds == "SSS" + "RRR" + "HHH" + "A" * orders
             first = lab.all_messages()[: len(kinds) + 10]
             assert set(messages[:9]) <= set(first), "S, R and H are those of the feed"
             in_books = [
                 (book.stock_locate, order.order_reference_number, order.shares, order.price)
-                for symbol in server.depth.symbols
-                if (book := server.depth.book(symbol)) is not None
+                for symbol in server.books.depth.symbols
+                if (book := server.books.depth.book(symbol)) is not None
                 for side in SideCode
                 for order in book.orders(side)
             ]
@@ -117,7 +117,7 @@ def test_a_snapshot_is_the_day_so_far_without_what_is_over(tmp_path: Path, loop:
             depth = MarketDepth()
             depth.apply(messages)
             for symbol in depth.symbols:
-                book, served = depth.book(symbol), server.depth.book(symbol)
+                book, served = depth.book(symbol), server.books.depth.book(symbol)
                 assert book is not None
                 assert served is not None
                 book.last_price = served.last_price  # trades are not in a snapshot
@@ -141,9 +141,9 @@ def test_everyone_who_logs_in_at_once_gets_the_same_snapshot(tmp_path: Path) -> 
         async with trading(tmp_path) as (_, server):
             answers = await asyncio.gather(*(ask(server, LOGIN) for _ in range(8)))
             assert all(answer == answers[0] for answer in answers)
-            assert server.glimpse_counters.served == 8
-            assert server.glimpse_counters.snapshots < 8
-            await until(lambda: server.glimpse_counters.connections == 0, "all gone")
+            assert server.glimpse.counters.served == 8
+            assert server.glimpse.counters.snapshots < 8
+            await until(lambda: server.glimpse.counters.connections == 0, "all gone")
 
     run(test)
 
@@ -177,8 +177,8 @@ def test_a_login_that_is_refused_is_told_why(
     async def test() -> None:
         async with trading(tmp_path) as (_, server):
             assert await ask(server, soupbintcp.encode_login_request(*login)) == [answer]
-            assert getattr(server.glimpse_counters, counter) == 1
-            assert server.glimpse_counters.served == 0
+            assert getattr(server.glimpse.counters, counter) == 1
+            assert server.glimpse.counters.served == 0
 
     run(test)
 
@@ -228,7 +228,7 @@ def test_garbage_before_a_login_ends_the_connection(tmp_path: Path, data: bytes)
     async def test() -> None:
         async with trading(tmp_path) as (_, server):
             assert await ask(server, data) == []
-            assert server.glimpse_counters.malformed == 1
+            assert server.glimpse.counters.malformed == 1
             assert len(messages_of(await ask(server, LOGIN))) > 20, "others are served"
 
     run(test)
@@ -252,8 +252,8 @@ def test_random_bytes_in_random_pieces_do_no_harm(tmp_path: Path) -> None:
 
             await asyncio.gather(*(throw() for _ in range(100)))
             lab.publish(20)
-            await until(lambda: server.glimpse_counters.connections == 0, "all gone")
-            counters = server.glimpse_counters
+            await until(lambda: server.glimpse.counters.connections == 0, "all gone")
+            counters = server.glimpse.counters
             assert counters.malformed > 50
             assert len(messages_of(await ask(server, LOGIN))) > 20
 
@@ -265,8 +265,8 @@ def test_garbage_after_a_login_ends_the_connection(tmp_path: Path, after: bytes)
     async def test() -> None:
         async with trading(tmp_path) as (_, server):
             await ask(server, LOGIN + after)
-            assert server.glimpse_counters.malformed == 1
-            assert server.glimpse_counters.served == 0
+            assert server.glimpse.counters.malformed == 1
+            assert server.glimpse.counters.served == 0
 
     run(test)
 
@@ -277,11 +277,11 @@ def test_a_client_that_logs_out_or_leaves_while_it_waits_is_forgotten(tmp_path: 
             assert await ask(server, LOGIN + soupbintcp.LOGOUT_REQUEST_PACKET) == []
             async with a_client(server) as client:
                 client.writer.write(LOGIN)
-                await until(lambda: len(server._glimpse._waiting) == 1, "it waits")
+                await until(lambda: len(server.glimpse._waiting) == 1, "it waits")
                 client.writer.write_eof()
                 assert await client.packets() == []
-            await until(lambda: server.glimpse_counters.connections == 0, "forgotten")
-            assert server.glimpse_counters.served == 0
+            await until(lambda: server.glimpse.counters.connections == 0, "forgotten")
+            assert server.glimpse.counters.served == 0
 
     run(test)
 
@@ -291,7 +291,7 @@ def test_a_connection_without_a_login_is_closed(tmp_path: Path) -> None:
         async with trading(tmp_path, login_timeout_s=0.05) as (_, server):
             assert await ask(server, b"") == []
             assert await ask(server, LOGIN[:-1]) == []
-            assert server.glimpse_counters.timed_out == 2
+            assert server.glimpse.counters.timed_out == 2
 
     run(test)
 
@@ -305,9 +305,9 @@ def test_beyond_the_connections_allowed_the_oldest_without_a_login_gives_way(
             a_client(server) as first,
             a_client(server) as second,
         ):
-            await until(lambda: server.glimpse_counters.connections == 2, "both are there")
+            await until(lambda: server.glimpse.counters.connections == 2, "both are there")
             assert len(messages_of(await ask(server, LOGIN))) > 20
-            assert server.glimpse_counters.too_many == 1
+            assert server.glimpse.counters.too_many == 1
             assert await first.reader.read() == b""
             assert not second.reader.at_eof()
 
@@ -317,14 +317,16 @@ def test_beyond_the_connections_allowed_the_oldest_without_a_login_gives_way(
 async def many_orders(lab: Lab, server: MarketDataServer, count: int) -> None:
     """Orders in the books that the exchange need not know of, so many that they fill buffers."""
     for number in range(count):
-        order = m.AddOrder(1, 0, server.depth.timestamp, (1 << 40) + number, "B", 1, "AAPL", 100)
-        server.depth._add_order(itch50.encode(order))
+        order = m.AddOrder(
+            1, 0, server.books.depth.timestamp, (1 << 40) + number, "B", 1, "AAPL", 100
+        )
+        server.books.depth._add_order(itch50.encode(order))
 
 
 def slow_socket(server: MarketDataServer) -> socket.socket:
     slow = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
-    slow.connect(server.glimpse_address)
+    slow.connect(server.glimpse.address)
     slow.setblocking(False)
     return slow
 
@@ -335,8 +337,8 @@ def test_a_client_that_does_not_read_is_given_up_and_holds_nobody_up(tmp_path: P
             await many_orders(lab, server, 150_000)
             with slow_socket(server) as slow:
                 slow.send(LOGIN)
-                await until(lambda: server.glimpse_counters.snapshots == 1, "it was made")
-                [connection] = server._glimpse._connections
+                await until(lambda: server.glimpse.counters.snapshots == 1, "it was made")
+                [connection] = server.glimpse._connections
                 transport = connection._transport
                 assert transport is not None
                 buffered = []
@@ -345,14 +347,14 @@ def test_a_client_that_does_not_read_is_given_up_and_holds_nobody_up(tmp_path: P
                     await asyncio.sleep(0.005)
                     buffered.append(transport.get_write_buffer_size())
                 await until(
-                    lambda: server.depth.next_sequence_number == lab.position, "feed goes on"
+                    lambda: server.books.depth.next_sequence_number == lab.position, "feed goes on"
                 )
                 assert max(buffered) < 1 << 19, "of a snapshot of 6 MB"
                 assert len(connection._rest) > 1 << 20
                 # Soon after the last one it has to wait for the next, and gets it.
                 assert len(messages_of(await ask(server, LOGIN))) > 100_000, "others are served"
-                await until(lambda: server.glimpse_counters.timed_out == 1, "given up")
-            assert server.glimpse_counters.served == 1
+                await until(lambda: server.glimpse.counters.timed_out == 1, "given up")
+            assert server.glimpse.counters.served == 1
 
     run(test)
 
@@ -367,9 +369,9 @@ def test_a_client_that_was_just_served_does_not_give_way(
             await many_orders(lab, server, 150_000)
             with slow_socket(server) as slow:
                 await asyncio.get_running_loop().sock_sendall(slow, LOGIN)
-                await until(lambda: server.glimpse_counters.snapshots == 1, "it has logged in")
+                await until(lambda: server.glimpse.counters.snapshots == 1, "it has logged in")
                 assert await ask(server, LOGIN) == []
-                assert server.glimpse_counters.connections == 1
+                assert server.glimpse.counters.connections == 1
 
     run(test)
 
@@ -404,7 +406,7 @@ def test_while_the_books_are_not_complete_a_login_waits_and_is_refused_in_the_en
     async def test() -> None:
         async with a_lab(tmp_path, heartbeat_ms=60_000) as lab, a_server(lab) as server:
             assert await ask(server, LOGIN) == [(b"J", b"S")]
-            assert server.glimpse_counters.session_not_available == 1
+            assert server.glimpse.counters.session_not_available == 1
 
     run(test)
 
@@ -416,8 +418,8 @@ def test_a_login_that_waits_is_served_when_the_books_are_complete(tmp_path: Path
             lab.publish(0)
             async with a_server(lab) as server, a_client(server) as client:
                 client.writer.write(LOGIN)
-                await until(lambda: server.receiver.missing > 0, "a heartbeat shows the gap")
-                assert server.glimpse_counters.snapshots == 0
+                await until(lambda: server.books.receiver.missing > 0, "a heartbeat shows the gap")
+                assert server.glimpse.counters.snapshots == 0
                 lab.cluster.reachable.set()
                 *_, end = messages_of(await client.packets())
                 assert end == itch50.encode_end_of_snapshot(lab.position)
@@ -428,7 +430,7 @@ def test_a_login_that_waits_is_served_when_the_books_are_complete(tmp_path: Path
 def test_closing_the_process_ends_the_connections(tmp_path: Path) -> None:
     async def test() -> None:
         async with trading(tmp_path) as (_, server), a_client(server) as client:
-            await until(lambda: server.glimpse_counters.connections == 1, "connected")
+            await until(lambda: server.glimpse.counters.connections == 1, "connected")
             await server.close()
             assert await client.packets() == []
 

@@ -31,9 +31,9 @@ class Splice:
         self.messages: list[bytes] = []
         self.books = BooksFromSnapshot(
             lab.lines,
-            server.glimpse_address,
+            server.glimpse.address,
             *USER,
-            rerequest=server.rerequest_address if rerequest else None,
+            rerequest=server.rerequests.address if rerequest else None,
             on_messages=self._on_messages,
             on_snapshot=self._on_snapshot,
         )
@@ -67,7 +67,7 @@ async def ready(folder: Path, seed: int = 1) -> AsyncIterator[tuple[Lab, MarketD
     async with a_lab(folder, seed) as lab, a_server(lab) as server:
         lab.publish(0)
         await lab.publish_many(30)
-        await until(lambda: server.not_ready() is None, "ready")
+        await until(lambda: server.books.not_ready() is None, "ready")
         yield lab, server
 
 
@@ -118,7 +118,7 @@ def test_what_came_before_the_snapshot_is_dropped_and_what_came_after_is_applied
     async def test() -> None:
         async with ready(tmp_path) as (lab, server):
             splice = Splice(lab, server)
-            serve = server._glimpse._serve_waiting
+            serve = server.glimpse._serve_waiting
             before, after = lab.position, 0
 
             def late() -> None:
@@ -130,7 +130,7 @@ def test_what_came_before_the_snapshot_is_dropped_and_what_came_after_is_applied
                     lab.publish(10)
                 after = lab.position
 
-            server._glimpse._serve_waiting = late  # type: ignore[method-assign]
+            server.glimpse._serve_waiting = late  # type: ignore[method-assign]
             await splice.books.start()
             assert splice.snapshot is not None
             assert before < splice.snapshot.next_sequence_number < after
@@ -203,7 +203,7 @@ def test_a_day_that_has_just_begun_needs_no_rule_of_its_own(tmp_path: Path) -> N
     async def test() -> None:
         async with a_lab(tmp_path) as lab, a_server(lab) as server:
             splice = Splice(lab, server)
-            serve, lines = server._glimpse._serve_waiting, splice.books.receiver.counters.lines
+            serve, lines = server.glimpse._serve_waiting, splice.books.receiver.counters.lines
 
             def late() -> None:
                 if lines["A"].received == 0:
@@ -214,7 +214,7 @@ def test_a_day_that_has_just_begun_needs_no_rule_of_its_own(tmp_path: Path) -> N
                 else:
                     serve()
 
-            server._glimpse._serve_waiting = late  # type: ignore[method-assign]
+            server.glimpse._serve_waiting = late  # type: ignore[method-assign]
             await splice.books.start()
             assert splice.snapshot is not None
             assert splice.snapshot.next_sequence_number == lab.position > 20
@@ -239,7 +239,7 @@ def test_a_refusal_is_an_error_with_the_reason(
     async def test() -> None:
         async with ready(tmp_path) as (_, server):
             with pytest.raises(GlimpseError, match=says):
-                await fetch_snapshot(server.glimpse_address, *user, session)
+                await fetch_snapshot(server.glimpse.address, *user, session)
 
     run(test)
 
@@ -313,6 +313,6 @@ def test_a_server_that_is_not_there_is_an_error(tmp_path: Path) -> None:
             with pytest.raises(GlimpseError, match=r"127\.0\.0\.1:1"):
                 await books.start()
             await books.close()
-            assert server.glimpse_counters.served == 0
+            assert server.glimpse.counters.served == 0
 
     run(test)

@@ -24,7 +24,7 @@ REFUSED = [(b"J", b"A")]
 
 async def ask_from(server: MarketDataServer, host: str, data: bytes) -> list[Packet]:
     """What a client at another of this machine's addresses gets."""
-    reader, writer = await asyncio.open_connection(*server.glimpse_address, local_addr=(host, 0))
+    reader, writer = await asyncio.open_connection(*server.glimpse.address, local_addr=(host, 0))
     writer.write(data)
     found = PacketReader(Direction.SERVER_TO_CLIENT).feed(await reader.read())
     writer.close()
@@ -39,13 +39,13 @@ def test_16_clients_that_do_not_read_block_nobody(
             await many_orders(lab, server, 50_000)
             slow: list[socket.socket] = []
             try:
-                for _ in range(server._glimpse.settings.max_connections):
+                for _ in range(server.glimpse.settings.max_connections):
                     slow.append(slow_socket(server))
                     slow[-1].send(LOGIN)
-                counters = server.glimpse_counters
+                counters = server.glimpse.counters
                 await until(
                     lambda: (
-                        all(one._moved_s is not None for one in server._glimpse._connections)
+                        all(one._moved_s is not None for one in server.glimpse._connections)
                         and counters.connections == 16
                     ),
                     "all are sent a snapshot and do not read it",
@@ -74,7 +74,7 @@ def test_guesses_are_delayed_and_delay_nobody_elsewhere(
             for _ in range(3):
                 assert await ask(server, guess) == REFUSED
             waiting = asyncio.create_task(ask(server, guess))
-            await until(lambda: server._glimpse._passwords.under_way == 1, "it waits")
+            await until(lambda: server.glimpse._passwords.under_way == 1, "it waits")
             assert len(messages_of(await ask_from(server, "127.0.0.2", LOGIN))) > 20
             assert not waiting.done()
             waiting.cancel()
@@ -122,7 +122,7 @@ def test_a_snapshot_travels_over_tls(tmp_path: Path, lab: ClientCertificates) ->
         async with trading(tmp_path, tls=lab.tls) as (feed, server):
             await many_orders(feed, server, 50_000)
             names = {"tls": lab.client(), "server_hostname": NAME}
-            address = server.glimpse_address
+            address = server.glimpse.address
             snapshot = await fetch_snapshot(address, "GLIMPS", "password", **names)
             assert len(snapshot.messages) > 50_000
             assert snapshot.next_sequence_number == feed.position
@@ -130,6 +130,6 @@ def test_a_snapshot_travels_over_tls(tmp_path: Path, lab: ClientCertificates) ->
                 await fetch_snapshot(address, "GLIMPS", "wrong", **names)
             with pytest.raises(GlimpseError):
                 await fetch_snapshot(address, "GLIMPS", "password", silence_s=5)  # without TLS
-            await until(lambda: server.glimpse_counters.connections == 0, "all are gone")
+            await until(lambda: server.glimpse.counters.connections == 0, "all are gone")
 
     run(test)

@@ -57,7 +57,7 @@ def test_nothing_is_missing_after_loss_on_both_lines_and_a_second_without_them(
 ) -> None:
     async def test() -> None:
         async with a_lab(tmp_path) as lab, a_server(lab) as server:
-            member = FeedCapture(lab.lines, server.rerequest_address)
+            member = FeedCapture(lab.lines, server.rerequests.address)
             await member.start()
             try:
                 await trade_and_compare(lab, server, member)
@@ -86,17 +86,16 @@ async def trade_and_compare(lab: Lab, server: MarketDataServer, member: FeedCapt
     end = lab.position + AFTER_THE_CUT
     await feed.publish_while(lambda: lab.position < end)
 
-    receivers = [server.receiver, member.receiver]
+    receivers = [server.books.receiver, member.receiver]
     await until(
         lambda: all(one.next_sequence_number == lab.position for one in receivers), "caught up"
     )
     messages = feed.messages()
     assert len(messages) == lab.position - 1
     assert lab.all_messages() == messages
-    assert server._store is not None
-    assert server._store.read(1, lab.position, 1 << 40) == messages
+    assert server.books.store.read(1, lab.position, 1 << 40) == messages
     assert member.messages == messages
-    for depth in (server.depth, member.depth):
+    for depth in (server.books.depth, member.depth):
         assert_same_books(depth, lab.flow.machine)
         depth.check_invariants()
     for receiver in receivers:

@@ -26,17 +26,16 @@ from protocols.itch50_messages import AddOrder, OrderDelete
 
 
 async def caught_up(lab: Lab, server: MarketDataServer) -> None:
-    await until(lambda: server.receiver.next_sequence_number >= lab.position, "caught up")
+    await until(lambda: server.books.receiver.next_sequence_number >= lab.position, "caught up")
 
 
 async def check_everything(lab: Lab, server: MarketDataServer) -> None:
     """The server has every message once, in order, and the books of the exchange."""
     await caught_up(lab, server)
-    assert server.depth.next_sequence_number == lab.position
-    assert_same_books(server.depth, lab.flow.machine)
-    server.depth.check_invariants()
-    assert server._store is not None
-    assert server._store.read(1, lab.position, 1 << 40) == lab.all_messages()
+    assert server.books.depth.next_sequence_number == lab.position
+    assert_same_books(server.books.depth, lab.flow.machine)
+    server.books.depth.check_invariants()
+    assert server.books.store.read(1, lab.position, 1 << 40) == lab.all_messages()
 
 
 @pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
@@ -53,7 +52,7 @@ def test_the_stream_has_no_gap_however_much_both_lines_lose(
             lab.publish(0)
             await lab.publish_many(150)
             await check_everything(lab, server)
-            counters = server.receiver.counters
+            counters = server.books.receiver.counters
             assert counters.lost == 0
             if loss == 0.3:
                 assert counters.gaps > 0
@@ -61,7 +60,7 @@ def test_the_stream_has_no_gap_however_much_both_lines_lose(
                 assert all(line.missed > 20 for line in counters.lines.values())
             if loss == 1.0:
                 assert counters.filled == lab.position - 1
-            await until(lambda: server.not_ready() is None, "ready")
+            await until(lambda: server.books.not_ready() is None, "ready")
 
     run(test, loop)
 
@@ -74,8 +73,8 @@ def test_one_line_is_enough_and_nothing_is_asked_for(tmp_path: Path) -> None:
             lab.publish(0)
             await lab.publish_many(50)
             await check_everything(lab, server)
-            assert server.receiver.counters.filled == 0
-            lines = server.receiver.counters.lines
+            assert server.books.receiver.counters.filled == 0
+            lines = server.books.receiver.counters.lines
             assert (lines["A"].received, lines["B"].received) == (0, lab.position - 1)
 
     run(test)
@@ -96,7 +95,7 @@ def test_the_new_leader_goes_on_at_the_exact_next_number(tmp_path: Path) -> None
             lab.publishers[2].on_role(NodeRole.LEADER)
             await lab.publish_many(40)
             await check_everything(lab, server)
-            assert server.receiver.counters.lost == 0
+            assert server.books.receiver.counters.lost == 0
 
     run(test)
 
@@ -112,7 +111,9 @@ def test_a_message_that_only_the_standby_has_is_asked_for_there(tmp_path: Path) 
             lab.publishers[2].on_batch(batch)
             ahead = lab.publishers[2].feed.next_sequence_number
             assert ahead > lab.position
-            await until(lambda: server.receiver.next_sequence_number == ahead, "filled by node 2")
+            await until(
+                lambda: server.books.receiver.next_sequence_number == ahead, "filled by node 2"
+            )
             assert {node_id for node_id, _ in lab.cluster.asked} >= {None, 2}
             lab.publishers[1].on_batch(batch)
             await check_everything(lab, server)
@@ -142,11 +143,11 @@ def test_a_start_in_the_middle_of_the_day_needs_no_message_of_before(
                 assert asked
                 assert all(first >= begun_at for _, _, first, _ in asked)
                 await caught_up(lab, server)
-                assert_same_books(server.depth, lab.flow.machine)
+                assert_same_books(server.books.depth, lab.flow.machine)
                 lab.publish(50)
-                await until(lambda: server.not_ready() is None, "ready")
+                await until(lambda: server.books.not_ready() is None, "ready")
                 await caught_up(lab, server)
-                assert_same_books(server.depth, lab.flow.machine)
+                assert_same_books(server.books.depth, lab.flow.machine)
 
     run(test)
 
@@ -172,7 +173,7 @@ def test_a_node_that_dies_while_its_books_are_read_is_replaced_by_another(
                 assert asked[-1] == 1
                 lab.publish(20)
                 await caught_up(lab, server)
-                assert_same_books(server.depth, lab.flow.machine)
+                assert_same_books(server.books.depth, lab.flow.machine)
 
     run(test)
 
@@ -187,7 +188,7 @@ def test_rerequests_reach_back_beyond_the_start_of_the_process(tmp_path: Path) -
                 lab.lines.session, lambda first, got: found.update(enumerate(got, first))
             )
             async with a_server(lab) as server:
-                await client.start(server.rerequest_address)
+                await client.start(server.rerequests.address)
 
                 def has_all() -> bool:
                     client.request(len(found) + 1, 1_000)
@@ -206,12 +207,12 @@ def test_it_starts_without_nodes_and_has_the_books_when_they_come(tmp_path: Path
             lab.cluster.reachable.clear()
             lab.publish(0)
             async with a_server(lab) as server:
-                await until(lambda: server.receiver.silent_ns() is not None, "a heartbeat")
-                assert server.not_ready() == "the books are being read from a node"
+                await until(lambda: server.books.receiver.silent_ns() is not None, "a heartbeat")
+                assert server.books.not_ready() == "the books are being read from a node"
                 lab.cluster.reachable.set()
-                await until(lambda: server.has_books, "the books are here")
+                await until(lambda: server.books.has_books, "the books are here")
                 await caught_up(lab, server)
-                assert_same_books(server.depth, lab.flow.machine)
+                assert_same_books(server.books.depth, lab.flow.machine)
 
     run(test)
 
@@ -225,7 +226,7 @@ def test_a_node_that_answers_nonsense_does_no_harm(tmp_path: Path, answer: Any) 
             lab.publish(0)
             asked = len(lab.cluster.asked)
             await until(lambda: len(lab.cluster.asked) > asked + 3, "asked again")
-            assert server.receiver.next_sequence_number == 1
+            assert server.books.receiver.next_sequence_number == 1
             lab.cluster.wrong_answer = None
             await check_everything(lab, server)
 
@@ -238,7 +239,7 @@ def test_hostile_datagrams_on_every_udp_port_change_nothing(tmp_path: Path) -> N
             chance = random.Random(5)
             session = moldudp64.session_field(lab.lines.session)
             sender = LossySender(nothing)
-            ports = (lab.lines.line_a, lab.lines.line_b, server.rerequest_address)
+            ports = (lab.lines.line_a, lab.lines.line_b, server.rerequests.address)
             lab.publish(0)
             for round_ in range(60):
                 for address in ports:
@@ -252,11 +253,13 @@ def test_hostile_datagrams_on_every_udp_port_change_nothing(tmp_path: Path) -> N
                     sender.send(hostile[round_ % 5], address)
                 lab.publish(10)
                 await asyncio.sleep(0)
-            lines = server.receiver.counters.lines
+            lines = server.books.receiver.counters.lines
             await until(lambda: min(one.malformed for one in lines.values()) > 20, "garbage came")
-            await until(lambda: server.rerequest_counters.malformed > 20, "garbage came")
+            await until(lambda: server.rerequests.counters.malformed > 20, "garbage came")
             await check_everything(lab, server)
-            await until(lambda: server.not_ready() is None, "the false heartbeats are forgotten")
+            await until(
+                lambda: server.books.not_ready() is None, "the false heartbeats are forgotten"
+            )
 
     run(test)
 
@@ -267,8 +270,8 @@ def test_silence_of_both_lines_makes_it_unready_and_it_follows_by_asking(tmp_pat
             lab.publish(0)
             await caught_up(lab, server)
             lab.senders[1].lose = lab.senders[2].lose = lambda _: True
-            await until(lambda: server.not_ready() is not None, "unready")
-            assert "silent" in (server.not_ready() or "")
+            await until(lambda: server.books.not_ready() is not None, "unready")
+            assert "silent" in (server.books.not_ready() or "")
             lab.publish(20)
             await check_everything(lab, server)
 
@@ -321,7 +324,7 @@ def test_an_address_that_is_taken_is_an_error_at_start(tmp_path: Path) -> None:
 async def get(server: MarketDataServer, path: str) -> tuple[int, Any]:
     async with (
         aiohttp.ClientSession() as session,
-        session.get(f"http://{server.http_address}{path}") as response,
+        session.get(f"http://{server.http.address}{path}") as response,
     ):
         if response.content_type == "application/json":
             return response.status, await response.json()
@@ -334,7 +337,7 @@ def test_the_pages_show_books_trades_and_health(tmp_path: Path) -> None:
             lab.publish(0)
             await lab.publish_many(40)
             await check_everything(lab, server)
-            await until(lambda: server.not_ready() is None, "ready")
+            await until(lambda: server.books.not_ready() is None, "ready")
             assert await get(server, "/healthz") == (200, {"status": "ok"})
             _, index = await get(server, "/")
             assert {"/healthz", "/status", "/book/{symbol}", "/trades/{symbol}"} <= set(
@@ -343,7 +346,7 @@ def test_the_pages_show_books_trades_and_health(tmp_path: Path) -> None:
             assert await get(server, "/readyz") == (200, {"status": "ready"})
 
             code, page = await get(server, "/book/AAPL?depth=3")
-            book = server.depth.book("AAPL")
+            book = server.books.depth.book("AAPL")
             assert book is not None
             assert (code, page["symbol"], page["sequence"]) == (200, "AAPL", lab.position - 1)
             assert page["trading_state"] == "T"
@@ -383,7 +386,7 @@ def test_readers_without_end_do_not_keep_the_books_from_the_feed(tmp_path: Path,
     """50 of them ask for the longest pages, again and again, and few read the answers."""
 
     async def reads(server: MarketDataServer, session: aiohttp.ClientSession, slow: bool) -> None:
-        url = "http://{}:{}/book/AAPL?depth=1000".format(*server.http_address)
+        url = "http://{}:{}/book/AAPL?depth=1000".format(*server.http.address)
         while True:
             async with session.get(url) as response:
                 assert response.status == 200
@@ -394,13 +397,13 @@ def test_readers_without_end_do_not_keep_the_books_from_the_feed(tmp_path: Path,
         async with a_lab(tmp_path) as lab, a_server(lab) as server:
             lab.publish(0)
             await caught_up(lab, server)
-            server.depth.apply(
+            server.books.depth.apply(
                 [
                     itch50.encode(AddOrder(1, 0, 0, (1 << 40) + cents, "B", 1, "AAPL", 100 * cents))
                     for cents in range(1, 1_001)
                 ]
             )
-            server.depth.continue_at(lab.position)
+            server.books.depth.continue_at(lab.position)
             connector = aiohttp.TCPConnector(limit=0)
             async with aiohttp.ClientSession(connector=connector) as session:
                 readers = [
@@ -411,8 +414,8 @@ def test_readers_without_end_do_not_keep_the_books_from_the_feed(tmp_path: Path,
                     lab.publish(20)
                     await asyncio.sleep(0.002)
                 await caught_up(lab, server)
-                assert server.receiver.counters.gaps == 0
-                assert server.depth.next_sequence_number == lab.position
+                assert server.books.receiver.counters.gaps == 0
+                assert server.books.depth.next_sequence_number == lab.position
                 assert not any(reader.done() for reader in readers)
                 for reader in readers:
                     reader.cancel()

@@ -15,7 +15,7 @@ from multicast_lab import Lab, a_lab, a_server, run, until
 from order_flow import START_NS, SYMBOLS
 
 from marketdata import history, ticks
-from marketdata.quotes import NodeClock
+from marketdata.live_books import dated
 from marketdata.server import MarketDataServer
 from oms.price import format_price
 from protocols.itch50 import NS_PER_DAY
@@ -24,7 +24,7 @@ from protocols.itch50 import NS_PER_DAY
 async def get(server: MarketDataServer, path: str) -> tuple[int, Any]:
     async with (
         aiohttp.ClientSession() as session,
-        session.get(f"http://{server.http_address}{path}") as response,
+        session.get(f"http://{server.http.address}{path}") as response,
     ):
         return response.status, await response.json()
 
@@ -32,14 +32,14 @@ async def get(server: MarketDataServer, path: str) -> tuple[int, Any]:
 async def traded(lab: Lab, server: MarketDataServer, batches: int) -> None:
     """Something trades, and the server has seen it."""
     await lab.publish_many(batches, commands=20)
-    await until(lambda: server.depth.next_sequence_number == lab.position, "caught up")
+    await until(lambda: server.books.depth.next_sequence_number == lab.position, "caught up")
 
 
 def expected_days(server: MarketDataServer) -> dict[str, tuple[str, int, int]]:
     """Last price, volume and number of trades, from the books, which the exchange agrees with."""
     found = {}
     for symbol in SYMBOLS:
-        book = server.depth.book(symbol)
+        book = server.books.depth.book(symbol)
         assert book is not None
         found[symbol] = (book.last_price, book.volume)
     return found  # type: ignore[return-value]
@@ -68,7 +68,7 @@ def test_quotes_and_books_of_one_and_of_many(tmp_path: Path) -> None:
         async with a_lab(tmp_path) as lab, a_server(lab) as server:
             lab.publish(0)
             await traded(lab, server, 30)
-            book = server.depth.book("AAPL")
+            book = server.books.depth.book("AAPL")
             assert book is not None
             assert book.bids() or book.asks()
             code, quote = await get(server, "/v1/quotes/AAPL")
@@ -114,7 +114,9 @@ def test_a_wrong_request_is_told_what_is_allowed(
     async def test() -> None:
         async with a_lab(tmp_path) as lab, a_server(lab) as server:
             lab.publish(0)
-            await until(lambda: server.depth.next_sequence_number == lab.position, "caught up")
+            await until(
+                lambda: server.books.depth.next_sequence_number == lab.position, "caught up"
+            )
             status, answer = await get(server, path)
             assert (status, text in answer["error"]) == (code, True), answer
 
@@ -137,8 +139,8 @@ def test_candles_go_on_after_a_restart_with_all_trades_in_between(
             async with a_server(lab) as server:
                 await traded(lab, server, 20)
                 await until_days(server)
-                assert server.history._store is not None
-                assert server.history._store.gaps == []
+                assert server.books.history._store is not None
+                assert server.books.history._store.gaps == []
                 _, page = await get(server, "/v1/history/AAPL?interval=1d")
                 assert page["interval"] == "1d"
                 [candle] = page["candles"]
@@ -181,10 +183,12 @@ def test_ticks_and_books_are_the_newest_state(tmp_path: Path) -> None:
             a_lab(tmp_path) as lab,
             a_server(lab) as server,
             aiohttp.ClientSession() as session,
-            session.ws_connect(f"http://{server.http_address}/v1/ticks") as socket,
+            session.ws_connect(f"http://{server.http.address}/v1/ticks") as socket,
         ):
             lab.publish(0)
-            await until(lambda: server.depth.next_sequence_number == lab.position, "caught up")
+            await until(
+                lambda: server.books.depth.next_sequence_number == lab.position, "caught up"
+            )
             await socket.send_json({"action": "subscribe", "symbols": ["*"], "books": ["MSFT"]})
             newest: dict[tuple[str, str], dict[str, Any]] = {}
             count: dict[tuple[str, str], int] = defaultdict(int)
@@ -225,8 +229,10 @@ def test_wrong_requests_to_the_stream_are_explained(tmp_path: Path) -> None:
             aiohttp.ClientSession() as session,
         ):
             lab.publish(0)
-            await until(lambda: server.depth.next_sequence_number == lab.position, "caught up")
-            url = f"http://{server.http_address}/v1/ticks"
+            await until(
+                lambda: server.books.depth.next_sequence_number == lab.position, "caught up"
+            )
+            url = f"http://{server.http.address}/v1/ticks"
             async with session.ws_connect(url) as socket:
                 for text, problem in (
                     ("[" * 10_000, "action must be"),
@@ -254,8 +260,10 @@ def test_a_reader_that_reads_nothing_is_dropped_with_its_last_number(
             aiohttp.ClientSession() as session,
         ):
             lab.publish(0)
-            await until(lambda: server.depth.next_sequence_number == lab.position, "caught up")
-            url = f"http://{server.http_address}/v1/ticks"
+            await until(
+                lambda: server.books.depth.next_sequence_number == lab.position, "caught up"
+            )
+            url = f"http://{server.http.address}/v1/ticks"
             slow = await session.ws_connect(url, max_msg_size=1 << 20)
             quick = await session.ws_connect(url)
             for reader in (slow, quick):
@@ -290,9 +298,8 @@ def test_a_reader_that_reads_nothing_is_dropped_with_its_last_number(
 
 
 def test_a_message_is_dated_by_the_clock_of_a_node() -> None:
-    clock = NodeClock()
     midnight = START_NS // NS_PER_DAY * NS_PER_DAY
-    clock.set(midnight + 5_000_000_000)
+    now_ns = midnight + 5_000_000_000
     just_before, just_after = NS_PER_DAY - 1_000_000_000, 1_000_000_000
-    assert clock.date(just_before) == midnight - 1_000_000_000
-    assert clock.date(just_after) == midnight + just_after
+    assert dated(just_before, now_ns) == midnight - 1_000_000_000
+    assert dated(just_after, now_ns) == midnight + just_after

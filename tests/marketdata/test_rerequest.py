@@ -24,6 +24,7 @@ from marketdata.rerequest import (
     ReRequestClient,
     ReRequestServer,
 )
+from marketdata.settings import ServerSettings
 from marketdata.tape import live
 from protocols import moldudp64
 from protocols.moldudp64 import DataPacket
@@ -36,7 +37,7 @@ def a_rerequest_server(
 ) -> ReRequestServer:
     store = MessageStore(folder / "store", "DAY1")
     store.append([b"message %d" % number for number in range(1, count + 1)])
-    return ReRequestServer("DAY1", store, requests_per_s=rate, **limits)
+    return ReRequestServer("DAY1", store, ServerSettings(rerequests_per_s=rate, **limits))
 
 
 def ask(server: ReRequestServer, request: bytes, now_s: float = 0.0) -> DataPacket | None:
@@ -129,7 +130,7 @@ def test_no_number_of_sources_makes_a_limit_forget_one() -> None:
 
 
 def test_forged_sources_draw_no_more_than_a_limit_of_bytes_together(tmp_path: Path) -> None:
-    server = a_rerequest_server(tmp_path, bytes_per_s=200_000)
+    server = a_rerequest_server(tmp_path, rerequest_bytes_per_s=200_000)
     request = moldudp64.encode_request(SESSION, 1, 65_535)
 
     def drawn(now_s: float) -> int:
@@ -149,7 +150,7 @@ def test_only_the_networks_of_members_are_answered_when_they_are_named(tmp_path:
     """Over a socket: 127.0.0.1 is a member, 127.0.0.2 is not."""
 
     async def test() -> None:
-        server = a_rerequest_server(tmp_path, networks=[ip_network("127.0.0.1/32")])
+        server = a_rerequest_server(tmp_path, rerequest_networks=[ip_network("127.0.0.1/32")])
         server.start(Address(LOOPBACK, 0))
         request = moldudp64.encode_request(SESSION, 1, 1)
         member, stranger = (socket.socket(type=socket.SOCK_DGRAM) for _ in range(2))
@@ -185,7 +186,7 @@ def test_a_member_fills_its_gaps_over_udp(tmp_path: Path) -> None:
                 receiver.fill(first, messages)
 
             client = ReRequestClient(lab.lines.session, on_answer)
-            await client.start(server.rerequest_address)
+            await client.start(server.rerequests.address)
             receiver = FeedReceiver(lab.lines, on_messages=on_messages, request=client.request)
             await receiver.start()
             for node_id in (1, 2):
@@ -194,7 +195,7 @@ def test_a_member_fills_its_gaps_over_udp(tmp_path: Path) -> None:
             await until(lambda: len(received) == lab.position - 1, "every message")
             assert received == lab.all_messages()
             assert receiver.counters.filled > 0
-            assert server.rerequest_counters.answered > 0
+            assert server.rerequests.counters.answered > 0
             await receiver.close()
             client.close()
 
@@ -222,7 +223,7 @@ def test_the_live_tape_begins_at_the_first_message_of_the_day_when_asked_to(
             await lab.publish_many(50)
             found = []
             async for sequence, message in live(
-                lab.lines, rerequest=server.rerequest_address, start_at=1
+                lab.lines, rerequest=server.rerequests.address, start_at=1
             ):
                 found.append((sequence, message))
                 if sequence == 100:
@@ -278,14 +279,14 @@ def test_a_group_that_cannot_be_joined_is_an_error_at_start() -> None:
 def test_a_receiver_that_pauses_reads_on_later_and_loses_nothing(tmp_path: Path) -> None:
     async def test() -> None:
         async with a_lab(tmp_path) as lab, a_server(lab) as server:
-            server.receiver.pause()
+            server.books.receiver.pause()
             lab.publish(0)
             await lab.publish_many(20)
             await asyncio.sleep(0)
-            assert server.receiver.next_sequence_number == 1
-            server.receiver.resume()
+            assert server.books.receiver.next_sequence_number == 1
+            server.books.receiver.resume()
             await until(
-                lambda: server.receiver.next_sequence_number == lab.position, "every message"
+                lambda: server.books.receiver.next_sequence_number == lab.position, "every message"
             )
 
     run(test)

@@ -113,7 +113,7 @@ def test_the_live_stream_is_checked_from_its_first_message(tmp_path: Path, capsy
             file = tmp_path / "exchange.toml"
             file.write_text(
                 f'[addresses]\nline_a = "{lab.lines.line_a}"\nline_b = "{lab.lines.line_b}"\n'
-                f'rerequest = "{server.rerequest_address}"\n'
+                f'rerequest = "{server.rerequests.address}"\n'
                 'node_http = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]\n'
                 f'[marketdata]\nfeed_session = "{lab.lines.session}"\n'
             )

@@ -1,0 +1,198 @@
+"""LiveBooks: the books and the message store of the market-data process, kept current.
+
+It loads the current books from a node and continues with the next message, however long the
+history. It requests missing messages from the leader first and then from each node, because after a
+failover the new leader may not yet have applied what the old one published. If no node knows the
+messages that a datagram announced, the leader's position is authoritative.
+
+An inconsistent feed is a bug: the books stop, and `on_failure` receives a FeedError.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable, Coroutine
+
+from cluster.client import ClusterClient
+from cluster.failures import report_failure
+from marketdata.depth import FeedError, MarketDepth
+from marketdata.feed import FeedDates
+from marketdata.history import TradeHistory
+from marketdata.message_store import MessageStore
+from marketdata.nodes import Nodes
+from marketdata.publisher import MAX_QUERY_MESSAGES
+from marketdata.receiver import FeedReceiver
+from marketdata.settings import MarketDataSettings
+from protocols.itch50 import NS_PER_DAY, ItchError
+
+POSITION_INTERVAL_S = 1.0
+BUSY_SHARE = 0.1
+"""Maximum share of the time spent fetching messages from before this process started."""
+
+log = logging.getLogger(__name__)
+
+
+def dated(timestamp: int, near_ns: int) -> int:
+    """The time nearest to `near_ns` (since 1970) with this time of day (ns since midnight UTC)."""
+    return (near_ns - timestamp + NS_PER_DAY // 2) // NS_PER_DAY * NS_PER_DAY + timestamp
+
+
+class LiveBooks:
+    """Follows the feed between `start` and `close`."""
+
+    def __init__(
+        self,
+        settings: MarketDataSettings,
+        cluster: ClusterClient,
+        on_failure: Callable[[FeedError], None],
+    ) -> None:
+        """Raises OSError when the message store cannot be opened."""
+        session = settings.lines.session
+        self.depth = MarketDepth(settings.trades_kept)
+        self.has_books = False
+        """Whether a node has supplied the books, from which the stream continues."""
+        self.first_kept = 1
+        """The oldest message that the nodes last reported; re-requests reach back to it."""
+        self.store = MessageStore(settings.store_dir, session, settings.memory_bytes)
+        self.nodes = Nodes(cluster, sorted(settings.nodes), session)
+        self.receiver = FeedReceiver(
+            settings.lines, on_messages=self._apply, request=self._on_missing, hold=True
+        )
+        self.history = TradeHistory(
+            settings.store_dir / f"candles-{session}.sqlite3", settings.time_zone, self.nodes
+        )
+        self._settings = settings
+        self._cluster = cluster
+        self._on_failure = on_failure
+        self._clock_offset_ns = time.time_ns() - time.monotonic_ns()
+        """A node's clock minus the monotonic one."""
+        self._applied_ns = 0
+        """When the last message was applied, by a node's clock."""
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._filling = False
+        self._older_s = 0.0
+        """When older messages may be fetched again."""
+
+    async def start(self) -> None:
+        """Join the lines; the nodes may start later. Raises OSError."""
+        await self.history.start()
+        await self.receiver.start()
+        self._spawn(self._follow_nodes())
+
+    async def close(self) -> None:
+        """Leave the lines and the nodes, and close the files."""
+        await self.receiver.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self.history.close()
+        await self._cluster.close()
+        self.store.close()
+
+    @property
+    def sequence(self) -> int:
+        """The number of the last message in the books."""
+        return self.depth.next_sequence_number - 1
+
+    @property
+    def time_ns(self) -> int:
+        """The time of that message, in ns since 1970."""
+        return dated(self.depth.timestamp, self._applied_ns)
+
+    def not_ready(self) -> str | None:
+        """The reason why the books are currently unreliable; None if they are reliable."""
+        silent_ns = self.receiver.silent_ns()
+        if silent_ns is None:
+            return "nothing has been received on either line yet"
+        if silent_ns > self._settings.silent_after_ms * 1_000_000:
+            return f"both lines have been silent for {silent_ns // 1_000_000} ms"
+        if not self.has_books:
+            return "the books are being read from a node"
+        if self.receiver.missing:
+            first = self.receiver.next_sequence_number
+            return f"{self.receiver.missing} messages are missing from {first} on"
+        return None
+
+    def fetch_older(self, first: int) -> None:
+        """Fetch messages from before this process started, for the client's next request."""
+        if self.has_books and time.monotonic() >= self._older_s:
+            self._older_s = float("inf")  # one query at a time
+            self._spawn(self._fetch_older(first))
+
+    def _apply(self, first: int, messages: list[bytes]) -> None:
+        store = self.store
+        assert first == store.next_sequence_number, f"{first}, not {store.next_sequence_number}"
+        try:
+            self.depth.apply(messages)
+        except (FeedError, ItchError) as error:
+            log.critical("market data stops at message %d: %s", self.sequence + 1, error)
+            self.receiver.pause()
+            self._on_failure(FeedError(str(error)))
+            return
+        store.append(messages)
+        self._applied_ns = time.monotonic_ns() + self._clock_offset_ns
+
+    def _on_missing(self, first: int, count: int, attempt: int) -> None:
+        """Query the nodes, one query at a time; the receiver repeats while the gap lasts."""
+        if not self._filling:
+            self._filling = True
+            self._spawn(self._fill(first, count, attempt))
+
+    async def _fill(self, first: int, count: int, attempt: int) -> None:
+        turns = [None, *self.nodes.ids]  # the leader, then each node
+        try:
+            messages = await self.nodes.messages(first, count, turns[(attempt - 1) % len(turns)])
+            known_nowhere = messages == [] and attempt >= len(turns)
+            position = await self.nodes.position() if known_nowhere else None
+        finally:
+            self._filling = False
+        if messages:
+            self.receiver.fill(first, messages)
+        elif position is not None:
+            log.warning("message %d is missing and the leader is at %d", first, position)
+            self.receiver.confirm_position(position)
+
+    async def _follow_nodes(self) -> None:
+        """Load the books from a node, then poll the nodes' position while the lines are silent.
+        Without multicast this keeps the books about a second behind."""
+        await self._cluster.start()
+        depth = await self.nodes.books(self._settings.trades_kept)
+        first = depth.next_sequence_number
+        self.first_kept = await self.nodes.first_kept() or first
+        self._applied_ns = await self._time_of(depth)
+        self.depth = depth
+        self.store.begin_at(first)
+        self.has_books = True
+        self._spawn(self.history.follow(depth))
+        self.receiver.continue_at(first)
+        while True:
+            silent_ns = self.receiver.silent_ns()
+            is_silent = silent_ns is None or silent_ns > 2 * POSITION_INTERVAL_S * 1e9
+            if is_silent and (position := await self.nodes.position()) is not None:
+                self.receiver.announce(position)
+            self.first_kept = await self.nodes.first_kept() or self.first_kept
+            await asyncio.sleep(POSITION_INTERVAL_S)
+
+    async def _time_of(self, depth: MarketDepth) -> int:
+        """Adopt a node's clock, and return the time of the books by its dates."""
+        last = depth.next_sequence_number - 1
+        answer = await self.nodes.dates(max(1, last))
+        if answer is None:
+            return time.time_ns()
+        self._clock_offset_ns = answer.now_ns - time.monotonic_ns()
+        return depth.timestamp + (FeedDates(answer.dates).day_of(last) or 0) * NS_PER_DAY
+
+    async def _fetch_older(self, first: int) -> None:
+        begun_s = time.monotonic()
+        if messages := await self.nodes.messages(first, MAX_QUERY_MESSAGES):
+            self.store.remember(first, messages)
+        now_s = time.monotonic()
+        self._older_s = now_s + (now_s - begun_s) / BUSY_SHARE
+
+    def _spawn(self, work: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(report_failure)
