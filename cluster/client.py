@@ -267,6 +267,8 @@ class ClusterClient:
         self._queue = ClientQueue()
         self.round_trips = Timings()
         """Time from sending a frame to the batch that answers its last command."""
+        self.batch_timings = Timings()
+        """Time that `on_batch` takes."""
         self._flush_scheduled = False
         self._leader: NodeLink | None = None
         self._leader_term = 0
@@ -608,9 +610,11 @@ class ClusterClient:
         if 0 < first <= passed:
             events = [numbered for numbered in events if numbered[0] > passed]
         self.last_event_seq = max(passed, last_event_seq)
+        arrived_s = time.perf_counter()
         for completed in self._queue.answer(answered):
-            self.round_trips.add(time.perf_counter() - completed.sent_s)
+            self.round_trips.add(arrived_s - completed.sent_s)
         self._on_batch(EventBatch(time_ns, self.last_event_seq, self._queue.answered, events))
+        self.batch_timings.add(time.perf_counter() - arrived_s)
 
     def _answer(self, query_id: int, good: bool, result: Any) -> None:
         _, future = self._queries.get(query_id, (None, None))

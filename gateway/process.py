@@ -10,19 +10,11 @@ import logging
 import resource
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import fields
+from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Protocol, cast
+from typing import Any, Generic, Protocol, TypeAlias, TypeVar
 
-from prometheus_client import CollectorRegistry, Histogram, generate_latest
-from prometheus_client.core import (
-    CounterMetricFamily,
-    GaugeMetricFamily,
-    Metric,
-    SummaryMetricFamily,
-)
-from prometheus_client.registry import Collector
+from prometheus_client import generate_latest
 
 from cluster.admission.password_checks import CheckThreads
 from cluster.admission.tls import ListenerTls, client_listener
@@ -34,13 +26,13 @@ from cluster.http_server import HttpServer, in_turn
 from cluster.metrics import CONTENT_TYPE
 from cluster.reader_share import ReaderShare
 from cluster.settings import Address
-from cluster.timings import Timings
 from cluster.tls import Listener
 from gateway.control import FILE_NAME as CONTROL_SOCKET
 from gateway.control import Control
+from gateway.metrics import GatewayMetrics
+from gateway.order_entry import BaseOrderEntry
 from gateway.outage import TICKS_PER_S
-from gateway.reload import Follower, Reloadable, Reloader
-from oms.commands import Command
+from gateway.reload import Reloader
 
 logger = logging.getLogger(__name__)
 
@@ -49,130 +41,10 @@ _CLOSE_TIMEOUT_S = 2.0
 _PROGRESS_S = 5.0
 _PAGES_SHARE = 0.05
 """Largest share of the gateway's time spent on /metrics and /sessions."""
-_LATENCY_BUCKETS: Final = (
-    0.0005, 0.001, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10,
-)  # fmt: skip
+_POLL_S = 0.002
 
-
-class Gauge(NamedTuple):
-    """A value that is read at each scrape."""
-
-    help: str
-    value: Callable[[], int]
-
-
-class _Collector(Collector):
-    """Reads plain integer counters at each scrape, which keeps counting cheap."""
-
-    def __init__(
-        self, prefix: str, counters: Any, helps: Mapping[str, str], gauges: Mapping[str, Gauge]
-    ) -> None:
-        self._prefix = prefix
-        self._counters = counters
-        self._helps = helps
-        self._gauges = gauges
-
-    def collect(self) -> Iterator[Metric]:
-        """Every counter and gauge."""
-        for counter in fields(self._counters):
-            yield CounterMetricFamily(
-                f"{self._prefix}_{counter.name}",
-                self._helps[counter.name],
-                value=getattr(self._counters, counter.name),
-            )
-        for name, gauge in self._gauges.items():
-            yield GaugeMetricFamily(f"{self._prefix}_{name}", gauge.help, value=gauge.value())
-
-
-class StageCollector(Collector):
-    """Sums and counts of the stages of an order in a gateway."""
-
-    def __init__(self, stages: Mapping[str, tuple[str, Timings]]) -> None:
-        """Name of a metric -> its help, its timings."""
-        self._stages = stages
-
-    def collect(self) -> Iterator[Metric]:
-        """Every stage."""
-        for name, (text, timings) in self._stages.items():
-            yield SummaryMetricFamily(
-                name, text, count_value=timings.count, sum_value=timings.total_s
-            )
-
-
-class GatewayMetrics:
-    """The metrics registry of one gateway. `prefix` starts every name, for example exchange_fix."""
-
-    def __init__(self, prefix: str) -> None:
-        self.registry = CollectorRegistry()
-        self._prefix = prefix
-        self._latency = Histogram(
-            f"{prefix}_answer_seconds",
-            "From the bytes of a message to its answer: the slowest of a session and batch",
-            registry=self.registry,
-            buckets=_LATENCY_BUCKETS,
-        )
-
-    def observe_latency_ns(self, latency_ns: int) -> None:
-        """Count one answer."""
-        self._latency.observe(latency_ns / 1e9)
-
-    def register(
-        self, counters: Any, helps: Mapping[str, str], gauges: Mapping[str, Gauge]
-    ) -> None:
-        """Export these. `counters` is a dataclass of integers; `helps` has a help text for each."""
-        self.registry.register(_Collector(self._prefix, counters, helps, gauges))
-
-
-class CommandQueue(Protocol):
-    """The part of ClusterClient that an order entry needs."""
-
-    @property
-    def pending(self) -> int:
-        """Number of commands without an answer."""
-
-    @property
-    def state(self) -> ConnectionState:
-        """The state of the connection to the leader."""
-
-    def change_pending(self, change: Callable[[Command], Command]) -> None:
-        """Replace each unanswered command with `change(command)`."""
-
-    def submit(self, command: Command) -> int:
-        """Send a command; returns its number. Raises QueueFull."""
-
-    def submit_all(self, commands: Sequence[Command]) -> int:
-        """Send commands in this order; returns the number of the last one. Raises QueueFull."""
-
-
-class Cluster(CommandQueue, Protocol):
-    """The part of ClusterClient that a gateway needs."""
-
-    refusal: str
-    round_trips: Timings
-    """From a frame of commands to the batch that answers its last one."""
-
-    async def start(self) -> None:
-        """Connect; returns when the first leader has answered."""
-
-    async def close(self) -> None:
-        """Disconnect."""
-
-
-class ClusterFactory(Protocol):
-    """Makes a Cluster; ClusterClient itself is one."""
-
-    def __call__(
-        self,
-        client_id: str,
-        nodes: dict[int, Address],
-        *,
-        on_batch: Callable[[EventBatch], None],
-        on_state: Callable[[ConnectionState], None] | None,
-        owners: Sequence[str] | None,
-        from_event_seq: int,
-        max_pending: int,
-        keeps_packed: bool = False,
-    ) -> Cluster: ...
+ClusterFactory: TypeAlias = Callable[..., ClusterClient]
+"""Takes the arguments of ClusterClient."""
 
 
 class OrderEntry(Protocol):
@@ -186,7 +58,11 @@ class OrderEntry(Protocol):
     def queue_capacity(self) -> int:
         """The required size of the command queue."""
 
-    def attach(self, queue: CommandQueue) -> None:
+    @property
+    def owners(self) -> list[str]:
+        """The sessions whose events it wants."""
+
+    def attach(self, queue: ClusterClient) -> None:
         """Set the command queue; called once, before anything else."""
 
     def close_left_open(self) -> None:
@@ -218,38 +94,28 @@ class OrderEntry(Protocol):
 
 
 class ProcessSettings(Protocol):
-    """The settings common to all gateways."""
+    """The settings that all gateways have; each settings.py describes them."""
 
     @property
-    def bind(self) -> Address:
-        """Where clients connect."""
-
+    def bind(self) -> Address: ...
     @property
-    def http_bind(self) -> Address:
-        """Where HTTP is served."""
-
+    def http_bind(self) -> Address: ...
     @property
-    def tls(self) -> ListenerTls | None:
-        """TLS for clients; None: plain TCP."""
-
+    def tls(self) -> ListenerTls | None: ...
     @property
-    def http_names(self) -> tuple[str, ...]:
-        """Host names that the HTTP server accepts: see cluster/known_hosts.py."""
-
+    def http_names(self) -> tuple[str, ...]: ...
     @property
-    def nodes(self) -> dict[int, Address]:
-        """Client protocol addresses of all nodes."""
-
+    def nodes(self) -> dict[int, Address]: ...
     @property
-    def data_dir(self) -> Path:
-        """The folder of this gateway."""
-
+    def data_dir(self) -> Path: ...
     @property
-    def gateway_id(self) -> str:
-        """The gateway's client ID in the cluster."""
+    def gateway_id(self) -> str: ...
 
 
-class GatewayProcess(ABC):
+Settings = TypeVar("Settings", bound=ProcessSettings)
+
+
+class GatewayProcess(ABC, Generic[Settings]):
     """One gateway. start() returns when orders are accepted; run() when the gateway has stopped.
 
     A full disk or a bug in a callback stops the gateway (cluster/failures.py): run() raises it, and
@@ -260,18 +126,22 @@ class GatewayProcess(ABC):
     """The protocol's name in log lines."""
     if_events_are_gone: str
     """Advice for the operator when the nodes have dropped events that this gateway has not seen."""
+    metrics_prefix: str
+    keeps_packed = False
+    """See ClusterClient."""
 
     def __init__(
         self,
-        settings: ProcessSettings,
+        settings: Settings,
         cluster: ClusterFactory = ClusterClient,
-        reread: Callable[[], ProcessSettings] | None = None,
+        reread: Callable[[], Settings] | None = None,
     ) -> None:
-        """`reread` is for a gateway whose order entry is Reloadable: see gateway/reload.py."""
+        """`reread` is for a gateway whose clients are in the file: see gateway/reload.py."""
+        self.settings = settings
         self._reread = reread
-        self._process_settings = settings
         self._make_cluster = cluster
-        self._cluster: Cluster | None = None
+        self._metrics = GatewayMetrics(self.metrics_prefix)
+        self._cluster: ClusterClient | None = None
         self._order_entry: OrderEntry | None = None
         self._listener: Listener | None = None
         self._http: HttpServer | None = None
@@ -279,25 +149,13 @@ class GatewayProcess(ABC):
         self._timer: asyncio.TimerHandle | None = None
         self._stopped: asyncio.Future[None] | None = None
         self._is_closing = False
-        self._all_answered = asyncio.Event()
-        self._batch_timings = Timings()
         self._threads = CheckThreads()
 
     # ---- supplied by each protocol ----
 
     @abstractmethod
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OrderEntry:
-        """Make the order entry; metrics are registered in `_registry` by then."""
-
-    @property
-    @abstractmethod
-    def _owners(self) -> list[str]:
-        """Sessions whose events are wanted."""
-
-    @property
-    @abstractmethod
-    def _registry(self) -> CollectorRegistry:
-        """The content of /metrics."""
+        """Make the order entry and register its metrics."""
 
     @abstractmethod
     def _connection(self) -> asyncio.Protocol:
@@ -307,15 +165,6 @@ class GatewayProcess(ABC):
     @abstractmethod
     def _handshake_timeout_s(self) -> float:
         """How long the TLS handshake of a client may take."""
-
-    def _make_listener(self) -> Listener:
-        """Create the listener for clients. Raises TlsError if its certificate is unusable."""
-        return client_listener(
-            f"{self.protocol} port",
-            lambda names: self._connection(),
-            self._process_settings.tls,
-            self._handshake_timeout_s,
-        )
 
     # ---- life cycle ----
 
@@ -337,36 +186,54 @@ class GatewayProcess(ABC):
         Raises OSError for a port in use or an unusable certificate, and the order entry's file
         errors.
         """
-        settings = self._process_settings
+        settings = self.settings
         _allow_open_files()
         loop = asyncio.get_running_loop()
         handle_failures(loop, self._fail)
-        self._stopped = loop.create_future()
-        listener = self._make_listener()
+        self._stopped = stopped = loop.create_future()
+        listener = client_listener(
+            f"{self.protocol} port",
+            lambda names: self._connection(),
+            settings.tls,
+            self._handshake_timeout_s,
+        )
         self._order_entry = order_entry = self._open_order_entry(loop)
         await self._start_http()
-        self._cluster = self._make_cluster(
+        self._cluster = cluster = self._make_cluster(
             settings.gateway_id,
             settings.nodes,
-            on_batch=self._on_batch,
+            on_batch=order_entry.on_batch,
             on_state=self._on_cluster_state,
-            owners=self._owners,
+            owners=order_entry.owners,
             from_event_seq=order_entry.from_event_seq,
             max_pending=order_entry.queue_capacity,
+            keeps_packed=self.keeps_packed,
         )
-        self._registry.register(self._stages(self._cluster))
-        order_entry.attach(self._cluster)
-        await self._cluster.start()
-        self._raise_failure()
-        order_entry.close_left_open()
-        await self._catch_up(self._cluster)
+        self._metrics.stages = {
+            "exchange_gateway_cluster_seconds": (
+                "From a frame of commands to the batch that answers its last one",
+                cluster.round_trips,
+            ),
+            "exchange_gateway_out_seconds": (
+                "From a batch of events to its messages on the sockets",
+                cluster.batch_timings,
+            ),
+        }
+        order_entry.attach(cluster)
+        await cluster.start()
+        if not stopped.done():
+            order_entry.close_left_open()
+        # The answers to these first commands follow all earlier events.
+        while not await _until(lambda: stopped.done() or not cluster.pending, _PROGRESS_S):
+            logger.info("reading earlier events; clients are accepted afterwards")
+        if stopped.done():
+            stopped.result()  # raises a failure
         await listener.start(settings.bind)
         self._listener = listener
         orders = {"disconnect": order_entry.disconnect, "reset": order_entry.reset}
         reload = None
-        if self._reread is not None:
-            parts = cast(Reloadable, order_entry), cast(Follower, self._cluster)
-            reload = Reloader(*parts, self._reread, self._fail).reload
+        if self._reread is not None and isinstance(order_entry, BaseOrderEntry):
+            reload = Reloader(order_entry, cluster, self._reread, self._fail).reload
         self._control = Control(settings.data_dir / CONTROL_SOCKET, orders, reload)
         await self._control.start()
         self._tick()
@@ -389,11 +256,13 @@ class GatewayProcess(ABC):
             self._listener.close()
         if self._timer is not None:
             self._timer.cancel()
-        if self._order_entry is not None and self._cluster is not None:
+        if self._order_entry is not None and (cluster := self._cluster) is not None:
             if self._listener is not None:
                 self._order_entry.log_out_all("The gateway is shutting down")
-            await self._wait_for_answers(self._cluster)
-            await self._cluster.close()
+            # Commands that stay unanswered have an unknown outcome, and their clients resend them.
+            if not await _until(lambda: not cluster.pending, _CLOSE_TIMEOUT_S):
+                logger.warning("%d commands remain unanswered", cluster.pending)
+            await cluster.close()
         if self._order_entry is not None:
             self._order_entry.close()
         if self._http is not None:
@@ -401,59 +270,6 @@ class GatewayProcess(ABC):
         self._threads.close()
         if self._stopped is not None and not self._stopped.done():
             self._stopped.set_result(None)
-
-    def _on_batch(self, batch: EventBatch) -> None:
-        assert self._order_entry is not None, "start() comes first"
-        begun_s = time.perf_counter()
-        self._order_entry.on_batch(batch)
-        self._batch_timings.add(time.perf_counter() - begun_s)
-        if self._cluster is not None and not self._cluster.pending:
-            self._all_answered.set()
-
-    def _stages(self, cluster: Cluster) -> StageCollector:
-        return StageCollector(
-            {
-                "exchange_gateway_cluster_seconds": (
-                    "From a frame of commands to the batch that answers its last one",
-                    cluster.round_trips,
-                ),
-                "exchange_gateway_out_seconds": (
-                    "From a batch of events to its messages on the sockets",
-                    self._batch_timings,
-                ),
-            }
-        )
-
-    async def _catch_up(self, cluster: Cluster) -> None:
-        """Wait until all earlier events are read: the answers to the first commands follow them.
-        Raises a failure that stopped the gateway meanwhile."""
-        assert self._stopped is not None, "start() comes first"
-        while cluster.pending and not self._stopped.done():
-            self._all_answered.clear()
-            answered = asyncio.ensure_future(self._all_answered.wait())
-            either: set[asyncio.Future[Any]] = {answered, self._stopped}
-            done, _ = await asyncio.wait(
-                either, timeout=_PROGRESS_S, return_when=asyncio.FIRST_COMPLETED
-            )
-            answered.cancel()
-            if not done:
-                logger.info("reading earlier events; clients are accepted afterwards")
-        self._raise_failure()
-
-    def _raise_failure(self) -> None:
-        """Raise the failure that stopped the gateway, if any."""
-        if self._stopped is not None and self._stopped.done():
-            self._stopped.result()
-
-    async def _wait_for_answers(self, cluster: Cluster) -> None:
-        """Wait briefly for the last answers. Commands that stay unanswered have an unknown outcome,
-        and their clients resend them."""
-        if cluster.pending:
-            self._all_answered.clear()
-            try:
-                await asyncio.wait_for(self._all_answered.wait(), _CLOSE_TIMEOUT_S)
-            except TimeoutError:
-                logger.warning("%d commands remain unanswered", cluster.pending)
 
     def _tick(self) -> None:
         assert self._order_entry is not None, "start() comes first"
@@ -464,22 +280,18 @@ class GatewayProcess(ABC):
         logger.info("cluster: %s", state)
         if state is ConnectionState.REFUSED:
             assert self._cluster is not None, "start() comes first"
-            gateway_id, refusal = self._process_settings.gateway_id, self._cluster.refusal
+            gateway_id, refusal = self.settings.gateway_id, self._cluster.refusal
             advice = "Each gateway needs its own id"
             if NOT_KEPT in refusal:
                 advice = self.if_events_are_gone
             elif NOT_YET in refusal:
                 advice = (
-                    f"{self._process_settings.data_dir} is newer than the data of the nodes, as "
+                    f"{self.settings.data_dir} is newer than the data of the nodes, as "
                     "after a backup was restored, or belongs to another exchange: move it away and "
                     "start this gateway again; FIX clients log on with ResetSeqNumFlag(141)=Y"
                 )
-            self._fail(
-                RuntimeError(
-                    f"the cluster refuses gateway {gateway_id}: {refusal}. This process stops. "
-                    f"{advice}"
-                )
-            )
+            problem = f"the cluster refuses gateway {gateway_id}: {refusal}"
+            self._fail(RuntimeError(f"{problem}. This process stops. {advice}"))
 
     def _fail(self, error: BaseException) -> None:
         if self._order_entry is not None:
@@ -491,19 +303,13 @@ class GatewayProcess(ABC):
 
     async def _start_http(self) -> None:
         application, share = web.Application(), ReaderShare(share=_PAGES_SHARE)
-        application.router.add_get("/", self._index)
-        application.router.add_get("/healthz", self._healthz)
+        application.router.add_get("/", _page("routes: /healthz /readyz /metrics /sessions\n"))
+        application.router.add_get("/healthz", _page("ok\n"))
         application.router.add_get("/readyz", self._readyz)
         application.router.add_get("/metrics", in_turn(share, self._serve_metrics))
         application.router.add_get("/sessions", in_turn(share, self._sessions))
-        self._http = HttpServer(application, self._process_settings.http_names)
-        await self._http.start(self._process_settings.http_bind)
-
-    async def _index(self, request: web.Request) -> web.Response:
-        return web.Response(text="routes: /healthz /readyz /metrics /sessions\n")
-
-    async def _healthz(self, request: web.Request) -> web.Response:
-        return web.Response(text="ok\n")
+        self._http = HttpServer(application, self.settings.http_names)
+        await self._http.start(self.settings.http_bind)
 
     async def _readyz(self, request: web.Request) -> web.Response:
         state = self._cluster.state if self._cluster is not None else ConnectionState.SEARCHING
@@ -514,12 +320,30 @@ class GatewayProcess(ABC):
 
     async def _serve_metrics(self, request: web.Request) -> web.Response:
         return web.Response(
-            body=generate_latest(self._registry), headers={"Content-Type": CONTENT_TYPE}
+            body=generate_latest(self._metrics.registry), headers={"Content-Type": CONTENT_TYPE}
         )
 
     async def _sessions(self, request: web.Request) -> web.Response:
         assert self._order_entry is not None, "start() comes first"
         return web.json_response(self._order_entry.session_facts())
+
+
+def _page(text: str) -> Callable[[web.Request], Awaitable[web.Response]]:
+    async def serve(request: web.Request) -> web.Response:
+        return web.Response(text=text)
+
+    return serve
+
+
+async def _until(is_done: Callable[[], bool], timeout_s: float) -> bool:
+    """Wait for a condition; False after `timeout_s`. Polling keeps the start and the end of the
+    process out of the path of events."""
+    deadline_s = time.monotonic() + timeout_s
+    while time.monotonic() < deadline_s:
+        if is_done():
+            return True
+        await asyncio.sleep(_POLL_S)
+    return is_done()
 
 
 def _allow_open_files() -> None:

@@ -10,12 +10,12 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import logging
-from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple, Protocol
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
 
-from cluster.client import ConnectionState
+from cluster.client import ClusterClient, ConnectionState
 from gateway.control import Refused
-from oms.events import Event
+from gateway.order_entry import BaseOrderEntry, PastEvent
 
 _CREDENTIALS: Final = (
     "username",
@@ -32,14 +32,6 @@ _NO_LEADER: Final = "the gateway does not reach the exchange; try again when it 
 logger = logging.getLogger(__name__)
 
 
-class PastEvent(NamedTuple):
-    """An event of a session that the gateway did not follow then."""
-
-    event_seq: int
-    time_ns: int
-    event: Event
-
-
 class Changes(NamedTuple):
     """The names of clients that are added or changed, and a sentence for each change that is not
     taken."""
@@ -49,53 +41,14 @@ class Changes(NamedTuple):
     needs_restart: list[str]
 
 
-class Reloadable(Protocol):
-    """An order entry whose clients are in the configuration file."""
-
-    settings: Any
-    clients_field: str
-    """The field of `settings` that holds the clients by name."""
-    needs_all_past_events: bool
-    """Whether a reload is refused when the nodes no longer keep some of them."""
-    last_event_seq: int
-
-    @property
-    def queue_capacity(self) -> int:
-        """The required size of the command queue."""
-
-    def owners_of(self, clients: dict[str, Any]) -> list[str]:
-        """The sessions whose events these clients receive."""
-
-    def first_past_event_seq(self) -> int:
-        """The first event that a new session needs."""
-
-    def take_clients(self, clients: dict[str, Any], wanted: Any, past: list[PastEvent]) -> None:
-        """Serve these clients, which include the present ones. `wanted` are the settings of the
-        file; `past` may go beyond `last_event_seq`. Raises Refused before it changes anything."""
-
-
-class Follower(Protocol):
-    """The part of ClusterClient that a reload needs."""
-
-    @property
-    def state(self) -> ConnectionState:
-        """The state of the connection to the leader."""
-
-    def follow(self, owners: Sequence[str], max_pending: int | None = None) -> None:
-        """Receive the events of these sessions from the next event on."""
-
-    async def query(self, sink: str, request: Any) -> Any:
-        """Ask the leader. Raises TimeoutError, ValueError."""
-
-
 class Reloader:
     """Reloads one gateway. `read` returns the settings that the file has now, or raises Refused;
     `fail` stops the gateway."""
 
     def __init__(
         self,
-        order_entry: Reloadable,
-        cluster: Follower,
+        order_entry: BaseOrderEntry[Any],
+        cluster: ClusterClient,
         read: Callable[[], Any],
         fail: Callable[[BaseException], None],
     ) -> None:
@@ -112,10 +65,12 @@ class Reloader:
         async with self._one_at_a_time:
             wanted = await asyncio.to_thread(self._read)
             clients, changes = _merge(entry.settings, wanted, entry.clients_field)
-            followed = set(entry.owners_of(getattr(entry.settings, entry.clients_field)))
+            followed = set(entry.owners)
             owners = entry.owners_of(clients)
             new = tuple(owner for owner in owners if owner not in followed)
             past = await self._past_events(new) if new else []
+            if entry.is_abandoned:
+                raise Refused("the gateway is stopping")
             try:
                 entry.take_clients(clients, wanted, past)
             except Refused:

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Final
+from dataclasses import dataclass
+from typing import Annotated, Final
 
 from cluster.admission.addresses import objection
 from cluster.admission.password_checks import RIGHT, WRONG, PasswordChecks
@@ -18,9 +19,8 @@ from cluster.connection_slots import oldest_of_the_crowd
 from cluster.limited_log import LimitedLog
 from gateway.fix.client_session import ClientSession
 from gateway.fix.connection import Connection
-from gateway.fix.counters import Counters
 from gateway.fix.session_layer.logon import password_of
-from gateway.fix.session_layer.session import LOGON
+from gateway.fix.session_layer.session import LOGON, Traffic
 from gateway.fix.session_layer.settings import FixGatewaySettings
 from protocols.fix import NS_PER_SECOND, FixMessage
 from protocols.fix_validation import printable
@@ -28,6 +28,28 @@ from protocols.fix_validation import printable
 CLOSE_TIMEOUT_S: Final = 10
 """For a client to answer a Logout or to close the connection (FIX 4.4, volume 2, Logout)."""
 _of_strangers = LimitedLog(logging.getLogger(__name__))
+
+
+@dataclass(slots=True)
+class Counters(Traffic):
+    """Totals since the start of the process."""
+
+    connections: Annotated[int, "TCP connections accepted"] = 0
+    connections_refused: Annotated[
+        int, "Connections closed before a session was found for them"
+    ] = 0
+    logons: Annotated[int, "Sessions opened"] = 0
+    disconnects: Annotated[int, "Session connections that ended for any reason"] = 0
+    commands: Annotated[int, "Messages that became commands"] = 0
+    answered_by_gateway: Annotated[
+        int, "Application messages answered without asking the cluster"
+    ] = 0
+    over_limit: Annotated[int, "Application messages rejected by the rate limit"] = 0
+    batches: Annotated[int, "Event batches received from the cluster"] = 0
+    events: Annotated[int, "Events received from the cluster"] = 0
+    pauses: Annotated[
+        int, "Times that reading from a client paused because too many commands were waiting"
+    ] = 0
 
 
 def _password_of(session: ClientSession) -> PasswordHash | str | None:

@@ -24,15 +24,13 @@ from __future__ import annotations
 
 import dataclasses
 import logging
-from collections.abc import Callable
 from typing import Any, Final
 from urllib.parse import quote
 
-from cluster.admission.password_checks import PasswordChecks, RunAside, a_turn_later
-from cluster.client import EventBatch, QueueFull
+from cluster.client import EventBatch
 from cluster.codec import FROM_OLDEST_EVENT
 from gateway.control import Refused
-from gateway.fix.admission import ConnectionAdmission
+from gateway.fix.admission import ConnectionAdmission, Counters
 from gateway.fix.application.open_requests import (
     LISTED_KINDS,
     LONG_ANSWERS,
@@ -53,7 +51,6 @@ from gateway.fix.application.requests import (
 from gateway.fix.application.texts import Facts, reject_text
 from gateway.fix.client_session import ClientSession, TimedEvent, Unanswered
 from gateway.fix.connection import Connection, Inbox
-from gateway.fix.counters import Counters
 from gateway.fix.session_layer.logon import logon_problem, unknown_version, version_of
 from gateway.fix.session_layer.schedule import Periods
 from gateway.fix.session_layer.session import (
@@ -68,10 +65,9 @@ from gateway.fix.session_layer.session import (
 from gateway.fix.session_layer.session import Event as SessionEvent
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.fix.session_layer.store import ProgressFile, SessionStore, StoreError
-from gateway.outage import OutageMonitor, expire_stale
-from gateway.process import CommandQueue
-from gateway.reload import PastEvent
-from oms.commands import CloseSession, CommandKind, OpenSession
+from gateway.order_entry import BaseOrderEntry, PastEvent
+from gateway.outage import expire_stale
+from oms.commands import CommandKind, OpenSession
 from oms.events import Event, EventKind
 from protocols.fix import (
     NS_PER_SECOND,
@@ -103,52 +99,32 @@ _OUTAGE_NEWS: Final = {
 """Headline(148) and text at the start and the end of an outage."""
 
 
-class OrderEntry:
-    """All sessions of one gateway. Everything runs on one event loop and nothing blocks."""
+class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
+    """All FIX sessions of one gateway."""
 
     clients_field = "sessions"
     needs_all_past_events = False
-    _queue: CommandQueue
 
-    def __init__(
-        self,
-        settings: FixGatewaySettings,
-        *,
-        clock_ns: Callable[[], int],
-        call_soon: Callable[[Callable[[], None]], object],
-        run_aside: RunAside | None = None,
-        observe_latency_ns: Callable[[int], None] = lambda latency_ns: None,
-    ) -> None:
-        """Opens the stores. Raises StoreError when one of them cannot be used.
-
-        `run_aside` runs blocking work off the loop; without it that work runs in the next turn.
-        `observe_latency_ns` receives the latency of each answer from the cluster.
-        """
-        self.settings = settings
-        self.clock_ns = clock_ns
-        self.call_soon = call_soon
+    def _load(self) -> None:
+        """Open the stores. Raises StoreError when one of them cannot be used."""
+        settings = self.settings
         self.max_message_bytes = settings.max_message_bytes
         self.write_buffer_bytes = settings.write_buffer_bytes
         self.counters = Counters()
         self.traffic: Traffic = self.counters
-        self._observe_latency_ns = observe_latency_ns
-        self._outage = OutageMonitor()
         self._stalled: dict[Connection, None] = {}
         self._waiting: dict[ClientSession, None] = {}  # with unanswered commands
         self._transact_times = UtcTimestampCache()
-        self._is_abandoned = False
         settings.data_dir.mkdir(parents=True, exist_ok=True)
         self._progress = ProgressFile(settings.data_dir / "progress", sync=settings.store_sync)
-        self.last_event_seq = self._progress.event_seq
+        self._started_at = self.last_event_seq = self._progress.event_seq
         self.sessions: dict[str, ClientSession] = {}
         self._audience: dict[str, tuple[ClientSession, ...]] = {}
         """Trading session -> the client sessions that receive its events."""
         self._set_clients(settings)
-        self._started_at = self.last_event_seq
-        passwords = PasswordChecks(clock_ns, run_aside or a_turn_later(call_soon))
         self._periods = Periods(settings.schedule)
         self._admission = ConnectionAdmission(
-            settings, self.sessions, passwords, self.counters, clock_ns
+            settings, self.sessions, self._passwords, self.counters, self.clock_ns
         )
 
     def _set_clients(self, settings: FixGatewaySettings) -> None:
@@ -193,10 +169,6 @@ class OrderEntry:
         per_session = self.settings.max_early_messages + books + MAX_LISTINGS + 2
         return self.settings.max_pending + per_session * len(self.sessions) + 1_000
 
-    def attach(self, queue: CommandQueue) -> None:
-        """Set the command queue. Call it once, before anything else."""
-        self._queue = queue
-
     def close_left_open(self) -> None:
         """Close sessions that a killed gateway left open. Call it when the cluster is ready, before
         clients connect."""
@@ -206,7 +178,6 @@ class OrderEntry:
     # ---- reload (gateway/reload.py) ----
 
     def owners_of(self, clients: dict[str, FixSessionSettings]) -> list[str]:
-        """The trading sessions whose events these clients receive."""
         return list(dict.fromkeys(name for each in clients.values() for name in self._owners(each)))
 
     def first_past_event_seq(self) -> int:
@@ -220,8 +191,6 @@ class OrderEntry:
         past: list[PastEvent],
     ) -> None:
         """Serve these clients, and report the past events of new sessions. Raises Refused."""
-        if self._is_abandoned:
-            raise Refused("the gateway is stopping")
         now_ns = self.clock_ns()
         self._follow_schedule(now_ns)
         elsewhere = {**self.settings.elsewhere, **wanted.elsewhere}
@@ -489,7 +458,7 @@ class OrderEntry:
 
     def on_batch(self, batch: EventBatch) -> None:
         """Take events from the cluster: number, store and send the reports."""
-        if self._is_abandoned:
+        if self.is_abandoned:
             return
         now_ns = self.clock_ns()
         self._follow_schedule(now_ns)
@@ -588,7 +557,7 @@ class OrderEntry:
             first_received_ns = first_received_ns or unanswered[0].received_ns
             unanswered.popleft()
         if first_received_ns:
-            self._observe_latency_ns(now_ns - first_received_ns)
+            self._observe_latency_s((now_ns - first_received_ns) / NS_PER_SECOND)
         if session.opening is not None and session.opening <= answered:
             self._flush(session, now_ns)  # messages numbered before the Logon's answer
             connection = session.connection
@@ -611,7 +580,7 @@ class OrderEntry:
 
     def on_time(self) -> None:
         """Handle heartbeats, timeouts, progress and outages. Call it TICKS_PER_S times a second."""
-        if self._is_abandoned:
+        if self.is_abandoned:
             return
         now_ns = self.clock_ns()
         self._follow_schedule(now_ns)
@@ -688,7 +657,7 @@ class OrderEntry:
 
     def connection_opened(self, connection: Connection) -> None:
         """Register a new connection. At the limit, this or another connection is closed."""
-        if self._is_abandoned:
+        if self.is_abandoned:
             connection.abort()
             return
         self._admission.enter(connection, connection.opened_ns)
@@ -733,12 +702,7 @@ class OrderEntry:
         """Submit CloseSession. If the queue is full, on_time() tries again."""
         name, gateway_id = session.settings.comp_id, self.settings.gateway_id
         session.is_open_in_cluster = False
-        session.close_pending = True
-        try:
-            self._queue.submit(CloseSession(int(CommandKind.CLOSE_SESSION), name, gateway_id))
-        except QueueFull:
-            return
-        session.close_pending = False
+        session.close_pending = not self._try_close(name, gateway_id)
 
     # ---- ending ----
 
@@ -755,7 +719,7 @@ class OrderEntry:
 
     def log_out_all(self, text: str) -> None:
         """Before the gateway stops: Logout on every session."""
-        if self._is_abandoned:
+        if self.is_abandoned:
             return
         now_ns = self.clock_ns()
         for session in self.sessions.values():
@@ -811,7 +775,7 @@ class OrderEntry:
     def abandon(self) -> None:
         """Behave like a killed process after a failure, which may have interrupted a write. Nothing
         more is stored, sent or read; the next process continues from the stores."""
-        self._is_abandoned = True
+        self.is_abandoned = True
         self._admission.abort()
         for session in self.sessions.values():
             session.connection = None
@@ -820,11 +784,11 @@ class OrderEntry:
         """Close the stores. Everything that was sent is in them."""
         self._admission.abort()
         for session in self.sessions.values():
-            if self._is_abandoned:
+            if self.is_abandoned:
                 session.store.abandon()
             else:
                 self._flush(session, self.clock_ns())
                 session.store.close()
-        if not self._is_abandoned:
+        if not self.is_abandoned:
             self._progress.write(self.last_event_seq)
         self._progress.close()

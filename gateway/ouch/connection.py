@@ -6,14 +6,14 @@ import asyncio
 import logging
 import socket
 from collections.abc import Callable
+from dataclasses import dataclass
 from enum import StrEnum
-from typing import Protocol, cast
+from typing import Annotated, Protocol, cast
 
 from cluster.access import Names
 from cluster.failures import reports_disk_errors
 from cluster.limited_log import LimitedLog
 from cluster.tls import names_of
-from gateway.ouch.counters import Counters
 from gateway.ouch.settings import OuchGatewaySettings
 from gateway.ouch.stream import MessageStream
 from protocols.soupbintcp import (
@@ -56,6 +56,27 @@ class ConnectionState(StrEnum):
 
 
 _LOGGING_IN = (ConnectionState.CONNECTED, ConnectionState.OPENING)
+
+
+@dataclass(slots=True)
+class Counters:
+    """Totals since the start of the process."""
+
+    connections: Annotated[int, "TCP connections accepted"] = 0
+    connections_refused: Annotated[int, "Connections closed because of the connection limit"] = 0
+    logins: Annotated[int, "Logins accepted"] = 0
+    logins_rejected: Annotated[int, "Logins rejected"] = 0
+    disconnects: Annotated[int, "Session connections that ended, for any reason"] = 0
+    messages_in: Annotated[int, "OUCH messages received"] = 0
+    messages_out: Annotated[
+        int, "OUCH messages sequenced, whether or not a client was connected"
+    ] = 0
+    malformed: Annotated[int, "Connections closed because of a malformed packet or message"] = 0
+    batches: Annotated[int, "Event batches received from the cluster"] = 0
+    events: Annotated[int, "Events received from the cluster"] = 0
+    pauses: Annotated[
+        int, "Times that reading from a client paused because too many commands were pending"
+    ] = 0
 
 
 class Gateway(Protocol):

@@ -13,15 +13,15 @@ from __future__ import annotations
 import dataclasses
 import logging
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from operator import attrgetter
 from typing import Any
 
 import native
-from cluster.admission.password_checks import PasswordChecks, RunAside, a_turn_later
-from cluster.client import EventBatch, QueueFull
+from cluster.client import EventBatch
 from cluster.connection_slots import oldest_of_the_crowd
 from gateway.control import Refused
+from gateway.order_entry import BaseOrderEntry, PastEvent
 from gateway.ouch.client_session import (
     RECONNECT_GRACE_NS,
     SESSION,
@@ -29,18 +29,15 @@ from gateway.ouch.client_session import (
     LoginRefused,
     Logins,
 )
-from gateway.ouch.connection import EXCHANGE_UNAVAILABLE, Connection, ConnectionState
-from gateway.ouch.counters import Counters
+from gateway.ouch.connection import EXCHANGE_UNAVAILABLE, Connection, ConnectionState, Counters
 from gateway.ouch.saved_sessions import read_positions, read_session, write_positions
 from gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
 from gateway.ouch.stream import StreamLost
 from gateway.ouch.trading_days import DayStarts, SessionAtDayStart, session_of_day
 from gateway.ouch.translate import translate
-from gateway.outage import OutageMonitor, expire_stale
-from gateway.process import CommandQueue
-from gateway.reload import PastEvent
+from gateway.outage import expire_stale
 from native.events import NumberedEvents
-from oms.commands import CloseSession, Command, CommandKind, OpenSession
+from oms.commands import Command, CommandKind, OpenSession
 from oms.events import Event, EventKind
 from protocols.ouch50_codes import NS_PER_DAY
 from protocols.ouch50_fields import Ouch50Error
@@ -77,42 +74,22 @@ def _by_owner(events: Sequence[tuple[int, Event]]) -> Mapping[str, Sequence[tupl
     return by_owner
 
 
-class OuchOrderEntry:
-    """All sessions of one gateway. Everything runs on one event loop and nothing blocks."""
+class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
+    """All OUCH sessions of one gateway. Its clock is only for limits and latencies."""
 
     clients_field = "users"
     needs_all_past_events = True
 
-    def __init__(
-        self,
-        settings: OuchGatewaySettings,
-        *,
-        clock_ns: Callable[[], int],
-        call_soon: Callable[[Callable[[], None]], object],
-        run_aside: RunAside | None = None,
-        observe_latency_ns: Callable[[int], None] = lambda latency_ns: None,
-    ) -> None:
-        """`clock_ns` is for limits and latencies. `run_aside` runs blocking work; without it, such
-        work runs in the next turn of the loop.
-
-        Raises OSError when the folder cannot be used.
-        """
-        self.settings = settings
-        self.clock_ns = clock_ns
-        self.call_soon = call_soon
+    def _load(self) -> None:
+        settings = self.settings
         self.counters = Counters()
-        self.last_event_seq = 0
-        self._queue: CommandQueue | None = None
         self._connections: dict[Connection, None] = {}
         self._not_logged_in: dict[Connection, None] = {}
         """Connections that have not logged in, oldest first."""
         self._stalled: dict[Connection, None] = {}
         self._opening: dict[ClientSession, None] = {}
-        self._observe_latency_ns = observe_latency_ns
         self._unanswered: deque[tuple[int, int]] = deque()
         """For each group of commands received together: its last number and arrival time."""
-        self._is_abandoned = False
-        self._outage = OutageMonitor()
         settings.data_dir.mkdir(parents=True, exist_ok=True)
         self._days = DayStarts(settings.data_dir / "day", settings.session, settings.users)
         self._directory = settings.data_dir / "sessions"
@@ -129,7 +106,6 @@ class OuchOrderEntry:
         )
         """The first event after the saved state or, without one, the start of the previous day:
         messages can be numbered only if all earlier ones of their day are known."""
-        self._passwords = PasswordChecks(clock_ns, run_aside or a_turn_later(call_soon))
         self._logins = Logins(settings.session, self.sessions.values(), self._passwords)
 
     def _session_of(self, user: OuchUserSettings) -> ClientSession:
@@ -169,25 +145,12 @@ class OuchOrderEntry:
         """Required capacity of the command queue."""
         return self.settings.max_pending + _CONTROL_COMMANDS + 2 * len(self.sessions)
 
-    @property
-    def active_sessions(self) -> int:
-        """Number of users logged in."""
-        return sum(session.connection is not None for session in self.sessions.values())
-
-    def attach(self, queue: CommandQueue) -> None:
-        """Set the cluster's command queue. Call once, before anything else."""
-        self._queue = queue
-
     def close_left_open(self) -> None:
         """Close the sessions that an earlier process of this gateway may have left open."""
         for session in self.sessions.values():
             self._submit_close(session)
 
     # ---- reload (gateway/reload.py) ----
-
-    def owners_of(self, clients: dict[str, OuchUserSettings]) -> list[str]:
-        """Each user receives the events of its own session."""
-        return list(clients)
 
     def first_past_event_seq(self) -> int:
         """The start of the previous day: the events since then show whether a user is new today."""
@@ -200,8 +163,6 @@ class OuchOrderEntry:
         past: list[PastEvent],
     ) -> None:
         """Serve these users, and number the past messages of new ones. Raises Refused."""
-        if self._is_abandoned:
-            raise Refused("the gateway is stopping")
         for _, _, event in past:
             if event[0] == _TRADING_DAY_STARTED:
                 raise Refused(
@@ -233,7 +194,7 @@ class OuchOrderEntry:
         """Register a new connection. At the limit it displaces one that has not logged in, the
         oldest of the address with the most, so idle connections cannot exhaust the limit."""
         self.counters.connections += 1
-        if self._is_abandoned:
+        if self.is_abandoned:
             connection.abort()
             return
         if len(self._connections) >= self.settings.max_connections:
@@ -306,13 +267,11 @@ class OuchOrderEntry:
     @property
     def _room(self) -> int:
         """Number of commands that the queue accepts now; 0 or less means none."""
-        assert self._queue is not None, "attach() comes first"
         return self.settings.max_pending - self._queue.pending
 
     def _take(self, connection: Connection, packets: list[Packet], received_ns: int) -> int:
         """Translate and submit messages, up to the first packet without one or a malformed message,
         which ends the connection. Returns the number of packets consumed."""
-        assert self._queue is not None, "attach() comes first"
         session = self.sessions[connection.username]
         username, firm = session.settings.username, session.settings.firm
         days_before, aiq_default = session.day - 1, str(session.settings.self_trades)
@@ -368,7 +327,6 @@ class OuchOrderEntry:
     def _open(self, connection: Connection, session: ClientSession, request: LoginRequest) -> None:
         """Submit OpenSession. The new connection replaces an existing one, whose peer may have
         vanished without closing it."""
-        assert self._queue is not None, "attach() comes first"
         self._replace_connection(session, connection, "this user has logged in again")
         settings = session.settings
         session.waiting = None
@@ -418,22 +376,14 @@ class OuchOrderEntry:
 
     def _submit_close(self, session: ClientSession) -> None:
         """Submit CloseSession; if the queue is full, on_time() retries."""
-        assert self._queue is not None, "attach() comes first"
         name = session.settings.username
-        try:
-            self._queue.submit(
-                CloseSession(int(CommandKind.CLOSE_SESSION), name, self.settings.gateway_id)
-            )
-        except QueueFull:
-            session.close_pending = True
-            return
-        session.close_pending = False
+        session.close_pending = not self._try_close(name, self.settings.gateway_id)
 
     # ---- events ----
 
     def on_batch(self, batch: EventBatch) -> None:
         """Take events from the cluster: number their messages, and send them."""
-        if self._is_abandoned:
+        if self.is_abandoned:
             return
         self.counters.batches += 1
         self.counters.events += len(batch.events)
@@ -510,7 +460,7 @@ class OuchOrderEntry:
         """Record the latency of the slowest answer in a batch."""
         unanswered = self._unanswered
         if unanswered and unanswered[0][0] <= answered:
-            self._observe_latency_ns(self.clock_ns() - unanswered[0][1])
+            self._observe_latency_s((self.clock_ns() - unanswered[0][1]) / 1e9)
             while unanswered and unanswered[0][0] <= answered:
                 unanswered.popleft()
 
@@ -530,10 +480,9 @@ class OuchOrderEntry:
 
     def on_time(self) -> None:
         """Send heartbeats and enforce timeouts. Call about ten times per second."""
-        if self._is_abandoned:
+        if self.is_abandoned:
             return
         now_ns = self.clock_ns()
-        assert self._queue is not None, "attach() comes first"
         self._passwords.on_time()
         self._outage.tick(self._queue.state)
         if self._outage.expires_orders:
@@ -594,7 +543,7 @@ class OuchOrderEntry:
 
     def abandon(self) -> None:
         """After a failure, behave like a killed process."""
-        self._is_abandoned = True
+        self.is_abandoned = True
         for session in self.sessions.values():
             session.connection = None
         for connection in list(self._connections):
@@ -606,7 +555,7 @@ class OuchOrderEntry:
             connection.abort()
         try:
             for session in self.sessions.values():
-                if not (self._is_abandoned or session.is_disabled):
+                if not (self.is_abandoned or session.is_disabled):
                     self.save(session)
         except OSError as error:
             logger.error("%s cannot be written: %s", self._directory, error)

@@ -3,59 +3,47 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import time
-from collections.abc import Callable
 
-from prometheus_client import CollectorRegistry
-
-from cluster.client import ClusterClient
+from gateway.metrics import Gauge
 from gateway.ouch.connection import Connection
-from gateway.ouch.metrics import new_metrics, show
 from gateway.ouch.order_entry import OuchOrderEntry
 from gateway.ouch.settings import OuchGatewaySettings
-from gateway.process import ClusterFactory, GatewayProcess
+from gateway.process import GatewayProcess
 
 
-class OuchGateway(GatewayProcess):
+class OuchGateway(GatewayProcess[OuchGatewaySettings]):
     """One OUCH gateway. start() also raises OSError for a folder that cannot be used."""
 
     protocol = "OUCH"
+    metrics_prefix = "exchange_ouch"
+    keeps_packed = True
     if_events_are_gone = (
         "It needs the events since the start of the previous trading day to number its messages: "
         "copy the file `day` from another OUCH gateway's folder into its folder, and restart it"
     )
 
-    def __init__(
-        self,
-        settings: OuchGatewaySettings,
-        *,
-        cluster: ClusterFactory = ClusterClient,
-        reread: Callable[[], OuchGatewaySettings] | None = None,
-    ) -> None:
-        super().__init__(settings, functools.partial(cluster, keeps_packed=True), reread)
-        self.settings = settings
-        self._ouch: OuchOrderEntry
-        self._metrics = new_metrics()
-
-    @property
-    def _owners(self) -> list[str]:
-        return list(self.settings.users)
-
-    @property
-    def _registry(self) -> CollectorRegistry:
-        return self._metrics.registry
-
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OuchOrderEntry:
-        self._ouch = OuchOrderEntry(
+        self._ouch = order_entry = OuchOrderEntry(
             self.settings,
             clock_ns=time.monotonic_ns,  # messages carry the time of their events
             call_soon=loop.call_soon,
             run_aside=self._threads.run_aside,
-            observe_latency_ns=self._metrics.observe_latency_ns,
+            observe_latency_s=self._metrics.latency_s.observe,
         )
-        show(self._metrics, self._ouch)
-        return self._ouch
+        sessions = order_entry.sessions.values()
+        gauges = {
+            "sessions_active": Gauge(
+                "Users that are logged in",
+                lambda: sum(session.connection is not None for session in sessions),
+            ),
+            "event_seq": Gauge(
+                "Number of the last event that this gateway has processed",
+                lambda: order_entry.last_event_seq,
+            ),
+        }
+        self._metrics.register(order_entry.counters, gauges)
+        return order_entry
 
     @property
     def _handshake_timeout_s(self) -> float:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Annotated
 
 
 @dataclass(slots=True)
 class Counters:
     """Totals since the start of the process."""
 
-    requests: int = 0
-    errors: int = 0
-    refused: int = 0
-    batches: int = 0
-    events: int = 0
-    streams: int = 0
-    slow_readers: int = 0
+    requests: Annotated[int, "Requests received"] = 0
+    errors: Annotated[int, "Requests answered with an error"] = 0
+    refused: Annotated[int, "Requests beyond the rate limit"] = 0
+    batches: Annotated[int, "Event batches received from the cluster"] = 0
+    events: Annotated[int, "Events received from the cluster"] = 0
+    streams: Annotated[int, "WebSockets opened"] = 0
+    slow_readers: Annotated[int, "WebSockets closed because their reader was too slow"] = 0

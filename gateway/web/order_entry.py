@@ -14,10 +14,9 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from cluster.client import ClientRefused, EventBatch, QueueFull
+from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
 from gateway.control import Refused
 from gateway.outage import OutageMonitor, expire_stale
-from gateway.process import CommandQueue
 from gateway.web.counters import Counters
 from gateway.web.errors import ApiError, Code
 from gateway.web.journal import Journal, Row
@@ -111,7 +110,7 @@ class WebOrderEntry:
         self._unanswered: deque[Request] = deque()
         self._later: set[Request] = set()
         self._outage = OutageMonitor()
-        self._queue: CommandQueue | None = None
+        self._queue: ClusterClient | None = None
         self._is_abandoned = False
         self._now_ns = 0
         self.owners: list[str] = [TO_WEB_GATEWAYS]
@@ -145,7 +144,7 @@ class WebOrderEntry:
         """The capacity that the command queue needs."""
         return self.settings.max_pending
 
-    def attach(self, queue: CommandQueue) -> None:
+    def attach(self, queue: ClusterClient) -> None:
         """Name the cluster."""
         self._queue = queue
 

@@ -6,16 +6,15 @@ import asyncio
 import contextlib
 import secrets
 import time
-from typing import Any, Final, Protocol, cast
-
-from prometheus_client import CollectorRegistry
+from typing import Any, Final
 
 from cluster.admission.password_checks import PasswordChecks
 from cluster.client import ClusterClient, EventBatch
 from cluster.failures import report_failure
 from cluster.http_library import web
 from cluster.http_server import HttpServer
-from gateway.process import Cluster, ClusterFactory, GatewayMetrics, GatewayProcess, Gauge
+from gateway.metrics import Gauge
+from gateway.process import ClusterFactory, GatewayProcess
 from gateway.web.alpaca import account as alpaca_account
 from gateway.web.alpaca import market as alpaca_market
 from gateway.web.alpaca import orders as alpaca_orders
@@ -48,37 +47,13 @@ _IDLE_S: Final = 75.0
 """Longer than clients keep connections that they use again: one that is closed while an order is on
 its way leaves its client in doubt."""
 _HANDSHAKE_S: Final = 10.0
-_HELP: Final = {
-    "requests": "Requests received",
-    "errors": "Requests answered with an error",
-    "refused": "Requests beyond the rate limit",
-    "batches": "Event batches received from the cluster",
-    "events": "Events received from the cluster",
-    "streams": "WebSockets opened",
-    "slow_readers": "WebSockets closed because their reader was too slow",
-}
 
 
-class WebCluster(Cluster, Protocol):
-    """The part of ClusterClient that only a web gateway needs."""
-
-    def follow(self, owners: list[str]) -> None:
-        """Receive the events of these sessions from the next event on."""
-
-    @property
-    def leader_id(self) -> int | None:
-        """The node that leads."""
-
-    async def query(
-        self, sink: str, request: Any, *, timeout_s: float = 2.0, node_id: int | None = None
-    ) -> Any:
-        """Ask a node, the leader by default. Raises TimeoutError, ValueError."""
-
-
-class WebGateway(GatewayProcess):
+class WebGateway(GatewayProcess[WebGatewaySettings]):
     """One web gateway. start() also raises OSError for a folder that cannot be used."""
 
     protocol = "web"
+    metrics_prefix = "exchange_web"
     if_events_are_gone = (
         "Remove events.db from its folder and start it again: it reads what the nodes still keep"
     )
@@ -87,9 +62,7 @@ class WebGateway(GatewayProcess):
         self, settings: WebGatewaySettings, *, cluster: ClusterFactory = ClusterClient
     ) -> None:
         super().__init__(settings, cluster)
-        self.settings = settings
         self._users = Users()
-        self._metrics = GatewayMetrics("exchange_web")
         self._instruments = Instruments(self._configuration)
         self._entry: WebOrderEntry
         self._site: HttpServer
@@ -100,14 +73,6 @@ class WebGateway(GatewayProcess):
         self._authentication: Authentication
         self._status: ExchangeStatus
         self._watching: asyncio.Task[None] | None = None
-
-    @property
-    def _owners(self) -> list[str]:
-        return self._entry.owners
-
-    @property
-    def _registry(self) -> CollectorRegistry:
-        return self._metrics.registry
 
     @property
     def _handshake_timeout_s(self) -> float:
@@ -172,7 +137,7 @@ class WebGateway(GatewayProcess):
         )
         entry.on_tick += [self._authentication.on_time, self._stream.on_time]
         gauges = {"event_seq": Gauge("Number of the last event", lambda: entry.last_seq)}
-        self._metrics.register(entry.counters, _HELP, gauges)
+        self._metrics.register(entry.counters, gauges)
         return entry
 
     async def _start_http(self) -> None:
@@ -238,9 +203,9 @@ class WebGateway(GatewayProcess):
     # --- the cluster, once there is one ---
 
     @property
-    def _web_cluster(self) -> WebCluster:
+    def _web_cluster(self) -> ClusterClient:
         assert self._cluster is not None, "start() comes first"
-        return cast(WebCluster, self._cluster)
+        return self._cluster
 
     def _follow(self, owners: list[str]) -> None:
         self._web_cluster.follow(owners)

@@ -136,6 +136,7 @@ class FakeClusterClient:
         self._answered = 0
         self._is_scheduled = False
         self.round_trips = Timings()
+        self.batch_timings = Timings()
         self.from_event_seq = from_event_seq
         self.state = ConnectionState.SEARCHING
 

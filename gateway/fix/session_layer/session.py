@@ -21,7 +21,7 @@ from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
-from typing import Final, NamedTuple, Protocol, TypeAlias
+from typing import Annotated, Final, NamedTuple, Protocol, TypeAlias
 
 from gateway.fix.session_layer.store import StoredMessage
 from protocols.fix import (
@@ -130,10 +130,12 @@ class MessageStore(Protocol):
 class Traffic:
     """Message counters."""
 
-    messages_in: int = 0
-    messages_out: int = 0
-    garbled: int = 0
-    resent: int = 0
+    messages_in: Annotated[int, "FIX messages received, excluding garbled ones"] = 0
+    messages_out: Annotated[int, "FIX messages sent for the first time"] = 0
+    garbled: Annotated[
+        int, "Messages ignored because BodyLength, CheckSum or the first fields were wrong"
+    ] = 0
+    resent: Annotated[int, "Messages sent again, gap fills included"] = 0
 
 
 class RateLimit:

@@ -1,0 +1,99 @@
+"""The part that the order entries of FIX and OUCH share: their surroundings, and clients that come
+from the configuration file. No order runs through this file."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import Any, Generic, NamedTuple, TypeVar
+
+from cluster.admission.password_checks import PasswordChecks, RunAside, a_turn_later
+from cluster.client import ClusterClient, QueueFull
+from gateway.outage import OutageMonitor
+from oms.commands import CloseSession, CommandKind
+from oms.events import Event
+
+Settings = TypeVar("Settings")
+
+
+class PastEvent(NamedTuple):
+    """An event of a session that the gateway did not follow then."""
+
+    event_seq: int
+    time_ns: int
+    event: Event
+
+
+class BaseOrderEntry(ABC, Generic[Settings]):
+    """All sessions of one gateway. Everything runs on one event loop and nothing blocks."""
+
+    clients_field: str
+    """The field of `settings` that holds the clients by name."""
+    needs_all_past_events: bool
+    """Whether a reload is refused when the nodes no longer keep some of them."""
+    _queue: ClusterClient
+
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        clock_ns: Callable[[], int],
+        call_soon: Callable[[Callable[[], None]], object],
+        run_aside: RunAside | None = None,
+        observe_latency_s: Callable[[float], None] = lambda latency_s: None,
+    ) -> None:
+        """Open the sessions. Raises OSError when their files cannot be used.
+
+        `run_aside` runs blocking work off the loop; without it that work runs in the next turn.
+        `observe_latency_s` receives the latency of each answer from the cluster.
+        """
+        self.settings = settings
+        self.clock_ns = clock_ns
+        self.call_soon = call_soon
+        self.last_event_seq = 0
+        self.is_abandoned = False
+        self._observe_latency_s = observe_latency_s
+        self._passwords = PasswordChecks(clock_ns, run_aside or a_turn_later(call_soon))
+        self._outage = OutageMonitor()
+        self._load()
+
+    @abstractmethod
+    def _load(self) -> None:
+        """Make the sessions from the settings and the data folder."""
+
+    def attach(self, queue: ClusterClient) -> None:
+        """Set the command queue. Call it once, before anything else."""
+        self._queue = queue
+
+    def _try_close(self, name: str, gateway_id: str) -> bool:
+        """Submit CloseSession; False if the queue is full."""
+        try:
+            self._queue.submit(CloseSession(int(CommandKind.CLOSE_SESSION), name, gateway_id))
+        except QueueFull:
+            return False
+        return True
+
+    @property
+    def owners(self) -> list[str]:
+        """The sessions whose events the present clients receive."""
+        return self.owners_of(getattr(self.settings, self.clients_field))
+
+    def owners_of(self, clients: dict[str, Any]) -> list[str]:
+        """The sessions whose events these clients receive."""
+        return list(clients)
+
+    @property
+    @abstractmethod
+    def queue_capacity(self) -> int:
+        """The required size of the command queue."""
+
+    @abstractmethod
+    def first_past_event_seq(self) -> int:
+        """The first event that a new session needs."""
+
+    @abstractmethod
+    def take_clients(
+        self, clients: dict[str, Any], wanted: Settings, past: list[PastEvent]
+    ) -> None:
+        """Serve these clients, which include the present ones. `wanted` are the settings of the
+        file; `past` may go beyond `last_event_seq`. Raises Refused before it changes anything."""
