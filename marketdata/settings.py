@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import UTC, tzinfo
-from ipaddress import IPv4Network, IPv6Network
 from pathlib import Path
 from typing import Annotated
 
@@ -25,14 +24,6 @@ GLIMPSE = Address(LOOPBACK, 5201)
 HTTP = Address(LOOPBACK, 8081)
 SMALLEST_PAYLOAD = moldudp64.HEADER_LENGTH + 2 + itch50.MAX_MESSAGE_LENGTH
 LARGEST_PAYLOAD = 65_507  # UDP over IPv4
-
-
-def _check_payload(max_payload: int) -> None:
-    if not SMALLEST_PAYLOAD <= max_payload <= LARGEST_PAYLOAD:
-        raise ValueError(
-            f"max_payload {max_payload}: must be {SMALLEST_PAYLOAD} to {LARGEST_PAYLOAD} bytes;"
-            f" example: {moldudp64.MAX_PAYLOAD}"
-        )
 
 
 @dataclass(frozen=True)
@@ -67,6 +58,13 @@ class PublisherSettings:
     memory_bytes: Annotated[int, Meta(ge=1 << 16, le=1 << 32)] = 8 << 20
     """Recent messages kept in memory for re-requests; older ones are read from the file."""
 
+    def __post_init__(self) -> None:
+        if not SMALLEST_PAYLOAD <= self.max_payload <= LARGEST_PAYLOAD:
+            raise ValueError(
+                f"max_payload {self.max_payload}: must be {SMALLEST_PAYLOAD} to {LARGEST_PAYLOAD}"
+                f" bytes; example: {moldudp64.MAX_PAYLOAD}"
+            )
+
 
 @dataclass(frozen=True)
 class ServerSettings(PublisherSettings):
@@ -81,7 +79,7 @@ class ServerSettings(PublisherSettings):
     """Re-requests answered per second and source host."""
     rerequest_bytes_per_s: Annotated[int, Meta(ge=10_000, le=10_000_000_000)] = 10_000_000
     """Total bytes per second of all answers to re-requests."""
-    rerequest_networks: tuple[IPv4Network | IPv6Network, ...] = ()
+    rerequest_networks: tuple[Network, ...] = ()
     """Networks whose re-requests are answered; an empty list means all. The source of a datagram
     can be forged, so list the members' networks if other networks can reach the port."""
     silent_after_ms: Annotated[int, Meta(ge=100, le=600_000)] = 3_000
@@ -90,43 +88,35 @@ class ServerSettings(PublisherSettings):
 
 
 @dataclass(frozen=True, kw_only=True)
-class FeedSettings(PublisherSettings):
+class FeedSettings(PublisherSettings, LineSettings):
     """The ITCH publisher of one node. Raises ValueError for a session that MoldUDP64 cannot carry,
     or a payload size out of range."""
 
     store_dir: Path
     """This node's folder for the day's messages, DATA/node-N/itch."""
-    session: str = DEFAULT_SESSION
-    line_a: Address = LINE_A
-    line_b: Address = LINE_B
-    interface: str = LOOPBACK
     store_bytes: int = 16 << 30
     """Maximum size of the message files; the oldest are deleted first."""
 
     def __post_init__(self) -> None:
-        moldudp64.session_field(self.session)
-        _check_payload(self.max_payload)
+        LineSettings.__post_init__(self)
+        PublisherSettings.__post_init__(self)
 
 
 @dataclass(frozen=True)
 class GlimpseSettings:
-    """Snapshots over SoupBinTCP, which compares user name and password ignoring case and
-    surrounding blanks."""
+    """Snapshots over SoupBinTCP, with the keys marketdata.glimpse_* of exchange.toml. User name and
+    password are compared ignoring case and surrounding blanks."""
 
     bind: Address = GLIMPSE
     username: str = "GLIMPS"
     password: str = "password"
     password_hash: PasswordHash | None = None
-    """Takes precedence over `password`."""
     allowed_addresses: tuple[Network, ...] = ()
-    """Networks that clients may connect from; empty: any."""
     tls: ListenerTls | None = None
     """None: clients use plain TCP."""
     max_connections: int = 16
     login_timeout_s: int = 10
-    """A connection without a Login Request by then is closed."""
     send_timeout_s: int = 60
-    """A client that has not read its snapshot by then is disconnected."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -146,6 +136,3 @@ class MarketDataSettings(ServerSettings):
     glimpse: GlimpseSettings = field(default_factory=GlimpseSettings)
     time_zone: tzinfo = UTC
     """The exchange's time zone, which determines the date of a trade."""
-
-    def __post_init__(self) -> None:
-        _check_payload(self.max_payload)

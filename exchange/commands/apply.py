@@ -31,10 +31,9 @@ from exchange.commands.reloading import (
     reload_lines,
 )
 from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS
-from exchange.config.file import Config
-from exchange.config.reference_data import ReferenceData
+from exchange.config.file import Config, ReferenceData, reference_data
 from exchange.config.risk import ledger_command
-from exchange.config.settings import client_tls, first_grants, node_addresses, reference_data
+from exchange.config.settings import client_tls, first_grants, node_addresses
 from exchange.node_queries import configuration
 from exchange.output import listed, print_json
 from oms.commands import AddReferenceData, Command, CommandKind, SetApprovals

@@ -18,7 +18,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Any, Final
 
-from exchange.config.keys import FLAG, PRICE, ConfigError, Key, Kind, keys_of
+from exchange.config.keys import FLAG, PRICE, ConfigError, Key, Kind, keys_of, matching
 from exchange.config.text_file import read_text_file
 
 _DELIMITERS: Final = (",", ";", "\t", "|")
@@ -29,7 +29,6 @@ _MINUS: Final = "-\u2212"
 _GROUP_BLANKS: Final = re.compile("(?<=[0-9])[ \u00a0\u2009\u202f'\u2019](?=[0-9]{3}(?![0-9]))")
 _EXPONENT: Final = re.compile("[0-9]([.,][0-9]{1,15})?E[+-]?[0-9]{1,2}", re.IGNORECASE)
 _GROUPED: Final = re.compile("[0-9]{1,3}([.,][0-9]{3})+")
-_PLAIN_DECIMAL: Final = re.compile(r"[0-9]{1,9}(\.[0-9]{1,20})?")
 _FENCE: Final = "```"
 """Around a table that was copied from a chat or a wiki."""
 _TOTALS: Final = ("total", "totals", "grand total", "sum", "summe", "gesamt")
@@ -38,14 +37,9 @@ _FLAGS: Final = {
     **dict.fromkeys(("0", "false", "no", "n"), False),
 }
 
-
-def _read_decimal(value: Any) -> Decimal:
-    if not isinstance(value, str) or not _PLAIN_DECIMAL.fullmatch(value):
-        raise ValueError
-    return Decimal(value)
-
-
-AVERAGE_PRICE: Final = Kind(_read_decimal, "a price of 0 or more", "187.253125", str)
+AVERAGE_PRICE: Final = Kind(
+    matching(r"[0-9]{1,9}(\.[0-9]{1,20})?", Decimal), "a price of 0 or more", "187.253125", str
+)
 """A price that no order has, so that it may be 0 and have any decimals."""
 
 
@@ -59,31 +53,26 @@ def read_csv_members(path: Path, section: type[Any], identity: str) -> list[tupl
     if delimiter is None:
         problem = f"has no column {identity!r}; its columns may be {', '.join(known)}"
         raise ConfigError(str(path), problem, example)
-    rows = _rows(text, delimiter)
-    members: list[tuple[str, Any]] = []
-    header: list[str] = []
     try:
+        rows = _rows(text, delimiter)
+        # Lines above the header are titles.
+        named = ((line, [_column(cell) for cell in cells]) for line, cells in rows)
+        line, header = next((row for row in named if identity in row[1]), (0, []))
+        if fault := _header_problem(header, known):
+            raise ConfigError(f"{path.name}, line {line}", fault, example)
+        members = []
         for line, cells in rows:
-            if not header:
-                names = [_column(cell) for cell in cells]
-                if identity in names:
-                    header = names
-                    _check_header(path, line, header, known, example)
-            elif any(cells) and not cells[0].startswith(_FENCE):
-                place = f"{path.name}, line {line}"
-                if any(cells[len(header) :]):
-                    problem = f"has {len(cells)} values, and the header {len(header)} columns"
-                    raise ConfigError(place, problem, example)
-                pairs = list(zip(header, cells, strict=False))
-                if unnamed := [cell for name, cell in pairs if cell and not name]:
-                    problem = f"{unnamed[0]!r} is in a column without a name: name it, or remove it"
-                    raise ConfigError(place, problem, example)
-                table = {
-                    name: _value(f"{place}.{name}", known[name], cell, delimiter)
-                    for name, cell in pairs
-                    if cell
-                }
-                members.append((place, table))
+            place = f"{path.name}, line {line}"
+            if not any(cells) or cells[0].startswith(_FENCE):
+                continue
+            if fault := _row_problem(header, cells):
+                raise ConfigError(place, fault, example)
+            table = {
+                name: _value(f"{place}.{name}", known[name], cell, delimiter)
+                for name, cell in zip(header, cells, strict=False)
+                if cell
+            }
+            members.append((place, table))
     except csv.Error as error:
         raise ConfigError(str(path), f"is no CSV file ({error})", example) from error
     if not members:
@@ -135,19 +124,22 @@ def _delimiter_of(text: str, known: dict[str, Key], identity: str) -> str | None
     return best
 
 
-def _check_header(
-    path: Path, line: int, header: list[str], known: dict[str, Key], example: str
-) -> None:
+def _header_problem(header: list[str], known: dict[str, Key]) -> str | None:
     for place, name in enumerate(header):
-        problem = None
         if name and name not in known:
-            problem = (
-                f"there is no column {name!r}: remove it, or call it one of {', '.join(known)}"
-            )
-        elif name and name in header[:place]:
-            problem = f"the column {name!r} is there twice"
-        if problem is not None:
-            raise ConfigError(f"{path.name}, line {line}", problem, example)
+            return f"there is no column {name!r}: remove it, or call it one of {', '.join(known)}"
+        if name and name in header[:place]:
+            return f"the column {name!r} is there twice"
+    return None
+
+
+def _row_problem(header: list[str], cells: list[str]) -> str | None:
+    if any(cells[len(header) :]):
+        return f"has {len(cells)} values, and the header {len(header)} columns"
+    for name, cell in zip(header, cells, strict=False):
+        if cell and not name:
+            return f"{cell!r} is in a column without a name: name it, or remove it"
+    return None
 
 
 def _value(place: str, key: Key, cell: str, delimiter: str) -> Any:
@@ -157,22 +149,20 @@ def _value(place: str, key: Key, cell: str, delimiter: str) -> Any:
         return _FLAGS.get(cell.casefold(), cell)
     if isinstance(key.default, Enum):
         return cell.casefold()
-    is_price = key.kind is PRICE or key.kind is AVERAGE_PRICE
-    if not is_price and type(key.default) is not int:
-        return cell
     if len(cell) > _LONGEST_NUMBER:
         return cell
-    if not is_price and cell[0] + cell[-1] == "()":  # below zero, as accountants write it
+    if key.kind is PRICE or key.kind is AVERAGE_PRICE:
+        return _plain_number(place, cell, delimiter)
+    if type(key.default) is not int:
+        return cell
+    if cell[0] + cell[-1] == "()":  # below zero, as accountants write it
         cell = f"-{cell[1:-1]}"
-    elif not is_price and cell[-1] in _MINUS:
+    elif cell[-1] in _MINUS:
         cell = f"-{cell[:-1]}"
-    if cell[0] in _MINUS and not is_price:
+    if cell[0] in _MINUS:
         positive = _value(place, key, cell[1:].lstrip(), delimiter) if cell[1:].strip() else cell
         return -positive if type(positive) is int and positive > 0 else cell
-    number = _plain_number(place, cell, delimiter)
-    if is_price:
-        return number
-    whole, _, decimals = number.partition(".")
+    whole, _, decimals = _plain_number(place, cell, delimiter).partition(".")
     is_whole = whole.isascii() and whole.isdigit() and not decimals.strip("0")
     return int(whole) if is_whole else cell
 

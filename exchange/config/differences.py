@@ -10,12 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from exchange.config.file import Config
+from exchange.config.file import Config, reference_data
 from exchange.config.keys import several
-from exchange.config.protection import protection_command
-from exchange.config.settings import reference_data
+from exchange.config.protection import KEY_OF_RULE, protection_command
 from oms.price import format_price
-from oms.state.protection_rules import SECOND_NS, InstrumentProtection, ProtectionRules
+from oms.state.protection_rules import InstrumentProtection
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.users import web_session
 
@@ -27,26 +26,22 @@ _PRICES: Final = ("tick_size", "reference_price")
 INSTRUMENT_RULES: Final = ("tick_size", "lot_size", "price_band_bps", "max_quantity")
 ORDER_LIMITS: Final = ("max_order_quantity", "max_order_value")
 """The fields of ChangeInstruments and of ChangeAccounts, after the name."""
+_REMEDIES: Final = {
+    **dict.fromkeys((*INSTRUMENT_RULES, *ORDER_LIMITS), _CHANGE),
+    **dict.fromkeys(InstrumentProtection._fields, _PROTECT),
+}
 
 
 def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
     """Sentences with the key, both values and the remedy; none if there is no difference."""
-    instruments, accounts, sessions = reference_data(config)
-    fix = {item.comp_id for item in config.fix_sessions}
-    found = [
-        *_compare(
-            "instruments",
-            _by_name(instruments),
-            _by_name(held.instruments),
-            "they cannot be traded",
-        ),
-        *_compare("accounts", _by_name(accounts), _by_name(held.accounts), "they cannot be used"),
-    ]
-    ours, theirs = _by_name(sessions), _by_name(held.sessions)
-    for name, is_of in (("fix_sessions", True), ("ouch_users", False)):
-        some = {who: row for who, row in ours.items() if (who in fix) is is_of}
+    instruments, accounts, ours = map(_by_name, reference_data(config))
+    theirs = _by_name(held.sessions)
+    found = _compare("instruments", instruments, _by_name(held.instruments), "cannot be traded")
+    found += _compare("accounts", accounts, _by_name(held.accounts), "cannot be used")
+    for name in ("fix_sessions", "ouch_users"):
+        some = {who: ours[who] for who in config.by_name(name)}
         known = {who: theirs[who] for who in some if who in theirs}
-        found += _compare(name, some, known, "they cannot log on")
+        found += _compare(name, some, known, "cannot log on")
     of_users = {web_session(account.account) for account in held.accounts}
     if left := [who for who in theirs if who not in ours and who not in of_users]:
         found.append(
@@ -58,8 +53,7 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
 
 def unknown_sessions(config: Config, held: ReplicatedConfiguration) -> set[str]:
     """Sessions of the file that cannot log on, since the exchange does not have them."""
-    _, _, sessions = reference_data(config)
-    return {each.session for each in sessions} - {each.session for each in held.sessions}
+    return config.sessions.keys() - {each.session for each in held.sessions}
 
 
 def _by_name(rows: Iterable[Any]) -> dict[str, Any]:
@@ -76,61 +70,41 @@ def _compare(
     if missing := [who for who in ours if who not in theirs]:
         found.append(
             f"{section} of the file that the exchange does not have: {several(missing)}: "
-            f"{consequence}; {_APPLY}"
+            f"they {consequence}; {_APPLY}"
         )
     if left := [who for who in theirs if who not in ours]:
         found.append(
             f"{section} of the exchange that the file does not have: {several(left)}: the exchange "
             "keeps them"
         )
+    return [*found, *_compare_fields(section, ours, theirs)]
+
+
+def _compare_fields(section: str, ours: Mapping[str, Any], theirs: Mapping[str, Any]) -> list[str]:
+    """Compare the rows that both the file and the exchange have."""
+    found = []
     # Most are equal, and there may be thousands.
     both = [(who, row, theirs[who]) for who, row in ours.items() if row != theirs.get(who, row)]
-    fields = both[0][1]._fields if both else ()
-    for place, field in enumerate(fields):
-        if place == 0 or field == "stock_locate":  # the name, and a number that follows from others
-            continue
+    for place, field in enumerate(both[0][1]._fields if both else ()):
+        text = format_price if field in _PRICES else str
         differ = [
-            f"{who} {_text(field, row[place])} in the file, {_text(field, held[place])} on the "
-            "exchange"
+            f"{who} {text(row[place])} in the file, {text(held[place])} on the exchange"
             for who, row, held in both
             if row[place] != held[place]
         ]
-        if differ:
-            remedy = _CHANGE if field in (*INSTRUMENT_RULES, *ORDER_LIMITS) else _NEW_CLUSTER
+        if differ and field != "stock_locate":  # it follows from the other instruments
+            remedy = _REMEDIES.get(field, _NEW_CLUSTER)
             found.append(f"{section}.{field}: {several(differ)}; {remedy}")
     return found
 
 
 def _of_protection(config: Config, held: ReplicatedConfiguration) -> list[str]:
-    found = []
     _, rules, rows = protection_command(config.protection, config.instruments)
-    for field, ours, theirs in zip(ProtectionRules._fields, rules, held.protection, strict=True):
+    found = []
+    for (key, unit), ours, theirs in zip(KEY_OF_RULE.values(), rules, held.protection, strict=True):
         if ours != theirs:
-            is_time = field.endswith("_ns")
-            key = field.removesuffix("_ns") + "_s" if is_time else f"{field}_bps"
-            unit = SECOND_NS if is_time else 1
-            found.append(
-                f"protection.{key}: {ours // unit} in the file, {theirs // unit} on the exchange; "
-                f"{_PROTECT}"
-            )
-    symbols = [item.symbol for item in config.instruments]
-    protected = {symbol: InstrumentProtection(symbol, 0, 0, 0) for symbol in symbols}
-    protected |= _by_name(rows)
-    both = [
-        (protected[row.symbol], row)
-        for row in held.instrument_protections
-        if row != protected.get(row.symbol, row)
-    ]
-    for field in ("luld_bps", "volatility_bps", "index_weight"):
-        differ = [
-            f"{row.symbol} {ours} in the file, {theirs} on the exchange"
-            for mine, row in both
-            if (ours := getattr(mine, field)) != (theirs := getattr(row, field))
-        ]
-        if differ:
-            found.append(f"instruments.{field}: {several(differ)}; {_PROTECT}")
-    return found
-
-
-def _text(field: str, value: Any) -> str:
-    return format_price(value) if field in _PRICES else str(value)
+            values = f"{ours // unit} in the file, {theirs // unit} on the exchange"
+            found.append(f"protection.{key}: {values}; {_PROTECT}")
+    unprotected = (InstrumentProtection(item.symbol, 0, 0, 0) for item in config.instruments)
+    in_file, on_exchange = _by_name([*unprotected, *rows]), _by_name(held.instrument_protections)
+    return [*found, *_compare_fields("instruments", in_file, on_exchange)]

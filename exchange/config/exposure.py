@@ -8,19 +8,16 @@ allow_plaintext_on_network = true, no finding prevents a start.
 from __future__ import annotations
 
 import contextlib
-import itertools
 from collections.abc import Collection, Iterator
-from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from cluster.admission.tls import ListenerTls
 from cluster.settings import Address
 from cluster.tls import is_open_to_others
 from exchange.config.file import LISTS, TABLES, Config, is_loopback
 from exchange.config.keys import ConfigError, keys_of, several
 from exchange.config.members import FixClientSection, OuchUserSection
 from exchange.config.process_table import MARKET_DATA, OPERATIONS, OPERATORS_HTTP, OUCH, Process
-from exchange.config.settings import clients_of, listener_tls, marketdata_settings, tls_settings
+from exchange.config.settings import clients_of, listener_tls, tls_settings
 
 _BETWEEN_PROCESSES: Final = ("node_raft", "node_client")
 _KNOWN_PASSWORD: Final = OuchUserSection().password
@@ -47,7 +44,6 @@ class Unsafe(ConfigError):
             "others can read",
         ]
         Exception.__init__(self, "\n".join(self.sentences))
-        self.key = "allow_plaintext_on_network"
 
 
 class _Server(NamedTuple):
@@ -74,35 +70,25 @@ def check_exposure(config: Config, processes: Collection[str] = ()) -> list[str]
 
 def findings(config: Config, processes: Collection[str] = ()) -> list[Finding]:
     """All exposures of the ports and files of these processes; () means all."""
-    everything = list(_servers(config))
+    everything = [
+        _Server(process, key, config.bind(key, address))
+        for process in config.processes()
+        for key, address in process.addresses.items()
+    ]
     servers = [each for each in everything if not processes or each.process.name in processes]
     found = [
         *_between_processes(config, everything, servers),
-        *_at_client_ports(config, servers),
-        *_at_drop_copy(config, servers),
-        *_at_glimpse(config, servers),
-        *_at_pages(servers),
+        *(finding for server in servers for finding in _at_client_port(config, server)),
+        *_at_other_ports(config, servers),
         *_in_files(config, servers),
     ]
-    if config.allow_plaintext_on_network:
-        return [Finding(finding.text) for finding in found]
-    return found
-
-
-def _servers(config: Config) -> Iterator[_Server]:
-    """Every TCP port and its process."""
-    for process in config.processes():
-        for key, address in process.addresses.items():
-            yield _Server(process, key, config.bind(key, address))
+    return [Finding(each.text) for each in found] if config.allow_plaintext_on_network else found
 
 
 def _named(servers: list[_Server]) -> str:
     """Each key once, with its first address."""
     first = {server.key: server for server in reversed(servers)}
-    return several([str(server) for server in reversed(first.values())], most=len(first))
-
-
-# --- ports ----------------------------------------------------------------------------------------
+    return ", ".join(map(str, reversed(first.values())))
 
 
 def _between_processes(
@@ -131,29 +117,22 @@ def _between_processes(
         )
 
 
-def _at_client_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]:
-    """The ports of members."""
-    for server in servers:
-        kind = server.process.kind
-        if not kind.listener or server.key != kind.ports[0]:
-            continue
-        tls = listener_tls(config, kind)
-        if server.is_in_network and tls is None:
-            crossing = "passwords" if kind in (MARKET_DATA, OPERATIONS) else "passwords and orders"
-            yield Finding(
-                f"{crossing} cross the network in clear on {server}: set "
-                f"{kind.listener}certificate and {kind.listener}key",
-                is_unsafe=True,
-            )
-        # Without TLS at the nodes, local users need no password anyway.
-        if kind.clients and (server.is_in_network or config.tls.authority is not None):
-            yield from _who_can_be_whom(server, tls, clients_of(config, server.process))
-
-
-def _who_can_be_whom(
-    server: _Server, tls: ListenerTls | None, clients: dict[str, Any]
-) -> Iterator[Finding]:
+def _at_client_port(config: Config, server: _Server) -> Iterator[Finding]:
+    """Who can read the traffic of members, or log on in their name."""
     kind = server.process.kind
+    if not kind.listener or server.key != kind.ports[0]:
+        return
+    tls = listener_tls(config, kind)
+    if server.is_in_network and tls is None:
+        crossing = "passwords" if kind in (MARKET_DATA, OPERATIONS) else "passwords and orders"
+        yield Finding(
+            f"{crossing} cross the network in clear on {server}: set "
+            f"{kind.listener}certificate and {kind.listener}key",
+            is_unsafe=True,
+        )
+    if not server.is_in_network and config.tls.authority is None:
+        return  # without TLS at the nodes, local users need no password anyway
+    clients = clients_of(config, server.process)
     hashed_by = "exchange hash-password --ouch" if kind is OUCH else "exchange hash-password"
     open_to_all = [name for name, client in clients.items() if not _has_proof(client)]
     has_certificates = tls is not None and tls.client_authority is not None
@@ -179,44 +158,31 @@ def _who_can_be_whom(
 
 def _has_proof(client: FixClientSection | OuchUserSection) -> bool:
     """Whether a client needs more than its name and any valid certificate."""
-    return bool(
-        _has_password_in_clear(client)
-        or client.password_hash
-        or client.allowed_addresses
-        or client.certificate_name
-    )
+    proofs = client.password_hash, client.allowed_addresses, client.certificate_name
+    return any(proofs) or _has_password_in_clear(client)
 
 
 def _has_password_in_clear(client: FixClientSection | OuchUserSection) -> bool:
     return client.password_hash is None and client.password not in ("", _KNOWN_PASSWORD)
 
 
-def _at_drop_copy(config: Config, servers: list[_Server]) -> Iterator[Finding]:
-    """A forgotten `sessions` key shows a broker the orders of its competitors."""
-    if any(server.key == "drop_copy" for server in servers):
-        for reader in config.drop_copy_sessions:
-            if not reader.sessions:
-                yield Finding(
-                    f"drop_copy_sessions.{reader.comp_id}.sessions is empty, so it reads the "
-                    'reports of all firms; list the sessions, or write ["*"] if that is intended'
-                )
-
-
-def _at_glimpse(config: Config, servers: list[_Server]) -> Iterator[Finding]:
-    settings = marketdata_settings(config).glimpse
-    for server in servers:
-        if server.key != "glimpse" or not server.is_in_network:
-            continue
-        is_known = settings.password_hash is None and settings.password == _KNOWN_PASSWORD
-        if is_known and not settings.allowed_addresses:
+def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]:
+    """Who can read the reports of others, the books, or the pages for operators."""
+    by_key = {server.key: server for server in servers}
+    for reader in config.drop_copy_sessions if "drop_copy" in by_key else ():
+        if not reader.sessions:  # if it was forgotten, a broker sees the orders of its competitors
             yield Finding(
-                f"anyone who reaches {server} can read all books with the default password: set "
-                "marketdata.glimpse_password_hash (exchange hash-password --ouch)",
-                is_unsafe=True,
+                f"drop_copy_sessions.{reader.comp_id}.sessions is empty, so it reads the "
+                'reports of all firms; list the sessions, or write ["*"] if that is intended'
             )
-
-
-def _at_pages(servers: list[_Server]) -> Iterator[Finding]:
+    glimpse, keys = by_key.get("glimpse"), config.marketdata
+    is_known = keys.glimpse_password_hash is None and keys.glimpse_password == _KNOWN_PASSWORD
+    if glimpse and glimpse.is_in_network and is_known and not keys.glimpse_allowed_addresses:
+        yield Finding(
+            f"anyone who reaches {glimpse} can read all books with the default password: set "
+            "marketdata.glimpse_password_hash (exchange hash-password --ouch)",
+            is_unsafe=True,
+        )
     pages = [each for each in servers if each.key in OPERATORS_HTTP and each.is_in_network]
     if pages:
         yield Finding(
@@ -225,17 +191,18 @@ def _at_pages(servers: list[_Server]) -> Iterator[Finding]:
         )
 
 
-# --- files ----------------------------------------------------------------------------------------
-
-
 def _in_files(config: Config, servers: list[_Server]) -> Iterator[Finding]:
     """A key that others can read is refused wherever it is used; this lists it with the other
     findings."""
     is_in_network = any(server.is_in_network for server in servers)
     secrets = [config.source] if config.source is not None and _has_secrets(config) else []
     if is_in_network and not config.allow_plaintext_on_network:
-        secrets += _keys(config, [server.process for server in servers])
-    for path in secrets:
+        pairs = [
+            *(tls_settings(config, server.process.name) for server in servers),
+            *(listener_tls(config, server.process.kind) for server in servers),
+        ]
+        secrets += [pair.private_key for pair in pairs if pair is not None]
+    for path in dict.fromkeys(secrets):
         with contextlib.suppress(OSError):  # other checks report a missing file
             if is_open_to_others(path):
                 yield Finding(
@@ -246,19 +213,11 @@ def _in_files(config: Config, servers: list[_Server]) -> Iterator[Finding]:
 
 def _has_secrets(config: Config) -> bool:
     """Whether a password or hash is set."""
-    lists = (getattr(config, name) for name in LISTS)
-    sections = [*(getattr(config, name) for name in TABLES), *itertools.chain(*lists)]
+    sections = [getattr(config, name) for name in TABLES]
+    sections += [member for name in LISTS for member in getattr(config, name)]
     return any(
         getattr(section, name) != key.default
         for section in sections
         for name, key in keys_of(type(section)).items()
         if key.is_secret
     )
-
-
-def _keys(config: Config, processes: list[Process]) -> list[Path]:
-    """The private keys of some processes."""
-    towards_nodes = [tls_settings(config, each.name) for each in processes]
-    towards_clients = [listener_tls(config, each.kind) for each in processes]
-    found = [each.private_key for each in (*towards_nodes, *towards_clients) if each is not None]
-    return list(dict.fromkeys(found))

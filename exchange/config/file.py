@@ -11,68 +11,41 @@ import dataclasses
 import difflib
 import re
 import tomllib
-from collections.abc import Iterable
-from dataclasses import dataclass, field
-from operator import attrgetter
+from collections import Counter
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, Final, TypeAlias, TypeVar
 
 from msgspec import Meta
 
 from cluster.access import EVERYBODY
+from cluster.codec import MAX_OWNERS
 from cluster.settings import Address
+from exchange.config import keys, members, sections
 from exchange.config.csv_file import read_csv_members
-from exchange.config.keys import (
-    ADDRESSES,
-    HIGHEST_PORT,
-    NO_KEY,
-    ConfigError,
-    Kind,
-    WrongItem,
-    keys_of,
-    shown,
-    toml_text,
-)
-from exchange.config.members import (
-    DEFAULT_ACCOUNTS,
-    DEFAULT_FIX_SESSIONS,
-    DEFAULT_INSTRUMENTS,
-    DEFAULT_OUCH_USERS,
-    AccountSection,
-    DropCopySessionSection,
-    FixClientSection,
-    FixSessionSection,
-    InstrumentSection,
-    OuchUserSection,
-)
-from exchange.config.process_table import (
-    LISTENERS,
-    OPERATORS_HTTP,
-    PROCESSES,
-    Process,
-    ProcessKind,
-)
+from exchange.config.keys import HIGHEST_PORT, NO_KEY, ConfigError, keys_of, several, toml_text
+from exchange.config.process_table import LISTENERS, OPERATORS_HTTP, PROCESSES, Process, ProcessKind
 from exchange.config.protection import Protection, check_protection
-from exchange.config.reference_data import check_reference_data
 from exchange.config.risk import Operators, Risk
-from exchange.config.sections import (
-    Addresses,
-    Cluster,
-    Fix,
-    LogLevel,
-    MarketData,
-    Operations,
-    Ouch,
-    Tls,
-    Web,
-)
+from exchange.config.sections import Addresses
 from exchange.config.text_file import read_text_file, toml_problem
 from exchange.config.trading_day import TradingDaySection, check_trading_day
+from oms.state.reference_data import (
+    HIGHEST_STOCK_LOCATE,
+    Account,
+    Instrument,
+    SessionDefinition,
+    reference_data_problems,
+)
 
-FILE_NAME = "exchange.toml"
-_NAME_IN_CERTIFICATE = re.compile("[A-Za-z0-9_-]+")
+FILE_NAME: Final = "exchange.toml"
+ACCOUNTS_MAX: Final = 100_000
 
 Section = TypeVar("Section")
+ReferenceData: TypeAlias = tuple[
+    tuple[Instrument, ...], tuple[Account, ...], tuple[SessionDefinition, ...]
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,25 +59,25 @@ class Config:
     allow_plaintext_on_network: bool = False
     """true: processes start, with a warning, even if others in the network could read orders and
     passwords or log on without one. Use it only on a network that is private to the exchange."""
-    log_level: LogLevel = LogLevel.INFO
+    log_level: sections.LogLevel = sections.LogLevel.INFO
     """Lowest level of the lines in DATA/log."""
     addresses: Addresses = field(default_factory=Addresses)
-    cluster: Cluster = field(default_factory=Cluster)
-    tls: Tls = field(default_factory=Tls)
-    fix: Fix = field(default_factory=Fix)
-    ouch: Ouch = field(default_factory=Ouch)
-    web: Web = field(default_factory=Web)
-    operations: Operations = field(default_factory=Operations)
-    marketdata: MarketData = field(default_factory=MarketData)
+    cluster: sections.Cluster = field(default_factory=sections.Cluster)
+    tls: sections.Tls = field(default_factory=sections.Tls)
+    fix: sections.Fix = field(default_factory=sections.Fix)
+    ouch: sections.Ouch = field(default_factory=sections.Ouch)
+    web: sections.Web = field(default_factory=sections.Web)
+    operations: sections.Operations = field(default_factory=sections.Operations)
+    marketdata: sections.MarketData = field(default_factory=sections.MarketData)
     trading_day: TradingDaySection = field(default_factory=TradingDaySection)
     protection: Protection = field(default_factory=Protection)
     risk: Risk = field(default_factory=Risk)
     operators: Operators = field(default_factory=Operators)
-    instruments: tuple[InstrumentSection, ...] = DEFAULT_INSTRUMENTS
-    accounts: tuple[AccountSection, ...] = DEFAULT_ACCOUNTS
-    fix_sessions: tuple[FixSessionSection, ...] = DEFAULT_FIX_SESSIONS
-    drop_copy_sessions: tuple[DropCopySessionSection, ...] = ()
-    ouch_users: tuple[OuchUserSection, ...] = DEFAULT_OUCH_USERS
+    instruments: tuple[members.InstrumentSection, ...] = members.DEFAULT_INSTRUMENTS
+    accounts: tuple[members.AccountSection, ...] = members.DEFAULT_ACCOUNTS
+    fix_sessions: tuple[members.FixSessionSection, ...] = members.DEFAULT_FIX_SESSIONS
+    drop_copy_sessions: tuple[members.DropCopySessionSection, ...] = ()
+    ouch_users: tuple[members.OuchUserSection, ...] = members.DEFAULT_OUCH_USERS
     source: Annotated[Path | None, NO_KEY] = None
     """The file it was read from; None: built-in defaults."""
 
@@ -112,6 +85,23 @@ class Config:
     def node_ids(self) -> tuple[int, ...]:
         """Numbers of the nodes, from 1."""
         return tuple(range(1, len(self.addresses.node_raft) + 1))
+
+    @property
+    def sessions(self) -> dict[str, str]:
+        """The account of each FIX session and OUCH user, by name."""
+        return {
+            **{session.comp_id: session.account for session in self.fix_sessions},
+            **{user.username: user.account for user in self.ouch_users},
+        }
+
+    def by_name(self, name: str) -> dict[str, Any]:
+        """The members of one of LISTS by their names; none for ""."""
+        return {getattr(each, LISTS[name][1]): each for each in getattr(self, name, ())}
+
+    def value(self, key: str) -> Any:
+        """The value of TABLE.KEY; None if the table has no such key."""
+        table, _, name = key.partition(".")
+        return getattr(getattr(self, table, None), name, None)
 
     def processes(self, *kinds: ProcessKind) -> list[Process]:
         """The processes of these kinds, () being all, in the order in which they are started."""
@@ -124,17 +114,18 @@ class Config:
 
     def places(self, kind: ProcessKind) -> list[Process]:
         """The processes that have addresses, whether they run or not."""
-        ports = [as_tuple(getattr(self.addresses, key)) for key in kind.ports]
-        client_id = attrgetter(kind.client_id)(self) if kind.client_id else ""
-        return [
-            Process(
-                kind,
-                number,
-                client_id and kind.numbered(client_id, number),
-                dict(zip(kind.ports, addresses, strict=True)),
-            )
-            for number, addresses in enumerate(zip(*ports, strict=True), 1)
-        ]
+        client_id = self.value(kind.client_id)
+        found = []
+        ports = [self.addresses_of(key) for key in kind.ports]
+        for number, addresses in enumerate(zip(*ports, strict=True), 1):
+            name = kind.numbered(client_id, number) if client_id else ""
+            found.append(Process(kind, number, name, dict(zip(kind.ports, addresses, strict=True))))
+        return found
+
+    def addresses_of(self, key: str) -> tuple[Address, ...]:
+        """The value of addresses.KEY, which may have one address or several."""
+        value = getattr(self.addresses, key)
+        return (value,) if isinstance(value, Address) else value
 
     def process(self, kind: ProcessKind, number: int = 1) -> Process:
         """One process. Raises ConfigError for one that is not configured."""
@@ -161,13 +152,8 @@ class Config:
 
     def fix_address(self, comp_id: str) -> Address:
         """Where a FIX client connects: the gateway that its session belongs to. Raises KeyError."""
-        gateways = {session.comp_id: session.gateway for session in self.fix_sessions}
-        return self.addresses.fix[gateways[comp_id] - 1]
-
-
-def as_tuple(value: Address | tuple[Address, ...]) -> tuple[Address, ...]:
-    """The addresses of a key that may have one or several."""
-    return (value,) if isinstance(value, Address) else value
+        gateway: int = self.by_name("fix_sessions")[comp_id].gateway
+        return self.addresses.fix[gateway - 1]
 
 
 TABLES: dict[str, type[Any]] = {
@@ -176,16 +162,53 @@ TABLES: dict[str, type[Any]] = {
     if isinstance(item.default_factory, type)
 }
 LISTS: dict[str, tuple[type[Any], str]] = {
-    "instruments": (InstrumentSection, "symbol"),
-    "accounts": (AccountSection, "account"),
-    "fix_sessions": (FixSessionSection, "comp_id"),
-    "drop_copy_sessions": (DropCopySessionSection, "comp_id"),
-    "ouch_users": (OuchUserSection, "username"),
+    "instruments": (members.InstrumentSection, "symbol"),
+    "accounts": (members.AccountSection, "account"),
+    "fix_sessions": (members.FixSessionSection, "comp_id"),
+    "drop_copy_sessions": (members.DropCopySessionSection, "comp_id"),
+    "ouch_users": (members.OuchUserSection, "username"),
 }
 """Arrays of tables, and the key that identifies each member."""
-_WITH_PATHS = {listener.partition(".")[0] for listener in LISTENERS}
 CSV_LISTS = ("instruments", "accounts")
 """The lists that may name a CSV file instead."""
+LISTENER_KEYS: Final = ("certificate", "key", "client_authority")
+"""The keys that follow each prefix of LISTENERS, in the order of the fields of ListenerTls."""
+_TOP_LEVEL: Final = (*keys_of(Config), *TABLES, *LISTS)
+
+
+def reference_data(config: Config) -> ReferenceData:
+    """(instruments, accounts, sessions): the fields of oms.commands.LoadReferenceData."""
+    instruments = (
+        Instrument(**same_names(Instrument._fields, item), stock_locate=stock_locate)
+        for stock_locate, item in enumerate(config.instruments, 1)
+    )
+    accounts = (Account(**same_names(Account._fields, item)) for item in config.accounts)
+    sessions = map(SessionDefinition._make, config.sessions.items())
+    return tuple(instruments), tuple(accounts), tuple(sessions)
+
+
+def same_names(names: Iterable[str], section: Any, prefix: str = "") -> dict[str, Any]:
+    """The values that a section has for some of the names, as keys with a prefix."""
+    known = keys_of(type(section))
+    return {name: getattr(section, prefix + name) for name in names if prefix + name in known}
+
+
+def tcp_addresses(config: Config) -> list[tuple[Address, str]]:
+    """Every address that a process listens on for TCP, with its key."""
+    return _named_addresses(config, (key for kind in PROCESSES for key in kind.ports))
+
+
+def _named_addresses(config: Config, names: Iterable[str]) -> list[tuple[Address, str]]:
+    return [(address, name) for name in names for address in config.addresses_of(name)]
+
+
+def is_loopback(host: str) -> bool:
+    """True for an address that only this machine reaches."""
+    is_number = host.replace(".", "").isdecimal()  # 127.example.com is a name
+    return host == "localhost" or (host.startswith("127.") and is_number)
+
+
+# --- reading --------------------------------------------------------------------------------------
 
 
 def load(path: Path | None) -> Config:
@@ -196,64 +219,65 @@ def load(path: Path | None) -> Config:
     if path is None:
         path = Path(FILE_NAME)
         if not path.exists():
-            return _resolve(Config(), Path.cwd())
+            return resolved({}, Path.cwd())
     example = "exchange init my-exchange writes my-exchange/exchange.toml"
     text = read_text_file(path, example)
     try:
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise ConfigError(str(path), toml_problem(text, str(error)), example) from error
-    config = resolved(document, path.resolve().parent)
-    return dataclasses.replace(config, source=path.resolve())
+    return replace(resolved(document, path.resolve().parent), source=path.resolve())
 
 
 def resolved(document: dict[str, Any], folder: Path) -> Config:
     """The Config of a TOML document in `folder`, with ports shifted and paths absolute."""
-    return _resolve(parse(document, folder), folder)
+    config = parse(document, folder)
+
+    def resolve(key: str, value: Any) -> Any:
+        if key in TABLES:
+            values = same_names(keys_of(TABLES[key]), value)
+            return replace(value, **{n: resolve(f"{key}.{n}", v) for n, v in values.items()})
+        if isinstance(value, Path):
+            return (folder / value).resolve()
+        if isinstance(value, Address):
+            return _shifted(key, value, config.base_port)
+        return tuple(resolve(key, item) for item in value) if type(value) is tuple else value
+
+    changed = ("data_dir", *TABLES)
+    return replace(config, **{key: resolve(key, getattr(config, key)) for key in changed})
+
+
+def _shifted(key: str, address: Address, base_port: int) -> Address:
+    port = address.port + base_port
+    if not 1 <= port <= HIGHEST_PORT:
+        problem = f"{base_port} moves {key} ({address}) to port {port}, which does not exist"
+        raise ConfigError("base_port", problem, "10000")
+    return Address(address.host, port)
 
 
 def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
     """The Config of a TOML document, with ports and paths as written. CSV files are relative to
     `folder`."""
     values: dict[str, Any] = {}
-    plain = {name: value for name, value in document.items() if name not in TABLES | LISTS}
-    top = keys_of(Config)
-    for name, value in plain.items():
-        if name not in top:
-            raise _unknown_key(name, [*top, *TABLES, *LISTS])
-        values[name] = _read(name, top[name].kind, value)
-    for name, section in TABLES.items():
-        if name in document:
-            values[name] = read_table(name, section, document[name])
-    for name, (section, identity) in LISTS.items():
-        if name in document:
-            members = _members_of(name, section, identity, document[name], folder)
-            values[name] = _read_list(section, identity, members)
+    for name, value in document.items():
+        if name in TABLES:
+            values[name] = read_table(name, TABLES[name], value)
+        elif name in LISTS:
+            values[name] = _read_list(name, value, folder)
+        elif name in keys_of(Config):
+            values[name] = keys_of(Config)[name].kind.value_of(name, value)
+        else:
+            raise _unknown_key(name, _TOP_LEVEL)
     config = Config(**values)
-    _check_references(config)
+    _check_addresses(config)
+    _check_clients(config)
+    _check_client_ids(config)
+    _check_timeouts(config)
+    _check_reference_data(config)
     _check_client_tls(config)
-    _check_names_in_certificates(config)
+    check_protection(config.protection, config.instruments)
     check_trading_day(config.trading_day, config.cluster.clock_tick_ms)
     return config
-
-
-def _unknown_key(name: str, known: list[str]) -> ConfigError:
-    table, _, short = name.rpartition(".")
-    if table and short in {*keys_of(Config), *TABLES, *LISTS}:
-        problem = f"{short} is a top-level key: put it above the first [table]"
-        raise ConfigError(name, problem, "`exchange settings` shows the table of each key")
-    nearest = difflib.get_close_matches(short, known, n=1, cutoff=0.5)
-    hint = f"did you mean {nearest[0]}?" if nearest else f"valid keys: {', '.join(sorted(known))}"
-    example = "`exchange settings` lists every key"
-    return ConfigError(name, f"there is no such key; {hint}", example)
-
-
-def _read(name: str, kind: Kind, value: Any) -> Any:
-    try:
-        return kind.read(value)
-    except ValueError as error:
-        found = error.item if isinstance(error, WrongItem) else value
-        raise ConfigError(name, f"{shown(found)} is not {kind.allowed}", kind.example) from error
 
 
 def read_table(name: str, section: type[Section], table: Any) -> Section:
@@ -264,160 +288,64 @@ def read_table(name: str, section: type[Section], table: Any) -> Section:
     values = {}
     for entry, value in table.items():
         if entry not in known:
-            raise _unknown_key(f"{name}.{entry}", list(known))
-        values[entry] = _read(f"{name}.{entry}", known[entry].kind, value)
+            raise _unknown_key(f"{name}.{entry}", known)
+        values[entry] = known[entry].kind.value_of(f"{name}.{entry}", value)
     return section(**values)
 
 
-def _members_of(
-    name: str, section: type[Any], identity: str, items: Any, folder: Path
-) -> list[tuple[str, Any]]:
-    """(place, table) of each member of a list; some lists may be in a CSV file."""
-    example = f'[[{name}]] with {identity} = "..."'
-    if name in CSV_LISTS:
-        example += f', or {name} = "{name}.csv" above the first table'
-        if isinstance(items, str) and items:
-            return read_csv_members(folder / items, section, identity)
-    if not isinstance(items, list) or not items:
-        raise ConfigError(name, f"{items!r} is not a list of tables", example)
-    return [(f"{name}[{position}]", item) for position, item in enumerate(items, 1)]
+def _unknown_key(name: str, known: Collection[str]) -> ConfigError:
+    table, _, short = name.rpartition(".")
+    if table and short in _TOP_LEVEL:
+        problem = f"{short} is a top-level key: put it above the first [table]"
+        return ConfigError(name, problem, "`exchange settings` shows the table of each key")
+    nearest = difflib.get_close_matches(short, known, n=1, cutoff=0.5)
+    hint = f"did you mean {nearest[0]}?" if nearest else f"valid keys: {', '.join(sorted(known))}"
+    return ConfigError(name, f"there is no such key; {hint}", "`exchange settings` lists every key")
 
 
-def _read_list(
-    section: type[Section], identity: str, members: list[tuple[str, Any]]
-) -> tuple[Section, ...]:
-    found: dict[str, Section] = {}
-    for place, item in members:
-        member = read_table(place, section, item)
+def _read_list(name: str, items: Any, folder: Path) -> tuple[Any, ...]:
+    """The members of one of LISTS, from its tables or from the CSV file that it names."""
+    section, identity = LISTS[name]
+    example = f'{identity} = "..."'
+    if items and isinstance(items, list):
+        tables = [(f"{name}[{position}]", item) for position, item in enumerate(items, 1)]
+    elif items and isinstance(items, str) and name in CSV_LISTS:
+        tables = read_csv_members(folder / items, section, identity)
+    else:
+        in_csv = f', or {name} = "{name}.csv" above the first table' if name in CSV_LISTS else ""
+        problem = f"{items!r} is not a list of tables"
+        raise ConfigError(name, problem, f"[[{name}]] with {example}{in_csv}")
+    found: dict[str, Any] = {}
+    for place, table in tables:
+        member = read_table(place, section, table)
         who = getattr(member, identity)
-        example = f'{identity} = "..."'
         if not who:
             raise ConfigError(f"{place}.{identity}", "is missing", example)
         if who in found:
-            first, _ = members[list(found).index(who)]
+            first, _ = tables[list(found).index(who)]
             problem = f"{who!r} appears twice, first in {first}"
             raise ConfigError(f"{place}.{identity}", problem, example)
         found[who] = member
     return tuple(found.values())
 
 
-def _check_references(config: Config) -> None:
-    """Check the constraints between keys."""
-    addresses = config.addresses
-    count = len(addresses.node_raft)
-    if count not in (1, 3, 5):
-        problem = f"the number of nodes is {count}, not 1, 3 or 5"
-        raise ConfigError("addresses.node_raft", problem, ADDRESSES.example)
-    for kind in PROCESSES:
-        first, *others = kind.ports
-        count = len(as_tuple(getattr(addresses, first)))
+# --- constraints between keys ---------------------------------------------------------------------
+
+
+def _check_addresses(config: Config) -> None:
+    """Each process has all its ports, and no address has two listeners."""
+    if len(config.node_ids) not in (1, 3, 5):
+        problem = f"the number of nodes is {len(config.node_ids)}, not 1, 3 or 5"
+        raise ConfigError("addresses.node_raft", problem, keys.ADDRESSES.example)
+    for first, *others in (kind.ports for kind in PROCESSES):
+        count = len(config.addresses_of(first))
         for name in others:
-            found = len(as_tuple(getattr(addresses, name)))
-            if found != count:
+            if (found := len(config.addresses_of(name))) != count:
                 problem = f"{found} addresses, but addresses.{first} has {count}"
                 example = toml_text(getattr(Addresses(), name))
                 raise ConfigError(f"addresses.{name}", problem, example)
-    _check_distinct(addresses)
-    _check_monitoring(addresses)
-    _check_sessions(config)
-    _check_drop_copy(config)
-    _check_client_ids(config)
-    marketdata = config.marketdata
-    if marketdata.silent_after_ms < 2 * marketdata.heartbeat_ms:
-        problem = f"{marketdata.silent_after_ms} is less than twice marketdata.heartbeat_ms"
-        example = str(3 * marketdata.heartbeat_ms)
-        raise ConfigError("marketdata.silent_after_ms", problem, example)
-    check_reference_data(
-        config.instruments, config.accounts, config.fix_sessions, config.ouch_users
-    )
-    check_protection(config.protection, config.instruments)
-    cluster = config.cluster
-    if cluster.suspect_after_ms < 3 * cluster.heartbeat_ms:
-        problem = f"{cluster.suspect_after_ms} is less than three times cluster.heartbeat_ms"
-        raise ConfigError("cluster.suspect_after_ms", problem, str(6 * cluster.heartbeat_ms))
-
-
-def _check_client_ids(config: Config) -> None:
-    """Two processes with one name would keep displacing each other at the nodes."""
-    named = [
-        (kind.client_id, process.client_id)
-        for kind in PROCESSES
-        if kind.client_id
-        for process in config.places(kind)
-    ]
-    seen: dict[str, str] = {}
-    for where, client_id in named:
-        if client_id in seen:
-            problem = f"{client_id!r} is also the name of a process of {seen[client_id]}"
-            raise ConfigError(where, problem, '"fix-1", "ouch", "drop-copy", "marketdata"')
-        seen[client_id] = where
-
-
-def _check_sessions(config: Config) -> None:
-    """Each session has an account, a gateway and a unique name."""
-    accounts = {account.account for account in config.accounts}
-    sessions = [
-        *((f"fix_sessions.{one.comp_id}", one.comp_id, one.account) for one in config.fix_sessions),
-        *((f"ouch_users.{one.username}", one.username, one.account) for one in config.ouch_users),
-    ]
-    named: dict[str, str] = {}
-    for where, name, account in sessions:
-        if account not in accounts:
-            problem = f"{account!r} is not one of [[accounts]]"
-            raise ConfigError(f"{where}.account", problem, min(accounts))
-        folded = name.upper()  # user names are compared without regard to case
-        if folded in named:
-            raise ConfigError(where, f"{named[folded]} has the same name", "OUCH1")
-        named[folded] = where
-    for user in config.ouch_users:
-        _check_one_password(f"ouch_users.{user.username}", user)
-    for session in config.fix_sessions:
-        _check_one_password(f"fix_sessions.{session.comp_id}", session)
-        count = len(config.addresses.fix)
-        if session.gateway > count:
-            where = f"fix_sessions.{session.comp_id}.gateway"
-            problem = f"{session.gateway} is not a FIX gateway 1..{count} (addresses.fix)"
-            raise ConfigError(where, problem, "1")
-
-
-def _check_drop_copy(config: Config) -> None:
-    """Every copied session exists, and no reader has the name of a trading session."""
-    sessions = {item.comp_id for item in config.fix_sessions}
-    sessions |= {item.username for item in config.ouch_users}
-    for reader in config.drop_copy_sessions:
-        where = f"drop_copy_sessions.{reader.comp_id}"
-        if reader.comp_id in sessions:
-            raise ConfigError(where, "a trading session has the same name", "RISK1")
-        _check_one_password(where, reader)
-        for name in reader.sessions:
-            if name not in sessions and name != EVERYBODY:
-                problem = f"{name!r} is not in [[fix_sessions]] or [[ouch_users]]"
-                raise ConfigError(f"{where}.sessions", problem, f'["{min(sessions)}"]')
-
-
-def _check_one_password(where: str, client: FixClientSection | OuchUserSection) -> None:
-    """A client has either a password or a hash, not both."""
-    default = type(client)().password  # of OUCH users it is not empty
-    if client.password != default and client.password_hash is not None:
-        raise ConfigError(f"{where}.password", "is set together with password_hash", '""')
-
-
-def tcp_addresses(addresses: Addresses) -> list[tuple[Address, str]]:
-    """Every address that a process listens on for TCP, with its key."""
-    return _named_addresses(addresses, (key for kind in PROCESSES for key in kind.ports))
-
-
-def _named_addresses(addresses: Addresses, names: Iterable[str]) -> list[tuple[Address, str]]:
-    found = []
-    for name in names:
-        found += [(each, name) for each in as_tuple(getattr(addresses, name))]
-    return found
-
-
-def _check_distinct(addresses: Addresses) -> None:
-    """TCP ports of a host have one listener each; lines and re-requests an address each."""
-    udp = _named_addresses(addresses, ("line_a", "line_b", "rerequest"))
-    for named in (tcp_addresses(addresses), udp):
+    udp = _named_addresses(config, ("line_a", "line_b", "rerequest"))
+    for named in (tcp_addresses(config), udp):
         seen: dict[Address, str] = {}
         for address, name in named:
             if address in seen:
@@ -425,96 +353,103 @@ def _check_distinct(addresses: Addresses) -> None:
                 free = max(other.port for other in seen) % HIGHEST_PORT + 1
                 raise ConfigError(f"addresses.{name}", problem, f'"{address.host}:{free}"')
             seen[address] = name
-
-
-def is_loopback(host: str) -> bool:
-    """True for an address that only this machine reaches."""
-    is_number = host.replace(".", "").isdecimal()  # 127.example.com is a name
-    return host == "localhost" or (host.startswith("127.") and is_number)
-
-
-def _check_monitoring(addresses: Addresses) -> None:
-    """The commands of `exchange` read the pages at the addresses in the file."""
-    host = addresses.monitoring_bind_host
-    if host in ("", "0.0.0.0") or is_loopback(host):
-        return
-    for address, name in _named_addresses(addresses, OPERATORS_HTTP):
-        if is_loopback(address.host):
+    # The commands of `exchange` read the pages at the addresses in the file.
+    host = config.addresses.monitoring_bind_host
+    for address, name in _named_addresses(config, OPERATORS_HTTP):
+        if is_loopback(address.host) and not is_loopback(host) and host not in ("", "0.0.0.0"):
             problem = f"{address} is on loopback, but addresses.monitoring_bind_host is {host!r}"
             raise ConfigError(f"addresses.{name}", problem, f'"{host}:{address.port}"')
 
 
-def _check_client_tls(config: Config) -> None:
-    """A certificate and its key require each other, and client certificates require an
-    authority."""
-    for listener in LISTENERS:
-        section, _, prefix = listener.partition(".")
-        values, names = getattr(config, section), (f"{prefix}certificate", f"{prefix}key")
-        for missing, given in (names, names[::-1]):
-            if getattr(values, missing) is None and getattr(values, given) is not None:
-                problem = f"is missing, but {section}.{given} is set"
-                raise ConfigError(f"{section}.{missing}", problem, f'"tls/{section}.pem"')
-        authority = f"{prefix}client_authority"
-        if getattr(values, authority, None) is not None and getattr(values, names[0]) is None:
-            problem = f"needs {section}.{names[0]} and {section}.{names[1]}"
-            raise ConfigError(f"{section}.{authority}", problem, '""')
+def _check_clients(config: Config) -> None:
+    """Each client has a unique name, and its account, gateway and copied sessions exist."""
+    accounts, sessions = config.by_name("accounts"), config.sessions
+    named: dict[str, str] = {}
+    for clients in ("fix_sessions", "ouch_users"):
+        for name, client in config.by_name(clients).items():
+            where = f"{clients}.{name}"
+            if client.account not in accounts:
+                problem = f"{client.account!r} is not one of [[accounts]]"
+                raise ConfigError(f"{where}.account", problem, min(accounts))
+            # User names are compared without regard to case.
+            if (first := named.setdefault(name.upper(), where)) != where:
+                raise ConfigError(where, f"{first} has the same name", "OUCH1")
+    for session in config.fix_sessions:
+        if session.gateway > (count := len(config.addresses.fix)):
+            problem = f"{session.gateway} is not a FIX gateway 1..{count} (addresses.fix)"
+            raise ConfigError(f"fix_sessions.{session.comp_id}.gateway", problem, "1")
+    for reader in config.drop_copy_sessions:
+        where = f"drop_copy_sessions.{reader.comp_id}"
+        if reader.comp_id in sessions:
+            raise ConfigError(where, "a trading session has the same name", "RISK1")
+        for name in reader.sessions:
+            if name not in sessions and name != EVERYBODY:
+                problem = f"{name!r} is not in [[fix_sessions]] or [[ouch_users]]"
+                raise ConfigError(f"{where}.sessions", problem, f'["{min(sessions)}"]')
     for kind in PROCESSES:
         authority = f"{kind.listener}client_authority"
-        for client in getattr(config, kind.clients) if kind.clients else ():
-            if client.certificate_name and attrgetter(authority)(config) is None:
-                where = f"{kind.clients}.{getattr(client, LISTS[kind.clients][1])}.certificate_name"
-                raise ConfigError(where, f"is set, but {authority} is not", '""')
+        for name, client in config.by_name(kind.clients).items():
+            where = f"{kind.clients}.{name}"
+            default = type(client)().password  # of OUCH users it is not empty
+            if client.password != default and client.password_hash is not None:
+                raise ConfigError(f"{where}.password", "is set together with password_hash", '""')
+            if client.certificate_name and config.value(authority) is None:
+                problem = f"is set, but {authority} is not"
+                raise ConfigError(f"{where}.certificate_name", problem, '""')
 
 
-def _check_names_in_certificates(config: Config) -> None:
-    """With TLS the names of clients are those of files and of certificates."""
-    if config.tls.authority is None:
-        return
-    for name in (kind.client_id for kind in PROCESSES if kind.client_id):
-        client_id = attrgetter(name)(config)
-        if not _NAME_IN_CERTIFICATE.fullmatch(client_id):
-            problem = (
-                f"{client_id!r} is used in a certificate: only letters, digits, '-' and '_' are "
-                "allowed"
-            )
-            raise ConfigError(name, problem, '"fix-1"')
+def _check_client_ids(config: Config) -> None:
+    """Two processes with one name would keep displacing each other at the nodes. With TLS the names
+    are also those of files and of certificates."""
+    seen: dict[str, str] = {}
+    for kind in (kind for kind in PROCESSES if kind.client_id):
+        key, name = kind.client_id, config.value(kind.client_id)
+        if config.tls.authority is not None and not re.fullmatch("[A-Za-z0-9_-]+", name):
+            allowed = "only letters, digits, '-' and '_' are allowed"
+            raise ConfigError(key, f"{name!r} is used in a certificate: {allowed}", '"fix-1"')
+        for client_id in (process.client_id for process in config.places(kind)):
+            if client_id in seen:
+                problem = f"{client_id!r} is also the name of a process of {seen[client_id]}"
+                raise ConfigError(key, problem, '"fix-1", "ouch", "drop-copy", "marketdata"')
+            seen[client_id] = key
 
 
-def _shift(name: str, address: Address, base_port: int) -> Address:
-    port = address.port + base_port
-    if not 1 <= port <= HIGHEST_PORT:
-        problem = f"{base_port} moves {name} ({address}) to port {port}, which does not exist"
-        raise ConfigError("base_port", problem, "10000")
-    return Address(address.host, port)
+def _check_timeouts(config: Config) -> None:
+    """One late heartbeat must not count as a failure."""
+    marketdata, cluster = config.marketdata, config.cluster
+    if marketdata.silent_after_ms < 2 * marketdata.heartbeat_ms:
+        problem = f"{marketdata.silent_after_ms} is less than twice marketdata.heartbeat_ms"
+        raise ConfigError("marketdata.silent_after_ms", problem, str(3 * marketdata.heartbeat_ms))
+    if cluster.suspect_after_ms < 3 * cluster.heartbeat_ms:
+        problem = f"{cluster.suspect_after_ms} is less than three times cluster.heartbeat_ms"
+        raise ConfigError("cluster.suspect_after_ms", problem, str(6 * cluster.heartbeat_ms))
 
 
-def _resolve(config: Config, folder: Path) -> Config:
-    """Shift the ports, make paths absolute."""
-    shifted: dict[str, Any] = {}
-    for item in dataclasses.fields(Addresses):
-        value, name = getattr(config.addresses, item.name), f"addresses.{item.name}"
-        if isinstance(value, Address):
-            shifted[item.name] = _shift(name, value, config.base_port)
-        elif isinstance(value, tuple):
-            shifted[item.name] = tuple(_shift(name, one, config.base_port) for one in value)
-    return dataclasses.replace(
-        config,
-        data_dir=(folder / config.data_dir).resolve(),
-        tls=dataclasses.replace(
-            config.tls,
-            authority=config.tls.authority and (folder / config.tls.authority).resolve(),
-            certificates=(folder / config.tls.certificates).resolve(),
-        ),
-        addresses=dataclasses.replace(config.addresses, **shifted),
-        **{section: _absolute(getattr(config, section), folder) for section in _WITH_PATHS},
-    )
+def _check_reference_data(config: Config) -> None:
+    """The state machine of a new cluster asserts that its first command is valid, and a log cannot
+    be corrected, so invalid reference data is refused here."""
+    per_gateway = Counter(session.gateway for session in config.fix_sessions)
+    another = "a second exchange for the rest"
+    for name, count, scope, most, remedy in (
+        ("instruments", len(config.instruments), "", HIGHEST_STOCK_LOCATE, another),
+        ("accounts", len(config.accounts), "", ACCOUNTS_MAX, "an account for each member"),
+        ("fix_sessions", max(per_gateway.values()), " of one gateway", MAX_OWNERS, "gateway = 2"),
+        ("ouch_users", len(config.ouch_users), "", MAX_OWNERS, another),
+    ):
+        if count > most:
+            raise ConfigError(name, f"there are {count}{scope}; at most {most} are allowed", remedy)
+    if problems := reference_data_problems(*reference_data(config)):
+        where = "instruments, accounts, sessions"
+        raise ConfigError(where, several(problems, "; "), 'symbol = "AAPL"')
 
 
-def _absolute(section: Section, folder: Path) -> Section:
-    """The section with its paths relative to `folder`."""
-    paths = {
-        item.name: (folder / value).resolve()
-        for item in dataclasses.fields(section)  # type: ignore[arg-type]
-        if isinstance(value := getattr(section, item.name), Path)
-    }
-    return dataclasses.replace(section, **paths)  # type: ignore[type-var]
+def _check_client_tls(config: Config) -> None:
+    """A certificate and its key require each other, and an authority for clients requires both."""
+    for listener in LISTENERS:
+        certificate, key, authority = (listener + name for name in LISTENER_KEYS)
+        for missing, given in ((certificate, key), (key, certificate)):
+            if config.value(missing) is None and config.value(given) is not None:
+                example = f'"tls/{listener.partition(".")[0]}.pem"'
+                raise ConfigError(missing, f"is missing, but {given} is set", example)
+        if config.value(authority) is not None and config.value(certificate) is None:
+            raise ConfigError(authority, f"needs {certificate} and {key}", '""')

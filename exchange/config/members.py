@@ -10,15 +10,7 @@ from msgspec import Meta
 
 from cluster.admission.addresses import Network
 from cluster.admission.passwords import PasswordHash
-from exchange.config.keys import (
-    CASELESS_HASH,
-    NAMES,
-    PRICE,
-    SECRET,
-    SYMBOL,
-    choice,
-    text,
-)
+from exchange.config.keys import CASELESS_HASH, NAMES, PRICE, SECRET, SYMBOL, choice, text
 from exchange.config.sections import COMP_ID
 from gateway.ouch.settings import SelfTrades
 from oms.accounts.limits import AccountType
@@ -26,7 +18,10 @@ from oms.accounts.limits import AccountType
 LARGEST_QUANTITY = 999_999
 LARGEST_VALUE = 10**15
 
-_ACCOUNT = text(12, "ACC1")
+ACCOUNT = text(12, "ACC1")
+_ACCOUNT_TYPE = choice({each.name.lower(): each for each in AccountType})
+_SELF_TRADES = choice({each.name.lower(): each for each in SelfTrades})
+_QUANTITY = Meta(ge=1, le=LARGEST_QUANTITY, examples=[100_000])
 
 
 class FixVersion(StrEnum):
@@ -55,9 +50,7 @@ class InstrumentSection:
     price_band_bps: Annotated[int, Meta(ge=1, le=1_000_000)] = 1_000
     """How far above the last trade a buy order may be priced, and below it a sell order, in 1/100
     percent."""
-    max_quantity: Annotated[int, Meta(ge=1, le=LARGEST_QUANTITY, examples=[100_000])] = (
-        LARGEST_QUANTITY
-    )
+    max_quantity: Annotated[int, _QUANTITY] = LARGEST_QUANTITY
     """Largest quantity of one order."""
     luld_bps: Annotated[int, Meta(ge=0, le=9_999, examples=[500])] = 0
     """Half the width of the limit-up-limit-down band, in 1/100 percent; 0: no such band, and
@@ -73,19 +66,15 @@ class InstrumentSection:
 class AccountSection:
     """Accounts and their limits."""
 
-    account: Annotated[str, _ACCOUNT] = ""
+    account: Annotated[str, ACCOUNT] = ""
     """Account(1) of the orders booked on it."""
     firm: Annotated[str, text(12, "FIRM1")] = "FIRM1"
     """Firm that the account belongs to."""
-    max_order_quantity: Annotated[int, Meta(ge=1, le=LARGEST_QUANTITY, examples=[100_000])] = (
-        LARGEST_QUANTITY
-    )
+    max_order_quantity: Annotated[int, _QUANTITY] = LARGEST_QUANTITY
     """Largest quantity of one order."""
     max_order_value: Annotated[int, Meta(ge=1, le=LARGEST_VALUE, examples=[10**12])] = LARGEST_VALUE
     """Largest price times quantity of one order, with the price in 1/10,000."""
-    type: Annotated[AccountType, choice(AccountType, {e.name.lower(): e for e in AccountType})] = (
-        AccountType.HOUSE
-    )
+    type: Annotated[AccountType, _ACCOUNT_TYPE] = AccountType.HOUSE
     """Account type if [risk] is enabled: a house account clears for itself and needs no cash at the
     exchange."""
     cash: Annotated[int, Meta(ge=0, le=10**12, examples=[1_000_000])] = 0
@@ -119,7 +108,7 @@ class FixClientSection:
 class FixSessionSection(FixClientSection):
     """FIX clients that trade, one session each."""
 
-    account: Annotated[str, _ACCOUNT] = ""
+    account: Annotated[str, ACCOUNT] = ""
     """Account that its orders are booked on."""
     cancel_on_disconnect: bool = False
     """Cancel the session's open orders when its connection ends."""
@@ -154,15 +143,13 @@ class OuchUserSection:
     certificate_name: Annotated[str, text(253, "broker-a.example", may_be_empty=True)] = ""
     """DNS name that the client's certificate must have; "": any certificate that
     ouch.tls_client_authority has signed."""
-    account: Annotated[str, _ACCOUNT] = ""
+    account: Annotated[str, ACCOUNT] = ""
     """Account that its orders are booked on."""
     cancel_on_disconnect: bool = False
     """Cancel the session's open orders when its connection ends."""
     silence_ms: Annotated[int, Meta(ge=0, le=600_000, examples=[3_000])] = 0
     """The client is disconnected when it sends nothing for this long; 0: ouch.silence_ms."""
-    self_trades: Annotated[
-        SelfTrades, choice(SelfTrades, {each.name.lower(): each for each in SelfTrades})
-    ] = SelfTrades.ALLOWED
+    self_trades: Annotated[SelfTrades, _SELF_TRADES] = SelfTrades.ALLOWED
     """Action for a trade between two orders of the same firm when the order has no AIQ Strategy."""
 
 

@@ -17,8 +17,6 @@ from cluster.tls import client_name, node_name
 class ProcessKind(NamedTuple):
     """A kind of process. Keys are those of exchange.toml, with their section where one is named."""
 
-    name: str
-    """Of its folder in DATA, its log and its pid file; the second process has -2 at its end."""
     verb: str
     """The verb of `exchange` that runs one."""
     title: str
@@ -28,9 +26,8 @@ class ProcessKind(NamedTuple):
     service: str
     """MODULE:FUNCTION that makes the service, with the arguments (config, process)."""
     ports: tuple[str, ...]
-    """Keys of its TCP ports in [addresses]. One process runs for each address of the first key."""
-    http: str
-    """The one of these ports where /healthz and /readyz answer."""
+    """Keys of its TCP ports in [addresses]. One process runs for each address of the first key;
+    /healthz and /readyz answer at the last."""
     client_id: str = ""
     """Key of its client ID at the nodes. A node has none."""
     role: Role = Role.GATEWAY
@@ -49,6 +46,16 @@ class ProcessKind(NamedTuple):
     """Its HTTP is public or requires a login; otherwise operators must restrict access."""
     is_always_numbered: bool = False
     """The first process has -1 at the end of its names."""
+
+    @property
+    def name(self) -> str:
+        """Of its folder in DATA, its log and its pid file; see numbered()."""
+        return self.verb.replace(" ", "-")
+
+    @property
+    def http(self) -> str:
+        """The key of its HTTP port."""
+        return self.ports[-1]
 
     def numbered(self, name: str, number: int) -> str:
         """The name of one of several processes."""
@@ -92,36 +99,30 @@ class Process(NamedTuple):
 
 
 NODE: Final = ProcessKind(
-    name="node",
     verb="node",
     title="a node",
     task="log, matching engine, multicast line",
     service="exchange.wiring:node",
     ports=("node_raft", "node_client", "node_http"),
-    http="node_http",
     is_always_numbered=True,
 )
 FIX: Final = ProcessKind(
-    name="gateway-fix",
     verb="gateway fix",
     title="a FIX gateway",
     task="order entry over FIX 4.2, 4.4 and 5.0 SP2",
     service="exchange.wiring:fix_gateway",
     ports=("fix", "fix_http"),
-    http="fix_http",
     client_id="fix.gateway_id",
     listener="fix.tls_",
     clients="fix_sessions",
     takes_orders=True,
 )
 OUCH: Final = ProcessKind(
-    name="gateway-ouch",
     verb="gateway ouch",
     title="an OUCH gateway",
     task="order entry over OUCH 5.0 and SoupBinTCP",
     service="exchange.wiring:ouch_gateway",
     ports=("ouch", "ouch_http"),
-    http="ouch_http",
     client_id="ouch.gateway_id",
     listener="ouch.tls_",
     clients="ouch_users",
@@ -129,13 +130,11 @@ OUCH: Final = ProcessKind(
     is_always_numbered=True,
 )
 WEB: Final = ProcessKind(
-    name="gateway-web",
     verb="gateway web",
     title="a web gateway",
     task="REST, WebSocket and the page",
     service="exchange.wiring:web_gateway",
     ports=("web", "web_http"),
-    http="web_http",
     client_id="web.gateway_id",
     listener="web.tls_",
     serves_everybody=True,
@@ -143,13 +142,11 @@ WEB: Final = ProcessKind(
     is_always_numbered=True,
 )
 DROP_COPY: Final = ProcessKind(
-    name="gateway-drop-copy",
     verb="gateway drop-copy",
     title="the drop copy gateway",
     task="FIX sessions that read the reports of others",
     service="exchange.wiring:drop_copy_gateway",
     ports=("drop_copy", "drop_copy_http"),
-    http="drop_copy_http",
     client_id="fix.drop_copy_id",
     role=Role.READER,
     listener="fix.tls_",
@@ -157,26 +154,22 @@ DROP_COPY: Final = ProcessKind(
     runs_without_clients=False,
 )
 MARKET_DATA: Final = ProcessKind(
-    name="marketdata",
     verb="marketdata",
     title="the market-data process",
     task="ITCH in, books over HTTP out",
     service="exchange.wiring:market_data",
     ports=("glimpse", "marketdata_http"),
-    http="marketdata_http",
     client_id="marketdata.client_id",
     role=Role.READER,
     listener="marketdata.glimpse_tls_",
     has_public_http=True,
 )
 OPERATIONS: Final = ProcessKind(
-    name="operations",
     verb="operations",
     title="the operations page",
     task="status, halts, kill switch",
     service="exchange.wiring:operations",
     ports=("operations",),
-    http="operations",
     client_id="operations.client_id",
     role=Role.OPERATOR,
     listener="operations.tls_",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Annotated, Any
+from typing import Annotated, Final
 
 from msgspec import Meta
 
@@ -24,9 +24,11 @@ _TIME = Meta(ge=0, le=_DAY_S, examples=[900])
 _LENGTH = Meta(ge=1, le=_DAY_S, examples=[300])
 _DECLINE = Meta(ge=0, le=9_999, examples=[700])
 
-
-def _seconds(time_ns: int) -> int:
-    return time_ns // SECOND_NS
+KEY_OF_RULE: Final = {
+    rule: (f"{rule.removesuffix('_ns')}_s", SECOND_NS) if "_ns" in rule else (f"{rule}_bps", 1)
+    for rule in ProtectionRules._fields
+}
+"""The key of each field of ProtectionRules, and the factor from the key's unit to the field's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,14 +36,14 @@ class Protection:
     """Price protection of instruments with `luld_bps`, `volatility_bps` or `index_weight`. Changes
     take effect by `exchange market protect`, not by a restart."""
 
-    window_s: Annotated[int, _LENGTH] = _seconds(NO_PROTECTION.window_ns)
+    window_s: Annotated[int, _LENGTH] = NO_PROTECTION.window_ns // SECOND_NS
     """Length of the period whose trades give the reference price, and in which a price move is
     measured."""
-    limit_state_s: Annotated[int, _TIME] = _seconds(NO_PROTECTION.limit_state_ns)
+    limit_state_s: Annotated[int, _TIME] = NO_PROTECTION.limit_state_ns // SECOND_NS
     """An instrument pauses when its best price has been at the edge of the band for this long."""
-    pause_s: Annotated[int, _LENGTH] = _seconds(NO_PROTECTION.pause_ns)
+    pause_s: Annotated[int, _LENGTH] = NO_PROTECTION.pause_ns // SECOND_NS
     """How long an instrument is halted after it paused or moved too far."""
-    call_s: Annotated[int, _LENGTH] = _seconds(NO_PROTECTION.call_ns)
+    call_s: Annotated[int, _LENGTH] = NO_PROTECTION.call_ns // SECOND_NS
     """How long orders are then collected for the reopening auction."""
     wide_until_s: Annotated[int, _TIME] = 0
     """Bands are twice as wide for this long after trading_day.continuous; without a schedule, after
@@ -56,9 +58,9 @@ class Protection:
     """Decline for level 2."""
     breaker_level_3_bps: Annotated[int, _DECLINE] = 0
     """Decline for level 3, which ends trading for the day."""
-    breaker_halt_s: Annotated[int, _LENGTH] = _seconds(NO_PROTECTION.breaker_halt_ns)
+    breaker_halt_s: Annotated[int, _LENGTH] = NO_PROTECTION.breaker_halt_ns // SECOND_NS
     """How long levels 1 and 2 halt the market."""
-    breaker_until_s: Annotated[int, _TIME] = _seconds(NO_PROTECTION.breaker_until_ns)
+    breaker_until_s: Annotated[int, _TIME] = NO_PROTECTION.breaker_until_ns // SECOND_NS
     """Levels 1 and 2 halt the market only in the first part of market hours, which is this long:
     from 9:30 to 15:25, and to 12:25 on a day that ends at 13:00 instead of 16:00."""
     short_sale_decline_bps: Annotated[int, _DECLINE] = 0
@@ -70,20 +72,7 @@ def protection_command(
     section: Protection, instruments: Sequence[InstrumentSection]
 ) -> SetProtection:
     """The command that applies the section to a running cluster."""
-    rules = ProtectionRules(
-        window_ns=section.window_s * SECOND_NS,
-        limit_state_ns=section.limit_state_s * SECOND_NS,
-        pause_ns=section.pause_s * SECOND_NS,
-        call_ns=section.call_s * SECOND_NS,
-        wide_until_ns=section.wide_until_s * SECOND_NS,
-        wide_from_ns=section.wide_from_s * SECOND_NS,
-        breaker_level_1=section.breaker_level_1_bps,
-        breaker_level_2=section.breaker_level_2_bps,
-        breaker_level_3=section.breaker_level_3_bps,
-        breaker_halt_ns=section.breaker_halt_s * SECOND_NS,
-        breaker_until_ns=section.breaker_until_s * SECOND_NS,
-        short_sale_decline=section.short_sale_decline_bps,
-    )
+    rules = ProtectionRules(*(getattr(section, key) * unit for key, unit in KEY_OF_RULE.values()))
     rows = tuple(
         InstrumentProtection(item.symbol, item.luld_bps, item.volatility_bps, item.index_weight)
         for item in instruments
@@ -94,21 +83,9 @@ def protection_command(
     return SetProtection(CommandKind.SET_PROTECTION, rules, rows)
 
 
-def protection_values(
-    section: Protection, instruments: Sequence[InstrumentSection]
-) -> tuple[tuple[Any, ...], ...]:
-    """(rules, instruments) for a new cluster; () when nothing is protected."""
-    _, rules, rows = protection_command(section, instruments)
-    return (rules, rows) if rows or rules != NO_PROTECTION else ()
-
-
 def check_protection(section: Protection, instruments: Sequence[InstrumentSection]) -> None:
     """Refuse circuit breakers whose levels do not rise or that have no index."""
-    levels = (
-        section.breaker_level_1_bps,
-        section.breaker_level_2_bps,
-        section.breaker_level_3_bps,
-    )
+    levels = section.breaker_level_1_bps, section.breaker_level_2_bps, section.breaker_level_3_bps
     name, example = "protection.breaker_level_1_bps", "700, then 1300 and 2000 of levels 2 and 3"
     if not any(levels):
         return

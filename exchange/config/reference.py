@@ -9,24 +9,10 @@ import textwrap
 import tomllib
 from typing import Any, Final
 
+from exchange.config import keys
 from exchange.config.file import CSV_LISTS, LISTS, TABLES, Config
-from exchange.config.keys import (
-    ADDRESS,
-    ADDRESSES,
-    CASELESS_HASH,
-    FLAG,
-    GATEWAYS,
-    GATEWAYS_OR_NONE,
-    NETWORKS,
-    PASSWORD_HASH,
-    PATH,
-    PATH_OR_NOTHING,
-    Key,
-    Kind,
-    keys_of,
-)
+from exchange.config.keys import Key, Kind, keys_of
 
-_WIDTH: Final = 100
 _HEADER: Final = """\
 # Configuration
 
@@ -40,14 +26,9 @@ Numbers are integers; (1..600) is their range. Texts are printable ASCII without
 single addresses.
 """
 _DESCRIBED_ELSEWHERE: Final = (
-    FLAG, ADDRESS, ADDRESSES, GATEWAYS, GATEWAYS_OR_NONE, PATH, PATH_OR_NOTHING, NETWORKS,
-    PASSWORD_HASH, CASELESS_HASH,
+    keys.FLAG, keys.ADDRESS, keys.ADDRESSES, keys.GATEWAYS, keys.GATEWAYS_OR_NONE, keys.PATH,
+    keys.PATH_OR_NOTHING, keys.NETWORKS, keys.PASSWORD_HASH, keys.CASELESS_HASH,
 )  # fmt: skip
-_MANY: Final = "There may be several, each with a unique `{identity}`."
-_CSV: Final = (
-    " They can also be in a CSV file that has these keys as columns: `{name} = "
-    '"{name}.csv"` above the first table.'
-)
 
 
 def reference_page() -> str:
@@ -59,25 +40,28 @@ def part_on(name: str) -> str:
     """The part of the page on a table or list; "" for the keys above all tables."""
     section, identity = LISTS.get(name, (TABLES.get(name, Config), ""))
     heading = f"`[[{name}]]`" if identity else f"`[{name}]`" if name else "Above the first table"
-    lines = [f"## {heading}", ""]
-    note = _paragraph(inspect.getdoc(section) or "") if name else ""
+    paragraphs = [f"## {heading}"]
+    if name:
+        paragraphs.append(_wrapped(inspect.getdoc(section) or ""))
     if identity:
-        form = _MANY + (_CSV if name in CSV_LISTS else "")
-        note += f"\n\n{_paragraph(form.format(name=name, identity=identity))}"
-    if note:
-        lines += [note, ""]
-    keys, texts = keys_of(section), _texts(section)
-    for key in sorted(texts.keys() & keys.keys(), key=[identity, *texts].index):
-        entry = f"* `{key}{_default(keys[key])}`: {texts[key]}{_allowed(keys[key].kind)}"
-        lines.append(textwrap.fill(entry, _WIDTH, subsequent_indent="  ", **_WHOLE_WORDS))
-    return "\n".join([*lines, ""])
+        note = f"There may be several, each with a unique `{identity}`."
+        if name in CSV_LISTS:
+            note += " They can also be in a CSV file that has these keys as columns: "
+            note += f'`{name} = "{name}.csv"` above the first table.'
+        paragraphs.append(_wrapped(note))
+    known, texts = keys_of(section), _texts(section)
+    entries = [
+        _wrapped(f"* `{key}{_default(known[key])}`: {texts[key]}{_allowed(known[key].kind)}", "  ")
+        for key in sorted(texts.keys() & known.keys(), key=[identity, *texts].index)
+    ]
+    return "\n\n".join([*paragraphs, "\n".join(entries)]) + "\n"
 
 
-_WHOLE_WORDS: Final[dict[str, Any]] = {"break_long_words": False, "break_on_hyphens": False}
-
-
-def _paragraph(text: str) -> str:
-    return textwrap.fill(" ".join(text.split()), _WIDTH, **_WHOLE_WORDS)
+def _wrapped(text: str, indent: str = "") -> str:
+    line = " ".join(text.split())
+    return textwrap.fill(
+        line, 100, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+    )
 
 
 def _allowed(kind: Kind) -> str:
@@ -109,5 +93,5 @@ def _texts(section: type[Any]) -> dict[str, str]:
         for item, below in zip(declared.body, declared.body[1:], strict=False):
             match item, below:
                 case ast.AnnAssign(target=ast.Name(name)), ast.Expr(ast.Constant(str(text))):
-                    found.setdefault(name, " ".join(text.split()))
+                    found.setdefault(name, text)
     return found

@@ -12,7 +12,7 @@ from msgspec import Meta
 
 from exchange.config.csv_file import AVERAGE_PRICE
 from exchange.config.keys import SYMBOL, text
-from exchange.config.members import AccountSection
+from exchange.config.members import ACCOUNT, AccountSection
 from oms.commands import CommandKind, StartLedger
 
 _SECOND_NS = 1_000_000_000
@@ -43,10 +43,8 @@ class Operators:
 class PositionRow:
     """A line of a file of positions."""
 
-    account: Annotated[str, text(12, "ACC1")] = ""
-    """Account that holds the shares."""
+    account: Annotated[str, ACCOUNT] = ""
     symbol: Annotated[str, SYMBOL] = ""
-    """Instrument."""
     quantity: Annotated[int, Meta(ge=-(10**12), le=10**12, examples=[100])] = 0
     """Shares; below 0 for shares that are owed."""
     price: Annotated[Decimal, AVERAGE_PRICE] = Decimal(0)
@@ -63,9 +61,7 @@ class SecurityRow:
     """A line of a file of securities: what risk control needs to know."""
 
     symbol: Annotated[str, SYMBOL] = ""
-    """Instrument."""
     sector: Annotated[str, text(32, "Energy", may_be_empty=True)] = ""
-    """Sector, for limits on it."""
     margin_bps: Annotated[int, Meta(ge=0, le=1_000_000, examples=[2_500])] = 2_500
     """Margin in 1/100 percent of the value."""
     average_volume: Annotated[int, Meta(ge=0, le=10**15, examples=[1_000_000])] = 0

@@ -1,7 +1,7 @@
 """The declarations of exchange.toml: one frozen dataclass per section, one field per key.
 
-Lists such as [[instruments]] are in members.py, [protection] in protection.py, [trading_day] in
-trading_day.py, and the top-level keys in file.py.
+Lists such as [[instruments]] are in members.py, and the top-level keys in file.py. [protection],
+[risk] and [trading_day] have files of their own.
 """
 
 from __future__ import annotations
@@ -18,35 +18,13 @@ from cluster.access import OPERATOR
 from cluster.admission.addresses import Network
 from cluster.admission.passwords import PasswordHash
 from cluster.settings import Address, ReplicationSettings
-from exchange.config.keys import (
-    CASELESS_HASH,
-    COUNTED_SESSION,
-    EXCHANGE_ID,
-    GATEWAYS,
-    GATEWAYS_OR_NONE,
-    GROUP,
-    HOST_NAMES,
-    INTERFACE,
-    SECRET,
-    SESSION,
-    choice,
-    text,
-)
+from exchange.config import keys
+from exchange.config.keys import SECRET, text
 from gateway.fix.session_layer.settings import FixSettings
 from gateway.ouch.settings import OuchSettings
 from gateway.web.settings import WebSettings
-from marketdata.settings import (
-    DEFAULT_SESSION,
-    GLIMPSE,
-    HTTP,
-    LINE_A,
-    LINE_B,
-    LOOPBACK,
-    REREQUEST,
-    GlimpseSettings,
-    LineSettings,
-    ServerSettings,
-)
+from marketdata import settings as feed
+from marketdata.settings import LOOPBACK, GlimpseSettings, LineSettings, ServerSettings
 from oms.events import TradingState
 
 
@@ -59,12 +37,9 @@ class LogLevel(StrEnum):
     ERROR = "error"
 
 
-OPENING_STATES = {
-    "open": TradingState.TRADING,
-    "halted": TradingState.HALTED,
-    "closed": TradingState.CLOSED,
-}
-
+_OPENING_STATE = keys.choice(
+    {"open": TradingState.TRADING, "halted": TradingState.HALTED, "closed": TradingState.CLOSED}
+)
 COMP_ID = text(20, "CLIENT1")
 
 
@@ -83,7 +58,7 @@ class Addresses:
     """Host that the pages for operators (node_http, fix_http, drop_copy_http, ouch_http, web_http)
     are bound to; "" means the same as other ports. The pages show the addresses and message counts
     of members."""
-    monitoring_hosts: Annotated[tuple[str, ...], HOST_NAMES] = ()
+    monitoring_hosts: Annotated[tuple[str, ...], keys.HOST_NAMES] = ()
     """Further host names that the HTTP servers accept, such as that of a proxy. IP addresses, names
     without a dot and the hosts in this table need no entry. Other names are refused, which protects
     the pages from foreign web sites."""
@@ -93,37 +68,37 @@ class Addresses:
     """Client protocol: gateways, market data, admin."""
     node_http: tuple[Address, ...] = _node_addresses(7200)
     """HTTP of the nodes: /healthz /readyz /metrics /status."""
-    fix: Annotated[tuple[Address, ...], GATEWAYS] = (Address(LOOPBACK, 9001),)
+    fix: Annotated[tuple[Address, ...], keys.GATEWAYS] = (Address(LOOPBACK, 9001),)
     """FIX order entry, an address per gateway; each of [[fix_sessions]] belongs to one of them."""
-    fix_http: Annotated[tuple[Address, ...], GATEWAYS] = (Address(LOOPBACK, 9201),)
+    fix_http: Annotated[tuple[Address, ...], keys.GATEWAYS] = (Address(LOOPBACK, 9201),)
     """HTTP of the FIX gateways."""
     drop_copy: Address = Address(LOOPBACK, 9002)
     """FIX drop copy; its gateway is started when there are [[drop_copy_sessions]]."""
     drop_copy_http: Address = Address(LOOPBACK, 9203)
     """HTTP of the drop copy gateway."""
-    ouch: Annotated[tuple[Address, ...], GATEWAYS] = (Address(LOOPBACK, 9101),)
+    ouch: Annotated[tuple[Address, ...], keys.GATEWAYS] = (Address(LOOPBACK, 9101),)
     """OUCH order entry, an address per gateway; any user may log in at any of them."""
-    ouch_http: Annotated[tuple[Address, ...], GATEWAYS] = (Address(LOOPBACK, 9202),)
+    ouch_http: Annotated[tuple[Address, ...], keys.GATEWAYS] = (Address(LOOPBACK, 9202),)
     """HTTP of the OUCH gateways."""
-    web: Annotated[tuple[Address, ...], GATEWAYS_OR_NONE] = ()
+    web: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
     """REST, WebSocket and the trading page, an address per gateway; [] starts none. `exchange
     users` manages their users."""
-    web_http: Annotated[tuple[Address, ...], GATEWAYS_OR_NONE] = ()
+    web_http: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
     """HTTP of the web gateways for operators."""
-    operations: Annotated[tuple[Address, ...], GATEWAYS_OR_NONE] = ()
+    operations: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
     """The operations page; [] starts none. `exchange users add NAME --role operator` adds its
     users."""
-    line_a: Annotated[Address, GROUP] = LINE_A
+    line_a: Annotated[Address, keys.GROUP] = feed.LINE_A
     """ITCH over MoldUDP64, line A (sent by the leader)."""
-    line_b: Annotated[Address, GROUP] = LINE_B
+    line_b: Annotated[Address, keys.GROUP] = feed.LINE_B
     """Line B (sent by a follower)."""
-    multicast_interface: Annotated[str, INTERFACE] = LOOPBACK
+    multicast_interface: Annotated[str, keys.INTERFACE] = LOOPBACK
     """Network interface that both lines are sent and received on."""
-    rerequest: Address = REREQUEST
+    rerequest: Address = feed.REREQUEST
     """MoldUDP64 re-requests (UDP)."""
-    glimpse: Address = GLIMPSE
+    glimpse: Address = feed.GLIMPSE
     """GLIMPSE: snapshots of all books over SoupBinTCP."""
-    marketdata_http: Address = HTTP
+    marketdata_http: Address = feed.HTTP
     """Market data over HTTP: /book/SYMBOL /trades/SYMBOL."""
 
 
@@ -131,12 +106,10 @@ class Addresses:
 class Cluster(ReplicationSettings):
     """Replication between the nodes."""
 
-    id: Annotated[str, EXCHANGE_ID] = ""
+    id: Annotated[str, keys.EXCHANGE_ID] = ""
     """Unique id of this exchange, written by `exchange init`. Data folders, nodes and gateways with
     another id are refused. "": the id that the data folders have, or a new one."""
-    opening_state: Annotated[TradingState, choice(TradingState, {**OPENING_STATES})] = (
-        TradingState.TRADING
-    )
+    opening_state: Annotated[TradingState, _OPENING_STATE] = TradingState.TRADING
     """Initial state of every instrument of a new cluster: open, halted or closed. Closed
     instruments wait for `exchange market open`. With [trading_day], open means that the schedule
     applies."""
@@ -198,7 +171,7 @@ class Ouch(OuchSettings):
     gateway_id: Annotated[str, text(16, "ouch")] = "ouch"
     """Name under which the gateways connect to the nodes, followed by the number of each:
     ouch-1."""
-    session: Annotated[str, COUNTED_SESSION] = "EXCH000001"
+    session: Annotated[str, keys.COUNTED_SESSION] = "EXCH000001"
     """SoupBinTCP session of the first trading day; its number grows by one each trading day."""
     firm: Annotated[str, text(4, "ABCD", may_be_empty=True)] = ""
     """Value accepted in the field Firm, besides blanks."""
@@ -242,7 +215,7 @@ class Operations:
 class MarketData(ServerSettings):
     """ITCH 5.0 over MoldUDP64, and the market-data process."""
 
-    feed_session: Annotated[str, SESSION] = DEFAULT_SESSION
+    feed_session: Annotated[str, keys.SESSION] = feed.DEFAULT_SESSION
     """MoldUDP64 session. It identifies the feed's message numbers, which start with the cluster and
     never restart. Change it only when docs/runbooks.md says so."""
     receive_buffer_bytes: Annotated[int, Meta(ge=1 << 16, le=1 << 30)] = (
@@ -255,7 +228,7 @@ class MarketData(ServerSettings):
     """User name of the GLIMPSE login."""
     glimpse_password: Annotated[str, text(10, "secret"), SECRET] = GlimpseSettings.password
     """Password of the GLIMPSE login, in clear."""
-    glimpse_password_hash: Annotated[PasswordHash | None, CASELESS_HASH, SECRET] = None
+    glimpse_password_hash: Annotated[PasswordHash | None, keys.CASELESS_HASH, SECRET] = None
     """Its hash, as `exchange hash-password --ouch` prints it; it replaces `glimpse_password`."""
     glimpse_allowed_addresses: tuple[Network, ...] = ()
     """Networks or addresses that GLIMPSE clients may connect from; []: any."""

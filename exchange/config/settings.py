@@ -2,34 +2,23 @@
 
 from __future__ import annotations
 
-import dataclasses
 import ssl
-from typing import Any
+from collections.abc import Iterator
+from dataclasses import fields
+from typing import Any, Final
 
 from cluster.access import EVERYBODY, OPERATOR, Grant, Role
 from cluster.admission.tls import ListenerTls
 from cluster.settings import Address, NodeSettings, TlsSettings
 from cluster.tls import TlsError, client_context, client_name
-from exchange.config.file import LISTS, Config, tcp_addresses
+from exchange.config import process_table as kinds
+from exchange.config.file import LISTENER_KEYS, Config, reference_data, same_names, tcp_addresses
 from exchange.config.keys import ConfigError
 from exchange.config.members import DropCopySessionSection, FixClientSection
-from exchange.config.process_table import (
-    DROP_COPY,
-    FIX,
-    MARKET_DATA,
-    NODE,
-    OPERATIONS,
-    OUCH,
-    WEB,
-    Process,
-    ProcessKind,
-)
-from exchange.config.protection import protection_values
-from exchange.config.reference_data import ReferenceData
-from exchange.config.reference_data import reference_data as of_sections
+from exchange.config.process_table import Process, ProcessKind
+from exchange.config.protection import protection_command
 from exchange.config.risk import ledger_command
 from exchange.config.trading_day import early_closing, phases
-from exchange.first_commands import first_commands
 from exchange.outage import OUTAGE_S, CallsAfterOutage
 from exchange.trading_day import TradingDays
 from gateway.fix.session_layer.schedule import SessionSchedule
@@ -37,25 +26,26 @@ from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSet
 from gateway.operations.settings import OperationsSettings
 from gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
 from gateway.web.settings import WebGatewaySettings
-from marketdata.settings import (
-    FeedSettings,
-    GlimpseSettings,
-    LineSettings,
-    MarketDataSettings,
-)
+from marketdata.settings import FeedSettings, GlimpseSettings, LineSettings, MarketDataSettings
+from oms.commands import Command, CommandKind, LoadReferenceData, SetApprovals, SetTradingState
 from oms.events import TradingState
+from oms.state.protection_rules import NO_PROTECTION
+
+AUTHORITY: Final = "ca.pem"
+"""File name of the development authority's certificate."""
+MEMBERS: Final = "members"
+"""Base name of the certificate and key that are presented to members."""
+
+
+def _same(settings: Any, section: Any, prefix: str = "") -> dict[str, Any]:
+    """The values of a section for the fields of a settings class that have the same names."""
+    return same_names((item.name for item in fields(settings)), section, prefix)
 
 
 def http_names(config: Config) -> tuple[str, ...]:
     """The host names that the HTTP servers of this exchange accept."""
-    hosts = {address.host for address, _ in tcp_addresses(config.addresses)}
+    hosts = {address.host for address, _ in tcp_addresses(config)}
     return (*sorted(hosts), *config.addresses.monitoring_hosts)
-
-
-AUTHORITY = "ca.pem"
-"""File name of the development authority's certificate."""
-MEMBERS = "members"
-"""Base name of the certificate and key that are presented to members."""
 
 
 def certificate_names(config: Config) -> dict[str, str]:
@@ -79,7 +69,7 @@ def first_grants(config: Config) -> dict[str, Grant]:
     for process in config.processes():
         if process.client_id:
             served = clients_of(config, process)
-            if process.kind is DROP_COPY:
+            if process.kind is kinds.DROP_COPY:
                 served = dict.fromkeys(
                     name for reader in served.values() for name in _copied(config, reader)
                 )
@@ -90,12 +80,9 @@ def first_grants(config: Config) -> dict[str, Grant]:
 
 def clients_of(config: Config, process: Process) -> dict[str, Any]:
     """The clients that may log on at a process, by name, as their list in the file has them."""
-    if not process.kind.clients:
-        return {}
-    identity = LISTS[process.kind.clients][1]
     return {
-        getattr(client, identity): client
-        for client in getattr(config, process.kind.clients)
+        name: client
+        for name, client in config.by_name(process.kind.clients).items()
         if getattr(client, "gateway", process.number) == process.number
     }
 
@@ -119,44 +106,39 @@ def node_addresses(config: Config) -> dict[int, Address]:
     return dict(enumerate(config.addresses.node_client, 1))
 
 
-def reference_data(config: Config) -> ReferenceData:
-    """(instruments, accounts, sessions) for the first command of a new cluster's log."""
-    return of_sections(config.instruments, config.accounts, config.fix_sessions, config.ouch_users)
-
-
 def node_settings(config: Config, node_id: int) -> NodeSettings:
     """Settings of one node. Raises ConfigError for a node that the configuration does not have."""
-    process = config.process(NODE, node_id)
-    binds = {key: config.bind(key, address) for key, address in process.addresses.items()}
+    process = config.process(kinds.NODE, node_id)
     return NodeSettings(
         **_same(NodeSettings, config.cluster),
         node_id=node_id,
         raft_addresses=dict(enumerate(config.addresses.node_raft, 1)),
         client_addresses=node_addresses(config),
-        raft_bind=binds["node_raft"],
-        client_bind=binds["node_client"],
-        http_bind=binds["node_http"],
+        raft_bind=config.bind("node_raft", process.addresses["node_raft"]),
+        client_bind=config.bind("node_client", process.addresses["node_client"]),
+        http_bind=config.bind("node_http", process.addresses["node_http"]),
         http_names=http_names(config),
         data_dir=config.data_dir / process.name,
         cluster_id=config.cluster.id,
         grants=first_grants(config) if config.tls.roles else {},
-        first_commands=first_commands(
-            reference_data(config),
-            protection_values(config.protection, config.instruments),
-            _opening_state(config),
-            ledger_command(config.risk, config.accounts) if config.risk.enabled else None,
-            config.operators.approvals,
-        ),
+        first_commands=tuple(_first_commands(config)),
         tls=tls_settings(config, process.name),
     )
 
 
-def _opening_state(config: Config) -> int | None:
-    """The initial state of a new cluster; None if the schedule opens it."""
+def _first_commands(config: Config) -> Iterator[Command]:
+    """The commands with which a new cluster starts its log."""
+    yield LoadReferenceData(CommandKind.LOAD_REFERENCE_DATA, *reference_data(config))
+    if config.risk.enabled:
+        yield ledger_command(config.risk, config.accounts)
+    if config.operators.approvals > 1:
+        yield SetApprovals(CommandKind.SET_APPROVALS, config.operators.approvals)
+    protection = protection_command(config.protection, config.instruments)
+    if protection[1:] != (NO_PROTECTION, ()):
+        yield protection
     state = config.cluster.opening_state
-    if config.trading_day.enabled and state is TradingState.TRADING:
-        return None
-    return int(state)
+    if not (config.trading_day.enabled and state is TradingState.TRADING):  # the schedule opens it
+        yield SetTradingState(CommandKind.SET_TRADING_STATE, "", int(state), "")
 
 
 def trading_days(config: Config) -> TradingDays | None:
@@ -180,13 +162,7 @@ def trading_days(config: Config) -> TradingDays | None:
 
 def listener_tls(config: Config, kind: ProcessKind) -> ListenerTls | None:
     """The TLS files that a process uses towards its clients; None: plain TCP."""
-    section, _, prefix = kind.listener.partition(".")
-    if not section:
-        return None
-    files: list[Any] = [
-        getattr(getattr(config, section), f"{prefix}{name}", None)
-        for name in ("certificate", "key", "client_authority")
-    ]
+    files = [config.value(kind.listener + name) for name in LISTENER_KEYS]
     return None if files[0] is None else ListenerTls(*files)
 
 
@@ -196,26 +172,11 @@ def has_https(config: Config, process: Process) -> bool:
     return kind.http == kind.ports[0] and listener_tls(config, kind) is not None
 
 
-def _fix_client(section: FixClientSection) -> FixSessionSettings:
-    """The identity and credentials of a FIX client; the caller adds its permissions."""
-    return FixSessionSettings(
-        comp_id=section.comp_id,
-        account="",
-        username=section.username or None,
-        password=section.password or None,
-        password_hash=section.password_hash,
-        allowed_addresses=section.allowed_addresses,
-        certificate_name=section.certificate_name,
-        version=section.version.value,
-    )
-
-
-def _same(settings: Any, section: Any, prefix: str = "") -> dict[str, Any]:
-    """The values of a section for the settings that have the same names, without a prefix."""
-    names = (item.name for item in dataclasses.fields(settings))
-    return {
-        name: getattr(section, prefix + name) for name in names if hasattr(section, prefix + name)
-    }
+def _fix_client(client: FixClientSection, copies_of: tuple[str, ...] = ()) -> FixSessionSettings:
+    values = _same(FixSessionSettings, client)
+    values |= {name: values[name] or None for name in ("username", "password")}
+    values["version"] = client.version.value
+    return FixSessionSettings(**values, copies_of=copies_of)
 
 
 def _gateway(settings: Any, config: Config, process: Process, section: Any) -> dict[str, Any]:
@@ -233,8 +194,7 @@ def _gateway(settings: Any, config: Config, process: Process, section: Any) -> d
     }
 
 
-def _fix_gateway(config: Config, process: Process) -> FixGatewaySettings:
-    """A FIX gateway without its sessions."""
+def _fix_gateway(config: Config, process: Process, **clients: Any) -> FixGatewaySettings:
     fix = config.fix
     return FixGatewaySettings(
         **_gateway(FixGatewaySettings, config, process, fix),
@@ -243,59 +203,37 @@ def _fix_gateway(config: Config, process: Process) -> FixGatewaySettings:
         ),
         market_zone=config.trading_day.time_zone if config.trading_day.enabled else None,
         sender_comp_id=fix.comp_id,
+        **clients,
     )
 
 
 def fix_gateway_settings(config: Config, number: int = 1) -> FixGatewaySettings:
     """Settings of one FIX gateway. Raises ConfigError for one that is not configured."""
-    process = config.process(FIX, number)
-    sessions = {
-        name: dataclasses.replace(
-            _fix_client(item),
-            account=item.account,
-            cancel_on_disconnect=item.cancel_on_disconnect,
-            max_messages_per_s=item.max_messages_per_s,
-        )
-        for name, item in clients_of(config, process).items()
-    }
-    names = [each.name for each in config.processes(FIX)]
-    elsewhere = {
-        item.comp_id: f"{names[item.gateway - 1]} ({config.fix_address(item.comp_id)})"
-        for item in config.fix_sessions
-        if item.gateway != number
-    }
-    settings = _fix_gateway(config, process)
-    return dataclasses.replace(settings, sessions=sessions, elsewhere=elsewhere)
-
-
-def reads_everybody(reader: DropCopySessionSection) -> bool:
-    """Whether a drop copy has the reports of all firms."""
-    return not reader.sessions or EVERYBODY in reader.sessions
+    process = config.process(kinds.FIX, number)
+    sessions = {name: _fix_client(item) for name, item in clients_of(config, process).items()}
+    gateways = [f"{each.name} ({each.addresses['fix']})" for each in config.processes(kinds.FIX)]
+    others = (item for item in config.fix_sessions if item.gateway != number)
+    elsewhere = {item.comp_id: gateways[item.gateway - 1] for item in others}
+    return _fix_gateway(config, process, sessions=sessions, elsewhere=elsewhere)
 
 
 def _copied(config: Config, reader: DropCopySessionSection) -> tuple[str, ...]:
     """The sessions whose reports a drop copy has."""
-    if not reads_everybody(reader):
-        return reader.sessions
-    return (
-        *(item.comp_id for item in config.fix_sessions),
-        *(item.username for item in config.ouch_users),
-    )
+    reads_everybody = not reader.sessions or EVERYBODY in reader.sessions
+    return tuple(config.sessions) if reads_everybody else reader.sessions
 
 
 def drop_copy_settings(config: Config) -> FixGatewaySettings:
     """Settings of the drop copy gateway. Raises ConfigError if it has no sessions."""
     readers = {
-        item.comp_id: dataclasses.replace(_fix_client(item), copies_of=_copied(config, item))
-        for item in config.drop_copy_sessions
+        item.comp_id: _fix_client(item, _copied(config, item)) for item in config.drop_copy_sessions
     }
-    settings = _fix_gateway(config, config.process(DROP_COPY))
-    return dataclasses.replace(settings, sessions=readers)
+    return _fix_gateway(config, config.process(kinds.DROP_COPY), sessions=readers)
 
 
 def ouch_gateway_settings(config: Config, number: int) -> OuchGatewaySettings:
     """Settings of one OUCH gateway. Raises ConfigError for one that is not configured."""
-    ouch, process = config.ouch, config.process(OUCH, number)
+    ouch, process = config.ouch, config.process(kinds.OUCH, number)
     users = {
         name: OuchUserSettings(**_same(OuchUserSettings, item), firm=ouch.firm)
         for name, item in clients_of(config, process).items()
@@ -305,47 +243,36 @@ def ouch_gateway_settings(config: Config, number: int) -> OuchGatewaySettings:
 
 def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
     """Settings of one web gateway. Raises ConfigError for one that is not configured."""
-    process = config.process(WEB, number)
+    process = config.process(kinds.WEB, number)
     return WebGatewaySettings(
         **_gateway(WebGatewaySettings, config, process, config.web),
         token_key=config.data_dir / "web-logins.key",
         marketdata=config.addresses.marketdata_http,
-        sessions={
-            **{item.comp_id: item.account for item in config.fix_sessions},
-            **{item.username: item.account for item in config.ouch_users},
-        },
+        sessions=config.sessions,
     )
 
 
 def operations_settings(config: Config, number: int) -> OperationsSettings:
     """Settings of one operations page. Raises ConfigError for one that is not configured."""
-    process = config.process(OPERATIONS, number)
+    process = config.process(kinds.OPERATIONS, number)
+    others = (kinds.NODE, kinds.MARKET_DATA, kinds.OPERATIONS)
     return OperationsSettings(
         bind=config.bind("operations", process.http),
         nodes=node_addresses(config),
-        gateways={
-            each.name: each.http
-            for each in config.processes()
-            if each.kind.role is not Role.OPERATOR and each.kind not in (NODE, MARKET_DATA)
-        },
+        gateways={each.name: each.http for each in config.processes() if each.kind not in others},
         marketdata=config.addresses.marketdata_http,
         token_key=config.data_dir / "operations-logins.key",
         http_names=http_names(config),
-        tls=listener_tls(config, OPERATIONS),
+        tls=listener_tls(config, kinds.OPERATIONS),
         client_id=process.client_id,
     )
 
 
 def feed_settings(config: Config, node_id: int) -> FeedSettings:
     """Settings of the ITCH publisher in one node."""
-    addresses, marketdata = config.addresses, config.marketdata
     return FeedSettings(
-        **_same(FeedSettings, marketdata),
+        **_same(FeedSettings, config.marketdata) | vars(line_settings(config)),
         store_dir=config.data_dir / f"node-{node_id}" / "itch",
-        session=marketdata.feed_session,
-        line_a=addresses.line_a,
-        line_b=addresses.line_b,
-        interface=addresses.multicast_interface,
         store_bytes=config.cluster.day_files_bytes,
     )
 
@@ -368,7 +295,7 @@ def marketdata_settings(config: Config) -> MarketDataSettings:
     return MarketDataSettings(
         **_same(MarketDataSettings, marketdata),
         nodes=node_addresses(config),
-        store_dir=config.data_dir / MARKET_DATA.name,
+        store_dir=config.data_dir / kinds.MARKET_DATA.name,
         time_zone=config.trading_day.time_zone,
         lines=line_settings(config),
         rerequest_bind=config.bind("rerequest", addresses.rerequest),
@@ -377,6 +304,6 @@ def marketdata_settings(config: Config) -> MarketDataSettings:
         glimpse=GlimpseSettings(
             **_same(GlimpseSettings, marketdata, "glimpse_"),
             bind=config.bind("glimpse", addresses.glimpse),
-            tls=listener_tls(config, MARKET_DATA),
+            tls=listener_tls(config, kinds.MARKET_DATA),
         ),
     )

@@ -5,8 +5,6 @@ All other keys have their defaults, and docs/configuration.md describes them.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Any, Final
 
 from exchange.config.file import LISTS, TABLES, Config
@@ -52,9 +50,6 @@ _SHOWN: Final[dict[str, dict[str, str]]] = {
         "close": "",
         "holidays": 'such as "2026-12-25"',
     },
-}
-"""The keys in the file and their comments, by table."""
-_SHOWN_OF_FIRST: Final[dict[str, dict[str, str]]] = {
     "instruments": {
         "symbol": "",
         "tick_size": "",
@@ -72,7 +67,7 @@ _SHOWN_OF_FIRST: Final[dict[str, dict[str, str]]] = {
     "fix_sessions": {"comp_id": "SenderCompID(49) of the client", "account": ""},
     "ouch_users": {"username": "", "password": "in clear: only for tests", "account": ""},
 }
-"""The same for the first member of each list."""
+"""The keys in the file and their comments, by table; of a list, those of its first member."""
 _NEW_EXCHANGE: Final = """
 # A new exchange starts with these; `exchange apply` adds later entries.
 """
@@ -86,57 +81,41 @@ def default_text(
     changes: dict[str, str] | None = None,
     *,
     instruments_file: str = "",
-    sections: Mapping[str, tuple[Any, ...]] = MappingProxyType({}),
+    config: Config | None = None,
 ) -> str:
     """The text of exchange.toml. `changes`: dotted key -> TOML text of its value.
-    `instruments_file` is the CSV file that has the instruments. `sections`: lists, such as
-    fix_sessions, that are not the default ones.
+    `instruments_file` is the CSV file that has the instruments. `config` has the other values;
+    None: the defaults.
 
     Raises ConfigError for a key that does not exist.
     """
     left = {"base_port": str(base_port), **(changes or {})}
-    config = Config()
+    config = config or Config()
     parts = [_HEADER]
     for table in ("", *TABLES):
-        shown = _SHOWN.get(table, {})
         section, prefix = (getattr(config, table), f"{table}.") if table else (config, "")
-        changed = {
-            name: left.pop(prefix + name)
-            for name in keys_of(type(section))
-            if prefix + name in left
-        }
-        names = dict.fromkeys([*shown, *changed])
-        lines = [_line(section, name, shown.get(name, ""), changed.get(name)) for name in names]
+        changed = {n: left.pop(prefix + n) for n in keys_of(type(section)) if prefix + n in left}
+        if lines := _lines(section, _SHOWN.get(table, {}), changed):
+            parts.append(f"\n[{table}]\n{lines}" if table else lines)
         if not table and instruments_file:
-            lines.append(f"instruments = {toml_text(instruments_file)}  # their CSV file\n")
-        if lines:
-            parts += [f"\n[{table}]\n" if table else "", *lines]
+            parts.append(f"instruments = {toml_text(instruments_file)}  # their CSV file\n")
     if left:
         raise ConfigError(min(left), "there is no such key", "cluster.durability")
-    lists = {name: sections.get(name, getattr(config, name)) for name in LISTS}
-    if instruments_file:
-        del lists["instruments"]
-    firsts = [
-        _member(name, list_[0], _SHOWN_OF_FIRST.get(name, {}))
-        for name, list_ in lists.items()
-        if list_
-    ]
-    others = [_member(name, one, {}) for name, list_ in lists.items() for one in list_[1:]]
+    firsts, others = [], []
+    for table in LISTS:
+        members = () if table == "instruments" and instruments_file else getattr(config, table)
+        firsts += [f"[[{table}]]\n{_lines(one, _SHOWN.get(table, {}), {})}" for one in members[:1]]
+        others += [f"[[{table}]]\n{_lines(one, {}, {})}" for one in members[1:]]
     return "".join([*parts, _NEW_EXCHANGE, "\n".join(firsts), _OTHERS, *others])
 
 
-def _line(section: Any, name: str, comment: str, value: str | None = None) -> str:
-    """A key with its value and a comment."""
-    if value is None:
-        value = keys_of(type(section))[name].kind.write(getattr(section, name))
-    return f"{name} = {value}" + (f"  # {comment}\n" if comment else "\n")
-
-
-def _member(table: str, member: Any, shown: dict[str, str]) -> str:
-    """A member of a list: the keys that are always shown, and those that are not defaults."""
-    names = {
-        name: shown.get(name, "")
-        for name, key in keys_of(type(member)).items()
-        if name in shown or getattr(member, name) != key.default
-    }
-    return f"[[{table}]]\n" + "".join(_line(member, *item) for item in names.items())
+def _lines(section: Any, shown: dict[str, str], changed: dict[str, str]) -> str:
+    """The keys that are `shown` with their comments, those that are `changed` to a TOML text, and
+    those that do not have their defaults."""
+    keys = keys_of(type(section))
+    others = (name for name, key in keys.items() if getattr(section, name) != key.default)
+    lines = []
+    for name in dict.fromkeys([*shown, *changed, *others]):
+        value = changed.get(name) or keys[name].kind.write(getattr(section, name))
+        lines.append(f"{name} = {value}" + (f"  # {shown[name]}\n" if shown.get(name) else "\n"))
+    return "".join(lines)

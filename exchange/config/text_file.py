@@ -24,8 +24,6 @@ _BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
-_SAVE_AS = "save the file as UTF-8 in your editor"
-
 _DECLARED_TWICE = re.compile(r"Cannot declare \((.*)\) twice")
 _LINE = re.compile(r"at line (\d+)")
 _SLIPS: Final = (
@@ -44,8 +42,7 @@ def read_text_file(path: Path, example: str) -> str:
     except OSError as error:
         raise ConfigError(str(path), f"cannot be read ({error.strerror})", example) from error
     if len(content) > LARGEST_FILE_BYTES:
-        problem = f"is larger than {LARGEST_FILE_BYTES >> 20} MiB"
-        raise ConfigError(str(path), problem, example)
+        raise ConfigError(str(path), f"is larger than {LARGEST_FILE_BYTES >> 20} MiB", example)
     encoding, text_bytes = _encoding_of(content)
     if not text_bytes.strip(b"\0 \t\r\n"):
         problem = (
@@ -56,13 +53,13 @@ def read_text_file(path: Path, example: str) -> str:
     try:
         return text_bytes.decode(encoding)
     except UnicodeDecodeError as error:
-        before = text_bytes[: error.start].decode(encoding, "replace")
-        line = before.count("\n") + 1
+        line = text_bytes[: error.start].decode(encoding, "replace").count("\n") + 1
         found = f"byte 0x{text_bytes[error.start]:02x} is not {encoding.upper()}"
         if encoding == "utf-8":
             letter = text_bytes[error.start : error.start + 1].decode("cp1252", "replace")
             found += f" ({letter!r} in the encoding of Windows)" if letter.isprintable() else ""
-        raise ConfigError(str(path), f"line {line}: {found}; {_SAVE_AS}", example) from error
+        problem = f"line {line}: {found}; save the file as UTF-8 in your editor"
+        raise ConfigError(str(path), problem, example) from error
 
 
 def toml_problem(text: str, error: str) -> str:

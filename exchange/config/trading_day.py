@@ -10,13 +10,8 @@ from zoneinfo import ZoneInfo
 
 from msgspec import Meta
 
-from exchange.config.keys import (
-    ConfigError,
-    Kind,
-    WrongItem,
-    read_time,
-    toml_text,
-)
+from exchange.config import keys
+from exchange.config.keys import ConfigError, Kind, list_of, matching, read_time, toml_text
 from exchange.trading_day import Phase
 from oms.events import TradingState
 
@@ -24,74 +19,33 @@ CALLS_MAX: Final = 24
 _WEEKDAYS: Final = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 
 
-def _read_time_or_nothing(value: Any) -> time | None:
-    return None if value == "" else read_time(value)
-
-
-_TIME_OR_NOTHING = Kind(
-    _read_time_or_nothing,
-    'a time of day HH:MM:SS, or ""',
-    '"09:28:00"',
-    lambda value: toml_text("" if value is None else value),
-)
-
-
-def _read_calls(value: Any) -> tuple[tuple[time, time], ...]:
-    if not isinstance(value, list) or len(value) > CALLS_MAX:
+def _read_date(value: Any) -> date:
+    if type(value) is date:  # TOML's own local date
+        return value
+    if not isinstance(value, str) or len(value) != len("YYYY-MM-DD"):
         raise ValueError
-    calls = []
-    for item in value:
-        try:
-            begins, ends = item.split("-")
-            calls.append((read_time(begins), read_time(ends)))
-        except (AttributeError, ValueError) as error:
-            raise WrongItem(item) from error
-    return tuple(calls)
+    return datetime.strptime(value, "%Y-%m-%d").date()
 
 
+def _read_call(text: str) -> tuple[time, time]:
+    begins, ends = text.split("-")
+    return read_time(begins), read_time(ends)
+
+
+_DATES = Kind(list_of(_read_date), "a date YYYY-MM-DD, in a list", '["2026-12-25"]')
+_TIME_OR_NOTHING = Kind(keys.or_nothing(read_time), f'{keys.TIME.allowed}, or ""', '"09:28:00"')
 _CALLS = Kind(
-    _read_calls,
+    list_of(matching(".+", _read_call), most=CALLS_MAX),
     f"HH:MM:SS-HH:MM:SS, at most {CALLS_MAX} of them in a list",
     '["12:00:00-12:02:00"]',
-    lambda value: toml_text([f"{begins}-{ends}" for begins, ends in value]),
+    lambda calls: toml_text([f"{begins}-{ends}" for begins, ends in calls]),
 )
-
-
-def _read_weekdays(value: Any) -> tuple[int, ...]:
-    if not isinstance(value, list) or not value:
-        raise ValueError
-    for item in value:
-        if item not in _WEEKDAYS:
-            raise WrongItem(item)
-    return tuple(_WEEKDAYS.index(item) for item in value)
-
-
 _WEEKDAY_NAMES = Kind(
-    _read_weekdays,
+    list_of(_WEEKDAYS.index, least=1),
     f"{', '.join(_WEEKDAYS)}, in a list of at least one",
     '["Mon", "Fri"]',
-    lambda value: toml_text([_WEEKDAYS[place] for place in value]),
+    lambda days: toml_text([_WEEKDAYS[day] for day in days]),
 )
-
-
-def _read_dates(value: Any) -> tuple[date, ...]:
-    if not isinstance(value, list):
-        raise ValueError
-    dates = []
-    for item in value:
-        if isinstance(item, date) and not isinstance(item, datetime):
-            dates.append(item)  # TOML's own local date
-            continue
-        try:
-            if len(item) != len("YYYY-MM-DD"):
-                raise ValueError
-            dates.append(datetime.strptime(item, "%Y-%m-%d").date())
-        except (TypeError, ValueError) as error:
-            raise WrongItem(item) from error
-    return tuple(dates)
-
-
-_DATES = Kind(_read_dates, "a date YYYY-MM-DD, in a list", '["2026-12-25"]', toml_text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,11 +122,10 @@ def check_trading_day(day: TradingDaySection, clock_tick_ms: int) -> None:
     example = '"09:30:00", in the order of the keys'
     for (before, first), (name, second) in pairwise(_named_phases(day)):
         if second.begins <= first.begins:
-            where = f"trading_day.{name}"
             problem = f"{second.begins} is not after {first.begins} (trading_day.{before})"
-            raise ConfigError(where, problem, example)
-    named = _named_phases(early_closing(day))
-    if day.early_closes and any(b.begins <= a.begins for (_, a), (_, b) in pairwise(named)):
+            raise ConfigError(f"trading_day.{name}", problem, example)
+    short = phases(early_closing(day))
+    if day.early_closes and any(b.begins <= a.begins for a, b in pairwise(short)):
         problem = f"{day.early_close} leaves no time for continuous trading and the closing auction"
         raise ConfigError("trading_day.early_close", problem, '"13:00:00"')
     if day.enabled and clock_tick_ms == 0:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from collections.abc import Collection
 from typing import Final
 
 from exchange.config.exposure import check_exposure
-from exchange.config.file import Config, tcp_addresses
+from exchange.config.file import LISTS, Config, tcp_addresses
 from exchange.config.keys import several
-from exchange.config.reference_data import reference_data_warnings
 from exchange.config.settings import trading_days
+from oms.price import format_price
 
 _PLACES: Final = {
     "EST": "America/New_York",
@@ -29,13 +30,7 @@ def warnings(config: Config, processes: Collection[str] = ()) -> list[str]:
 
 def exchange_warnings(config: Config) -> list[str]:
     """Warnings about instruments, names and the calendar."""
-    names = [
-        *(("fix_sessions.comp_id", item.comp_id) for item in config.fix_sessions),
-        *(("ouch_users.username", item.username) for item in config.ouch_users),
-        *(("accounts.account", item.account) for item in config.accounts),
-    ]
-    found = reference_data_warnings(config.instruments, names)
-    found += time_zone_warnings(config)
+    found = [*_reference_data_warnings(config), *_time_zone_warnings(config)]
     days = trading_days(config)
     if days is not None and days.schedule_at(time.time_ns()) is None:
         found.append(
@@ -46,10 +41,10 @@ def exchange_warnings(config: Config) -> list[str]:
 
 def port_warnings(config: Config) -> list[str]:
     """Warn if base_port shifts ports onto those of an unshifted exchange."""
-    theirs = dict(tcp_addresses(Config().addresses))
+    theirs = dict(tcp_addresses(Config()))
     shared = [
         f"{name} ({address}) with its {theirs[address]}"
-        for address, name in tcp_addresses(config.addresses)
+        for address, name in tcp_addresses(config)
         if config.base_port and address in theirs
     ]
     if not shared:
@@ -60,14 +55,35 @@ def port_warnings(config: Config) -> list[str]:
     ]
 
 
-def time_zone_warnings(config: Config) -> list[str]:
+def _reference_data_warnings(config: Config) -> list[str]:
+    """Warn of instruments that cannot trade as they should, and of names that no client can give.
+    One sentence for each problem, however many have it."""
+    found: dict[str, list[str]] = defaultdict(list)
+    spelled: dict[str, str] = {}
+    for item in config.instruments:
+        if item.lot_size > item.max_quantity:
+            problem = "lot_size is above max_quantity, so no order is possible"
+            found[problem].append(f"{item.symbol} ({item.lot_size}, {item.max_quantity})")
+        if item.reference_price % item.tick_size:
+            prices = f"{format_price(item.reference_price)}, {format_price(item.tick_size)}"
+            problem = "reference_price is not a multiple of tick_size"
+            found[problem].append(f"{item.symbol} ({prices})")
+        if (other := spelled.setdefault(item.symbol.upper(), item.symbol)) != item.symbol:
+            problem = "symbols that differ only by case are different instruments"
+            found[problem].append(f"{other} and {item.symbol}")
+    for table in ("fix_sessions", "ouch_users", "accounts"):
+        for name in config.by_name(table):
+            if name != name.strip():
+                problem = "a blank at the end of a name is part of it"
+                found[problem].append(f"{table}.{LISTS[table][1]} {name!r}")
+    return [f"{problem}: {several(who)}" for problem, who in found.items()]
+
+
+def _time_zone_warnings(config: Config) -> list[str]:
     """Warn of zones without daylight saving time for places that have it."""
-    day, fix = config.trading_day, config.fix
-    used = {"fix.time_zone": str(fix.time_zone)}
-    if day.enabled:
-        used["trading_day.time_zone"] = str(day.time_zone)
+    used = ["fix.time_zone", *(["trading_day.time_zone"] if config.trading_day.enabled else [])]
     return [
         f'{key} = "{zone}" has no daylight saving time; "{_PLACES[zone]}" has'
-        for key, zone in used.items()
-        if zone in _PLACES
+        for key in used
+        if (zone := str(config.value(key))) in _PLACES
     ]

@@ -26,34 +26,26 @@ class SelfTrades(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class OuchUserSettings:
-    """One client: its user name, which is the name of its trading session, and its password.
+    """One client, with the keys of [[ouch_users]] in exchange.toml and ouch.firm.
 
-    SoupBinTCP compares both ignoring case and trailing blanks.
+    SoupBinTCP compares user name and password ignoring case and trailing blanks.
     """
 
     username: str
     password: str
     account: str
     firm: str = ""
-    """The value accepted in the field Firm, besides blanks."""
     cancel_on_disconnect: bool = False
-    """Whether open orders are canceled when the connection ends."""
     silence_ms: int = 0
-    """Silence after which this client is disconnected; 0: the gateway's setting."""
     self_trades: SelfTrades = SelfTrades.ALLOWED
-    """AIQ Strategy of orders that specify none."""
     password_hash: PasswordHash | None = None
-    """Takes precedence over `password`."""
     allowed_addresses: tuple[Network, ...] = ()
-    """Networks that the client may connect from; empty: any."""
     certificate_name: str = ""
-    """DNS name required in the client's certificate; "": any."""
 
 
 @dataclass(frozen=True)
 class OuchSettings:
-    """The keys of [ouch] in exchange.toml that a gateway uses unchanged. Times are in the unit that
-    ends the name, sizes in bytes or messages."""
+    """The keys of [ouch] in exchange.toml that a gateway uses unchanged."""
 
     heartbeat_ms: Annotated[int, Meta(ge=10, le=60_000)] = 1_000
     """The gateway sends a heartbeat when it has sent nothing for this long."""

@@ -7,7 +7,8 @@ from pathlib import Path
 
 from cluster.settings import Address, NodeSettings
 from cluster.snapshots.node_storage import NodeFolders
-from exchange.first_commands import first_commands
+from oms.commands import CommandKind, LoadReferenceData, SetTradingState
+from oms.events import TradingState
 from oms.state.reference_data import Account, Instrument, SessionDefinition
 
 SESSIONS = ("CLIENT1", "CLIENT2", "CLIENT3")
@@ -57,5 +58,8 @@ def settings_of(node_id: int, members: tuple[int, ...], options: MemberOptions) 
         cluster_id=options.cluster_id,
         gateway_grace_ms=2_000,
         max_clock_difference_ms=options.max_clock_difference_ms,
-        first_commands=first_commands(REFERENCE_DATA),
+        first_commands=(
+            LoadReferenceData(CommandKind.LOAD_REFERENCE_DATA, *REFERENCE_DATA),
+            SetTradingState(CommandKind.SET_TRADING_STATE, "", int(TradingState.TRADING), ""),
+        ),
     )

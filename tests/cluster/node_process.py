@@ -21,8 +21,9 @@ from cluster.node import Node
 from cluster.replica import Replica
 from cluster.settings import Address, NodeSettings
 from cluster.storage.disk import RealDiskFile
-from exchange.first_commands import first_commands
 from exchange.service import ExchangeService
+from oms.commands import CommandKind, LoadReferenceData, SetTradingState
+from oms.events import TradingState
 from oms.state.reference_data import Account, Instrument, SessionDefinition
 
 NODES = (1, 2, 3)
@@ -55,7 +56,10 @@ def node_settings(
         gateway_grace_ms=1_000,
         segment_bytes=min(64 << 20, snapshot_after_bytes),
         snapshot_after_bytes=snapshot_after_bytes,
-        first_commands=first_commands(REFERENCE_DATA),
+        first_commands=(
+            LoadReferenceData(CommandKind.LOAD_REFERENCE_DATA, *REFERENCE_DATA),
+            SetTradingState(CommandKind.SET_TRADING_STATE, "", int(TradingState.TRADING), ""),
+        ),
     )
 
 

@@ -26,8 +26,8 @@ from cluster.storage.journal import Journal
 from exchange.cli import cli
 from exchange.commands import tape
 from exchange.commands.options import ExitWith
-from exchange.config.file import load
-from exchange.config.settings import feed_settings, reference_data
+from exchange.config.file import load, reference_data
+from exchange.config.settings import feed_settings
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import pid_path, running_pid
 from exchange.service import ExchangeService

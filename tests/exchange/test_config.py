@@ -190,6 +190,12 @@ def test_base_port_shifts_every_port_by_the_same_amount(tmp_path: Path) -> None:
             assert [a.host for a in after] == [b.host for b in before], item.name
 
 
+def test_a_file_may_name_further_hosts_of_the_http_servers(tmp_path: Path) -> None:
+    changes = {"addresses.monitoring_hosts": '["proxy.example.com"]'}
+    config = load(write_exchange_folder(tmp_path, base_port=100, changes=changes))
+    assert "proxy.example.com" in node_settings(config, 1).http_names
+
+
 def test_a_base_port_that_leads_nowhere_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="does not exist"):
         load(write_exchange_folder(tmp_path, base_port=60_000))

@@ -15,12 +15,13 @@ from edited_files import set_key
 
 from exchange.config.file import parse
 from exchange.config.keys import ConfigError
-from exchange.config.protection import protection_values
+from exchange.config.settings import node_settings
 from exchange.config.text import default_text
 from harness.local import LocalExchange, new_local_exchange, wait_for
 from harness.report import settle
 from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
+from oms.commands import CommandKind
 from oms.state.protection_rules import NO_PROTECTION, SECOND_NS
 
 KEYS = """
@@ -38,14 +39,19 @@ def config_of(more: str = "", weight: int = 1) -> Any:
     return parse(tomllib.loads(KEYS.format(more=more, weight=weight)))
 
 
+def first_protections(config):
+    commands = node_settings(config, 1).first_commands
+    return [command[1:] for command in commands if command[0] == CommandKind.SET_PROTECTION]
+
+
 def test_nothing_is_protected_unless_the_file_says_so() -> None:
     config = parse(tomllib.loads(default_text()))
-    assert protection_values(config.protection, config.instruments) == ()
+    assert first_protections(config) == []
 
 
 def test_keys_become_the_rules_of_the_log() -> None:
     config = config_of()
-    rules, rows = protection_values(config.protection, config.instruments)
+    [(rules, rows)] = first_protections(config)
     assert rules == NO_PROTECTION._replace(pause_ns=3 * SECOND_NS)
     assert rows == (("AAPL", 500, 0, 1),)
 

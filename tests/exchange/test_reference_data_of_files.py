@@ -22,9 +22,9 @@ from cluster.codec import ClientFrame, encode_batch, pack_commands, unpack_comma
 from cluster.interface import AppliedBatch
 from cluster.storage.journal import Journal
 from exchange.cli import cli
-from exchange.config.file import Config, load, parse
+from exchange.config.file import Config, load, parse, reference_data
 from exchange.config.keys import ConfigError
-from exchange.config.settings import node_settings, reference_data, trading_days
+from exchange.config.settings import node_settings, trading_days
 from exchange.config.warnings import exchange_warnings
 from exchange.new_folder import write_exchange_folder
 from harness.local import free_base_port

@@ -18,37 +18,30 @@ from gateway.fix.session_layer.schedule import SessionSchedule
 
 @dataclass(frozen=True, slots=True)
 class FixSessionSettings:
-    """One client: its CompID, the account its orders are booked on, its password if it needs one.
+    """One client, with the keys of [[fix_sessions]] or [[drop_copy_sessions]] in exchange.toml.
 
-    `comp_id` is the SenderCompID(49) of the client and the name of the trading session.
+    `comp_id` is the SenderCompID(49) of the client and the name of the trading session. A
+    `username` or `password` of None is not checked.
     """
 
     comp_id: str
-    account: str
+    account: str = ""
     username: str | None = None
-    """Username(553) that the Logon must carry; None: not checked."""
     version: str = "FIX.4.4"
-    """FIX version of reports that precede the first Logon."""
     password: str | None = None
-    """Password(554) that the Logon must carry; None: not checked."""
     password_hash: PasswordHash | None = None
-    """The password as a hash. A Logon with a wrong password gets no answer."""
     allowed_addresses: tuple[Network, ...] = ()
-    """Networks from which the client may connect; empty: any."""
     certificate_name: str = ""
-    """DNS name that the client's certificate must carry; "": any."""
     cancel_on_disconnect: bool = False
-    """Whether open orders are canceled on disconnect, unless the Logon specifies it."""
+    """Applies unless the Logon specifies it."""
     max_messages_per_s: int = 0
-    """Application messages that the client may send per second; 0: no limit."""
     copies_of: tuple[str, ...] = ()
     """For a drop copy session: the trading sessions whose reports it receives."""
 
 
 @dataclass(frozen=True)
 class FixSettings:
-    """The keys of [fix] in exchange.toml that a gateway reads as they are. Times are in the unit
-    that the name ends in, sizes in bytes or messages."""
+    """The keys of [fix] in exchange.toml that a gateway reads as they are."""
 
     test_exchange: bool = False
     """true: this exchange is for tests; it accepts a Logon with TestMessageIndicator(464)=Y and
@@ -96,8 +89,7 @@ class FixGatewaySettings(FixSettings):
     nodes: dict[int, Address]
     """Client protocol addresses of all nodes."""
     data_dir: Path
-    """DATA/gateway-fix, DATA/gateway-fix-2: one store per session and the progress file are made
-    in it."""
+    """Holds one store per session and the progress file."""
     http_names: tuple[str, ...] = ()
     """Host names that the HTTP server accepts: see cluster/known_hosts.py."""
     sessions: dict[str, FixSessionSettings] = field(default_factory=dict)
