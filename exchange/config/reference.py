@@ -16,45 +16,51 @@ from exchange.config.keys import Key, Kind, keys_of
 _HEADER: Final = """\
 # Configuration
 
-`exchange init DIR` writes `DIR/exchange.toml` with the keys that an operator decides. This page has
-all keys, each with its default. Add a key to its table to change it; `exchange check-config` checks
-the file and prints each value. `exchange settings` prints this page, and `exchange settings fix`
-the part on `[fix]`.
+All keys of exchange.toml, with their defaults. `exchange settings` prints this page,
+`exchange settings fix` each key of `[fix]`, and `exchange check-config` the values in use.
 
 Numbers are integers; (1..600) is their range. Texts are printable ASCII without `=`. An address is
 `"host:port"`. A path is absolute or relative to exchange.toml. Networks are `"address/bits"` or
-single addresses.
+single addresses. Times are `"HH:MM:SS"`, and time zones have their IANA names.
 """
 _DESCRIBED_ELSEWHERE: Final = (
     keys.FLAG, keys.ADDRESS, keys.ADDRESSES, keys.GATEWAYS, keys.GATEWAYS_OR_NONE, keys.PATH,
-    keys.PATH_OR_NOTHING, keys.NETWORKS, keys.PASSWORD_HASH, keys.CASELESS_HASH,
+    keys.PATH_OR_NOTHING, keys.NETWORKS, keys.PASSWORD_HASH, keys.CASELESS_HASH, keys.TIME,
+    keys.ZONE,
 )  # fmt: skip
 
 
 def reference_page() -> str:
     """The text of docs/configuration.md."""
-    return "\n".join([_HEADER, *(part_on(name) for name in ["", *TABLES, *LISTS])])
+    seen: dict[str, str] = {}
+    return "\n".join([_HEADER, *(part_on(name, seen) for name in ["", *TABLES, *LISTS])])
 
 
-def part_on(name: str) -> str:
-    """The part of the page on a table or list; "" for the keys above all tables."""
+def part_on(name: str, seen: dict[str, str] | None = None) -> str:
+    """The part of the page on a table or list; "" for the keys above all tables. `seen` collects
+    the first heading of each entry, so that later parts refer to it instead of repeating it."""
     section, identity = LISTS.get(name, (TABLES.get(name, Config), ""))
     heading = f"`[[{name}]]`" if identity else f"`[{name}]`" if name else "Above the first table"
     paragraphs = [f"## {heading}"]
     if name:
         paragraphs.append(_wrapped(inspect.getdoc(section) or ""))
     if identity:
-        note = f"There may be several, each with a unique `{identity}`."
+        note = f"Each has a unique `{identity}`."
         if name in CSV_LISTS:
-            note += " They can also be in a CSV file that has these keys as columns: "
+            note += " They can also be in a CSV file with these keys as columns: "
             note += f'`{name} = "{name}.csv"` above the first table.'
         paragraphs.append(_wrapped(note))
     known, texts = keys_of(section), _texts(section)
-    entries = [
-        _wrapped(f"* `{key}{_default(known[key])}`: {texts[key]}{_allowed(known[key].kind)}", "  ")
-        for key in sorted(texts.keys() & known.keys(), key=[identity, *texts].index)
-    ]
-    return "\n\n".join([*paragraphs, "\n".join(entries)]) + "\n"
+    entries: list[str] = []
+    repeated: dict[str, list[str]] = {}
+    for key in sorted(texts.keys() & known.keys(), key=[identity, *texts].index):
+        entry = f"* `{key}{_default(known[key])}`: {texts[key]}{_allowed(known[key].kind)}"
+        if seen is None or seen.setdefault(entry, heading) == heading:
+            entries.append(entry)
+        else:
+            repeated.setdefault(seen[entry], []).append(f"`{key}`")
+    entries += [f"* {', '.join(same)}: As in {first}." for first, same in repeated.items()]
+    return "\n\n".join([*paragraphs, "\n".join(_wrapped(each, "  ") for each in entries)]) + "\n"
 
 
 def _wrapped(text: str, indent: str = "") -> str:
