@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from typing import NamedTuple, TypeAlias
 
 Interest: TypeAlias = tuple[int, int]
@@ -55,9 +55,8 @@ def find_auction_price(
         lowest, highest = collar
         prices |= {-(-lowest // tick) * tick, highest // tick * tick}
         prices = {price for price in prices if lowest <= price <= highest}
-    candidates = sorted(price for price in prices if price > 0)
     results = []
-    for price in candidates:
+    for price in sorted(price for price in prices if price > 0):
         wanted, offered = demand.at_or_above(price), supply.at_or_below(price)
         results.append(AuctionResult(price, min(wanted, offered), wanted - offered))
     most = max(result.paired_qty for result in results)
@@ -77,20 +76,11 @@ def find_auction_price(
 def pair(buys: Sequence[int], sells: Sequence[int]) -> Iterator[tuple[int, int, int]]:
     """Yield (buyer index, seller index, shares) for each trade. The arguments are the quantities
     executable at the auction price, in priority order. One side is filled completely."""
-    buyer = seller = 0
-    left_to_buy = buys[0] if buys else 0
-    left_to_sell = sells[0] if sells else 0
-    while buyer < len(buys) and seller < len(sells):
-        quantity = min(left_to_buy, left_to_sell)
-        yield buyer, seller, quantity
-        left_to_buy -= quantity
-        left_to_sell -= quantity
-        if left_to_buy == 0:
-            buyer += 1
-            left_to_buy = buys[buyer] if buyer < len(buys) else 0
-        if left_to_sell == 0:
-            seller += 1
-            left_to_sell = sells[seller] if seller < len(sells) else 0
+    bought, sold = list(accumulate(buys)), list(accumulate(sells))
+    total = min(sum(buys), sum(sells))
+    # A trade ends wherever an order of either side is filled.
+    for start, end in pairwise(sorted(end for end in {0, *bought, *sold} if end <= total)):
+        yield bisect_right(bought, start), bisect_right(sold, start), end - start
 
 
 class _Curve:

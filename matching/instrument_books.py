@@ -1,28 +1,27 @@
 """Matching against the displayed and hidden orders of one instrument.
 
 If only plain orders rest, the owner uses the OrderBook directly. This module handles all other
-cases, including icebergs and self-trade prevention. See docs/trading-rules.md.
+cases, including icebergs and self-trade prevention. Hidden orders rest in an OrderPool.
+Minimum-quantity orders have their own pool. Their number must be small, because each incoming order
+that is too small for them has to skip them. See docs/trading-rules.md.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
+from dataclasses import dataclass, field
+from heapq import merge
 from itertools import chain
-from typing import TypeAlias, TypeVar
+from typing import Final, Generic, TypeAlias
 
-from matching.available_quantity import AvailableQuantity
-from matching.order_book import MatchNumbers, OrderBook
+from matching.minimum_quantity_orders import AvailableQuantity, MinimumQuantityOrders
+from matching.order_book import MatchNumbers, O, OrderBook
 from matching.order_pool import OrderPool
-from matching.resting_orders import (
-    FreeRange,
-    RestingOrders,
-    are_of_one_group,
-    is_out_of_range,
-    is_passed_over,
-)
-from matching.sides import BUY, SELL, is_within, opposite_side
+from matching.self_trade_groups import SelfTradeGroups
 from matching.types import (
+    BUY,
+    SELL,
     BookOrder,
     Executed,
     OutOfRange,
@@ -30,39 +29,50 @@ from matching.types import (
     Refreshed,
     ReserveExecuted,
     SelfTradeAction,
+    is_better,
+    is_within,
+    opposite_side,
 )
-
-O = TypeVar("O", bound=BookOrder)  # noqa: E741  the caller's own class of orders
 
 BookEvent: TypeAlias = Executed | ReserveExecuted | Refreshed | Prevented | OutOfRange
 
 
-class InstrumentBooks(RestingOrders[O]):
-    """The displayed and hidden orders of one instrument.
+Offer: TypeAlias = tuple[int, int, OrderBook[O] | OrderPool[O], O | None]
+"""(price, shares, book or pool, minimum-quantity order). If the order is None, the entry covers all
+orders of that book or pool at the price."""
+
+FreeRange: TypeAlias = Callable[[int | None], tuple[int, int]]
+"""Returns the lowest and highest price that can trade without a halt, assuming that the next trade
+is at the given price. With None, only past trades count."""
+
+_FEW_ORDERS: Final = 500
+"""Up to this many orders are examined individually; beyond it, all self-trade groups are
+counted."""
+
+
+@dataclass(slots=True, eq=False)
+class InstrumentBooks(Generic[O]):
+    """The displayed, hidden and minimum-quantity (`demanding`) orders of one instrument.
 
     `next_number` assigns order reference numbers. `next_display` returns the size of an iceberg's
     next displayed part. The owner supplies both because all books share them.
     """
 
-    __slots__ = ("_match_numbers", "_next_display", "_next_number")
+    displayed: OrderBook[O]
+    match_numbers: MatchNumbers
+    next_number: Callable[[], int]
+    next_display: Callable[[BookOrder], int]
+    hidden: OrderPool[O] = field(default_factory=OrderPool)
+    demanding: MinimumQuantityOrders[O] = field(default_factory=MinimumQuantityOrders)
+    groups: SelfTradeGroups = field(init=False)
+    _uncrossed: dict[int, Hashable] = field(default_factory=dict)
+    """Sides on which no hidden order could trade, with the circumstances of that search."""
 
-    def __init__(
-        self,
-        displayed: OrderBook[O],
-        match_numbers: MatchNumbers,
-        next_number: Callable[[], int],
-        next_display: Callable[[BookOrder], int],
-    ) -> None:
-        super().__init__(displayed)
-        self._match_numbers = match_numbers
-        self._next_number = next_number
-        self._next_display = next_display
+    def __post_init__(self) -> None:
+        self.groups = SelfTradeGroups(self.displayed, self.hidden, self.demanding)
 
     def sweep(
-        self,
-        order: O,
-        limit: int | None,
-        free_range: FreeRange | None = None,
+        self, order: O, limit: int | None, free_range: FreeRange | None = None
     ) -> Iterator[BookEvent]:
         """Match an incoming order up to `limit` (None: any price), yielding one event at a time.
 
@@ -83,7 +93,7 @@ class InstrumentBooks(RestingOrders[O]):
             while (
                 demanding is not None
                 and is_within(demanding.price, order.side, limit)
-                and is_passed_over(order.leaves_qty, demanding)
+                and _is_passed_over(order.leaves_qty, demanding)
             ):
                 demanding = next(queue, None)
             resting = self._first_to_trade(side, demanding)
@@ -94,11 +104,11 @@ class InstrumentBooks(RestingOrders[O]):
                 break
             if resting is demanding:
                 demanding = next(queue, None)
-                if is_out_of_range(resting.price, free_range):
+                if _is_out_of_range(resting.price, free_range):
                     continue  # it may rest indefinitely at a price that would cause a halt
-            if are_of_one_group(order, resting):
+            if _are_of_one_group(order, resting):
                 yield self._prevent(order, resting)
-            elif is_out_of_range(resting.price, free_range):
+            elif _is_out_of_range(resting.price, free_range):
                 yield OutOfRange(resting)
                 break
             else:
@@ -109,7 +119,8 @@ class InstrumentBooks(RestingOrders[O]):
                 self.remove(resting)
                 reserves.append(resting)
         for resting in reserves:
-            self._refresh(resting)
+            resting.order_reference_number = self.next_number()
+            self.rest(resting)
             yield Refreshed(resting)
 
     def rest(self, order: O) -> None:
@@ -123,7 +134,7 @@ class InstrumentBooks(RestingOrders[O]):
             self.hidden.add(order)
             return
         if order.display_qty:
-            order.shown_qty = self._next_display(order)
+            order.shown_qty = self.next_display(order)
         self.displayed.add_resting((order,))
 
     def remove(self, order: O) -> None:
@@ -143,17 +154,271 @@ class InstrumentBooks(RestingOrders[O]):
     def reduce(self, order: O, quantity: int) -> int:
         """Reduce a resting order in place, reserve first; some shares must remain. Return the
         decrease of its displayed quantity."""
-        if not order.is_demanding:
-            self.demanding.note_offer(order, -quantity)
-        if order.is_hidden:
-            self.pool_of(order).reduce(order, quantity)
-            return 0
         shown_before = order.shown_qty or order.leaves_qty
         self._lower(order, quantity)
+        if order.is_hidden:
+            return 0
         if not order.display_qty:
             return quantity
         order.shown_qty = min(order.shown_qty, order.leaves_qty)
         return shown_before - order.shown_qty
+
+    def take_from(self, resting: O, quantity: int) -> None:
+        """Deduct a trade from a resting order, displayed part first. Remove the order if filled."""
+        if quantity == resting.leaves_qty:
+            self.remove(resting)
+            resting.leaves_qty = 0
+        else:
+            self._lower(resting, quantity)
+        if resting.display_qty:
+            resting.shown_qty = resting.shown_qty - quantity if resting.leaves_qty else 0
+
+    def _lower(self, order: O, quantity: int) -> None:
+        if not order.is_demanding:
+            self.demanding.note_offer(order, -quantity)
+        if order.is_hidden:
+            self.pool_of(order).reduce(order, quantity)
+        else:
+            number = order.order_reference_number
+            self.displayed.replace(order, number, order.price, order.leaves_qty - quantity)
+
+    def _meet_reserve(self, order: O, reserves: deque[O]) -> ReserveExecuted | Prevented:
+        """Trade with the reserve of the first order in `reserves`, and remove it if filled. An
+        order of the same self-trade group can be there only if the action decrements both."""
+        resting = reserves[0]
+        quantity = min(order.leaves_qty, resting.leaves_qty)
+        resting.leaves_qty -= quantity
+        if resting.leaves_qty == 0:
+            reserves.popleft()
+        if _are_of_one_group(order, resting):
+            order.leaves_qty -= quantity
+            return Prevented(resting, order, quantity, resting.price, quantity, quantity, 0)
+        return ReserveExecuted(self._executed(order, resting, quantity))
+
+    def _executed(self, order: O, resting: O, quantity: int) -> Executed:
+        """Deduct a trade from the incoming order and assign the match number."""
+        order.leaves_qty -= quantity
+        match_number, price = self.match_numbers.next(), resting.price
+        leaves = resting.leaves_qty, order.leaves_qty
+        return Executed(resting, order, quantity, price, match_number, *leaves)
+
+    def _prevent(self, order: O, resting: O) -> Prevented:
+        """Apply the incoming order's self-trade action instead of trading with `resting`."""
+        action = order.self_trade_action
+        quantity = min(order.leaves_qty, resting.shown_qty or resting.leaves_qty)
+        incoming_qty = resting_qty = shown_qty = 0
+        if action == SelfTradeAction.DECREMENT:
+            incoming_qty = resting_qty = quantity
+        if action in (SelfTradeAction.CANCEL_NEWEST, SelfTradeAction.CANCEL_BOTH):
+            incoming_qty = order.leaves_qty
+        if action in (SelfTradeAction.CANCEL_OLDEST, SelfTradeAction.CANCEL_BOTH):
+            resting_qty = resting.leaves_qty
+        if resting_qty and not resting.is_hidden:
+            shown_qty = min(resting_qty, resting.shown_qty or resting.leaves_qty)
+        if resting_qty:
+            self.take_from(resting, resting_qty)
+        order.leaves_qty -= incoming_qty
+        return Prevented(
+            resting, order, quantity, resting.price, resting_qty, incoming_qty, shown_qty
+        )
+
+    # --- queries ----------------------------------------------------------------------------------
+
+    def best_price(self, side: int) -> int | None:
+        """The best price of a side, including hidden orders, or None."""
+        return _better_of(self._best_of_any(side), self.demanding.best_price(side), side)
+
+    def _best_of_any(self, side: int) -> int | None:
+        """The best price among orders without a minimum quantity."""
+        best = self.displayed.best_bid if side == BUY else self.displayed.best_ask
+        return _better_of(best, self.hidden.best_price(side), side)
+
+    def _first_to_trade(self, side: int, demanding: O | None) -> O | None:
+        """The first order of a side. Of the minimum-quantity orders, only `demanding` counts."""
+        first = next(self.displayed.orders(side), None)
+        for other in (self.hidden.first(side), demanding):
+            if first is None or (other is not None and is_better(other.price, first.price, side)):
+                first = other
+        return first
+
+    def tradable_qty(self, order: O, limit: int | None, free_range: FreeRange | None = None) -> int:
+        """Return the shares that `sweep` would execute now, if `limit` is within the order's
+        `reach`. O(levels and minimum-quantity orders met, plus all orders of levels that contain
+        its self-trade group).
+
+        An order of the same group does not count. Unless that order would be canceled, the orders
+        behind it do not count either.
+        """
+        side = opposite_side(order.side)
+        sign = 1 if side == SELL else -1
+        own_prices: Collection[int] | None = None  # unknown: check each order
+        if order.self_trade_group is None or self.groups.is_known or self._meets_many(order, limit):
+            own_prices = self.groups.prices_of(side, order.self_trade_group)
+        # At equal prices the earlier source comes first, because merge is stable.
+        demanding_queue = self.demanding.queue(side)
+        queue: Iterator[Offer[O]] = merge(
+            _offers_of(self.displayed, side),
+            _offers_of(self.hidden, side),
+            ((each.price, each.leaves_qty, self.demanding, each) for each in demanding_queue),
+            key=lambda offer: sign * offer[0],
+        )
+        cancels_resting = order.self_trade_action == SelfTradeAction.CANCEL_OLDEST
+        left = order.leaves_qty
+        for price, offered, place, demanding in queue:
+            if left == 0 or not is_within(price, order.side, limit):
+                break
+            quantity, is_stopped = offered, False
+            if demanding is not None:
+                if _is_passed_over(left, demanding) or _is_out_of_range(price, free_range):
+                    continue
+                if _are_of_one_group(order, demanding):
+                    quantity, is_stopped = 0, not cancels_resting
+            elif own_prices is None or price in own_prices:
+                orders = place.orders_at(side, price)
+                quantity, is_stopped = _beside_own_group(order, orders, cancels_resting)
+            left -= min(left, quantity)
+            if is_stopped:
+                break
+        return order.leaves_qty - left
+
+    def _meets_many(self, order: O, limit: int | None) -> bool:
+        """Whether an order would meet so many orders that counting all groups is cheaper.
+        O(levels)."""
+        side, count = opposite_side(order.side), 0
+        for place in (self.displayed, self.hidden):
+            for price, _, order_count in place.levels(side):
+                if count > _FEW_ORDERS or not is_within(price, order.side, limit):
+                    break
+                count += order_count
+        return count > _FEW_ORDERS
+
+    def would_take(self, order: O, limit: int, free_range: FreeRange | None = None) -> bool:
+        """Whether an order would trade if it arrived now. O(orders skipped, or of its own group,
+        before the first trade)."""
+        left = order.leaves_qty
+        sign = 1 if order.side == BUY else -1
+        queues = self.queues(opposite_side(order.side))
+        for resting in merge(*queues, key=lambda resting: sign * resting.price):
+            if not is_within(resting.price, order.side, limit):
+                break
+            if _is_passed_over(left, resting) or (
+                resting.is_demanding and _is_out_of_range(resting.price, free_range)
+            ):
+                continue
+            if not _are_of_one_group(order, resting):
+                return True
+            if order.self_trade_action == SelfTradeAction.DECREMENT:
+                left -= min(left, resting.leaves_qty)
+            elif order.self_trade_action != SelfTradeAction.CANCEL_OLDEST:
+                break
+            if left == 0:
+                break
+        return False
+
+    def queues(self, side: int) -> tuple[Iterator[O], ...]:
+        """The displayed, the hidden and the minimum-quantity orders of a side, each in priority
+        order."""
+        return self.displayed.orders(side), self.hidden.queue(side), self.demanding.queue(side)
+
+    def reach(self, order: O, limit: int, free_range: FreeRange | None) -> int | None:
+        """Return the worst price, up to `limit`, at which a minimum-quantity order may trade, given
+        the price of its first trade. None if it cannot trade."""
+        side = opposite_side(order.side)
+        first = self._best_of_any(side)
+        for demanding in self.demanding.queue(side):
+            if first is not None and not is_better(demanding.price, first, side):
+                break
+            if not _is_passed_over(order.leaves_qty, demanding) and not _is_out_of_range(
+                demanding.price, free_range
+            ):
+                first = demanding.price
+                break
+        if first is None or not is_within(first, order.side, limit):
+            return None
+        if free_range is None:
+            return limit
+        lowest, highest = free_range(first)
+        if not lowest <= first <= highest:
+            return None
+        return min(limit, highest) if order.side == BUY else max(limit, lowest)
+
+    def find_waiting(self, free_range: FreeRange | None = None) -> O | None:
+        """Return a resting order that can now trade with orders that have no minimum quantity.
+
+        It is a minimum-quantity order, or a hidden order that an auction left crossed with a pegged
+        order. Buys come before sells, each by best price. At one price, hidden orders without a
+        minimum come first, then the oldest. Orders with their own self-trade group on the opposite
+        side are excluded. For `free_range`, see `reach`.
+        """
+        self.demanding.start_search()
+        for side in (BUY, SELL):
+            best = self._best_of_any(opposite_side(side))
+            if best is None:
+                continue
+            circumstances = () if free_range is None else (best, free_range(None))
+            found = self._find_crossing(side, best, circumstances, free_range)
+            waiting = self._find_minimum_quantity_order(side, best, circumstances, free_range)
+            if found is None or (waiting and is_better(waiting.price, found.price, side)):
+                found = waiting
+            if found is not None:
+                return found
+        return None
+
+    def _find_crossing(
+        self, side: int, best: int, circumstances: Hashable, free_range: FreeRange | None
+    ) -> O | None:
+        """Return the first hidden order of a side that has no minimum quantity and can trade.
+        Incoming orders trade at once, so only an auction leaves such an order. The search examines
+        at most a few hundred orders that are blocked by their own self-trade group."""
+        if self._uncrossed.get(side) == circumstances:
+            return None
+        held_up = 0
+        for order in self.hidden.queue(side):
+            if not is_within(best, side, order.price):
+                break
+            limit = self.reach(order, order.price, free_range)
+            if limit is None or not is_within(best, side, limit):
+                continue
+            if not self.groups.prices_of(opposite_side(side), order.self_trade_group):
+                return order
+            held_up += 1
+            if held_up > _FEW_ORDERS:
+                return None
+        self._uncrossed[side] = circumstances
+        return None
+
+    def _find_minimum_quantity_order(
+        self, side: int, best: int, circumstances: Hashable, free_range: FreeRange | None
+    ) -> O | None:
+        """Return the first minimum-quantity order of a side that can trade."""
+        first = self.demanding.best_price(side)
+        if first is None or not is_within(best, side, first):
+            return None
+        other_side = opposite_side(side)
+        return self.demanding.find(
+            side,
+            circumstances,
+            lambda order: (
+                order.price if free_range is None else self.reach(order, order.price, free_range)
+            ),
+            AvailableQuantity(self.displayed, self.hidden, other_side),
+            lambda order: bool(self.groups.prices_of(other_side, order.self_trade_group)),
+        )
+
+    def invalidate_search(self) -> None:
+        """Discard the cached results of `find_waiting`. Call this when orders have come to rest
+        without meeting the pegged orders, or when the rules for allowed prices change."""
+        self.demanding.note_change()
+        self._uncrossed.clear()
+
+    def _count_group(self, order: O, change: int) -> None:
+        """Count an order that comes to rest (1) or leaves (-1). The last order of a group on a side
+        may have blocked a waiting order."""
+        if self.groups.count(order, change):
+            self.demanding.note_chance(opposite_side(order.side))
+            self._uncrossed.clear()
+        if order.is_demanding:
+            self._uncrossed.clear()
 
     def check_invariants(self, is_bounded: bool = False) -> None:
         """Assert the invariants that hold between two commands in continuous trading. `is_bounded`
@@ -161,7 +426,7 @@ class InstrumentBooks(RestingOrders[O]):
         self.displayed.check_invariants()
         self.hidden.check_invariants()
         self.demanding.check_invariants()
-        self._groups.check_invariants(chain(self.displayed, self.hidden, self.demanding))
+        self.groups.check_invariants()
         for order in self.displayed:
             number = order.order_reference_number
             assert not order.is_hidden, f"order {number} is hidden and displayed"
@@ -183,76 +448,47 @@ class InstrumentBooks(RestingOrders[O]):
             waiting = self.find_waiting()
             assert waiting is None, f"{waiting} rests although it could trade"
 
-    def take_from(self, resting: O, quantity: int) -> None:
-        """Deduct a trade from a resting order, displayed part first. Remove the order if filled."""
-        if quantity == resting.leaves_qty:
-            self._remove_all(resting)
-            return
-        if not resting.is_demanding:
-            self.demanding.note_offer(resting, -quantity)
-        if resting.is_hidden:
-            self.pool_of(resting).reduce(resting, quantity)
-        else:
-            self._lower(resting, quantity)
-            if resting.display_qty:
-                resting.shown_qty -= quantity
 
-    def _remove_all(self, order: O) -> None:
-        """Remove an order that has no shares left."""
-        self.remove(order)
-        order.leaves_qty = 0
-        if order.display_qty:
-            order.shown_qty = 0
+def _better_of(one: int | None, other: int | None, side: int) -> int | None:
+    return other if one is None or (other is not None and is_better(other, one, side)) else one
 
-    def _lower(self, order: O, quantity: int) -> None:
-        """Reduce a displayed order in place."""
-        self.displayed.replace(
-            order, order.order_reference_number, order.price, order.leaves_qty - quantity
-        )
 
-    def _meet_reserve(self, order: O, reserves: deque[O]) -> ReserveExecuted | Prevented:
-        """Trade with the reserve of the first order in `reserves`, and remove it if filled. An
-        order of the same self-trade group can be there only if the action decrements both."""
-        resting = reserves[0]
-        quantity = min(order.leaves_qty, resting.leaves_qty)
-        resting.leaves_qty -= quantity
-        if resting.leaves_qty == 0:
-            reserves.popleft()
-        if are_of_one_group(order, resting):
-            order.leaves_qty -= quantity
-            return Prevented(resting, order, quantity, resting.price, quantity, quantity, 0)
-        return ReserveExecuted(self._executed(order, resting, quantity))
+def _offers_of(place: OrderBook[O] | OrderPool[O], side: int) -> Iterator[Offer[O]]:
+    for price, quantity, _ in place.levels(side):
+        yield price, quantity, place, None
 
-    def _executed(self, order: O, resting: O, quantity: int) -> Executed:
-        """Deduct a trade from the incoming order and assign the match number."""
-        order.leaves_qty -= quantity
-        match_number, price = self._match_numbers.next(), resting.price
-        leaves = resting.leaves_qty, order.leaves_qty
-        return Executed(resting, order, quantity, price, match_number, *leaves)
 
-    def _refresh(self, order: O) -> None:
-        order.order_reference_number = self._next_number()
-        self.rest(order)
+def _beside_own_group(
+    order: BookOrder, others: Iterable[BookOrder], cancels_resting: bool
+) -> tuple[int, bool]:
+    """Return the shares that an order would trade in a level that may contain its own group, and
+    whether that group stops it. Reserves trade after all displayed shares."""
+    total = shown = 0
+    for resting in others:
+        if not _are_of_one_group(order, resting):
+            total += resting.leaves_qty
+            shown += resting.shown_qty or resting.leaves_qty
+        elif not cancels_resting:
+            return shown, True
+    return total, False
 
-    def _prevent(self, order: O, resting: O) -> Prevented:
-        """Apply the incoming order's self-trade action instead of trading with `resting`."""
-        action = order.self_trade_action
-        quantity = min(order.leaves_qty, resting.shown_qty or resting.leaves_qty)
-        incoming_qty = resting_qty = shown_qty = 0
-        if action == SelfTradeAction.DECREMENT:
-            incoming_qty = resting_qty = quantity
-        if action in (SelfTradeAction.CANCEL_NEWEST, SelfTradeAction.CANCEL_BOTH):
-            incoming_qty = order.leaves_qty
-        if action in (SelfTradeAction.CANCEL_OLDEST, SelfTradeAction.CANCEL_BOTH):
-            resting_qty = resting.leaves_qty
-        if resting_qty and not resting.is_hidden:
-            shown_qty = min(resting_qty, resting.shown_qty or resting.leaves_qty)
-        if resting_qty:
-            self.take_from(resting, resting_qty)
-        order.leaves_qty -= incoming_qty
-        return Prevented(
-            resting, order, quantity, resting.price, resting_qty, incoming_qty, shown_qty
-        )
+
+def _is_passed_over(quantity: int, resting: BookOrder) -> bool:
+    """Whether a quantity is below a resting order's minimum."""
+    return min(quantity, resting.leaves_qty) < resting.least_qty
+
+
+def _is_out_of_range(price: int, free_range: FreeRange | None) -> bool:
+    """Whether a trade at this price would be too far from earlier trades."""
+    if free_range is None:
+        return False
+    lowest, highest = free_range(None)
+    return not lowest <= price <= highest
+
+
+def _are_of_one_group(order: BookOrder, resting: BookOrder) -> bool:
+    group = order.self_trade_group
+    return group is not None and resting.self_trade_group == group
 
 
 def _is_displayed_at(price: int, resting: BookOrder) -> bool:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from sortedcontainers import SortedList
@@ -57,7 +57,10 @@ class LevelKeys:
             assert far is not None, f"{key} is no key"
             far.remove(key)
         if far is not None and len(near) < _TOO_FEW:
-            self._fill_up(far)
+            moved = list(islice(far, _KEPT - len(near)))
+            near += moved
+            del far[: len(moved)]
+            self._far = far or None
 
     def after(self, key: int) -> int | None:
         """Return the first key above `key`, or None. `key` need not be present."""
@@ -68,24 +71,13 @@ class LevelKeys:
         return None if far is None else next(far.irange(key, inclusive=(False, False)), None)
 
     def __iter__(self) -> Iterator[int]:
-        yield from self.near
-        if self._far is not None:
-            yield from self._far
+        return iter(self.near) if self._far is None else chain(self.near, self._far)
 
     def __len__(self) -> int:
         return len(self.near) + (0 if self._far is None else len(self._far))
 
     def check_invariants(self) -> None:
-        """Assert that all keys are in order."""
         keys = list(self)
         assert keys == sorted(set(keys)), f"levels out of order: {keys}"
         assert len(self.near) <= NEAR_MAX, f"{len(self.near)} keys are near"
         assert self._far is None or self.near, "there are far keys but no near keys"
-
-    def _fill_up(self, far: SortedList[int]) -> None:
-        moved = list(islice(far, _KEPT - len(self.near)))
-        self.near += moved
-        if len(moved) < len(far):
-            del far[: len(moved)]
-        else:
-            self._far = None

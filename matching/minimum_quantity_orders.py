@@ -6,21 +6,47 @@ orders that have no minimum, and the quantity available to each is updated incre
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Hashable
-from typing import Final, TypeVar
+from heapq import merge
+from typing import Final, Generic
 
-from matching.available_quantity import AvailableQuantity
+from matching.order_book import O, OrderBook
 from matching.order_pool import OrderPool
-from matching.sides import BUY, SELL, is_within, opposite_side
-from matching.types import BookOrder
-
-O = TypeVar("O", bound=BookOrder)  # noqa: E741  the caller's own class of orders
-
+from matching.types import BUY, SELL, BookOrder, is_within, opposite_side
 
 _ANY_NUMBER: Final = 2**63 - 1
 _NOTED_MAX: Final = 100
 """After this many changes in one command, the available quantities are dropped and recounted
 once."""
+
+
+class AvailableQuantity(Generic[O]):
+    """Cumulative shares of one side by price, computed lazily from the best level. Prices are
+    compared by key (price times `sign`); a smaller key is a better price. Only orders without a
+    minimum quantity count, so one sum serves all waiting orders."""
+
+    __slots__ = ("_keys", "_rest", "_sign", "_sums")
+
+    def __init__(self, displayed: OrderBook[O], hidden: OrderPool[O], side: int) -> None:
+        self._sign = sign = 1 if side == SELL else -1
+        self._keys: list[int] = []
+        self._sums: list[int] = []
+        levels = displayed.levels(side), hidden.levels(side)
+        self._rest = iter(merge(*levels, key=lambda level: sign * level[0]))
+
+    def within(self, limit: int) -> int:
+        """Return the shares at this price or better."""
+        key = self._sign * limit
+        while not self._keys or self._keys[-1] <= key:
+            level = next(self._rest, None)
+            if level is None:
+                break
+            price, quantity, _ = level
+            self._keys.append(self._sign * price)
+            self._sums.append(quantity + (self._sums[-1] if self._sums else 0))
+        place = bisect_right(self._keys, key)
+        return self._sums[place - 1] if place else 0
 
 
 class MinimumQuantityOrders(OrderPool[O]):
@@ -43,20 +69,17 @@ class MinimumQuantityOrders(OrderPool[O]):
         self._fewest: dict[int, int] = {}
 
     def add(self, order: O) -> None:
-        """Append an order to its price level."""
         super().add(order)
         self.note_change()
 
     def remove(self, order: O) -> None:
-        """Remove an order."""
         super().remove(order)
         self._offered.pop(order.order_reference_number, None)
         self.note_change()
 
     def reduce(self, order: O, quantity: int) -> None:
-        """Reduce an order in place. This may lower its minimum quantity."""
         super().reduce(order, quantity)
-        self.note_change()
+        self.note_change()  # its minimum quantity may be lower
 
     def note_change(self) -> None:
         """Invalidate the caches after an order in this pool has changed. It may now be able to
@@ -144,6 +167,5 @@ class MinimumQuantityOrders(OrderPool[O]):
         for order in self.queue(side):
             limit, shares = self._offered.get(order.order_reference_number, (0, 0))
             if limit:
-                there = offers.within(limit)
-                number = order.order_reference_number
+                there, number = offers.within(limit), order.order_reference_number
                 assert shares == there, f"order {number} has {shares} shares cached, not {there}"

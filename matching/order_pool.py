@@ -7,12 +7,10 @@ condition is not met, and the orders collected for an auction.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Generic, TypeVar, cast
+from typing import Generic, cast
 
-from matching.order_book import BookSide, PriceLevel
-from matching.types import BookOrder, Side
-
-O = TypeVar("O", bound=BookOrder)  # noqa: E741  the caller's own class of orders
+from matching.order_book import BookSide, O, PriceLevel
+from matching.types import BUY, BookOrder
 
 
 class OrderPool(Generic[O]):
@@ -45,13 +43,11 @@ class OrderPool(Generic[O]):
     def reduce(self, order: O, quantity: int) -> None:
         """Reduce an order in place. Some shares must remain."""
         assert 0 < quantity < order.leaves_qty, f"{quantity} off {order.leaves_qty}"
-        level = order.level
-        assert isinstance(level, PriceLevel)
-        level.quantity -= quantity
+        assert isinstance(order.level, PriceLevel)
+        order.level.quantity -= quantity
         order.leaves_qty -= quantity
 
     def best_price(self, side: int) -> int | None:
-        """The best price of a side, or None."""
         best = self._side(side).best
         return None if best is None else best.price
 
@@ -86,7 +82,6 @@ class OrderPool(Generic[O]):
         return iter(self._orders.values())
 
     def __len__(self) -> int:
-        """Number of orders."""
         return len(self._orders)
 
     def __contains__(self, order: O) -> bool:
@@ -94,7 +89,6 @@ class OrderPool(Generic[O]):
         return self._orders.get(order.order_reference_number) is order
 
     def check_invariants(self) -> None:
-        """Assert that levels and orders agree. O(orders)."""
         arrivals = {reference: place for place, reference in enumerate(self._orders)}
         counted = 0
         for side in (self._bids, self._asks):
@@ -117,4 +111,4 @@ class OrderPool(Generic[O]):
         assert counted == len(self._orders), f"{counted} in levels, {len(self._orders)} known"
 
     def _side(self, side: int) -> BookSide:
-        return self._bids if side == Side.BUY else self._asks
+        return self._bids if side == BUY else self._asks

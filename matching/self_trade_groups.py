@@ -4,72 +4,58 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable
-from typing import Final, TypeAlias
+from itertools import chain
+from typing import TypeAlias
 
-from matching.types import BookOrder, Side
-
-_BUY: Final = int(Side.BUY)
-_SELL: Final = int(Side.SELL)
+from matching.types import BUY, SELL, BookOrder
 
 GroupOfSide: TypeAlias = tuple[int, tuple[str, int]]
 """BUY or SELL, and a self-trade group."""
 
 
 class SelfTradeGroups:
-    """Counts the resting orders of each group by price. An update is O(1) while `is_known`.
-    Initially, and after `forget`, `count_all` must be called."""
+    """Counts the resting orders of each group by price, from the first query until `forget`."""
 
-    __slots__ = ("_prices", "is_known")
+    __slots__ = ("_places", "_prices", "is_known")
 
-    def __init__(self) -> None:
-        self._prices: dict[GroupOfSide, Counter[int]] = {}
-        self.is_known = False
-
-    def count_all(self, orders: Iterable[BookOrder]) -> None:
-        """Rebuild the counts from these orders."""
-        self._prices = _counted(orders)
-        self.is_known = True
+    def __init__(self, *places: Iterable[BookOrder]) -> None:
+        self._places = places
+        self.forget()
 
     def forget(self) -> None:
         """Drop the counts, because orders will change without being counted."""
-        self._prices = {}
+        self._prices: dict[GroupOfSide, Counter[int]] = {}
         self.is_known = False
 
     def count(self, order: BookOrder, change: int) -> bool:
         """Count an order that comes to rest (1) or leaves (-1). Return whether it was the last of
-        its group on its side."""
+        its group on its side. O(1)."""
         if not self.is_known or order.self_trade_group is None:
             return False
-        key = _key_of(order)
+        key = BUY if order.side == BUY else SELL, order.self_trade_group
         prices = self._prices.setdefault(key, Counter())
         prices[order.price] += change
         if prices[order.price] == 0:
             del prices[order.price]
-        if prices:
-            return False
-        del self._prices[key]
-        return True
+        if not prices:
+            del self._prices[key]
+        return not prices
 
-    def prices_of(self, side: int, group: tuple[str, int]) -> Collection[int]:
-        """The prices at which a group has orders on a side."""
-        assert self.is_known, "the groups are not counted"
+    def prices_of(self, side: int, group: tuple[str, int] | None) -> Collection[int]:
+        """The prices at which a group has orders on a side. O(orders) if a recount is needed."""
+        if group is None:
+            return ()
+        if not self.is_known:
+            self._count_all()
         return self._prices.get((side, group), ())
 
-    def check_invariants(self, orders: Iterable[BookOrder]) -> None:
-        """Assert that the counts match these orders."""
+    def _count_all(self) -> None:
+        self._prices, self.is_known = {}, True
+        for order in chain(*self._places):
+            self.count(order, 1)
+
+    def check_invariants(self) -> None:
         if self.is_known:
-            groups = _counted(orders)
-            assert groups == self._prices, f"{self._prices} are the groups of {groups}"
-
-
-def _counted(orders: Iterable[BookOrder]) -> dict[GroupOfSide, Counter[int]]:
-    prices: dict[GroupOfSide, Counter[int]] = {}
-    for order in orders:
-        if order.self_trade_group is not None:
-            prices.setdefault(_key_of(order), Counter())[order.price] += 1
-    return prices
-
-
-def _key_of(order: BookOrder) -> GroupOfSide:
-    assert order.self_trade_group is not None
-    return _BUY if order.side == _BUY else _SELL, order.self_trade_group
+            counted = self._prices
+            self._count_all()
+            assert counted == self._prices, f"{counted} are the groups of {self._prices}"

@@ -13,26 +13,26 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator
-from typing import Any, Generic, Protocol, TypeVar
+from dataclasses import dataclass, field
+from itertools import chain
+from operator import attrgetter
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 from sortedcontainers import SortedList
 
 from matching.types import Side
 
 
+@dataclass(slots=True, eq=False)
 class Trail:
     """Trailing orders of one side that share a best trade. `key` is its price times the side's
     sign. `orders` holds (trail_amount, reference number) in trigger order and is never empty."""
 
-    __slots__ = ("key", "orders", "sign")
-
-    def __init__(self, sign: int, key: int) -> None:
-        self.sign = sign
-        self.key = key
-        self.orders: SortedList[tuple[int, int]] = SortedList()
+    sign: int
+    key: int
+    orders: SortedList[tuple[int, int]] = field(default_factory=SortedList)
 
     def stop_price(self, trail_amount: int) -> int:
-        """The stop price of an order with this trail amount."""
         return self.sign * (self.key + trail_amount)
 
     def first(self) -> tuple[int, int]:
@@ -57,6 +57,7 @@ class StopOrder(Protocol):
 
 
 O = TypeVar("O", bound=StopOrder)  # noqa: E741  the caller's own class of orders
+_key_of: Final = attrgetter("key")
 
 
 class _StopSide(Generic[O]):
@@ -84,7 +85,11 @@ class _StopSide(Generic[O]):
         if not trail_amount:
             self.next_stops.add((key, number))
             return
-        trail = self._trail_at(key - trail_amount)
+        key -= trail_amount
+        place = bisect_left(self.trails, key, key=_key_of)
+        if place == len(self.trails) or self.trails[place].key != key:
+            self.trails.insert(place, Trail(self.sign, key))
+        trail = self.trails[place]
         if trail.orders:
             self.next_stops.remove(trail.first())
         trail.orders.add((trail_amount, number))
@@ -125,7 +130,7 @@ class _StopSide(Generic[O]):
             moved.append(self.trails.pop())
             self.next_stops.remove(moved[-1].first())
         # Merge into the largest trail, so that an order changes trails O(log n) times.
-        largest = max(moved, key=_size_of)
+        largest = max(moved, key=lambda trail: len(trail.orders))
         for trail in moved:
             if trail is not largest:
                 largest.orders.update(trail.orders)
@@ -154,20 +159,6 @@ class _StopSide(Generic[O]):
             if number not in trailing
         ]
         assert sorted(first + fixed) == list(self.next_stops), f"wrong stops: {self.next_stops}"
-
-    def _trail_at(self, key: int) -> Trail:
-        place = bisect_left(self.trails, key, key=_key_of)
-        if place == len(self.trails) or self.trails[place].key != key:
-            self.trails.insert(place, Trail(self.sign, key))
-        return self.trails[place]
-
-
-def _key_of(trail: Trail) -> int:
-    return trail.key
-
-
-def _size_of(trail: Trail) -> int:
-    return len(trail.orders)
 
 
 class StopOrders(Generic[O]):
@@ -207,15 +198,12 @@ class StopOrders(Generic[O]):
 
     def __iter__(self) -> Iterator[O]:
         """Buys, then sells, each in trigger order."""
-        for side in (self._buys, self._sells):
-            yield from side.in_order()
+        return chain(self._buys.in_order(), self._sells.in_order())
 
     def __len__(self) -> int:
-        """Number of waiting orders."""
         return len(self._buys.orders) + len(self._sells.orders)
 
     def check_invariants(self) -> None:
-        """Assert that the sorted indexes match the orders."""
         for side in (self._buys, self._sells):
             side.check_invariants()
             for order in side.orders.values():

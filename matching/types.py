@@ -7,7 +7,7 @@ values, so they need no translation on the way through the log.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 
 class Side(IntEnum):
@@ -57,6 +57,40 @@ class SelfTradeAction(IntEnum):
     CANCEL_OLDEST = 2
     CANCEL_BOTH = 3
     DECREMENT = 4
+
+
+# Plain integers: events carry them, and looking up an enumeration member is slower.
+BUY: Final = int(Side.BUY)
+SELL: Final = int(Side.SELL)
+SALES: Final = (SELL, int(Side.SELL_SHORT), int(Side.SELL_SHORT_EXEMPT))
+MARKET: Final = int(OrderType.MARKET)
+LIMIT: Final = int(OrderType.LIMIT)
+PEGGED: Final = int(OrderType.PEGGED)
+STOPS: Final = (int(OrderType.STOP), int(OrderType.STOP_LIMIT))
+WITH_LIMIT: Final = (LIMIT, int(OrderType.STOP_LIMIT))
+WITHOUT_LIMIT: Final = (MARKET, int(OrderType.STOP))
+DAY: Final = int(TimeInForce.DAY)
+LASTING: Final = (int(TimeInForce.GTC), int(TimeInForce.GTD))
+"""The times in force that outlive a day."""
+WAITING: Final = (DAY, *LASTING)
+FOR_AUCTIONS: Final = (int(TimeInForce.AT_THE_OPEN), int(TimeInForce.AT_THE_CLOSE))
+
+
+def opposite_side(side: int) -> int:
+    """BUY for every kind of sale, SELL for BUY."""
+    return SELL if side == BUY else BUY
+
+
+def is_within(price: int, side: int, limit: int | None) -> bool:
+    """Whether an order of `side` with this limit (None: none) may trade at `price`."""
+    if limit is None:
+        return True
+    return price <= limit if side == BUY else price >= limit
+
+
+def is_better(price: int, other: int, side: int) -> bool:
+    """Whether an order of `side` at this price trades before one at the other."""
+    return price > other if side == BUY else price < other
 
 
 class BookOrder:

@@ -10,6 +10,8 @@ HIGHEST_PRICE: Final = 199_999_9900
 """199,999.9900: the highest price that OUCH and ITCH can carry."""
 HIGHEST_AMOUNT: Final = 10**14
 """The highest amount of money that an operator can specify."""
+BASIS_POINTS: Final = 10_000
+"""A whole, in 1/100 of a percent (bps)."""
 
 _DECIMALS: Final = 4
 _LONGEST_TEXT: Final = 32

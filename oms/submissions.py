@@ -17,62 +17,18 @@ from oms import commands as oms_commands
 from oms.commands import CommandKind
 from oms.terms import Terms
 
+_OF_THE_LEADER: Final = (
+    CommandKind.LOAD_REFERENCE_DATA,
+    CommandKind.GATEWAY_LOST,
+    CommandKind.CANCEL_MORE,
+    CommandKind.SCHEDULE_TRADING_DAY,
+)
 _COMMAND_CLASSES: Final[dict[int, Any]] = {
-    CommandKind.ENTER_ORDER: oms_commands.EnterOrder,
-    CommandKind.REPLACE_ORDER: oms_commands.ReplaceOrder,
-    CommandKind.CANCEL_ORDER: oms_commands.CancelOrder,
-    CommandKind.CANCEL_ORDERS: oms_commands.CancelOrders,
-    CommandKind.QUERY_ORDER: oms_commands.QueryOrder,
-    CommandKind.QUERY_ORDERS: oms_commands.QueryOrders,
-    CommandKind.QUERY_INSTRUMENTS: oms_commands.QueryInstruments,
-    CommandKind.QUERY_INSTRUMENT_STATUS: oms_commands.QueryInstrumentStatus,
-    CommandKind.QUERY_MARKET_STATUS: oms_commands.QueryMarketStatus,
-    CommandKind.QUERY_BOOK: oms_commands.QueryBook,
-    CommandKind.ENTER_LATE_ORDER: oms_commands.EnterLateOrder,
-    CommandKind.REPLACE_BY_LATE_ORDER: oms_commands.ReplaceByLateOrder,
-    CommandKind.ENTER_NUMBERED_ORDER: oms_commands.EnterNumberedOrder,
-    CommandKind.REPLACE_NUMBERED_ORDER: oms_commands.ReplaceNumberedOrder,
-    CommandKind.REDUCE_NUMBERED_ORDER: oms_commands.ReduceNumberedOrder,
-    CommandKind.MODIFY_NUMBERED_ORDER: oms_commands.ModifyNumberedOrder,
-    CommandKind.MASS_CANCEL: oms_commands.MassCancel,
-    CommandKind.OPEN_SESSION: oms_commands.OpenSession,
-    CommandKind.CLOSE_SESSION: oms_commands.CloseSession,
-    CommandKind.SET_ORDER_ENTRY: oms_commands.SetOrderEntry,
-    CommandKind.QUERY_NUMBERS: oms_commands.QueryNumbers,
-    CommandKind.CLOCK_TICK: oms_commands.ClockTick,
-    CommandKind.SET_TRADING_STATE: oms_commands.SetTradingState,
-    CommandKind.END_DAY: oms_commands.EndDay,
-    CommandKind.POSTPONE_PHASES: oms_commands.PostponePhases,
-    CommandKind.RESUME_TRADING: oms_commands.ResumeTrading,
-    CommandKind.ADD_REFERENCE_DATA: oms_commands.AddReferenceData,
-    CommandKind.CHANGE_ACCOUNTS: oms_commands.ChangeAccounts,
-    CommandKind.SPLIT_SHARES: oms_commands.SplitShares,
-    CommandKind.SET_PROTECTION: oms_commands.SetProtection,
-    CommandKind.BUST_TRADE: oms_commands.BustTrade,
-    CommandKind.BUST_TRADES: oms_commands.BustTrades,
-    CommandKind.START_LEDGER: oms_commands.StartLedger,
-    CommandKind.SET_ACCOUNT_TYPES: oms_commands.SetAccountTypes,
-    CommandKind.ADJUST_CASH: oms_commands.AdjustCash,
-    CommandKind.ADJUST_POSITIONS: oms_commands.AdjustPositions,
-    CommandKind.SET_LIMITS: oms_commands.SetLimits,
-    CommandKind.SET_STATUS: oms_commands.SetStatus,
-    CommandKind.SET_SECURITIES: oms_commands.SetSecurities,
-    CommandKind.LOCATE_SHARES: oms_commands.LocateShares,
-    CommandKind.QUERY_ACCOUNT: oms_commands.QueryAccount,
-    CommandKind.QUERY_POSITIONS: oms_commands.QueryPositions,
-    CommandKind.CONVERT_SHARES: oms_commands.ConvertShares,
-    CommandKind.PROTECT_QUOTES: oms_commands.ProtectQuotes,
-    CommandKind.CHANGE_INSTRUMENTS: oms_commands.ChangeInstruments,
-    CommandKind.SET_APPROVALS: oms_commands.SetApprovals,
-    CommandKind.APPROVE_CHANGE: oms_commands.ApproveChange,
-    CommandKind.ADD_USER: oms_commands.AddUser,
-    CommandKind.ADD_USER_KEY: oms_commands.AddUserKey,
-    CommandKind.REVOKE_USER: oms_commands.RevokeUser,
-    CommandKind.REVOKE_USER_KEY: oms_commands.RevokeUserKey,
-    CommandKind.QUERY_USERS: oms_commands.QueryUsers,
+    kind: getattr(oms_commands, kind.name.title().replace("_", ""))
+    for kind in CommandKind
+    if kind not in _OF_THE_LEADER
 }
-"""Commands that a client may submit. Only the leader creates LoadReferenceData, GatewayLost,
-CancelMore and ScheduleTradingDay."""
+"""Commands that a client may submit. A class has the name of its kind: EnterOrder, ENTER_ORDER."""
 
 _LONGEST: Final = msgspec.Meta(max_length=1_024)
 """Client texts are bounded because events repeat them to all recipients and they are kept all day.
@@ -80,6 +36,8 @@ The gateways allow at most 64 characters and their memos are below 200 bytes; an
 may be longer."""
 _MOST_TERMS: Final = msgspec.Meta(max_length=len(Terms._fields))
 _TERMS: Final = Annotated[tuple[int, ...], _MOST_TERMS]
+_CHANGE: Final = Annotated[tuple[int | None, ...], msgspec.Meta(max_length=len(Terms._fields) + 1)]
+"""The changed terms, followed by the side. None leaves a value unchanged."""
 _FUNDS: Final = tuple[tuple[Annotated[str, _LONGEST], int, int], ...]
 _ORDER_ID: Final = ("order_id", Annotated[str, _LONGEST], "")
 _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
@@ -90,14 +48,7 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.REPLACE_BY_LATE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID),
     CommandKind.ENTER_NUMBERED_ORDER: (("terms", _TERMS, ()),),
     CommandKind.ADD_REFERENCE_DATA: (("funds", _FUNDS, ()),),
-    # The changed terms, followed by the side. None leaves a value unchanged.
-    CommandKind.REPLACE_NUMBERED_ORDER: (
-        (
-            "terms",
-            Annotated[tuple[int | None, ...], msgspec.Meta(max_length=len(Terms._fields) + 1)],
-            (),
-        ),
-    ),
+    CommandKind.REPLACE_NUMBERED_ORDER: (("terms", _CHANGE, ()),),
 }
 """(name, type, default) of a command's optional trailing fields: the terms of an order
 (oms/terms.py) and the order_id that the client specified."""
@@ -109,12 +60,8 @@ def _bounded(hint: Any) -> Any:
         return Annotated[hint, _LONGEST]
     inner = tuple(_bounded(each) for each in get_args(hint))
     if get_origin(hint) is UnionType:
-        return _one_of(*inner)
+        return functools.reduce(operator.or_, inner)
     return GenericAlias(tuple, inner) if get_origin(hint) is tuple else hint
-
-
-def _one_of(*types: Any) -> Any:
-    return functools.reduce(operator.or_, types)
 
 
 def _array_of(kind: int, command_class: Any) -> type[msgspec.Struct]:
@@ -132,9 +79,7 @@ def _array_of(kind: int, command_class: Any) -> type[msgspec.Struct]:
     )
 
 
-_ARRAYS: Final = {
-    kind: _array_of(kind, command_class) for kind, command_class in _COMMAND_CLASSES.items()
-}
+_ARRAYS: Final = {kind: _array_of(kind, each) for kind, each in _COMMAND_CLASSES.items()}
 
 SUBMITTED_COMMANDS: Final = tuple(_ARRAYS.values())
 OPERATOR_COMMANDS: Final = tuple(

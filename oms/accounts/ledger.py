@@ -19,10 +19,10 @@ from typing import Any, Final
 
 from oms.accounts.limits import HIGHEST_VALUE, NO_LIMITS, AccountType, Limits, Scope, lowest
 from oms.accounts.quote_guard import QuoteGuard
+from oms.price import BASIS_POINTS
 
 DEFAULT_RATE_BPS: Final = 2_500
 """The default margin of an instrument: 25 % of its value (FINRA rule 4210)."""
-_BASIS_POINTS: Final = 10_000
 _LEVELS: Final = (50, 75, 90, 100)
 _NEVER: Final = 2**63 - 1
 _FALL: Final = 5
@@ -507,7 +507,7 @@ class Position:
     def need_of(self, shares: int) -> int:
         """The margin for this many shares."""
         security = self.security
-        return -(-shares * security.mark * security.rate_bps // _BASIS_POINTS)
+        return -(-shares * security.mark * security.rate_bps // BASIS_POINTS)
 
     def weigh(self) -> None:
         """Bring margin and exposure up to date after a change."""

@@ -13,8 +13,7 @@ HIGHEST_VALUE: Final = 2**62
 class AccountType(IntEnum):
     """How an account pays for its purchases."""
 
-    CASH = 1
-    """Buys only with its cash and sells only shares that it holds."""
+    CASH = 1  # buys only with its cash and sells only shares that it holds
     MARGIN = 2
     """Borrows against its equity. Short sales must be marked, and located if hard to borrow."""
     HOUSE = 3
@@ -25,12 +24,9 @@ class Status(IntEnum):
     """The permissions of a session, an account or a firm. The strictest applicable one wins."""
 
     ACTIVE = 0
-    REDUCING = 1
-    """Only orders that bring a position closer to zero."""
-    SUSPENDED = 2
-    """New orders and replaces are rejected. Resting orders stay."""
-    HALTED = 3
-    """As SUSPENDED, and open orders are canceled."""
+    REDUCING = 1  # only orders that bring a position closer to zero
+    SUSPENDED = 2  # new orders and replaces are rejected. Resting orders stay
+    HALTED = 3  # as SUSPENDED, and open orders are canceled
 
 
 class Scope(IntEnum):
@@ -54,38 +50,28 @@ class BreachAction(IntEnum):
     """The action taken when trades take a firm or an account above a limit."""
 
     WARN = 1
-    BLOCK = 2
-    """Only orders that reduce a position pass until an operator reinstates it."""
-    KILL = 3
-    """No order passes, and the open ones are canceled."""
+    BLOCK = 2  # only orders that reduce a position pass until an operator reinstates it
+    KILL = 3  # no order passes, and the open ones are canceled
 
 
 class Limits(NamedTuple):
     """Limits of an account or a firm; 0 means unlimited. Values are in 1/10,000, and shares are per
     instrument. A firm has only value and order limits, which cover all its accounts together."""
 
-    max_long: int = 0
-    """Shares held, with those of open buy orders."""
-    max_short: int = 0
-    """Shares sold short, with those of open sell orders."""
-    max_gross_value: int = 0
-    """Bought and sold in a trading day, with open orders."""
+    max_long: int = 0  # shares held, with those of open buy orders
+    max_short: int = 0  # shares sold short, with those of open sell orders
+    max_gross_value: int = 0  # bought and sold in a trading day, with open orders
     max_net_value: int = 0
     """Difference between bought and sold in a trading day; checked after trades."""
-    max_orders: int = 0
-    """Orders accepted in a trading day."""
-    max_orders_per_s: int = 0
-    """Orders and replaces of one session in a second."""
-    max_repeats: int = 0
-    """Consecutive identical orders of one session within a second."""
+    max_orders: int = 0  # orders accepted in a trading day
+    max_orders_per_s: int = 0  # orders and replaces of one session in a second
+    max_repeats: int = 0  # consecutive identical orders of one session within a second
     max_volume_bps: int = 0
     """Share of the average daily volume that an account may have open and traded in a day."""
     max_concentration_bps: int = 0
     """Share of the equity that one position may be worth, open orders included."""
-    max_sector_bps: int = 0
-    """As max_concentration_bps, for all positions of one sector."""
-    breach_action: int = 0
-    """A BreachAction; 0: WARN."""
+    max_sector_bps: int = 0  # as max_concentration_bps, for all positions of one sector
+    breach_action: int = 0  # a BreachAction; 0: WARN
 
 
 NO_LIMITS: Final = Limits()

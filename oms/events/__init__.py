@@ -12,177 +12,26 @@ oms.terms.Terms with the current stop price; plain orders omit it. Accepts, repl
 answers always carry the terms. Other events carry them, except under rules 3, if the order has a
 stop price or an expire time, which FIX requires in every report.
 
-    events/orders.py    changes of one order of the session
-    events/sessions.py  the session: opened, closed, its mass cancels, its order entry
-    events/answers.py   answers to the session's queries
-    events/accounts.py  cash, positions, limits and statuses
-    events/users.py     users of the web interfaces
-    events/market.py    market data: instruments, trading states, the book
-    events/codes.py     the enumerations used in events
+events/codes.py has the enumerations that events carry.
 """
 
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
-from oms.events.accounts import (
-    AccountReported,
-    ApprovalsSet,
-    CashAdjusted,
-    ChangeProposed,
-    CommandRefused,
-    LimitNeared,
-    LimitsSet,
-    PositionListed,
-    PositionsAdjusted,
-    SharesConverted,
-    StatusSet,
-)
-from oms.events.answers import (
-    BookReported,
-    InstrumentsListed,
-    InstrumentStatusReported,
-    MarketStatusReported,
-    NumbersReported,
-    OrderListed,
-    OrderStatusReported,
-)
-from oms.events.codes import (
-    BustRefusal,
-    CancelReason,
-    CancelRejectedResponseTo,
-    Liquidity,
-    OrdStatus,
-    RejectReason,
-    SystemEventCode,
-    TradingState,
-)
-from oms.events.market import (
-    AuctionCollarSet,
-    AuctionExecuted,
-    AuctionIndicated,
-    BookAdded,
-    BookDeleted,
-    BookExecuted,
-    BookReduced,
-    BookReplaced,
-    BustRefused,
-    CircuitBreakersSet,
-    CircuitBreakerTripped,
-    InstrumentAdded,
-    InstrumentDayEnded,
-    OperatorActed,
-    PriceBandSet,
-    ShortSalesRestricted,
-    SystemEvent,
-    TradeBusted,
-    TradingAction,
-)
-from oms.events.orders import (
-    ORDER_FIELDS,
-    CancelRejected,
-    ExecutionBusted,
-    OrderAccepted,
-    OrderCanceled,
-    OrderExecuted,
-    OrderModified,
-    OrderReduced,
-    OrderRejected,
-    OrderReplaced,
-    OrderRestated,
-    OrderTriggered,
-)
-from oms.events.sessions import (
-    EmergencyClosed,
-    MassCanceled,
-    NumberRejected,
-    OrderEntrySet,
-    OrdersCanceled,
-    SessionClosed,
-    SessionOpened,
-    SessionRefused,
-    TradingDayEnded,
-    TradingDayStarted,
-)
-from oms.events.users import UsersReported
-
-__all__ = [
-    "BEFORE_TERMS",
-    "ORDER_FIELDS",
-    "AccountReported",
-    "ApprovalsSet",
-    "AuctionCollarSet",
-    "AuctionExecuted",
-    "AuctionIndicated",
-    "BookAdded",
-    "BookDeleted",
-    "BookExecuted",
-    "BookReduced",
-    "BookReplaced",
-    "BookReported",
-    "BustRefusal",
-    "BustRefused",
-    "CancelReason",
-    "CancelRejected",
-    "CancelRejectedResponseTo",
-    "CashAdjusted",
-    "ChangeProposed",
-    "CircuitBreakerTripped",
-    "CircuitBreakersSet",
-    "CommandRefused",
-    "EmergencyClosed",
-    "Event",
-    "EventKind",
-    "ExecutionBusted",
-    "InstrumentAdded",
-    "InstrumentDayEnded",
-    "InstrumentStatusReported",
-    "InstrumentsListed",
-    "LimitNeared",
-    "LimitsSet",
-    "Liquidity",
-    "MarketStatusReported",
-    "MassCanceled",
-    "NumberRejected",
-    "NumbersReported",
-    "OperatorActed",
-    "OrdStatus",
-    "OrderAccepted",
-    "OrderCanceled",
-    "OrderEntrySet",
-    "OrderExecuted",
-    "OrderListed",
-    "OrderModified",
-    "OrderReduced",
-    "OrderRejected",
-    "OrderReplaced",
-    "OrderRestated",
-    "OrderStatusReported",
-    "OrderTriggered",
-    "OrdersCanceled",
-    "PositionListed",
-    "PositionsAdjusted",
-    "PriceBandSet",
-    "RejectReason",
-    "SessionClosed",
-    "SessionOpened",
-    "SessionRefused",
-    "SharesConverted",
-    "ShortSalesRestricted",
-    "StatusSet",
-    "SystemEvent",
-    "SystemEventCode",
-    "TradeBusted",
-    "TradingAction",
-    "TradingDayEnded",
-    "TradingDayStarted",
-    "TradingState",
-    "UsersReported",
-]
+from oms.events.codes import BustRefusal as BustRefusal
+from oms.events.codes import CancelReason as CancelReason
+from oms.events.codes import CancelRejectedResponseTo as CancelRejectedResponseTo
+from oms.events.codes import Liquidity as Liquidity
+from oms.events.codes import OrdStatus as OrdStatus
+from oms.events.codes import RejectReason as RejectReason
+from oms.events.codes import SystemEventCode as SystemEventCode
+from oms.events.codes import TradingState as TradingState
+from oms.events.users import UsersReported as UsersReported
 
 Event: TypeAlias = tuple[Any, ...]
-"""Any of the tuples of these modules, or the equivalent plain tuple from the wire."""
+"""Any of the tuples below, or the equivalent plain tuple from the wire."""
 
 
 class EventKind(IntEnum):
@@ -247,6 +96,898 @@ class EventKind(IntEnum):
     CHANGE_PROPOSED = 88
     APPROVALS_SET = 89
     USERS_REPORTED = 90
+
+
+# --- one order, to its session --------------------------------------------------------------------
+
+
+class OrderAccepted(NamedTuple):
+    """The order is live. If it traded at once, executions follow."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int  # sum of last_qty * last_price; the average price is cum_value / cum_qty
+    ord_status: int
+    order_reference_number: int
+    memo: bytes = b""
+    terms: tuple[Any, ...] = ()
+
+
+ORDER_FIELDS = OrderAccepted._fields[:-2]
+"""The leading fields of every order event."""
+
+
+class OrderExecuted(NamedTuple):
+    """One side of a trade. Two of them share a match number, resting side first."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    last_qty: int
+    last_price: int
+    match_number: int
+    liquidity: int
+    terms: tuple[Any, ...] = ()
+
+
+class ExecutionBusted(NamedTuple):
+    """One side of a voided trade, with the state of the order without that trade. `execution_seq`
+    is the event number of its OrderExecuted. `days_before` is 1 for a trade of the previous day,
+    whose order's number may have been reused."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    last_qty: int
+    last_price: int
+    match_number: int
+    execution_seq: int
+    days_before: int = 0
+    terms: tuple[Any, ...] = ()
+
+
+class OrderCanceled(NamedTuple):
+    """The order was canceled; `canceled_qty` is the quantity removed. For a requested cancel,
+    `cl_ord_id` identifies the request and `orig_cl_ord_id` the order. Otherwise `orig_cl_ord_id` is
+    "".
+
+    `prevented` is present after self-trade prevention: the shares that would have traded, their
+    price, the Liquidity of this side, and the SelfTradeAction.
+    """
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    orig_cl_ord_id: str
+    canceled_qty: int
+    reason: int
+    prevented: tuple[int, ...] = ()
+    terms: tuple[Any, ...] = ()
+
+
+class OrderReplaced(NamedTuple):
+    """The order has the new price and quantity, and is now identified by `cl_ord_id`."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    orig_cl_ord_id: str
+    memo: bytes = b""
+    terms: tuple[Any, ...] = ()
+
+
+class OrderRejected(NamedTuple):
+    """The order was not accepted. `order_reference_number` and `order_id` are 0. For
+    DUPLICATE_CL_ORD_ID, however, all fields up to these describe the original order, as long as the
+    session remembers it."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    reason: int
+    found: int | str
+    limit: int | str
+    memo: bytes = b""
+    terms: tuple[Any, ...] = ()
+
+
+class OrderReduced(NamedTuple):
+    """The order was reduced by `canceled_qty` and keeps its priority. `prevented` is present after
+    self-trade prevention (see OrderCanceled)."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    canceled_qty: int
+    prevented: tuple[int, ...] = ()
+    terms: tuple[Any, ...] = ()
+
+
+class OrderModified(NamedTuple):
+    """The order has the requested side and total, and keeps its priority. It was reduced by
+    `canceled_qty`, which may be 0."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    canceled_qty: int
+    terms: tuple[Any, ...] = ()
+
+
+class CancelRejected(NamedTuple):
+    """A cancel or replace was rejected. The order, if it exists, remains in `ord_status`."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    orig_cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    ord_status: int
+    response_to: int
+    reason: int
+    found: int | str
+    limit: int | str
+
+
+class OrderTriggered(NamedTuple):
+    """A trade triggered a stop order, which is now a market or limit order."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    terms: tuple[Any, ...] = ()
+
+
+class OrderRestated(NamedTuple):
+    """An iceberg's displayed part has traded. It now displays `shown_qty` shares, last in its
+    level, under a new order reference number."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    shown_qty: int
+    terms: tuple[Any, ...] = ()
+
+
+# --- a session ------------------------------------------------------------------------------------
+
+
+class SessionOpened(NamedTuple):
+    """`last_msg_seq_num` is the highest message number of this session that became a command."""
+
+    kind: int
+    owner: str
+    gateway_id: str
+    last_msg_seq_num: int
+
+
+class SessionClosed(NamedTuple):
+    """The session ended, which canceled `canceled` orders."""
+
+    kind: int
+    owner: str
+    gateway_id: str
+    canceled: int
+
+
+class SessionRefused(NamedTuple):
+    """The session was not opened: the gateway refuses the logon. `reason` is a RejectReason."""
+
+    kind: int
+    owner: str
+    gateway_id: str
+    reason: int
+
+
+class NumberRejected(NamedTuple):
+    """A numbered request other than an order was rejected. Its number is used up, unless the
+    session is undefined. `number` is 0 if the request has none. `reason` is a RejectReason."""
+
+    kind: int
+    owner: str
+    channel: int
+    number: int
+    reason: int
+    found: int | str
+    memo: bytes
+
+
+class MassCanceled(NamedTuple):
+    """A MassCancel canceled `canceled` orders. The OrderCanceled events follow, or precede this
+    event if there were many (docs/trading-rules.md, "Cancel")."""
+
+    kind: int
+    owner: str
+    channel: int
+    number: int
+    symbol: str
+    canceled: int
+    memo: bytes
+
+
+class OrdersCanceled(NamedTuple):
+    """Answer to CancelOrders; also sent with owner "" (all sessions) after an emergency close. If
+    `reason` is 0, `canceled` orders were canceled; the OrderCanceled events follow, or precede this
+    event if there were many. Otherwise nothing was canceled, and `reason` is a RejectReason with
+    `found` and `limit`."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    symbol: str
+    side: int
+    canceled: int
+    reason: int
+    found: int | str
+    limit: int | str
+
+
+class OrderEntrySet(NamedTuple):
+    """Order entry of the session is enabled or disabled from now on."""
+
+    kind: int
+    owner: str
+    channel: int
+    number: int
+    enabled: bool
+    memo: bytes
+
+
+class TradingDayStarted(NamedTuple):
+    """A new trading day starts for the session (OUCH System Event S). Omitted on the first day."""
+
+    kind: int
+    owner: str
+
+
+class EmergencyClosed(NamedTuple):
+    """Emergency close of one instrument, or of all (symbol ""). Sent to every session, including
+    those without orders."""
+
+    kind: int
+    owner: str
+    symbol: str
+    reason: str
+
+
+class TradingDayEnded(NamedTuple):
+    """The trading day is over for the session (OUCH System Event E)."""
+
+    kind: int
+    owner: str
+
+
+# --- answers to queries, which change no state ----------------------------------------------------
+
+
+class OrderStatusReported(NamedTuple):
+    """Answer to QueryOrder. order_id 0 and ord_status REJECTED for an unknown order."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    terms: tuple[Any, ...] = ()
+
+
+class OrderListed(NamedTuple):
+    """One order in the answer to QueryOrders. `total` open orders currently match the query;
+    `remaining` of them follow this one, in this answer or on later pages.
+
+    If no order above `after_order_id` matches, the answer is one event with the requested symbol
+    and side, ord_status REJECTED, and 0 in order_id, `total` and `remaining`.
+    """
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    leaves_qty: int
+    cum_value: int
+    ord_status: int
+    order_reference_number: int
+    request_id: str
+    total: int
+    remaining: int
+    terms: tuple[Any, ...] = ()
+
+
+class NumbersReported(NamedTuple):
+    """Answer to QueryNumbers: the next unused number of the channel."""
+
+    kind: int
+    owner: str
+    channel: int
+    next_number: int
+
+
+class InstrumentsListed(NamedTuple):
+    """Part of the answer to QueryInstruments: `rows` of (symbol, stock_locate, lot_size, tick_size,
+    reference_price, TradingState), in loading order. Of `total` matching rows, `remaining` follow
+    in later events. For an unknown symbol, `total` is 0 and `rows` is empty."""
+
+    kind: int
+    owner: str
+    request_id: str
+    total: int
+    remaining: int
+    rows: tuple[tuple[str, int, int, int, int, int], ...]
+
+
+class InstrumentStatusReported(NamedTuple):
+    """Answer to QueryInstrumentStatus. `last_price` is 0 before the first trade. `band_low` is the
+    lowest allowed sell limit and `band_high` the highest allowed buy limit. `day` is (open, high,
+    low, volume, value, trades) of DayStatistics. For an unknown symbol, all numbers are 0 and `day`
+    is ()."""
+
+    kind: int
+    owner: str
+    request_id: str
+    symbol: str
+    is_known: bool
+    trading_state: int
+    last_price: int
+    band_low: int
+    band_high: int
+    day: tuple[int, ...]
+
+
+class MarketStatusReported(NamedTuple):
+    """Answer to QueryMarketStatus: how many instruments are in each TradingState."""
+
+    kind: int
+    owner: str
+    request_id: str
+    closed: int
+    halted: int
+    trading: int
+    pre_open: int
+    opening_auction: int
+    closing_auction: int
+    auction_call: int
+    emergency_closed: int
+
+
+class BookReported(NamedTuple):
+    """Answer to QueryBook: levels of (price, shares, number of orders), best first. `last_price` is
+    0 before the first trade; `day` is as in InstrumentStatusReported. For an unknown symbol, all
+    values are 0 or empty."""
+
+    kind: int
+    owner: str
+    request_id: str
+    symbol: str
+    is_known: bool
+    last_price: int
+    bids: tuple[tuple[int, int, int], ...]
+    asks: tuple[tuple[int, int, int], ...]
+    day: tuple[int, ...]
+
+
+# --- accounts, limits and statuses; amounts are in 1/10,000 ---------------------------------------
+
+
+class AccountReported(NamedTuple):
+    """Answer to QueryAccount. `is_counted` is False while the ledger is disabled; all sums are then
+    0 and the account is unlimited. `equity_before` is the equity at the previous close plus
+    deposits since, so the day's result is equity - equity_before. `available` is the buying power,
+    or -1 if unlimited.
+
+    `positions` are rows of (symbol, quantity, cost, paid, mark, shares of open buy orders, of open
+    sell orders, traded today). `remaining` more follow in later events.
+    """
+
+    kind: int
+    owner: str
+    request_id: str
+    account: str
+    firm: str
+    account_type: int
+    status: int
+    is_counted: bool
+    cash: int
+    available: int
+    equity: int
+    equity_before: int
+    margin: int
+    bought_value: int
+    sold_value: int
+    order_count: int
+    remaining: int
+    positions: tuple[tuple[str, int, int, int, int, int, int, int], ...]
+
+
+class PositionListed(NamedTuple):
+    """One position in the answer to QueryPositions. The first event has no symbol; its `total` is
+    the number of positions that follow, or -1 if the ledger is disabled."""
+
+    kind: int
+    owner: str
+    request_id: str
+    account: str
+    firm: str
+    account_type: int
+    symbol: str
+    quantity: int
+    cost: int
+    mark: int
+    previous_close: int
+    total: int
+    remaining: int
+
+
+class CashAdjusted(NamedTuple):
+    """Cash was deposited or withdrawn. `cash` is the new balance."""
+
+    kind: int
+    owner: str
+    account: str
+    amount: int
+    cash: int
+
+
+class PositionsAdjusted(NamedTuple):
+    """Shares were transferred in or out of this many positions."""
+
+    kind: int
+    owner: str
+    positions: int
+
+
+class LimitsSet(NamedTuple):
+    """The effective limits of a firm or an account, over all setters."""
+
+    kind: int
+    owner: str
+    scope: int
+    name: str
+    limits: tuple[int, ...]
+
+
+class StatusSet(NamedTuple):
+    """A status has changed. Sent with owner "" to subscribers of all events, and to each affected
+    session. `orders` is the number of open orders being canceled; a session's event counts only
+    that session's orders."""
+
+    kind: int
+    owner: str
+    scope: int
+    name: str
+    symbol: str
+    status: int
+    orders: int
+
+
+class LimitNeared(NamedTuple):
+    """A firm or an account has used `percent` of a limit. `used` and `limit` are values or order
+    counts. Sent to its first session."""
+
+    kind: int
+    owner: str
+    scope: int
+    name: str
+    control: str
+    used: int
+    limit: int
+    percent: int
+
+
+class CommandRefused(NamedTuple):
+    """An operator command had no effect. The text gives the reason."""
+
+    kind: int
+    owner: str
+    problem: str
+
+
+class SharesConverted(NamedTuple):
+    """A corporate action (ConvertShares) was applied to this many positions. `cash` is per share;
+    `paid` is the total, net of payments from short positions."""
+
+    kind: int
+    owner: str
+    symbol: str
+    into: str
+    new_shares: int
+    old_shares: int
+    cash: int
+    keeps: bool
+    positions: int
+    paid: int
+
+
+class ChangeProposed(NamedTuple):
+    """An operator command awaits approval by a second operator (ApproveChange)."""
+
+    kind: int
+    owner: str
+    number: int
+    operator: str
+
+
+class ApprovalsSet(NamedTuple):
+    """The number of operators now required for a command that adds risk."""
+
+    kind: int
+    owner: str
+    approvals: int
+
+
+# --- market data, with the owner "" ---------------------------------------------------------------
+
+
+class InstrumentAdded(NamedTuple):
+    """An instrument was loaded (ITCH Stock Directory)."""
+
+    kind: int
+    owner: str
+    symbol: str
+    stock_locate: int
+    lot_size: int
+    tick_size: int
+    reference_price: int
+
+
+class TradingAction(NamedTuple):
+    """An instrument changed its trading state (ITCH Stock Trading Action)."""
+
+    kind: int
+    owner: str
+    symbol: str
+    stock_locate: int
+    trading_state: int
+    reason: str
+
+
+class PriceBandSet(NamedTuple):
+    """The limit-up-limit-down band around an instrument's `reference_price`. Nothing trades below
+    `band_low` or above `band_high`. All values are 0 when the band is removed."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    symbol: str
+    reference_price: int
+    band_low: int
+    band_high: int
+
+
+class AuctionCollarSet(NamedTuple):
+    """The inclusive price range of an instrument's next auction (ITCH J). Outside it, the call is
+    extended; `extension` counts the extensions."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    symbol: str
+    reference_price: int
+    lowest_price: int
+    highest_price: int
+    extension: int
+
+
+class CircuitBreakersSet(NamedTuple):
+    """The index values that trip the day's market-wide circuit breakers (ITCH V). The index is
+    1,000,000 at the previous close."""
+
+    kind: int
+    owner: str
+    level_1: int
+    level_2: int
+    level_3: int
+
+
+class CircuitBreakerTripped(NamedTuple):
+    """The index has fallen to a level of the circuit breakers, 1 to 3 (ITCH W)."""
+
+    kind: int
+    owner: str
+    level: int
+    index_ppm: int
+
+
+class ShortSalesRestricted(NamedTuple):
+    """Short sales cannot trade at the best bid for `days` trading days, including the current one
+    (ITCH Reg SHO Short Sale Price Test). 0 lifts the restriction."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    symbol: str
+    days: int
+
+
+class TradeBusted(NamedTuple):
+    """A trade was voided (ITCH Broken Trade)."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    symbol: str
+    match_number: int
+    quantity: int
+    price: int
+    reason: str
+
+
+class BustRefused(NamedTuple):
+    """A bust was refused. `refusal` is a BustRefusal."""
+
+    kind: int
+    owner: str
+    match_number: int
+    refusal: int
+
+
+class SystemEvent(NamedTuple):
+    """A milestone of the day (ITCH System Event)."""
+
+    kind: int
+    owner: str
+    code: int
+
+
+class BookAdded(NamedTuple):
+    """An order came to rest in the book with `quantity` shares (ITCH Add Order)."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    order_reference_number: int
+    side: int
+    quantity: int
+    price: int
+
+
+class BookReduced(NamedTuple):
+    """A resting order was reduced by `canceled_qty` and keeps its priority (ITCH X)."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    order_reference_number: int
+    canceled_qty: int
+
+
+class BookDeleted(NamedTuple):
+    """A resting order left the book without trading (ITCH D)."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    order_reference_number: int
+
+
+class BookReplaced(NamedTuple):
+    """A resting order has a new reference number, price and quantity, and lost priority (ITCH
+    U)."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    original_reference_number: int
+    new_reference_number: int
+    quantity: int
+    price: int
+
+
+class BookExecuted(NamedTuple):
+    """Displayed shares of an order traded in an auction, at its price (ITCH C)."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    order_reference_number: int
+    quantity: int
+    price: int
+    match_number: int
+
+
+class AuctionExecuted(NamedTuple):
+    """An auction ended; `quantity` shares traded at `price` (ITCH Q). If nothing traded, both are
+    0, as is the match number. `auction` is the TradingState of the auction."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    symbol: str
+    quantity: int
+    price: int
+    match_number: int
+    auction: int
+
+
+class AuctionIndicated(NamedTuple):
+    """The indicative auction result (ITCH I): `paired_qty` shares would trade at `price` (0: none).
+    `imbalance_qty` is positive for excess buys and negative for excess sells."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    symbol: str
+    paired_qty: int
+    imbalance_qty: int
+    price: int
+    reference_price: int
+    auction: int
+
+
+class InstrumentDayEnded(NamedTuple):
+    """The statistics of an instrument's day: prices in 1/10,000, 0 without a trade; `value` is the
+    sum of shares times price, which divided by `volume` is the average price (VWAP)."""
+
+    kind: int
+    owner: str
+    stock_locate: int
+    symbol: str
+    open_price: int
+    high_price: int
+    low_price: int
+    volume: int
+    value: int
+    trade_count: int
+    last_price: int
+
+
+class OperatorActed(NamedTuple):
+    """An operator submitted a command, whose events follow. In `command`, each table, such as the
+    sessions of a role, is replaced by its length."""
+
+    kind: int
+    owner: str
+    operator: str
+    reason: str
+    command: tuple[int | str, ...]
 
 
 _REPORTS_WITH_LASTING_TERMS: Final[dict[EventKind, Any]] = {

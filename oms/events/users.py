@@ -13,12 +13,9 @@ session, because session names in exchange.toml have no equals sign."""
 class UserRole(IntEnum):
     """The permissions of a user."""
 
-    NOBODY = 0
-    """A revoked user."""
-    VIEWER = 1
-    """Sees orders and positions of the account."""
-    TRADER = 2
-    """Enters, changes and cancels orders as well."""
+    NOBODY = 0  # a revoked user
+    VIEWER = 1  # sees orders and positions of the account
+    TRADER = 2  # enters, changes and cancels orders as well
     OPERATOR = 3
     """Runs the market from the operations page and has no account. A viewer without an account has
     read-only access to that page."""

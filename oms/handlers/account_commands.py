@@ -22,10 +22,11 @@ from oms.accounts.limits import (
 from oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
 from oms.accounts.statuses import Party
 from oms.commands import Command
-from oms.events import Event, EventKind, TradingState
+from oms.events import Event, EventKind
 from oms.price import format_amount
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account
+from oms.state.trading_state import CLOSED_STATES
 from oms.trading.account_checks import available_cash, price_to_hold
 from oms.trading.stops import put_status
 
@@ -40,7 +41,6 @@ _CASH_ADJUSTED: Final = int(EventKind.CASH_ADJUSTED)
 _POSITIONS_ADJUSTED: Final = int(EventKind.POSITIONS_ADJUSTED)
 _LIMITS_SET: Final = int(EventKind.LIMITS_SET)
 _COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)
-_CLOSED: Final = (int(TradingState.CLOSED), int(TradingState.EMERGENCY_CLOSED))
 _HIGHEST_RATE_BPS: Final = 1_000_000
 _LONGEST_SECTOR: Final = 32
 HIGHEST_TRANSFER: Final = 10**16
@@ -66,7 +66,7 @@ def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
     _, revalue_ns, rows = command
     if state.ledger is not None or not state.is_loaded:
         return []
-    if any(listing.trading_state not in _CLOSED for listing in state.listings.values()):
+    if any(listing.trading_state not in CLOSED_STATES for listing in state.listings.values()):
         return _refused(
             "counting starts only while all instruments are closed: wait for the end of the day, "
             "or type `exchange market end-day` first"

@@ -22,7 +22,7 @@ from oms.price import HIGHEST_PRICE
 from oms.state.cancels import Cancel
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import instrument_problems
-from oms.state.trading_state import Listing
+from oms.state.trading_state import CLOSED_STATES, Listing
 from oms.trading.cancels import start_cancel
 from oms.trading.stops import put_status
 
@@ -32,7 +32,6 @@ _ORDERS_CANCELED: Final = int(EventKind.ORDERS_CANCELED)
 _SHARES_CONVERTED: Final = int(EventKind.SHARES_CONVERTED)
 _COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)
 _CORPORATE_ACTION: Final = int(CancelReason.CORPORATE_ACTION)
-_CLOSED: Final = (int(TradingState.CLOSED), int(TradingState.EMERGENCY_CLOSED))
 _EVERYBODY: Final = int(Scope.EVERYBODY)
 _HALTED: Final = int(Status.HALTED)
 
@@ -44,7 +43,7 @@ def split_shares(state: ExchangeState, command: Command) -> list[Event]:
     not a valid split."""
     _, symbol, new_shares, old_shares = command
     listing = state.listings.get(symbol)
-    if listing is None or listing.trading_state not in _CLOSED:
+    if listing is None or listing.trading_state not in CLOSED_STATES:
         return []
     if not (1 <= new_shares <= MOST_SHARES and 1 <= old_shares <= MOST_SHARES):
         return []
@@ -73,7 +72,7 @@ def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
         problem = f"{symbol} and {into} must be two instruments that are listed here"
         if not into and not new_shares:
             problem = no_such("instrument", symbol)
-    elif listing.trading_state not in _CLOSED:
+    elif listing.trading_state not in CLOSED_STATES:
         problem = _not_closed(symbol)
     elif not (0 <= new_shares <= MOST_SHARES and 1 <= old_shares <= MOST_SHARES):
         problem = f"{new_shares} for {old_shares} shares is not between 0 and {MOST_SHARES:,}"
@@ -173,7 +172,7 @@ def change_instruments(state: ExchangeState, command: Command) -> list[Event]:
         listing = state.listings.get(symbol)
         if listing is None:
             return [(_COMMAND_REFUSED, "", no_such("instrument", symbol))]
-        if listing.trading_state not in _CLOSED:
+        if listing.trading_state not in CLOSED_STATES:
             return [(_COMMAND_REFUSED, "", _not_closed(symbol))]
         instrument = listing.instrument._replace(
             tick_size=tick_size,

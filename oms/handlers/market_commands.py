@@ -57,7 +57,6 @@ _NO_ENTRY: Final = (
 """If an operator sets one of these states, the schedule does not override it."""
 _AFTER_AUCTIONS: Final = (int(TradingState.TRADING), int(TradingState.CLOSED))
 
-_RULES_3: Final = 3
 _FIELDS_OF_RULES_3: Final = 3
 """The number of fields of ScheduleTradingDay under rules 3."""
 
@@ -102,7 +101,7 @@ def _indication_is_due(listing: Listing, now_ns: int, rules: int) -> bool:
     a tick."""
     if listing.trading_state not in AUCTIONS:
         return False
-    if rules == _RULES_3:
+    if rules < 4:
         return now_ns - listing.indicated_ns >= INDICATION_INTERVAL_NS
     return now_ns // INDICATION_INTERVAL_NS > listing.indicated_ns // INDICATION_INTERVAL_NS
 
@@ -132,7 +131,7 @@ def _expire(state: ExchangeState, time_ns: int) -> list[Event]:
 
 def _expire_in_parts(state: ExchangeState, time_ns: int) -> list[Event]:
     """Like `_expire`, but in parts. Used when no following phase needs the orders to be gone."""
-    if state.rules == _RULES_3:
+    if state.rules < 4:
         return _expire(state, time_ns)
     _, is_none_due = take_expired(state, time_ns, 0)
     if is_none_due:
@@ -180,7 +179,7 @@ def _start_system_hours(state: ExchangeState) -> list[Event]:
     events.append((_SYSTEM_EVENT, "", int(SystemEventCode.START_OF_MESSAGES)))
     events.append((_SYSTEM_EVENT, "", int(SystemEventCode.START_OF_SYSTEM_HOURS)))
     events += [instrument_added(listing.instrument) for listing in state.listings.values()]
-    if state.rules != _RULES_3:
+    if state.rules >= 4:
         events += [
             book_added(order, listing.stock_locate)
             for listing in state.listings.values()
@@ -188,7 +187,7 @@ def _start_system_hours(state: ExchangeState) -> list[Event]:
             for order in listing.book.orders(side)
         ]
     if state.system_hours_ended:
-        if state.rules == _RULES_3:
+        if state.rules < 4:
             state.trades.forget()
         else:
             state.trades.begin_day(state.match_numbers.last)
@@ -229,7 +228,7 @@ def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
     if trading_state == TradingState.EMERGENCY_CLOSED:
         events += [(_EMERGENCY_CLOSED, session, symbol, reason) for session in state.sessions]
     events += _put(state, listings, int(trading_state), reason)
-    if trading_state == TradingState.EMERGENCY_CLOSED and state.rules != _RULES_3:
+    if trading_state == TradingState.EMERGENCY_CLOSED and state.rules >= 4:
         through = state.last_order_reference_number
         answer = (_ORDERS_CANCELED, "", "", symbol, 0, 0, 0, "", "")
         chosen = Cancel(
@@ -343,7 +342,7 @@ def _end_day(state: ExchangeState, time_ns: int) -> list[Event]:
         if is_paused or (listing.held is not None and listing.held[0] == TradingState.CLOSED):
             listing.held = None  # closed or paused for this day only; an operator's halt persists
     events += _expire(state, time_ns)
-    if state.rules != _RULES_3:
+    if state.rules >= 4:
         through = state.last_order_reference_number
         chosen = Cancel(_EXPIRED, through, is_for_all=True, spares_lasting=True, ends_day=True)
         return events + start_cancel(state, chosen)

@@ -19,20 +19,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from matching.types import Side, TimeInForce
-from oms.commands import (
-    ALL_GROUPS,
-    CHANNEL_BITS,
-    HIGHEST_CHANNEL,
-    Command,
-    EnterNumberedOrder,
-)
+from matching.types import DAY, SALES, SELL, TimeInForce
+from oms.commands import ALL_GROUPS, CHANNEL_BITS, HIGHEST_CHANNEL, Command, EnterNumberedOrder
 from oms.events import CancelReason, Event, EventKind, RejectReason
-from oms.handlers.order_commands import (
-    match_new_order,
-    refusal_of_choice,
-    refusal_of_entry,
-)
+from oms.handlers.order_commands import match_new_order, refusal_of_choice, refusal_of_entry
 from oms.state.cancels import SIDES_OF, Cancel
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import NAMES_NO_ORDER, number_name
@@ -55,11 +45,8 @@ _PRICE: Final = EnterNumberedOrder._fields.index("price")
 _MEMO: Final = EnterNumberedOrder._fields.index("memo")
 GOOD_TILL_TIME: Final = int(TimeInForce.GTD)
 POST_ONLY: Final = int(CancelReason.POST_ONLY_WOULD_TRADE)
-_DAY: Final = int(TimeInForce.DAY)
 _HIGHEST_NUMBER: Final = (1 << 64) - 1
 """The largest integer that a log entry can hold."""
-_SELL: Final = int(Side.SELL)
-SALES: Final = (_SELL, int(Side.SELL_SHORT), int(Side.SELL_SHORT_EXEMPT))
 _USER: Final = int(CancelReason.USER)
 _MASS_CANCEL: Final = int(CancelReason.MASS_CANCEL)
 _MASS_CANCELED: Final = int(EventKind.MASS_CANCELED)
@@ -155,7 +142,7 @@ def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
     state.last_order_reference_number = order_id
     session.names.let_stand(cl_ord_id, order)
     if ends_with_the_day:
-        order.time_in_force = _DAY
+        order.time_in_force = DAY
     if isinstance(order, SpecialOrder):
         return SpecialTrading(state, listing).accept(order, memo, POST_ONLY if dies else 0)
     return match_new_order(state, order, session, listing, memo)
@@ -270,7 +257,7 @@ def mass_cancel(state: ExchangeState, command: Command) -> list[Event]:
         return []
     # In entries of rules 3 SELL means every kind of sale, and group 0 all orders.
     is_exact = state.rules >= 4
-    book_side = _SELL if is_exact and side in SALES else side
+    book_side = SELL if is_exact and side in SALES else side
     refused = (
         gateways_refusal(refusal, found) if refusal else refusal_of_choice(state, symbol, book_side)
     )

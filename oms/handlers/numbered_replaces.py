@@ -12,13 +12,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from matching.types import OrderType, TimeInForce
+from matching.types import DAY, FOR_AUCTIONS, MARKET, PEGGED, SALES, STOPS, OrderType, TimeInForce
 from oms.commands import CHANNEL_BITS, HIGHEST_CHANNEL, Command, ReplaceNumberedOrder
 from oms.events import CancelReason, Event, RejectReason
 from oms.handlers.numbered_commands import (
     GOOD_TILL_TIME,
     POST_ONLY,
-    SALES,
     cancel_numbered_order,
     find_live,
     gateways_refusal,
@@ -53,14 +52,9 @@ _OF_ICEBERGS: Final = {Terms._fields.index("display_qty"), Terms._fields.index("
 _DISPLAYED: Final = Terms._fields.index("instructions") * (None,) + (
     int(Instruction.POST_ONLY | Instruction.ALL_OR_NONE) << KEPT,
 )
-_PEGGED: Final = int(OrderType.PEGGED)
-_MARKET: Final = int(OrderType.MARKET)
-_STOPS: Final = (int(OrderType.STOP), int(OrderType.STOP_LIMIT))
-_SAID_FOR_PEGS: Final = (_MARKET, int(OrderType.LIMIT), _PEGGED)
-_DAY: Final = int(TimeInForce.DAY)
+_SAID_FOR_PEGS: Final = (MARKET, int(OrderType.LIMIT), PEGGED)
 _IOC: Final = int(TimeInForce.IOC)
-_FOR_AUCTIONS: Final = (int(TimeInForce.AT_THE_OPEN), int(TimeInForce.AT_THE_CLOSE))
-_SAID_FOR_AUCTIONS: Final = (_DAY, _IOC)
+_SAID_FOR_AUCTIONS: Final = (DAY, _IOC)
 _USER: Final = int(CancelReason.USER)
 _REPLACE_INVALID: Final = int(CancelReason.REPLACE_INVALID)
 _INVALID_DETAILS: Final = frozenset(
@@ -144,7 +138,7 @@ def replace_numbered_order(state: ExchangeState, command: Command) -> list[Event
     if refused is not None:
         return [reports.number_rejected(session_name, channel, number, refused, memo)]
     if kind is not None and kind[2] == GOOD_TILL_TIME:
-        kind = *kind[:2], _DAY
+        kind = *kind[:2], DAY
     number_key = session.names.use_number(channel, number, NAMES_NO_ORDER)
     return replace_open_order(
         state, order, cl_ord_id, quantity, price, terms, memo, number_key, kind, ends_because
@@ -176,9 +170,9 @@ def _after(
     elif len(change) > _SIDE:
         side, change = change[_SIDE] or side, change[:_SIDE]
     said = {place for place, value in enumerate(change) if value is not None}
-    if order.order_type == _PEGGED and _PEG not in said and order_type in _SAID_FOR_PEGS:
-        order_type = _PEGGED
-    if order.time_in_force in _FOR_AUCTIONS and time_in_force in _SAID_FOR_AUCTIONS:
+    if order.order_type == PEGGED and _PEG not in said and order_type in _SAID_FOR_PEGS:
+        order_type = PEGGED
+    if order.time_in_force in FOR_AUCTIONS and time_in_force in _SAID_FOR_AUCTIONS:
         time_in_force = order.time_in_force
     terms = change_terms(terms_of(order), change)
     if time_in_force == GOOD_TILL_TIME and _EXPIRY in said:
@@ -198,11 +192,11 @@ def _places_without_effect(order_type: int, time_in_force: int) -> set[int]:
     places: set[int] = set()
     if time_in_force != GOOD_TILL_TIME:
         places.add(_EXPIRY)
-    if order_type != _PEGGED:
+    if order_type != PEGGED:
         places |= _OF_PEGS
-    if order_type not in _STOPS:
+    if order_type not in STOPS:
         places |= _OF_STOPS
-    if order_type == _MARKET or time_in_force == _IOC:
+    if order_type == MARKET or time_in_force == _IOC:
         places |= _OF_ICEBERGS
     return places
 
@@ -239,10 +233,10 @@ def _is_other_by_rules_3(
     order: Order, order_type: int, time_in_force: int, change: Sequence[Any] | None
 ) -> bool:
     if time_in_force != order.time_in_force and not (
-        order.time_in_force in _FOR_AUCTIONS and time_in_force in _SAID_FOR_AUCTIONS
+        order.time_in_force in FOR_AUCTIONS and time_in_force in _SAID_FOR_AUCTIONS
     ):
         return True
     is_peg_said = change is not None and len(change) > _PEG and change[_PEG] is not None
-    if order.order_type == _PEGGED and not is_peg_said:
+    if order.order_type == PEGGED and not is_peg_said:
         return order_type not in _SAID_FOR_PEGS
     return bool(order_type != order.order_type)

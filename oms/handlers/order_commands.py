@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import Executed, OrderType, Side
+from matching.types import BUY, MARKET, SELL, Executed
 from oms.commands import CancelOrder, Command, EnterOrder
 from oms.events import (
     CancelReason,
@@ -43,15 +43,11 @@ from oms.trading.terms_checks import refusal_of_another, refusal_of_state, refus
 from oms.trading.turn_rules import residual_reason
 
 # Plain integers: events carry them, and looking up an enumeration member is slower.
-_MARKET: Final = int(OrderType.MARKET)
-_BUY: Final = int(Side.BUY)
-_SELL: Final = int(Side.SELL)
 _USER: Final = int(CancelReason.USER)
 _MASS_CANCEL: Final = int(CancelReason.MASS_CANCEL)
 _ADDED: Final = int(Liquidity.ADDED)
 _REMOVED: Final = int(Liquidity.REMOVED)
 _NO_ORDER: Final = int(OrdStatus.REJECTED)
-_RULES_3: Final = 3
 
 _PLAIN_FIELDS: Final = len(EnterOrder._fields)
 _CANCEL_FIELDS: Final = len(CancelOrder._fields)
@@ -142,7 +138,7 @@ def refusal_of_entry(
     """Run all checks on a new order that is not plain or has failed the fast checks."""
     account, guard, now_ns = session.account, session.guard, state.last_time_ns
     refusal = first_refusal(CHECKS, order, listing, account)
-    if refusal is None and state.rules != _RULES_3:
+    if refusal is None and state.rules >= 4:
         refusal = refusal_of_sale_in_auction(order, listing, account)
     if refusal is None and isinstance(order, SpecialOrder):
         refusal = refusal_of_terms(order, listing, now_ns)
@@ -204,8 +200,8 @@ def match_new_order(
         position.account.count_order()
     order_type = order.order_type
     collar_price = None
-    if order_type == _MARKET:
-        collar_price = listing.band_high if order.side == _BUY else listing.band_low
+    if order_type == MARKET:
+        collar_price = listing.band_high if order.side == BUY else listing.band_low
     executions = listing.book.enter(order, order_type, order.time_in_force, collar_price)
     if executions:
         report_executions(state, executions, listing, events)
@@ -213,7 +209,7 @@ def match_new_order(
         session.open_orders[order.order_id] = order
         if position is not None:
             quantity = order.held_qty = order.leaves_qty
-            position.hold(order.side == _BUY, quantity, quantity * order.held_price)
+            position.hold(order.side == BUY, quantity, quantity * order.held_price)
         events.append(reports.book_added(order, listing.stock_locate))
         return events
     residual_qty = order.leaves_qty
@@ -259,7 +255,7 @@ def cancel_orders(state: ExchangeState, command: Command) -> list[Event]:
     refusal = refusal_of_choice(state, symbol, side)
     if refusal is not None:
         return [reports.orders_canceled(command, 0, refusal)]
-    if state.rules == _RULES_3:
+    if state.rules < 4:
         orders = [session.open_orders[each] for each in session.order_ids_that_fit(symbol, side)]
         return [
             reports.orders_canceled(command, len(orders), None),
@@ -282,7 +278,7 @@ def refusal_of_choice(state: ExchangeState, symbol: str, side: int) -> Refusal |
     if symbol != "" and symbol not in state.listings:
         # A client that misspells the symbol must not believe that its orders are canceled.
         return RejectReason.UNKNOWN_SYMBOL, symbol, ""
-    if side not in (0, _BUY, _SELL):
+    if side not in (0, BUY, SELL):
         return RejectReason.INVALID_SIDE, side, ""
     return None
 

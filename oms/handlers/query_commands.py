@@ -13,7 +13,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Final
 
-from matching.types import Side
+from matching.types import BUY, SELL
 from oms.commands import Command
 from oms.events import Event, EventKind, TradingState
 from oms.state.exchange_state import ExchangeState
@@ -29,8 +29,6 @@ INSTRUMENTS_PER_EVENT = 50
 BOOK_LEVELS_MAX = 500
 """Price levels of each side in one BookReported."""
 
-_BUY: Final = int(Side.BUY)
-_SELL: Final = int(Side.SELL)
 _CLOSED: Final = int(TradingState.CLOSED)
 _INSTRUMENTS_LISTED: Final = int(EventKind.INSTRUMENTS_LISTED)
 _INSTRUMENT_STATUS_REPORTED: Final = int(EventKind.INSTRUMENT_STATUS_REPORTED)
@@ -84,7 +82,7 @@ def query_instruments(state: ExchangeState, command: Command) -> list[Event]:
         listings = [state.listings[symbol]] if symbol in state.listings else []
     rows = [
         (
-            listing.instrument.symbol,
+            listing.symbol,
             listing.stock_locate,
             listing.lot_size,
             listing.tick_size,
@@ -135,5 +133,5 @@ def query_book(state: ExchangeState, command: Command) -> list[Event]:
     if listing is None:
         return [(*head, False, 0, (), (), ())]
     levels = min(depth, BOOK_LEVELS_MAX) if depth > 0 else BOOK_LEVELS_MAX
-    bids, asks = listing.depth(_BUY, levels), listing.depth(_SELL, levels)
+    bids, asks = listing.depth(BUY, levels), listing.depth(SELL, levels)
     return [(*head, True, listing.last_price, tuple(bids), tuple(asks), listing.day.values())]

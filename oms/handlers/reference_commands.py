@@ -9,12 +9,7 @@ from oms.commands import Command
 from oms.events import Event, EventKind
 from oms.handlers.account_commands import add_to_ledger, no_such
 from oms.state.exchange_state import ExchangeState
-from oms.state.reference_data import (
-    Account,
-    Instrument,
-    account_problems,
-    instrument_problems,
-)
+from oms.state.reference_data import Account, Instrument, account_problems, instrument_problems
 
 _INSTRUMENT_ADDED: Final = int(EventKind.INSTRUMENT_ADDED)
 _COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, TypeAlias
 
-from matching.types import OrderType
+from matching.types import PEGGED
 from oms.commands import Command, ReplaceOrder
 from oms.events import CancelReason, CancelRejectedResponseTo, Event
 from oms.handlers.order_commands import (
@@ -46,8 +46,6 @@ from oms.trading.terms_checks import (
 OrderKind: TypeAlias = tuple[int, int, int]
 """Side, order type and time in force."""
 
-_RULES_3: Final = 3
-_PEGGED: Final = int(OrderType.PEGGED)
 _USER: Final = int(CancelReason.USER)
 _PLAIN_FIELDS: Final = len(ReplaceOrder._fields)
 """The number of fields before the optional terms."""
@@ -72,7 +70,7 @@ def replace_order(state: ExchangeState, command: Command) -> list[Event]:
     ) = command
     order = find_order_to_change(state, session_name, msg_seq_num, cl_ord_id, orig_cl_ord_id)
     if isinstance(order, Order):
-        if terms is None and order.order_type == _PEGGED and price == 0:
+        if terms is None and order.order_type == PEGGED and price == 0:
             price = limit_of(order)
         terms = terms_that_change(order, terms)
         refusal = _refusal_of_session(state, order, quantity, price, terms) or _mismatch(
@@ -217,7 +215,7 @@ def _refusal_of_changed(
     if changes_kind:
         checks = CHECKS
     refusal = first_refusal(checks, changed, listing, account)
-    if refusal is None and state.rules != _RULES_3 and checks is not REDUCE_CHECKS:
+    if refusal is None and state.rules >= 4 and checks is not REDUCE_CHECKS:
         refusal = refusal_of_sale_in_auction(changed, listing, account)
     if refusal is None and (fields is not None or changes_kind):
         refusal = _refusal_of_new_terms(state, changed, listing)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import TimeInForce
+from matching.types import LASTING
 from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind, RejectReason
 from oms.state.cancels import Cancel
@@ -16,8 +16,6 @@ _SESSION_OPENED: Final = int(EventKind.SESSION_OPENED)
 _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
 _SESSION_REFUSED: Final = int(EventKind.SESSION_REFUSED)
 _CANCELED_WITH_IT: Final = int(CancelReason.SESSION_CLOSED)
-_OUTLIVE_A_DAY: Final = (int(TimeInForce.GTC), int(TimeInForce.GTD))
-_RULES_3: Final = 3
 
 
 def open_session(state: ExchangeState, command: Command) -> list[Event]:
@@ -66,7 +64,7 @@ def _end_session(state: ExchangeState, session: Session) -> list[Event]:
     outlive the day and are therefore meant to outlive a connection."""
     session.is_open = False
     session.decide_whether_it_takes_orders()
-    if state.rules != _RULES_3:
+    if state.rules >= 4:
         answer = (_SESSION_CLOSED, session.name, session.gateway_id, 0)
         if not session.cancel_on_disconnect:
             return [answer]
@@ -78,7 +76,7 @@ def _end_session(state: ExchangeState, session: Session) -> list[Event]:
     orders = [
         order
         for order in session.open_orders.values()
-        if session.cancel_on_disconnect and order.time_in_force not in _OUTLIVE_A_DAY
+        if session.cancel_on_disconnect and order.time_in_force not in LASTING
     ]
     events = cancel_open_orders(state, orders, _CANCELED_WITH_IT)
     events.append((_SESSION_CLOSED, session.name, session.gateway_id, len(orders)))

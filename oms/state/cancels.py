@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from matching.types import Side, TimeInForce
+from matching.types import LASTING, Side
 from oms.commands import ALL_GROUPS
 from oms.events import Event
 from oms.state.order_state import Order
@@ -25,8 +25,6 @@ SIDES_OF: Final = {
     int(Side.SELL): tuple(int(side) for side in Side if side != Side.BUY),
 }
 """Maps the side in a request (0: all) to `Cancel.sides`."""
-
-_OUTLIVE_A_DAY: Final = (int(TimeInForce.GTC), int(TimeInForce.GTD))
 
 
 class Cancel(NamedTuple):
@@ -61,7 +59,7 @@ class Cancel(NamedTuple):
             and (not self.sides or order.side in self.sides)
             and self.group_id in (ALL_GROUPS, order.group_id)
             and (self.only_channel == -1 or is_of_channel(order, self.only_channel))
-            and not (self.spares_lasting and order.time_in_force in _OUTLIVE_A_DAY)
+            and not (self.spares_lasting and order.time_in_force in LASTING)
         )
 
 

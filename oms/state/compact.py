@@ -16,7 +16,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
 from matching.order_book import MatchNumbers, OrderBook
-from matching.types import Executed, OrderType, Side, TimeInForce
+from matching.types import BUY, DAY, LIMIT, Executed, Side, TimeInForce
 from oms.state.names import NAMES_NO_ORDER, Names, NamesPiece, number_name
 from oms.state.order_state import Order
 from oms.state.reference_data import Account
@@ -25,12 +25,9 @@ from oms.state.sessions import Session
 if TYPE_CHECKING:
     from native.core import Store
 
-_BUY: Final = int(Side.BUY)
-_SIDES: Final = (0, _BUY, int(Side.SELL))
-_LIMIT: Final = int(OrderType.LIMIT)
-_DAY: Final = int(TimeInForce.DAY)
+_SIDES: Final = (0, BUY, int(Side.SELL))
 _FOK: Final = int(TimeInForce.FOK)
-_RESTING_TIMES: Final = (_DAY, int(TimeInForce.GTC))
+_RESTING_TIMES: Final = (DAY, int(TimeInForce.GTC))
 _PIECE: Final = 256
 """Names or order_ids fetched at a time."""
 
@@ -49,9 +46,9 @@ class CompactBook(OrderBook[Order]):
         self, order: Order, order_type: int, time_in_force: int, collar_price: int | None = None
     ) -> list[Executed]:
         store, book = self._store, self._book
-        sells = order.side != _BUY
+        sells = order.side != BUY
         sign = -1 if sells else 1
-        limit = order.price if order_type == _LIMIT else collar_price
+        limit = order.price if order_type == LIMIT else collar_price
         executions: list[Executed] = []
         if time_in_force == _FOK and not self._offers(order, limit):
             return executions
@@ -69,15 +66,15 @@ class CompactBook(OrderBook[Order]):
             executions.append(
                 Executed(resting, order, *trade, resting.leaves_qty, order.leaves_qty)
             )
-        if order.leaves_qty and order_type == _LIMIT and time_in_force in _RESTING_TIMES:
+        if order.leaves_qty and order_type == LIMIT and time_in_force in _RESTING_TIMES:
             store.rest(book, order)
         return executions
 
     def _offers(self, order: Order, limit: int | None) -> bool:
         """Whether the opposite side can fill an order within a limit."""
-        sign = 1 if order.side == _BUY else -1
+        sign = 1 if order.side == BUY else -1
         missing = order.leaves_qty
-        for price, quantity, _ in self.levels(Side.SELL if order.side == _BUY else _BUY):
+        for price, quantity, _ in self.levels(Side.SELL if order.side == BUY else BUY):
             if missing <= 0 or (limit is not None and sign * price > sign * limit):
                 break
             missing -= quantity
@@ -102,7 +99,7 @@ class CompactBook(OrderBook[Order]):
         order.order_reference_number = new_reference_number
         order.price = price
         order.leaves_qty = leaves_qty
-        return self.enter(order, _LIMIT, _DAY)
+        return self.enter(order, LIMIT, DAY)
 
     def add_resting(self, orders: Iterable[Order]) -> None:
         for order in orders:
@@ -126,7 +123,7 @@ class CompactBook(OrderBook[Order]):
 
     def levels(self, side: int) -> Iterator[tuple[int, int, int]]:
         price = None
-        while level := self._store.level_behind(self._book, side == _BUY, price):
+        while level := self._store.level_behind(self._book, side == BUY, price):
             yield level
             price = level[0]
 
@@ -140,7 +137,7 @@ class CompactBook(OrderBook[Order]):
         return self._from(side, None)
 
     def _from(self, side: int, price: int | None) -> Iterator[Order]:
-        order = self._store.first_order(self._book, side == _BUY, price)
+        order = self._store.first_order(self._book, side == BUY, price)
         while order is not None:
             yield order
             order = self._store.order_behind(self._book, order)
@@ -162,7 +159,7 @@ class CompactBook(OrderBook[Order]):
                 places = [arrivals[order.order_reference_number] for order in orders]
                 assert places == sorted(places), f"level {price} is not in time order"
                 assert all(order.leaves_qty > 0 for order in orders), f"level {price}: no shares"
-                assert all((order.side == _BUY) == (side == _BUY) for order in orders), "sides"
+                assert all((order.side == BUY) == (side == BUY) for order in orders), "sides"
                 found.append((price, sum(order.leaves_qty for order in orders), len(orders)))
             assert found == list(self.levels(side)), f"{side.name} levels contradict their orders"
             assert all(sign * one[0] < sign * other[0] for one, other in pairwise(found)), found

@@ -295,7 +295,7 @@ class ExchangeState:
             self._check_open_order(order, listing)
 
     def _check_open_order(self, order: Order, listing: Listing) -> None:
-        symbol = listing.instrument.symbol
+        symbol = listing.symbol
         what = f"order {order.order_id} of {order.owner} in {symbol}"
         number = order.order_reference_number
         session = self.sessions[order.owner]

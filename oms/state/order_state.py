@@ -7,7 +7,7 @@ from enum import IntEnum
 from typing import Any, Final
 
 from matching.stop_orders import Trail
-from matching.types import BookOrder, OrderType, Side, TimeInForce
+from matching.types import BUY, FOR_AUCTIONS, BookOrder, OrderType, TimeInForce
 from oms.accounts.ledger import Position
 from oms.events import CancelReason, OrdStatus
 from oms.terms import NO_TERMS, Instruction, Terms, as_terms
@@ -53,9 +53,7 @@ _CANCELED: Final = int(ExecType.CANCELED)
 _EXPIRY: Final = int(ExecType.EXPIRED)
 _EXPIRED: Final = int(CancelReason.EXPIRED)
 _AUCTION_OVER: Final = int(CancelReason.AUCTION_OVER)
-_FOR_AUCTIONS: Final = (int(TimeInForce.AT_THE_OPEN), int(TimeInForce.AT_THE_CLOSE))
 _REPLACED: Final = int(ExecType.REPLACED)
-_BUY: Final = int(Side.BUY)
 _HIDDEN: Final = int(Instruction.HIDDEN)
 _ALL_OR_NONE: Final = int(Instruction.ALL_OR_NONE)
 _ALL_THERE_ARE: Final = 2**62
@@ -175,7 +173,7 @@ class Order(BookOrder):
         if position is not None:
             if self.held_qty:
                 self.hold(leaves_qty, self.held_price)
-            position.trade(self.side == _BUY, quantity, price)
+            position.trade(self.side == BUY, quantity, price)
 
     def hold(self, quantity: int, price: int) -> None:
         """Replace the order's hold on its position by this quantity and price. Does nothing without
@@ -187,7 +185,7 @@ class Order(BookOrder):
         value = quantity * price - held_qty * self.held_price
         self.held_qty = quantity
         self.held_price = price
-        position.hold(self.side == _BUY, quantity - held_qty, value)
+        position.hold(self.side == BUY, quantity - held_qty, value)
 
     def record_bust(self, quantity: int, price: int) -> None:
         """Remove a voided execution. A live order continues without those shares; a filled order
@@ -208,7 +206,7 @@ class Order(BookOrder):
         if self.held_qty:
             self.hold(0, self.held_price)
         status = self.ord_status
-        if reason == _EXPIRED or (reason == _AUCTION_OVER and self.time_in_force in _FOR_AUCTIONS):
+        if reason == _EXPIRED or (reason == _AUCTION_OVER and self.time_in_force in FOR_AUCTIONS):
             self.ord_status = next_status(self.order_id, status, _EXPIRY, True)
             return
         after = _AFTER_CANCEL.get(status)

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Any, Final
 
-from oms.price import HIGHEST_PRICE
+from oms.price import BASIS_POINTS, HIGHEST_PRICE
 from oms.state.protection_rules import SECOND_NS
 
 WINDOW_ROWS: Final = 30
@@ -19,7 +19,6 @@ WINDOW_ROWS: Final = 30
 REFERENCE_HOLDS_NS = 30 * SECOND_NS
 """Minimum lifetime of a reference price (limit-up-limit-down plan, V.A)."""
 
-_BASIS_POINTS: Final = 10_000
 _REFERENCE_MOVES_BPS: Final = 100
 """The mean of the window becomes the reference price when it differs from it by this much."""
 
@@ -27,9 +26,9 @@ _REFERENCE_MOVES_BPS: Final = 100
 def luld_band(price: int, band_bps: int, tick_size: int) -> tuple[int, int]:
     """Return the lowest and highest price of a limit-up-limit-down band around `price`. Each is a
     valid order price: the last one within `band_bps` or the first one beyond."""
-    whole = _BASIS_POINTS * tick_size
-    lowest = price * (_BASIS_POINTS - band_bps) // whole * tick_size
-    highest = -(-price * (_BASIS_POINTS + band_bps) // whole) * tick_size
+    whole = BASIS_POINTS * tick_size
+    lowest = price * (BASIS_POINTS - band_bps) // whole * tick_size
+    highest = -(-price * (BASIS_POINTS + band_bps) // whole) * tick_size
     return max(lowest, tick_size), min(highest, HIGHEST_PRICE // tick_size * tick_size)
 
 
@@ -135,7 +134,7 @@ class PriceProtection:
         if not self._count or now_ns - self.reference_since_ns < REFERENCE_HOLDS_NS:
             return
         mean = self._total // self._count
-        moved = abs(mean - self.reference_price) * _BASIS_POINTS
+        moved = abs(mean - self.reference_price) * BASIS_POINTS
         if moved >= self.reference_price * _REFERENCE_MOVES_BPS:
             self.reference_price = mean
             self.reference_since_ns = now_ns
@@ -158,8 +157,8 @@ class PriceProtection:
         if not prices:
             return 0, HIGHEST_PRICE
         lowest, highest = min(prices), max(prices)
-        fallen = highest * (_BASIS_POINTS - self.volatility_bps) // _BASIS_POINTS
-        risen = (lowest * (_BASIS_POINTS + self.volatility_bps) - 1) // _BASIS_POINTS
+        fallen = highest * (BASIS_POINTS - self.volatility_bps) // BASIS_POINTS
+        risen = (lowest * (BASIS_POINTS + self.volatility_bps) - 1) // BASIS_POINTS
         return fallen + 1, risen
 
     def forget_old(self, now_ns: int) -> None:

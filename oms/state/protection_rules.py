@@ -10,10 +10,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
+from oms.price import BASIS_POINTS
+
 SECOND_NS: Final = 1_000_000_000
 _DAY_NS: Final = 86_400 * SECOND_NS
 _HIGHEST_WEIGHT: Final = 1_000_000_000
-_WHOLE_BPS: Final = 10_000
 
 
 class ProtectionRules(NamedTuple):
@@ -77,7 +78,7 @@ def protection_problems(rules: Sequence[Any], instruments: Sequence[Sequence[Any
     for name, value in zip(ProtectionRules._fields, rules, strict=True):
         is_time = name.endswith("_ns")
         lowest = 1 if name in ("window_ns", "pause_ns", "call_ns", "breaker_halt_ns") else 0
-        highest = _DAY_NS if is_time else _WHOLE_BPS - 1
+        highest = _DAY_NS if is_time else BASIS_POINTS - 1
         if type(value) is not int or not lowest <= value <= highest:
             problems.append(f"protection: {name} {_describe(value)} is not in {lowest}..{highest}")
     if not problems:
@@ -97,8 +98,8 @@ def _row_problems(row: Sequence[Any]) -> list[str]:
     if not is_row or type(row[0]) is not str:
         return [f"protection of an instrument: {_describe(row)} is not (symbol, three numbers)"]
     ranges = (
-        ("luld_bps", row[1], _WHOLE_BPS - 1),
-        ("volatility_bps", row[2], _WHOLE_BPS - 1),
+        ("luld_bps", row[1], BASIS_POINTS - 1),
+        ("volatility_bps", row[2], BASIS_POINTS - 1),
         ("index_weight", row[3], _HIGHEST_WEIGHT),
     )
     return [

@@ -49,7 +49,7 @@ def replicated_configuration(state: ExchangeState) -> ReplicatedConfiguration | 
         state.protection,
         tuple(
             InstrumentProtection(
-                listing.instrument.symbol,
+                listing.symbol,
                 0 if listing.protection is None else listing.protection.luld_bps,
                 0 if listing.protection is None else listing.protection.volatility_bps,
                 listing.index_weight,

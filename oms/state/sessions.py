@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Iterator, MutableMapping
 from typing import Final, Protocol
 
-from matching.types import Side
+from matching.types import BUY, SELL
 from oms.accounts.ledger import SessionGuard
 from oms.events import OrdStatus
 from oms.state.names import Names
@@ -17,8 +17,6 @@ CLOSED_ORDERS_KEPT = 1_000
 """Closed orders per session that QueryOrder can still describe. Older orders keep only their name
 and final OrdStatus, so for the whole day a cancel is TOO_LATE and the name stays used."""
 
-_BUY: Final = int(Side.BUY)
-_SELL: Final = int(Side.SELL)
 _FINAL: Final = (int(OrdStatus.FILLED), int(OrdStatus.CANCELED), int(OrdStatus.EXPIRED))
 
 
@@ -102,12 +100,12 @@ class Session:
         O(open orders)."""
         if symbol == "" and side == 0:
             return list(self.open_orders)
-        if side not in (0, _BUY, _SELL):
+        if side not in (0, BUY, SELL):
             return []
         return [
             order.order_id
             for order in self.open_orders.values()
-            if symbol in ("", order.symbol) and (not side or (order.side == _BUY) == (side == _BUY))
+            if symbol in ("", order.symbol) and (not side or (order.side == BUY) == (side == BUY))
         ]
 
     def open_orders_after(self, order_id: int, symbol: str) -> Iterator[Order]:

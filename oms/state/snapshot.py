@@ -38,11 +38,7 @@ from typing import Any, Final, Protocol, TypeAlias
 
 from oms.accounts.stored import ledger_values, position_rows
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import (
-    ORDER_COLUMNS,
-    Order,
-    order_columns,
-)
+from oms.state.order_state import ORDER_COLUMNS, Order, order_columns
 from oms.state.sessions import Session
 from oms.state.trading_state import Listing
 

@@ -7,14 +7,13 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from typing import Final
 
-from matching.instrument_books import InstrumentBooks
+from matching.instrument_books import FreeRange, InstrumentBooks
 from matching.order_book import MatchNumbers, OrderBook
 from matching.order_pool import OrderPool
-from matching.resting_orders import FreeRange
 from matching.stop_orders import StopOrders
-from matching.types import BookOrder, Side
+from matching.types import BUY, BookOrder, Side
 from oms.events import RejectReason, TradingState
-from oms.price import HIGHEST_PRICE
+from oms.price import BASIS_POINTS, HIGHEST_PRICE
 from oms.state.order_state import Order, SpecialOrder
 from oms.state.price_protection import PriceProtection
 from oms.state.reference_data import Instrument
@@ -32,14 +31,10 @@ ENTRY_REFUSED: Final[dict[int, RejectReason | None]] = {
 """The reason for which a state rejects new orders and replaces, or None. Every state allows cancels
 and queries, so a client can always withdraw its orders."""
 
+TRADING: Final = int(TradingState.TRADING)
+CLOSED_STATES: Final = (int(TradingState.CLOSED), int(TradingState.EMERGENCY_CLOSED))
 COLLECTING: Final = frozenset(
-    int(state)
-    for state in (
-        TradingState.PRE_OPEN,
-        TradingState.OPENING_AUCTION,
-        TradingState.CLOSING_AUCTION,
-        TradingState.AUCTION_CALL,
-    )
+    int(state) for state, reason in ENTRY_REFUSED.items() if reason is None and state != TRADING
 )
 """States in which orders are collected for an auction without trading."""
 
@@ -50,9 +45,6 @@ HIGHEST_VALUE: Final = 2**63 - 1
 """The cap on a day's traded value, because events and snapshots cannot carry 2**64. It equals about
 18,000 of the largest trades that an account may make."""
 
-_BASIS_POINTS: Final = 10_000
-_BUY: Final = int(Side.BUY)
-
 
 @lru_cache(maxsize=4096)
 def price_band(price: int, band_bps: int) -> tuple[int, int]:
@@ -60,8 +52,8 @@ def price_band(price: int, band_bps: int) -> tuple[int, int]:
 
     Both are rounded towards `price`, so the band is never too wide, and clamped to valid prices.
     """
-    lowest = -(price * (band_bps - _BASIS_POINTS) // _BASIS_POINTS)  # rounds up
-    highest = price * (_BASIS_POINTS + band_bps) // _BASIS_POINTS
+    lowest = -(price * (band_bps - BASIS_POINTS) // BASIS_POINTS)  # rounds up
+    highest = price * (BASIS_POINTS + band_bps) // BASIS_POINTS
     return max(lowest, 1), min(highest, HIGHEST_PRICE)
 
 
@@ -243,7 +235,7 @@ class Listing:
             or self.leaving
         )
         if self.is_plain:
-            self.books.forget_groups()
+            self.books.groups.forget()
 
     def price_after_split(self, price: int, new_shares: int, old_shares: int) -> int:
         """Round to the nearest tick. A valid price stays valid, and 0 (none) stays 0."""
@@ -261,9 +253,9 @@ class Listing:
         if self.is_plain:
             return depth
         undisplayed: dict[int, int] = {}
-        buys = side == _BUY
+        buys = side == BUY
         for order in self.special.values():
-            if not order.display_qty or (order.side == _BUY) != buys:
+            if not order.display_qty or (order.side == BUY) != buys:
                 continue
             if order in self.book:
                 reserve = order.leaves_qty - order.shown_qty

@@ -8,23 +8,20 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import Side
+from matching.types import BUY, SELL
 from oms.accounts.ledger import AccountState, DaySums, Position, SessionGuard
 from oms.accounts.limits import AccountType, Status
 from oms.events import RejectReason
-from oms.price import HIGHEST_PRICE, format_amount
+from oms.price import BASIS_POINTS, HIGHEST_PRICE, format_amount
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, limit_of, terms_of
 from oms.state.sessions import Session
 from oms.state.trading_state import COLLECTING, Listing
 from oms.trading.risk import Refusal
 
-_BUY: Final = int(Side.BUY)
-_SELL: Final = int(Side.SELL)
 _CASH: Final = int(AccountType.CASH)
 _MARGIN: Final = int(AccountType.MARGIN)
 _HOUSE: Final = int(AccountType.HOUSE)
-_BASIS_POINTS: Final = 10_000
 _SECOND_NS: Final = 1_000_000_000
 
 
@@ -63,7 +60,7 @@ def _reduces(guard: SessionGuard | None, symbol: str, side: int, more: int) -> b
     position = guard.account.positions.get(symbol)
     if position is None:  # same result as for an empty position, which a restart drops
         return more <= 0
-    if side == _BUY:
+    if side == BUY:
         return position.open_buy + more <= -position.quantity
     return position.open_sell + more <= position.quantity
 
@@ -130,7 +127,7 @@ def refusal_of_mark(order: Order, side: int, more: int) -> Refusal | None:
     """Reject marking a short sale as a long sale if the account lacks the shares. `more` is the
     signed change of the order's quantity."""
     position = order.position
-    if position is None or side != _SELL or order.side == _SELL:
+    if position is None or side != SELL or order.side == SELL:
         return None
     if position.account.account_type == _HOUSE:
         return None
@@ -146,7 +143,7 @@ def _refusal_of_more(position: Position, side: int, shares: int, value: int) -> 
             return _value_refused(account, account.name, value)
         if firm.gross_value + value > firm.most_gross_value:
             return _value_refused(firm, f"firm {firm.name}", value)
-        pays = side == _BUY and account.account_type == _CASH
+        pays = side == BUY and account.account_type == _CASH
         if pays and account.held_buys + value > account.cash:
             facts = f"{format_amount(account.held_buys)} held for open orders"
             return (
@@ -156,7 +153,7 @@ def _refusal_of_more(position: Position, side: int, shares: int, value: int) -> 
             )
     if shares <= 0:
         return None
-    if side == _BUY:
+    if side == BUY:
         if position.quantity + position.open_buy + shares > account.most_long:
             return _position_refused(
                 position, position.quantity + position.open_buy, shares, account.most_long
@@ -192,12 +189,12 @@ def _refusal_of_sale(position: Position, side: int, shares: int) -> Refusal | No
     """Reject a sale of shares that the account does not hold, unless it is marked short, the
     account may sell short, and any required locate exists."""
     sold = position.open_sell + shares
-    if side == _SELL and sold <= position.quantity:
+    if side == SELL and sold <= position.quantity:
         return None
     account, security = position.account, position.security
     where = f"{account.name} in {security.symbol}"
     facts = f"{where}: {position.open_sell:,} in open sales, {shares:,} more"
-    if side == _SELL:
+    if side == SELL:
         return RejectReason.SHORT_SALE_NOT_MARKED, facts, f"{max(position.quantity, 0):,}"
     if account.account_type == _CASH:
         return RejectReason.SHORT_SALE_NOT_ALLOWED, where, ""
@@ -213,7 +210,7 @@ def _refusal_of_share(position: Position, side: int, shares: int) -> Refusal | N
     limits = account.limits
     if limits.max_volume_bps and security.volume:
         used = position.traded_qty + position.open_buy + position.open_sell
-        most = security.volume * limits.max_volume_bps // _BASIS_POINTS
+        most = security.volume * limits.max_volume_bps // BASIS_POINTS
         if used + shares > most:
             where = f"{account.name} in {security.symbol}"
             facts = f"{where}: {used:,} traded today and open, {shares:,} more"
@@ -225,7 +222,7 @@ def _refusal_of_margin(position: Position, side: int, shares: int) -> Refusal | 
     """Reject an increase of margin, concentration or sector exposure beyond what the account's
     equity allows."""
     account, security = position.account, position.security
-    if side == _BUY:
+    if side == BUY:
         worst = position.worst_quantity(shares, 0)
     else:
         worst = position.worst_quantity(0, shares)
@@ -240,12 +237,12 @@ def _refusal_of_margin(position: Position, side: int, shares: int) -> Refusal | 
             return RejectReason.BUYING_POWER, facts, format_amount(equity)
     limits = account.limits
     if limits.max_concentration_bps:
-        most = equity * limits.max_concentration_bps // _BASIS_POINTS
+        most = equity * limits.max_concentration_bps // BASIS_POINTS
         if exposure > most:
             facts = f"{account.name} in {security.symbol}: {format_amount(exposure)}"
             return RejectReason.CONCENTRATION_LIMIT, facts, format_amount(most)
     if limits.max_sector_bps and security.sector:
-        most = equity * limits.max_sector_bps // _BASIS_POINTS
+        most = equity * limits.max_sector_bps // BASIS_POINTS
         total = account.sectors.get(security.sector, 0) - position.exposure + exposure
         if total > most:
             facts = f"{account.name} in {security.sector}: {format_amount(total)}"

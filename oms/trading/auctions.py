@@ -12,20 +12,16 @@ from operator import attrgetter
 from typing import Final, TypeAlias
 
 from matching.auction import AuctionResult, Interest, find_auction_price, pair
-from matching.types import OrderType, Side, TimeInForce
+from matching.types import BUY, FOR_AUCTIONS, SELL, WITHOUT_LIMIT, OrderType, TimeInForce
 from oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
 from oms.state.order_state import Order, SpecialOrder
-from oms.state.trading_state import COLLECTING, Listing
+from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.trading import reports
 from oms.trading.special_trading import SpecialTrading
 
 INDICATION_INTERVAL_NS = 1_000_000_000
 """Minimum interval between auction indications."""
 
-_BUY: Final = int(Side.BUY)
-_SELL: Final = int(Side.SELL)
-_WITHOUT_LIMIT: Final = (int(OrderType.MARKET), int(OrderType.STOP))
-_TRADING: Final = int(TradingState.TRADING)
 _CLOSED: Final = int(TradingState.CLOSED)
 _CLOSING_AUCTION: Final = int(TradingState.CLOSING_AUCTION)
 _AUCTION: Final = int(Liquidity.AUCTION)
@@ -38,7 +34,6 @@ _AUCTION_OVER: Final = int(CancelReason.AUCTION_OVER)
 _AUCTION_EXECUTED: Final = int(EventKind.AUCTION_EXECUTED)
 _AUCTION_INDICATED: Final = int(EventKind.AUCTION_INDICATED)
 _AUCTION_COLLAR_SET: Final = int(EventKind.AUCTION_COLLAR_SET)
-_FOR_AUCTIONS: Final = (int(TimeInForce.AT_THE_OPEN), int(TimeInForce.AT_THE_CLOSE))
 
 _EXTENSIONS_MAX: Final = 10
 """Most extensions of a call. After that the auction trades at any price."""
@@ -49,7 +44,7 @@ _Party: TypeAlias = tuple[Order, int]
 
 def is_over(listing: Listing, state_after: int) -> bool:
     """Whether a change of trading state ends an auction, so that its orders trade now."""
-    if state_after == _TRADING:
+    if state_after == TRADING:
         return listing.trading_state in COLLECTING or len(listing.collected) > 0
     return state_after == _CLOSED and listing.trading_state == _CLOSING_AUCTION
 
@@ -57,7 +52,7 @@ def is_over(listing: Listing, state_after: int) -> bool:
 def is_too_early(listing: Listing, state_after: int) -> bool:
     """Whether a call that the clock would end must be extended, because the auction price is
     outside its collar. A closing auction is never extended; it trades within the collar."""
-    if state_after != _TRADING or listing.trading_state not in COLLECTING:
+    if state_after != TRADING or listing.trading_state not in COLLECTING:
         return False
     price = _result_of(listing).price
     return listing.extensions < _EXTENSIONS_MAX and price > 0 and _is_beyond_collar(listing, price)
@@ -65,7 +60,7 @@ def is_too_early(listing: Listing, state_after: int) -> bool:
 
 def collar(listing: Listing) -> Event:
     """AuctionCollarSet: the price range of the next auction."""
-    symbol, reference = listing.instrument.symbol, listing.auction_reference
+    symbol, reference = listing.symbol, listing.auction_reference
     head = (_AUCTION_COLLAR_SET, "", listing.stock_locate, symbol, reference)
     return (*head, *listing.auction_collar, listing.extensions)
 
@@ -78,7 +73,7 @@ def indicate(listing: Listing) -> Event:
         _AUCTION_INDICATED,
         "",
         listing.stock_locate,
-        listing.instrument.symbol,
+        listing.symbol,
         result.paired_qty,
         result.imbalance_qty,
         result.price,
@@ -102,15 +97,15 @@ def uncross(trading: SpecialTrading, state_after: int) -> int:
     price = result.price
     displayed_next: list[SpecialOrder] = []
     if price:
-        buyers = _parties(listing, _BUY, result)
-        displayed_next = _trade(trading, buyers, _parties(listing, _SELL, result), price)
+        buyers = _parties(listing, BUY, result)
+        displayed_next = _trade(trading, buyers, _parties(listing, SELL, result), price)
     match_numbers = trading.state.match_numbers
     trading.events.append(
         (
             _AUCTION_EXECUTED,
             "",
             listing.stock_locate,
-            listing.instrument.symbol,
+            listing.symbol,
             result.paired_qty,
             price,
             match_numbers.next() if price else 0,
@@ -157,7 +152,7 @@ def cancel_for_close(trading: SpecialTrading) -> None:
 def _parties(listing: Listing, side: int, result: AuctionResult) -> list[_Party]:
     """The orders of a side that trade in an auction, in priority order: market orders, then by
     price, then displayed (or to be displayed) before hidden, then by time."""
-    sign = -1 if side == _BUY else 1
+    sign = -1 if side == BUY else 1
     worst = sign * result.price
     orders = [
         order
@@ -224,7 +219,7 @@ def _interest(listing: Listing, side: int) -> list[Interest]:
         if _takes_part(order):
             totals[order.price] = totals.get(order.price, 0) + order.leaves_qty
     for special in listing.special.values():
-        is_of_side = (special.side == _BUY) == (side == _BUY)
+        is_of_side = (special.side == BUY) == (side == BUY)
         if is_of_side and special in listing.collected and not _takes_part(special):
             totals[special.price] -= special.leaves_qty
     return [(price, quantity) for price, quantity in totals.items() if quantity]
@@ -233,8 +228,8 @@ def _interest(listing: Listing, side: int) -> list[Interest]:
 def _result_of(listing: Listing, is_bounded: bool = False) -> AuctionResult:
     """The current indicative result; with `is_bounded`, within the collar."""
     return find_auction_price(
-        _interest(listing, _BUY),
-        _interest(listing, _SELL),
+        _interest(listing, BUY),
+        _interest(listing, SELL),
         listing.auction_reference,
         listing.tick_size,
         listing.auction_collar if is_bounded else None,
@@ -324,7 +319,7 @@ def _release(trading: SpecialTrading, is_displayed: bool) -> None:
     the others. Without `is_displayed`, the others keep waiting."""
     collected = trading.listing.collected
     for order in list(collected):
-        if order.order_type in _WITHOUT_LIMIT or order.time_in_force in _FOR_AUCTIONS:
+        if order.order_type in WITHOUT_LIMIT or order.time_in_force in FOR_AUCTIONS:
             trading.cancel(order, order.cl_ord_id, "", _AUCTION_OVER)
         elif is_displayed:
             collected.remove(order)

@@ -12,18 +12,18 @@ from itertools import dropwhile
 from operator import attrgetter
 from typing import Final
 
-from oms.events import CancelReason, Event, EventKind, TradingState
+from oms.events import CancelReason, Event, EventKind
 from oms.state.cancels import Cancel
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder
 from oms.state.sessions import Session
+from oms.state.trading_state import TRADING
 from oms.trading import reports
 from oms.trading.end_of_day import end_trading_day
 from oms.trading.special_trading import SpecialTrading
 
 _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
 _HALTED: Final = int(CancelReason.HALTED_BY_STATUS)
-_TRADING: Final = int(TradingState.TRADING)
 _CANCELED: Final = 5
 """Index of `canceled` in MassCanceled and OrdersCanceled. In SessionClosed it is the last field."""
 
@@ -198,7 +198,7 @@ def _fitting(state: ExchangeState, cancel: Cancel) -> Iterator[Order]:
 def _with_turns(state: ExchangeState, cancel: Cancel) -> Iterator[SpecialOrder]:
     """The orders of a cancel that may get a turn when others leave. May contain duplicates."""
     for listing in state.listings.values():
-        if listing.trading_state == _TRADING and (listing.pegs or listing.demanding):
+        if listing.trading_state == TRADING and (listing.pegs or listing.demanding):
             for order in (*listing.pegs.values(), *listing.demanding.values()):
                 is_its_own = order.owner == cancel.session and order.order_id <= cancel.through
                 if is_its_own and cancel.fits(order):

@@ -29,7 +29,7 @@ def end_trading_day(state: ExchangeState) -> list[Event]:
                 _DAY_ENDED,
                 "",
                 listing.stock_locate,
-                listing.instrument.symbol,
+                listing.symbol,
                 *listing.day.values(),
                 listing.last_price,
             )

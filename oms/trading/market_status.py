@@ -67,7 +67,7 @@ def _instrument(listing: Listing) -> dict[str, Any]:
         }
     day = listing.day
     return {
-        "symbol": listing.instrument.symbol,
+        "symbol": listing.symbol,
         "trading_state": TradingState(listing.trading_state).name,
         "reason": listing.trading_reason,
         "is_held": listing.is_held,

@@ -13,7 +13,7 @@ from oms.events import CancelReason, Event, EventKind, TradingState
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.price_protection import PriceProtection, luld_band
-from oms.state.trading_state import Listing
+from oms.state.trading_state import TRADING, Listing
 from oms.trading.auctions import (
     cancel_for_close,
     collar,
@@ -26,8 +26,6 @@ from oms.trading.auctions import (
 from oms.trading.cancels import finish_cancels
 from oms.trading.special_trading import SpecialTrading
 
-_RULES_3: Final = 3
-_TRADING: Final = int(TradingState.TRADING)
 _TRADING_ACTION: Final = int(EventKind.TRADING_ACTION)
 _PRICE_BAND_SET: Final = int(EventKind.PRICE_BAND_SET)
 _PRICE_OUT_OF_BAND: Final = int(CancelReason.PRICE_OUT_OF_BAND)
@@ -43,7 +41,7 @@ def change_state(
 
     Orders that are being canceled trade neither in an auction nor when trading starts.
     """
-    begins = trading_state == _TRADING != listing.trading_state
+    begins = trading_state == TRADING != listing.trading_state
     ends_auction = is_over(listing, trading_state)
     canceled = finish_cancels(state) if begins or ends_auction else []
     trading = SpecialTrading(state, listing)
@@ -63,9 +61,9 @@ def change_state(
     if listing.protection is not None and (begins or auction_price):
         listing.protection.start(state.last_time_ns, auction_price)
         set_band(trading)
-    symbol, stock_locate = listing.instrument.symbol, listing.stock_locate
+    symbol, stock_locate = listing.symbol, listing.stock_locate
     trading.events.append((_TRADING_ACTION, "", symbol, stock_locate, trading_state, reason))
-    if trading_state == TradingState.EMERGENCY_CLOSED and state.rules == _RULES_3:
+    if trading_state == TradingState.EMERGENCY_CLOSED and state.rules < 4:
         for order in sorted(listing.open_orders(), key=attrgetter("order_id")):
             trading.cancel(order, order.cl_ord_id, "", _EMERGENCY_CLOSED)
     trading.collect_triggered()
@@ -101,7 +99,7 @@ def set_band(trading: SpecialTrading) -> None:
         listing.band_low, listing.band_high = band
         listing.pegged_to = None  # a pegged order follows no further than the band
         report_band(trading, protection.reference_price)
-    if listing.trading_state != _TRADING:
+    if listing.trading_state != TRADING:
         return
     for side in _SIDES:
         for order in _beyond_the_band(listing, side):
@@ -120,7 +118,7 @@ def report_band(trading: SpecialTrading, reference_price: int) -> None:
     """Publish the band. A reference price of 0 means that there is none."""
     listing = trading.listing
     band = (listing.band_low, listing.band_high) if reference_price else (0, 0)
-    symbol, stock_locate = listing.instrument.symbol, listing.stock_locate
+    symbol, stock_locate = listing.symbol, listing.stock_locate
     trading.events.append((_PRICE_BAND_SET, "", stock_locate, symbol, reference_price, *band))
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import Side
+from matching.types import BUY, SELL
 from oms.commands import Command
 from oms.events import BEFORE_TERMS, Event, EventKind, OrdStatus
 from oms.state.order_state import Order, SpecialOrder
@@ -38,8 +38,6 @@ _BOOK_REPLACED: Final = int(EventKind.BOOK_REPLACED)
 _BOOK_EXECUTED: Final = int(EventKind.BOOK_EXECUTED)
 _STATUS_NEW: Final = int(OrdStatus.NEW)
 _STATUS_REJECTED: Final = int(OrdStatus.REJECTED)
-_BUY: Final = int(Side.BUY)
-_SELL: Final = int(Side.SELL)
 
 
 def _order_state(kind: int, order: Order, leaves_qty: int) -> Event:
@@ -363,7 +361,7 @@ def book_added(order: Order, stock_locate: int) -> Event:
         "",
         stock_locate,
         order.order_reference_number,
-        _BUY if order.side == _BUY else _SELL,
+        BUY if order.side == BUY else SELL,
         order.shown_qty or order.leaves_qty,
         order.price,
     )

@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from matching.types import OrderType, Side, TimeInForce
-from oms.events import RejectReason, TradingState
+from matching.types import BUY, LIMIT, PEGGED, WITH_LIMIT, OrderType, Side, TimeInForce
+from oms.events import RejectReason
 from oms.price import HIGHEST_PRICE
 from oms.state.order_state import Order, SpecialOrder, terms_of
 from oms.state.reference_data import Account
-from oms.state.trading_state import COLLECTING, ENTRY_REFUSED, Listing
+from oms.state.trading_state import COLLECTING, ENTRY_REFUSED, TRADING, Listing
 
 Refusal: TypeAlias = tuple[RejectReason, int | str, int | str]
 """(reason, value found, value allowed). RejectReason documents the values. The limit is "" if the
@@ -27,18 +27,13 @@ Check: TypeAlias = Callable[[Order, Listing, Account], Refusal | None]
 _SIDES: Final = frozenset(int(side) for side in Side)
 _ORDER_TYPES: Final = frozenset(int(order_type) for order_type in OrderType)
 _TIMES_IN_FORCE: Final = frozenset(int(time_in_force) for time_in_force in TimeInForce)
-_BUY: Final = int(Side.BUY)
-_LIMIT: Final = int(OrderType.LIMIT)
 _STOP_LIMIT: Final = int(OrderType.STOP_LIMIT)
-_LIMITED: Final = (_LIMIT, _STOP_LIMIT)
 _MARKET_TO_LIMIT: Final = int(OrderType.MARKET_TO_LIMIT)
-_LIMITED_BY_NOW: Final = (*_LIMITED, _MARKET_TO_LIMIT)
-_PEGGED: Final = int(OrderType.PEGGED)
-_PLAIN_TYPES: Final = (int(OrderType.MARKET), _LIMIT)
+_LIMITED_BY_NOW: Final = (*WITH_LIMIT, _MARKET_TO_LIMIT)
+_PLAIN_TYPES: Final = (int(OrderType.MARKET), LIMIT)
 _PLAIN_TIMES: Final = frozenset(
     (int(TimeInForce.DAY), int(TimeInForce.GTC), int(TimeInForce.IOC), int(TimeInForce.FOK))
 )
-_TRADING: Final = int(TradingState.TRADING)
 
 
 def check_trading_state(order: Order, listing: Listing, account: Account) -> Refusal | None:
@@ -89,7 +84,7 @@ def check_max_quantity(order: Order, listing: Listing, account: Account) -> Refu
 def check_price(order: Order, listing: Listing, account: Account) -> Refusal | None:
     """Reject an invalid limit price, and any price on an order type without a limit. The limit of a
     pegged order is optional."""
-    return _refusal_of_price(order, order.order_type in _LIMITED)
+    return _refusal_of_price(order, order.order_type in WITH_LIMIT)
 
 
 def check_new_price(order: Order, listing: Listing, account: Account) -> Refusal | None:
@@ -99,7 +94,7 @@ def check_new_price(order: Order, listing: Listing, account: Account) -> Refusal
 
 def _refusal_of_price(order: Order, is_limited: bool) -> Refusal | None:
     lowest = 1 if is_limited else 0
-    highest = HIGHEST_PRICE if is_limited or order.order_type == _PEGGED else 0
+    highest = HIGHEST_PRICE if is_limited or order.order_type == PEGGED else 0
     if lowest <= order.price <= highest:
         return None
     return RejectReason.INVALID_PRICE, order.price, ""
@@ -130,7 +125,7 @@ def _may_trade_at_its_limit(order: Order) -> bool:
     order_type = order.order_type
     if order_type == _STOP_LIMIT and isinstance(order, SpecialOrder):
         return order.is_triggered
-    return order_type == _LIMIT or (order_type == _MARKET_TO_LIMIT and order.price > 0)
+    return order_type == LIMIT or (order_type == _MARKET_TO_LIMIT and order.price > 0)
 
 
 def check_order_value(order: Order, listing: Listing, account: Account) -> Refusal | None:
@@ -151,7 +146,7 @@ def check_order_value(order: Order, listing: Listing, account: Account) -> Refus
 def refusal_of_sale_in_auction(order: Order, listing: Listing, account: Account) -> Refusal | None:
     """Reject a sale that exceeds the account's value limit at the auction's reference price. A
     collected order trades at the auction price, however low its limit. Rules 3 skip this check."""
-    if order.side == _BUY or listing.trading_state not in COLLECTING:
+    if order.side == BUY or listing.trading_state not in COLLECTING:
         return None
     price = listing.auction_reference
     if order.price >= price or not _may_trade_at_its_limit(order):
@@ -215,8 +210,8 @@ def is_plain_order(
     decide and find the reason. The band contains only valid prices, and most orders are within it.
     """
     return (
-        order_type == _LIMIT
-        and listing.trading_state == _TRADING
+        order_type == LIMIT
+        and listing.trading_state == TRADING
         and side in _SIDES
         and time_in_force in _PLAIN_TIMES
         and 0 < quantity <= listing.max_quantity

@@ -12,18 +12,13 @@ from typing import Final
 from matching.types import Side
 from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind, TradingState
+from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.price_protection import PriceProtection
 from oms.state.protection_rules import InstrumentProtection, ProtectionRules, protection_problems
-from oms.state.trading_state import Listing
+from oms.state.trading_state import TRADING, Listing
 from oms.trading.auctions import collar
-from oms.trading.phases import (
-    band_at,
-    change_state,
-    change_state_by_clock,
-    report_band,
-    set_band,
-)
+from oms.trading.phases import band_at, change_state, change_state_by_clock, report_band, set_band
 from oms.trading.special_trading import VOLATILITY_HALT, SpecialTrading
 from oms.version import RULES_VERSION
 
@@ -40,7 +35,6 @@ PAR: Final = 1_000_000
 _EXACT: Final = 10**12
 """Subdivisions of one part per million: fine enough to distinguish any two prices."""
 
-_RULES_3: Final = 3
 _LAST_LEVEL: Final = 3
 _DAYS_OF_RESTRICTION: Final = 2
 """Short sales are restricted on the day of the decline and on the next one (SEC rule 201)."""
@@ -51,10 +45,8 @@ _SHORT_SALES_RESTRICTED: Final = int(EventKind.SHORT_SALES_RESTRICTED)
 _END_OF_DAY_NS: Final = 2**63 - 1
 """The end time of a phase that lasts until the end of the day."""
 
-_BASIS_POINTS: Final = 10_000
 _CLOSED: Final = int(TradingState.CLOSED)
 _HALTED: Final = int(TradingState.HALTED)
-_TRADING: Final = int(TradingState.TRADING)
 _AUCTION_CALL: Final = int(TradingState.AUCTION_CALL)
 _EMERGENCY_CLOSED: Final = int(TradingState.EMERGENCY_CLOSED)
 _BREAKERS_SET: Final = int(EventKind.CIRCUIT_BREAKERS_SET)
@@ -116,7 +108,7 @@ def _protect(state: ExchangeState, listing: Listing, values: InstrumentProtectio
 
 def start_market_hours(state: ExchangeState) -> list[Event]:
     """Start a new day for the circuit breakers and for the trades that can be busted."""
-    if state.rules == _RULES_3:
+    if state.rules < 4:
         state.trades.forget()
     else:
         state.trades.begin_market_hours(state.match_numbers.last)
@@ -132,7 +124,7 @@ def breaker_levels(state: ExchangeState) -> tuple[int, ...]:
     declines = (rules.breaker_level_1, rules.breaker_level_2, rules.breaker_level_3)
     if not all(declines):
         return ()
-    return tuple(PAR - decline * (PAR // _BASIS_POINTS) for decline in declines)
+    return tuple(PAR - decline * (PAR // BASIS_POINTS) for decline in declines)
 
 
 def watch(state: ExchangeState) -> list[Event]:
@@ -144,7 +136,7 @@ def watch(state: ExchangeState) -> list[Event]:
         if listing.phase_ends_ns:
             if now_ns >= listing.phase_ends_ns:
                 events += _reopen(state, listing)
-        elif listing.protection is not None and listing.trading_state == _TRADING:
+        elif listing.protection is not None and listing.trading_state == TRADING:
             events += _watch_prices(state, listing, listing.protection)
         if _has_fallen(state, listing):
             events += restrict_short_sales(state, listing, _DAYS_OF_RESTRICTION)
@@ -160,7 +152,7 @@ def watch_is_due(state: ExchangeState, now_ns: int) -> bool:
         if listing.phase_ends_ns:
             if now_ns >= listing.phase_ends_ns:
                 return True
-        elif protection is not None and listing.trading_state == _TRADING:
+        elif protection is not None and listing.trading_state == TRADING:
             if protection.is_due(now_ns) or _band_moves(state, listing, protection, now_ns):
                 return True
             since_ns = protection.limit_since_ns
@@ -178,14 +170,14 @@ def _has_fallen(state: ExchangeState, listing: Listing) -> bool:
     day = listing.day
     if not state.market_hours_started or day.trade_count == 0:
         return False
-    return day.low_price * _BASIS_POINTS <= listing.previous_close * (_BASIS_POINTS - decline)
+    return day.low_price * BASIS_POINTS <= listing.previous_close * (BASIS_POINTS - decline)
 
 
 def restrict_short_sales(state: ExchangeState, listing: Listing, days: int) -> list[Event]:
     """Restrict short sales in an instrument for this many trading days, including the current one:
     ShortSalesRestricted, and cancels of the short sales with a minimum quantity."""
     trading = SpecialTrading(state, listing)
-    symbol, stock_locate = listing.instrument.symbol, listing.stock_locate
+    symbol, stock_locate = listing.symbol, listing.stock_locate
     trading.events.append((_SHORT_SALES_RESTRICTED, "", stock_locate, symbol, days))
     listing.short_sale_days = days
     if days:
@@ -200,14 +192,14 @@ def _reopen(state: ExchangeState, listing: Listing) -> list[Event]:
     """Advance a paused instrument: first to a call, then to trading or to the phase that the
     trading day has since reached."""
     phase = state.trading_day.phase
-    if listing.trading_state == _HALTED and phase in (None, _TRADING, _AUCTION_CALL):
+    if listing.trading_state == _HALTED and phase in (None, TRADING, _AUCTION_CALL):
         reason = _REOPENING.get(listing.trading_reason, listing.trading_reason)
         events = change_state(state, listing, _AUCTION_CALL, reason)
         listing.held = (_AUCTION_CALL, reason)
         listing.phase_ends_ns = state.last_time_ns + state.protection.call_ns
         return [*events, collar(listing)]
     listing.held = None
-    trading_state = _TRADING if phase is None else phase
+    trading_state = TRADING if phase is None else phase
     if (trading_state, "") == (listing.trading_state, listing.trading_reason):
         listing.phase_ends_ns = 0  # another call has started meanwhile
         return []
@@ -293,7 +285,7 @@ def _index(state: ExchangeState, rules: int) -> tuple[int, int]:
     """The weighted mean of the prices in parts per million of their previous close: rounded down,
     and in units of 1/_EXACT for comparison with the levels. PAR if no instrument has a weight.
     Rules 3 also round down each instrument's ratio, which trips a level one tick early."""
-    unit = 1 if rules == _RULES_3 else _EXACT
+    unit = 1 if rules < 4 else _EXACT
     total = weights = 0
     for listing in state.listings.values():
         weight = listing.index_weight

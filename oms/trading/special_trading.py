@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from typing import Final, cast
 
-from matching.sides import is_within, opposite_side
 from matching.types import (
     Executed,
     OrderType,
@@ -20,11 +19,13 @@ from matching.types import (
     ReserveExecuted,
     Side,
     TimeInForce,
+    is_within,
+    opposite_side,
 )
 from oms.events import CancelReason, Event, EventKind, Liquidity, OrdStatus, TradingState
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder, limit_of, with_first_terms
-from oms.state.trading_state import COLLECTING, Listing
+from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.terms import Terms
 from oms.trading import reports
 from oms.trading.account_checks import price_to_hold
@@ -40,7 +41,6 @@ from oms.trading.turn_rules import (
     worst_price,
 )
 
-_TRADING: Final = int(TradingState.TRADING)
 _SELL_SHORT: Final = int(Side.SELL_SHORT)
 _HALTED_BY_STATUS: Final = int(CancelReason.HALTED_BY_STATUS)
 _SHORT_SALE_RESTRICTED: Final = int(CancelReason.SHORT_SALE_RESTRICTED)
@@ -201,7 +201,7 @@ class SpecialTrading(TradeReporting):
         """Give turns to eligible orders until none is left."""
         listing = self.listing
         peg_rounds = 0
-        while listing.trading_state == _TRADING:
+        while listing.trading_state == TRADING:
             if listing.triggered:
                 self._trade_and_rest(self._next_triggered())
                 continue
@@ -284,7 +284,7 @@ class SpecialTrading(TradeReporting):
         is_barred = self.listing.short_sale_days > 0 and self._is_barred(order, limit)
         if limit > 0 and not is_barred and self._may_trade(order, limit, needed):
             self._sweep(order, limit)
-        is_halted = self.listing.trading_state != _TRADING
+        is_halted = self.listing.trading_state != TRADING
         rests = order.leaves_qty > 0 and not is_barred and may_rest(order)
         if replaced_number is not None:
             has_only_moved = rests and not order.is_hidden and len(self.events) == place
@@ -365,7 +365,7 @@ class SpecialTrading(TradeReporting):
         listing.held = (_HALTED, reason)
         listing.phase_ends_ns = self.state.last_time_ns + self.state.protection.pause_ns
         listing.pegged_to = None
-        symbol, stock_locate = listing.instrument.symbol, listing.stock_locate
+        symbol, stock_locate = listing.symbol, listing.stock_locate
         self.events.append((_TRADING_ACTION, "", symbol, stock_locate, _HALTED, reason))
 
     def _wait_for_the_reopening(self, order: Order) -> None:
@@ -446,7 +446,7 @@ class SpecialTrading(TradeReporting):
                 self.listing.take_out(order)
                 moving.append(order)
         for order in moving:
-            if listing.trading_state == _TRADING:
+            if listing.trading_state == TRADING:
                 self._price_peg(order, best)
             else:  # one of them has moved the price too far
                 self._wait_for_the_reopening(order)

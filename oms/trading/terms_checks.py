@@ -8,7 +8,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import OrderType, PegType, SelfTradeAction, TimeInForce
+from matching.types import (
+    STOPS,
+    WAITING,
+    WITH_LIMIT,
+    OrderType,
+    PegType,
+    SelfTradeAction,
+    TimeInForce,
+)
 from oms.events import RejectReason, TradingState
 from oms.price import HIGHEST_PRICE
 from oms.state.order_state import Order, SpecialOrder, terms_of
@@ -29,19 +37,16 @@ HIGHEST_GROUP: Final = 2**16 - 1
 _KNOWN_INSTRUCTIONS: Final = int(
     Instruction.HIDDEN | Instruction.POST_ONLY | Instruction.ALL_OR_NONE
 )
-_STOPS: Final = (int(OrderType.STOP), int(OrderType.STOP_LIMIT))
-_LIMITED: Final = (int(OrderType.LIMIT), int(OrderType.STOP_LIMIT))
-_WITH_MIN_QTY: Final = (int(OrderType.MARKET), *_LIMITED, int(OrderType.PEGGED))
-_WAITING: Final = (int(TimeInForce.DAY), int(TimeInForce.GTC), int(TimeInForce.GTD))
+_WITH_MIN_QTY: Final = (int(OrderType.MARKET), *WITH_LIMIT, int(OrderType.PEGGED))
 _IMMEDIATE: Final = (int(TimeInForce.IOC), int(TimeInForce.FOK))
-_WAITING_OR_IOC: Final = (*_WAITING, int(TimeInForce.IOC))
+_WAITING_OR_IOC: Final = (*WAITING, int(TimeInForce.IOC))
 _TIMES_OF_TYPES: Final[dict[int, tuple[int, ...]]] = {
     OrderType.MARKET: tuple(map(int, TimeInForce)),
     OrderType.LIMIT: tuple(map(int, TimeInForce)),
-    OrderType.STOP: _WAITING,
-    OrderType.STOP_LIMIT: _WAITING,
+    OrderType.STOP: WAITING,
+    OrderType.STOP_LIMIT: WAITING,
     OrderType.MARKET_TO_LIMIT: _WAITING_OR_IOC,
-    OrderType.PEGGED: _WAITING,
+    OrderType.PEGGED: WAITING,
 }
 _BEFORE_THE_OPENING: Final = (int(TradingState.PRE_OPEN), int(TradingState.OPENING_AUCTION))
 _ONLY_WHILE_TRADING: Final = Instruction.POST_ONLY | Instruction.ALL_OR_NONE
@@ -118,7 +123,7 @@ def _refusal_of_stop(order: SpecialOrder, listing: Listing) -> Refusal | None:
     for what, value in (("", stop_price), ("trail_amount ", trail_amount)):
         if not 0 <= value <= HIGHEST_PRICE or value % listing.tick_size:
             return RejectReason.INVALID_STOP_PRICE, f"{what}{value}", listing.tick_size
-    is_stop = order.order_type in _STOPS
+    is_stop = order.order_type in STOPS
     if (stop_price > 0 or trail_amount > 0) != is_stop:
         return RejectReason.INVALID_STOP_PRICE, str(stop_price), ""
     if trail_amount and order.order_type != OrderType.STOP:
@@ -132,16 +137,16 @@ def _refusal_of_instructions(order: SpecialOrder) -> Refusal | None:
     if said & ~_KNOWN_INSTRUCTIONS or said < 0:
         return RejectReason.INVALID_INSTRUCTION, f"instructions {said}", _KNOWN_INSTRUCTIONS
     for instruction, types in (
-        (Instruction.HIDDEN, (*_LIMITED, OrderType.PEGGED)),
+        (Instruction.HIDDEN, (*WITH_LIMIT, OrderType.PEGGED)),
         (Instruction.POST_ONLY, (OrderType.LIMIT,)),
-        (Instruction.ALL_OR_NONE, (*_LIMITED, OrderType.PEGGED)),
+        (Instruction.ALL_OR_NONE, (*WITH_LIMIT, OrderType.PEGGED)),
     ):
         if not said & instruction:
             continue
         if order.order_type not in types:
             found = f"{instruction.name} with order_type {order.order_type}"
             return RejectReason.INVALID_INSTRUCTION, found, ""
-        if order.time_in_force not in _WAITING:
+        if order.time_in_force not in WAITING:
             found = f"{instruction.name} with time_in_force {order.time_in_force}"
             return RejectReason.INVALID_INSTRUCTION, found, ""
     if said & Instruction.POST_ONLY and said & Instruction.ALL_OR_NONE:
@@ -153,7 +158,7 @@ def _refusal_of_display(order: SpecialOrder, listing: Listing) -> Refusal | None
     """Require a display quantity in round lots, on a displayed limit order that can rest."""
     display_qty, display_range = order.terms.display_qty, order.terms.display_range
     is_allowed = (
-        order.order_type in _LIMITED and order.time_in_force in _WAITING and not order.is_hidden
+        order.order_type in WITH_LIMIT and order.time_in_force in WAITING and not order.is_hidden
     )
     if display_qty < 0 or display_qty % listing.lot_size or (display_qty and not is_allowed):
         return RejectReason.INVALID_DISPLAY, display_qty, listing.lot_size

@@ -8,36 +8,33 @@ from __future__ import annotations
 from typing import Final
 
 from matching.peg_price import peg_price
-from matching.types import OrderType, Side, TimeInForce
+from matching.types import BUY, WAITING, WITHOUT_LIMIT, OrderType, TimeInForce
 from oms.events import CancelReason
 from oms.state.order_state import Order, SpecialOrder
 from oms.state.trading_state import Listing
 
-_BUY: Final = int(Side.BUY)
-_MARKETS: Final = (int(OrderType.MARKET), int(OrderType.STOP))
 _NO_LIQUIDITY: Final = int(CancelReason.NO_LIQUIDITY)
 _NO_MORE_SHARES: Final = int(CancelReason.NO_MORE_SHARES)
-_WAITING: Final = (int(TimeInForce.DAY), int(TimeInForce.GTC), int(TimeInForce.GTD))
 
 
 def worst_price(order: Order, listing: Listing) -> int:
     """The worst price at which an order may trade now."""
-    if order.order_type in _MARKETS:
-        return listing.band_high if order.side == _BUY else listing.band_low
+    if order.order_type in WITHOUT_LIMIT:
+        return listing.band_high if order.side == BUY else listing.band_low
     return order.price
 
 
 def edge_of_band(order: Order, listing: Listing) -> int:
     """The worst price on the grid that the band allows to an order."""
     tick_size = listing.tick_size
-    if order.side == _BUY:
+    if order.side == BUY:
         return max(listing.band_high // tick_size, 1) * tick_size
     return -(-listing.band_low // tick_size) * tick_size
 
 
 def best_price_within_the_band(listing: Listing, side: int) -> int:
     """The best displayed price of the other side, 0 if there is none within the band."""
-    price = listing.book.best_ask if side == _BUY else listing.book.best_bid
+    price = listing.book.best_ask if side == BUY else listing.book.best_bid
     if price is None or not listing.band_low <= price <= listing.band_high:
         return 0
     return price
@@ -50,7 +47,7 @@ def price_of_peg(
     to follow."""
     terms, limit = order.terms, order.limit
     if listing.has_luld:
-        if order.side == _BUY:
+        if order.side == BUY:
             limit = min(limit or listing.band_high, listing.band_high)
         else:
             limit = max(limit, listing.band_low)
@@ -63,12 +60,14 @@ def start_trailing(order: SpecialOrder, listing: Listing) -> None:
     if order.trail_amount and not order.stop_price:
         price = listing.last_price or listing.instrument.reference_price
         distance = order.trail_amount
-        order.stop_price = price + distance if order.side == _BUY else price - distance
+        order.stop_price = price + distance if order.side == BUY else price - distance
 
 
 def may_rest(order: Order) -> bool:
     """Whether an order's remainder rests after its turn."""
-    return order.order_type not in _MARKETS and order.price > 0 and order.time_in_force in _WAITING
+    return (
+        order.order_type not in WITHOUT_LIMIT and order.price > 0 and order.time_in_force in WAITING
+    )
 
 
 def may_wait_for_an_auction(order: Order) -> bool:
@@ -79,7 +78,7 @@ def may_wait_for_an_auction(order: Order) -> bool:
 
 def residual_reason(order: Order, listing: Listing, rules: int) -> int:
     """The reason why an order's remainder does not rest."""
-    if order.order_type in _MARKETS or order.price == 0:
+    if order.order_type in WITHOUT_LIMIT or order.price == 0:
         return reason_of_market_order(order, listing, rules)
     if order.time_in_force == TimeInForce.FOK:
         return int(CancelReason.FILL_OR_KILL)
@@ -91,7 +90,7 @@ def reason_of_market_order(order: Order, listing: Listing, rules: int) -> int:
     band, or there are none. Rules 3 do not distinguish these cases."""
     if rules < 4:
         return _NO_LIQUIDITY
-    if order.side == _BUY:
+    if order.side == BUY:
         price = listing.book.best_ask
         is_beyond = price is not None and price > listing.band_high
     else:
