@@ -3,30 +3,21 @@
     encode(AddOrder(...)) -> bytes          decode(bytes) -> AddOrder(...) | ItchError
 
 `encode` and `decode` work for all 23 types from one table of layouts. The types that make up nearly
-all of a day (A E D U X P) have an encoder and a decoder of their own, which tests compare with the
-table. `body_decoder` returns raw fields, for readers of a whole day. A message is exactly as long
-as its type says: shorter or longer is an ItchError, as are unknown types and text that is not
-printable ASCII. Codes such as the market category are not validated, because new editions add
-codes.
+all of a day (A E D U X P) also have packers of raw fields, and `body_decoder` returns raw fields. A
+message is exactly as long as its type says: shorter or longer is an ItchError, as are unknown types
+and text that is not printable ASCII. Codes such as the market category are not validated, because
+new editions add codes.
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Final
 
 from protocols import itch50_messages as m
-from protocols.itch50_messages import (
-    AddOrder,
-    Message,
-    OrderCancel,
-    OrderDelete,
-    OrderExecuted,
-    OrderReplace,
-    Trade,
-)
+from protocols.itch50_messages import Message
 
 MAX_MESSAGE_LENGTH = 50
 NS_PER_DAY = 86_400 * 1_000_000_000
@@ -41,8 +32,8 @@ LayoutError: Final = struct.error
 
 
 # Message class, type, total length, struct formats of the body in field order.
-# Price(4) is I, Price(8) is Q, text is Ns. The 48-bit timestamp is split into H and I.
-_TABLE: tuple[tuple[Callable[..., Message], str, int, str], ...] = (
+# Price(4) is I, Price(8) is Q, text is Ns.
+_TABLE: tuple[tuple[type[Message], str, int, str], ...] = (
     (m.SystemEvent, "S", 12, "1s"),
     (m.StockDirectory, "R", 39, "8s 1s 1s I 1s 1s 2s 1s 1s 1s 1s 1s I 1s"),
     (m.StockTradingAction, "H", 25, "8s 1s 1s 4s"),
@@ -71,27 +62,11 @@ _TABLE: tuple[tuple[Callable[..., Message], str, int, str], ...] = (
 LENGTHS: dict[str, int] = {message_type: length for _, message_type, length, _ in _TABLE}
 """Total length in bytes by message type."""
 
-MESSAGE_CLASSES: dict[str, Callable[..., Message]] = {row[1]: row[0] for row in _TABLE}
-"""Tuple class by message type."""
+MESSAGE_CLASSES: dict[str, type[Message]] = {row[1]: row[0] for row in _TABLE}
+MESSAGE_TYPES: dict[type[Message], str] = {row[0]: row[1] for row in _TABLE}
 
-MESSAGE_TYPES: dict[Callable[..., Message], str] = {row[0]: row[1] for row in _TABLE}
-"""Message type by tuple class."""
-
-_TIMESTAMP = slice(5, 11)
-
-# The headers of struct formats, for `_struct`: all fields, the timestamp in two parts; without
-# tracking number, the timestamp as its bytes; the stock locate alone.
-_HEADER = ">cHHHI"
-_OUR_HEADER = ">cH2x6s"
-_LOCATE_ONLY = ">xH8x"
-_FORMATS: dict[str, str] = {row[1]: row[3].replace(" ", "") for row in _TABLE}
-
-
-def _struct(header: str, message_type: str) -> struct.Struct:
-    return struct.Struct(header + _FORMATS[message_type])
-
-
-_LENGTHS_BY_CODE: dict[bytes, int] = {key.encode(): length for key, length in LENGTHS.items()}
+_LENGTHS_BY_CODE = {code.encode(): length for code, length in LENGTHS.items()}
+_FORMATS = {row[1]: row[3] for row in _TABLE}
 
 
 @lru_cache(maxsize=16_384)
@@ -115,96 +90,77 @@ def stock_field(symbol: str) -> bytes:
     return _padded(symbol, 8)
 
 
+def timestamp_field(timestamp: int) -> bytes:
+    """The 6 bytes of a timestamp in ns since midnight."""
+    return timestamp.to_bytes(6)
+
+
 class _Layout:
     """The wire layout of one message type."""
 
-    __slots__ = ("_code", "_message_class", "_struct", "_text_fields")
-
-    def __init__(self, message_class: Callable[..., Message], code: str, formats: str) -> None:
-        self._message_class = message_class
-        self._code = code.encode("ascii")
-        self._struct = _struct(_HEADER, code)
-        # (index in the tuple, width): three header fields come first
-        self._text_fields = tuple(
+    def __init__(self, message_class: type[Message], code: str, length: int, formats: str) -> None:
+        self.message_class = message_class
+        self.pack = partial(struct.Struct(f">cHH6s {formats}").pack, code.encode())
+        self.unpack = struct.Struct(f">xHH6s {formats}").unpack
+        self.text_widths = [
             (index, int(field[:-1]))
-            for index, field in enumerate(formats.split(), 3)
+            for index, field in enumerate(formats.split(), 3)  # three header fields come first
             if field.endswith("s")
-        )
-
-    @property
-    def length(self) -> int:
-        return self._struct.size
-
-    def decode(self, data: bytes) -> Message:
-        """`data` has the right type and length."""
-        _, stock_locate, tracking_number, high, low, *body = self._struct.unpack(data)
-        fields = [stock_locate, tracking_number, high << 32 | low, *body]
-        for index, _ in self._text_fields:
-            fields[index] = _text(fields[index])
-        return self._message_class(*fields)
-
-    def encode(self, message: Message) -> bytes:
-        stock_locate, tracking_number, timestamp, *body = message
-        fields: list[Any] = [stock_locate, tracking_number, timestamp, *body]
-        for index, width in self._text_fields:
-            fields[index] = _padded(fields[index], width)
-        high, low = timestamp >> 32, timestamp & 0xFFFFFFFF
-        try:
-            return self._struct.pack(
-                self._code, stock_locate, tracking_number, high, low, *fields[3:]
-            )
-        except struct.error as error:
-            raise ItchError(f"{message!r} does not fit its layout: {error}") from error
+        ]
+        assert len(self.unpack(bytes(length))) == len(message_class._fields), f"ITCH {code}"
 
 
-_LAYOUT_BY_CLASS: dict[Callable[..., Message], _Layout] = {}
-_LAYOUT_BY_CODE: dict[int, _Layout] = {}
-for _class, _type, _length, _formats in _TABLE:
-    _layout = _Layout(_class, _type, _formats)
-    assert _layout.length == _length, f"ITCH {_type}: {_layout.length} bytes, not {_length}"
-    assert len(_formats.split()) + 3 == len(_class._fields), f"ITCH {_type}: fields"  # type: ignore[attr-defined]
-    _LAYOUT_BY_CLASS[_class] = _LAYOUT_BY_CODE[ord(_type)] = _layout
+_LAYOUT_BY_CODE = {row[1].encode(): _Layout(*row) for row in _TABLE}
+_LAYOUT_BY_CLASS = {layout.message_class: layout for layout in _LAYOUT_BY_CODE.values()}
 
 
 def encode(message: Message) -> bytes:
     """The bytes of any message. Raises ItchError when a value does not fit its field."""
-    return _LAYOUT_BY_CLASS[type(message)].encode(message)
+    layout = _LAYOUT_BY_CLASS[type(message)]
+    fields: list[Any] = list(message)
+    for index, width in layout.text_widths:
+        fields[index] = _padded(fields[index], width)
+    try:
+        fields[2] = timestamp_field(fields[2])
+        return layout.pack(*fields)
+    except (struct.error, OverflowError) as error:
+        raise ItchError(f"{message!r} does not fit its layout: {error}") from error
 
 
 def decode(data: bytes) -> Message:
     """The message in `data`, which must be exactly one. Raises ItchError, and nothing else."""
-    check(data)
-    code = data[0]
-    fast = _FAST_DECODERS.get(code)
-    return fast(data) if fast is not None else _LAYOUT_BY_CODE[code].decode(data)
-
-
-def decode_by_table(data: bytes) -> Message:
-    """Like `decode`, without the fast decoders; tests compare the two."""
-    check(data)
-    return _LAYOUT_BY_CODE[data[0]].decode(data)
+    try:
+        layout = _LAYOUT_BY_CODE[data[:1]]
+        fields = list(layout.unpack(data))
+    except (KeyError, struct.error):
+        check(data)
+        raise
+    fields[2] = int.from_bytes(fields[2])
+    for index, _ in layout.text_widths:
+        fields[index] = _text(fields[index])
+    return tuple.__new__(layout.message_class, fields)
 
 
 def body_decoder(message_type: str) -> Callable[[bytes], tuple[Any, ...]]:
     """A function from a message of this type to a tuple: the stock locate and the fields after the
     timestamp, with text as padded bytes. It raises LayoutError for a wrong length and checks
     nothing else."""
-    return _struct(_LOCATE_ONLY, message_type).unpack
+    return struct.Struct(f">xH8x {_FORMATS[message_type]}").unpack
 
 
 def timestamp_of(data: bytes) -> int:
     """The timestamp of a message, in ns since midnight."""
-    return int.from_bytes(data[_TIMESTAMP], "big")
+    return int.from_bytes(data[5:11])
 
 
 def stock_locate_of(data: bytes) -> int:
     """The stock locate of a message, 0 when it concerns no single instrument."""
-    return int.from_bytes(data[1:3], "big")
+    return int.from_bytes(data[1:3])
 
 
 def order_of(data: bytes) -> int:
     """The order reference number of A F E C X D; the original one of U."""
-    return int.from_bytes(data[11:19], "big")
+    return int.from_bytes(data[11:19])
 
 
 def placed_order_of(data: bytes) -> int | None:
@@ -212,7 +168,7 @@ def placed_order_of(data: bytes) -> int | None:
     other message."""
     kind = data[:1]
     if kind == b"U":
-        return int.from_bytes(data[19:27], "big")
+        return int.from_bytes(data[19:27])
     return order_of(data) if kind in (b"A", b"F") else None
 
 
@@ -262,70 +218,17 @@ def decode_end_of_snapshot(data: bytes) -> int:
     return number
 
 
-# --- the types that make up nearly all of a day -------------------------------------------------
-# tracking_number is 0: it is a number internal to Nasdaq and this exchange has no use for it.
+def _packer(message_type: str) -> Callable[..., bytes]:
+    """The tracking number is 0: it is internal to Nasdaq, and this exchange has no use for it."""
+    return struct.Struct(f">cH2x6s {_FORMATS[message_type]}").pack
 
-pack_add_order = _struct(_OUR_HEADER, "A").pack
+
+pack_add_order = _packer("A")
 """(b"A", stock locate, timestamp, then the fields that come after it in AddOrder) -> bytes; so the
 others, each with its type. `timestamp` and `stock` come from timestamp_field and stock_field, a
 side is b"B" or b"S". LayoutError if out of range."""
-pack_order_executed = _struct(_OUR_HEADER, "E").pack
-pack_order_cancel = _struct(_OUR_HEADER, "X").pack
-pack_order_delete = _struct(_OUR_HEADER, "D").pack
-pack_order_replace = _struct(_OUR_HEADER, "U").pack
-pack_trade = _struct(_OUR_HEADER, "P").pack
-_unpack_add = _struct(_HEADER, "A").unpack
-_unpack_executed = _struct(_HEADER, "E").unpack
-_unpack_cancel = _struct(_HEADER, "X").unpack
-_unpack_delete = _struct(_HEADER, "D").unpack
-_unpack_replace = _struct(_HEADER, "U").unpack
-_unpack_trade = _struct(_HEADER, "P").unpack
-
-
-def timestamp_field(timestamp: int) -> bytes:
-    """The 6 bytes of a timestamp in ns since midnight, for the packers above."""
-    return timestamp.to_bytes(6, "big")
-
-
-def _decode_add_order(data: bytes) -> AddOrder:
-    _, locate, tracking, high, low, reference, side, shares, stock, price = _unpack_add(data)
-    return AddOrder(
-        locate, tracking, high << 32 | low, reference, _text(side), shares, _text(stock), price
-    )
-
-
-def _decode_order_executed(data: bytes) -> OrderExecuted:
-    _, locate, tracking, high, low, reference, shares, match = _unpack_executed(data)
-    return OrderExecuted(locate, tracking, high << 32 | low, reference, shares, match)
-
-
-def _decode_order_cancel(data: bytes) -> OrderCancel:
-    _, locate, tracking, high, low, reference, shares = _unpack_cancel(data)
-    return OrderCancel(locate, tracking, high << 32 | low, reference, shares)
-
-
-def _decode_order_delete(data: bytes) -> OrderDelete:
-    _, locate, tracking, high, low, reference = _unpack_delete(data)
-    return OrderDelete(locate, tracking, high << 32 | low, reference)
-
-
-def _decode_order_replace(data: bytes) -> OrderReplace:
-    _, locate, tracking, high, low, original, new, shares, price = _unpack_replace(data)
-    return OrderReplace(locate, tracking, high << 32 | low, original, new, shares, price)
-
-
-def _decode_trade(data: bytes) -> Trade:
-    _, locate, tracking, high, low, *body = _unpack_trade(data)
-    reference, side, shares, stock, price, match = body
-    time = high << 32 | low
-    return Trade(locate, tracking, time, reference, _text(side), shares, _text(stock), price, match)
-
-
-_FAST_DECODERS: dict[int, Callable[[bytes], Message]] = {
-    ord("A"): _decode_add_order,
-    ord("E"): _decode_order_executed,
-    ord("X"): _decode_order_cancel,
-    ord("D"): _decode_order_delete,
-    ord("U"): _decode_order_replace,
-    ord("P"): _decode_trade,
-}
+pack_order_executed = _packer("E")
+pack_order_cancel = _packer("X")
+pack_order_delete = _packer("D")
+pack_order_replace = _packer("U")
+pack_trade = _packer("P")

@@ -18,9 +18,8 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from enum import Enum
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Final
 
 from protocols import ouch50_messages as m
 from protocols.ouch50_appendage import (
@@ -33,6 +32,7 @@ from protocols.ouch50_appendage import (
 from protocols.ouch50_fields import (
     AppendageError,
     Ouch50Error,
+    cl_ord_id_field,
     decode_code,
     decode_name,
     decode_text,
@@ -51,20 +51,14 @@ MAX_INBOUND_LENGTH = 47 + MAX_APPENDAGE_LENGTH
 
 _EARLY_AIQ_LENGTH = 31
 
-
-class _Appended(Enum):
-    """Whether a message has an appendage."""
-
-    NEVER = "never"
-    ALWAYS = "always"
-    OPTIONAL = "optional"
-
-
-NEVER, ALWAYS, OPTIONAL = _Appended.NEVER, _Appended.ALWAYS, _Appended.OPTIONAL
+# Whether a message has an appendage.
+NEVER: Final = "never"
+ALWAYS: Final = "always"
+OPTIONAL: Final = "optional"
 
 # Message class, type, shortest length in bytes (including a mandatory appendage length), appendage,
 # struct formats of the body. Price(4) is Q, text is Ns.
-_Row = tuple[Callable[..., Any], str, int, _Appended, str]
+_Row = tuple[type, str, int, str, str]
 
 _INBOUND: tuple[_Row, ...] = (
     (m.EnterOrder, "O", 47, ALWAYS, "I 1s I 8s Q 1s 1s 1s 1s 1s 14s"),
@@ -103,20 +97,12 @@ INBOUND_LENGTHS: dict[str, int] = {row[1]: row[2] for row in _INBOUND}
 OUTBOUND_LENGTHS: dict[str, int] = {row[1]: row[2] for row in _OUTBOUND}
 """Shortest length in bytes by message type, exchange to client."""
 
-_TEXT_DECODERS: dict[str, Callable[[bytes], str]] = {
-    "1s": decode_code,
-    "4s": decode_name,
-    "8s": decode_name,
-    "14s": decode_text,  # ClOrdIDs rarely repeat: no cache
+_TEXT_CODECS: dict[str, tuple[Callable[[bytes], str], Callable[[str], bytes]]] = {
+    "1s": (decode_code, partial(encode_text, width=1)),
+    "4s": (decode_name, partial(encode_text, width=4)),
+    "8s": (decode_name, symbol_field),
+    "14s": (decode_text, cl_ord_id_field),  # ClOrdIDs rarely repeat: no cache
 }
-_TEXT_ENCODERS: dict[str, Callable[[str], bytes]] = {
-    "1s": partial(encode_text, width=1),
-    "4s": partial(encode_text, width=4),
-    "8s": symbol_field,
-    "14s": partial(encode_text, width=14),
-}
-
-_Message = TypeVar("_Message")
 
 
 def decode_appended(data: bytes, offset: int) -> Appendage:
@@ -136,80 +122,46 @@ def encode_appended(appendage: Appendage) -> bytes:
     return len(elements).to_bytes(2, "big") + elements
 
 
-class _Layout(Generic[_Message]):
+class _Layout:
     """The wire layout of one message type."""
 
-    __slots__ = ("_appended", "_code", "_length", "_message_class", "_struct", "_text_fields")
-
-    def __init__(
-        self,
-        message_class: Callable[..., _Message],
-        code: str,
-        length: int,
-        appended: _Appended,
-        formats: str,
-    ) -> None:
-        self._message_class = message_class
-        self._code = code.encode("ascii")
-        self._length = length
-        self._appended = appended
-        self._struct = struct.Struct(f">c{formats.replace(' ', '')}")
-        self._text_fields = tuple(
-            (index, _TEXT_DECODERS[field], _TEXT_ENCODERS[field])
+    def __init__(self, kind: type, code: str, length: int, appended: str, formats: str) -> None:
+        fixed = struct.Struct(f">c {formats}")
+        self.message_class, self.length, self.appended = kind, length, appended
+        self.code, self.size, self.pack = code.encode(), fixed.size, fixed.pack
+        self.unpack = struct.Struct(f">x {formats}").unpack_from
+        self.text_fields = [
+            (index, *_TEXT_CODECS[field])
             for index, field in enumerate(formats.split())
             if field.endswith("s")
-        )
-        size = self._struct.size + (2 if appended is ALWAYS else 0)
-        assert size == length, f"OUCH {code}: {size} bytes, not {length}"
-
-    def decode(self, data: bytes) -> _Message:
-        """`data` has the right type. Raises Ouch50Error."""
-        size = self._struct.size
-        if len(data) < self._length:
-            raise Ouch50Error(
-                f"message type {chr(data[0])}: {len(data)} bytes, must be at least {self._length}"
-            )
-        fields: list[Any] = list(self._struct.unpack_from(data))
-        del fields[0]
-        for index, decode_field, _ in self._text_fields:
-            fields[index] = decode_field(fields[index])
-        if self._appended is NEVER:
-            if len(data) > size:
-                raise Ouch50Error(f"message type {chr(data[0])}: {len(data)} bytes, must be {size}")
-        elif len(data) > size:  # otherwise the optional appendage is absent
-            fields.append(decode_appended(data, size))
-        return self._message_class(*fields)
-
-    def encode(self, message: Any) -> bytes:
-        """Raises Ouch50Error when a value does not fit its field."""
-        fields = list(message)
-        appendage = NO_APPENDAGE if self._appended is NEVER else fields.pop()
-        for index, _, encode_field in self._text_fields:
-            fields[index] = encode_field(fields[index])
-        try:
-            fixed = self._struct.pack(self._code, *fields)
-        except struct.error as error:
-            raise Ouch50Error(f"{message!r} does not fit its layout: {error}") from error
-        if self._appended is ALWAYS or appendage != NO_APPENDAGE:
-            return fixed + encode_appended(appendage)
-        return fixed
+        ]
+        assert fixed.size + (2 if appended is ALWAYS else 0) == length, f"OUCH {code}: length"
 
 
-_INBOUND_LAYOUTS: dict[int, _Layout[InboundMessage]] = {
-    ord(row[1]): _Layout[InboundMessage](*row) for row in _INBOUND
-}
-_OUTBOUND_LAYOUTS: dict[int, _Layout[OutboundMessage]] = {
-    ord(row[1]): _Layout[OutboundMessage](*row) for row in _OUTBOUND
-}
-_LAYOUT_BY_CLASS: dict[Callable[..., Any], _Layout[Any]] = {
-    **{row[0]: _INBOUND_LAYOUTS[ord(row[1])] for row in _INBOUND},
-    **{row[0]: _OUTBOUND_LAYOUTS[ord(row[1])] for row in _OUTBOUND},
-}
+_INBOUND_LAYOUTS = {row[1].encode(): _Layout(*row) for row in _INBOUND}
+_OUTBOUND_LAYOUTS = {row[1].encode(): _Layout(*row) for row in _OUTBOUND}
+_LAYOUT_BY_CLASS = {row[0]: _Layout(*row) for row in (*_INBOUND, *_OUTBOUND)}
+
+
+def outbound_packer(code: bytes) -> Callable[..., bytes]:
+    """A function from this type and its fields, with text as padded bytes, to the fixed part."""
+    return _OUTBOUND_LAYOUTS[code].pack
 
 
 def encode(message: InboundMessage | OutboundMessage) -> bytes:
     """The bytes of any message. Raises Ouch50Error when a value does not fit its field."""
-    return _LAYOUT_BY_CLASS[type(message)].encode(message)
+    layout = _LAYOUT_BY_CLASS[type(message)]
+    fields: list[Any] = list(message)
+    appendage = NO_APPENDAGE if layout.appended is NEVER else fields.pop()
+    for index, _, encode_field in layout.text_fields:
+        fields[index] = encode_field(fields[index])
+    try:
+        fixed = layout.pack(layout.code, *fields)
+    except struct.error as error:
+        raise Ouch50Error(f"{message!r} does not fit its layout: {error}") from error
+    if layout.appended is ALWAYS or appendage != NO_APPENDAGE:
+        return fixed + encode_appended(appendage)
+    return fixed
 
 
 def decode_inbound(data: bytes) -> InboundMessage:
@@ -217,10 +169,8 @@ def decode_inbound(data: bytes) -> InboundMessage:
 
     Raises Ouch50Error, and nothing else; BadField when the fixed part is complete.
     """
-    layout = _INBOUND_LAYOUTS.get(data[0]) if data else None
-    if layout is None:
-        raise _unknown_type(data, INBOUND_LENGTHS)
-    return layout.decode(data)
+    message: InboundMessage = _decode(data, _INBOUND_LAYOUTS)
+    return message
 
 
 def decode_outbound(data: bytes) -> OutboundMessage:
@@ -229,15 +179,25 @@ def decode_outbound(data: bytes) -> OutboundMessage:
     Accepts the AIQ Canceled of early editions, which ends before the AIQ strategy. Raises only
     Ouch50Error.
     """
-    layout = _OUTBOUND_LAYOUTS.get(data[0]) if data else None
-    if layout is None:
-        raise _unknown_type(data, OUTBOUND_LENGTHS)
-    if data[0] == ord("D") and len(data) == _EARLY_AIQ_LENGTH:
+    if len(data) == _EARLY_AIQ_LENGTH and data[:1] == b"D":
         data += b" "
-    return layout.decode(data)
+    message: OutboundMessage = _decode(data, _OUTBOUND_LAYOUTS)
+    return message
 
 
-def _unknown_type(data: bytes, lengths: dict[str, int]) -> Ouch50Error:
-    if not data:
-        return Ouch50Error("empty message: at least the type byte is needed")
-    return Ouch50Error(f"message type {data[:1]!r}: must be one of {' '.join(lengths)}")
+def _decode(data: bytes, layouts: dict[bytes, _Layout]) -> Any:
+    layout = layouts.get(data[:1])
+    if layout is None:
+        if not data:
+            raise Ouch50Error("empty message: at least the type byte is needed")
+        known = b" ".join(layouts).decode()
+        raise Ouch50Error(f"message type {data[:1]!r}: must be one of {known}")
+    if len(data) < layout.length or (layout.appended is NEVER and len(data) > layout.length):
+        allowed = f"at least {layout.length}" if len(data) < layout.length else layout.length
+        raise Ouch50Error(f"message type {chr(data[0])}: {len(data)} bytes, must be {allowed}")
+    fields = list(layout.unpack(data))
+    for index, decode_field, _ in layout.text_fields:
+        fields[index] = decode_field(fields[index])
+    if len(data) > layout.size:  # otherwise the appendage is absent
+        fields.append(decode_appended(data, layout.size))
+    return layout.message_class(*fields)

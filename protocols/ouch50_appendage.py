@@ -11,10 +11,10 @@ element in wire order.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from enum import IntEnum
 from functools import cache
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from protocols.ouch50_fields import (
     AppendageError,
@@ -26,34 +26,42 @@ from protocols.ouch50_fields import (
 
 
 class Tag(IntEnum):
-    """Tags of Appendix A. 8, 19, 20 and 21 are not assigned; 29 and 30 are from edition 1.05."""
+    """Tags of Appendix A, each with the struct format of its value: Price(4) is Q, an offset is i.
+    8, 19, 20 and 21 are not assigned; 29 and 30 are from edition 1.05."""
 
-    SECONDARY_ORD_REF_NUM = 1
-    FIRM = 2
-    MIN_QTY = 3
-    CUSTOMER_TYPE = 4
-    MAX_FLOOR = 5
-    PRICE_TYPE = 6
-    PEG_OFFSET = 7
-    DISCRETION_PRICE = 9
-    DISCRETION_PRICE_TYPE = 10
-    DISCRETION_PEG_OFFSET = 11
-    POST_ONLY = 12
-    RANDOM_RESERVES = 13
-    ROUTE = 14
-    EXPIRE_TIME = 15
-    TRADE_NOW = 16
-    HANDLE_INST = 17
-    BBO_WEIGHT = 18
-    DISPLAY_QTY = 22
-    DISPLAY_PRICE = 23
-    GROUP_ID = 24
-    SHARES_LOCATED = 25
-    LOCATE_BROKER = 26
-    SIDE = 27
-    USER_REF_IDX = 28
-    AIQ_STRATEGY = 29
-    AIQ_GROUP_ID = 30
+    layout: struct.Struct
+
+    def __new__(cls, number: int, value_format: str = "") -> Tag:
+        tag = int.__new__(cls, number)
+        tag._value_, tag.layout = number, struct.Struct(f">{value_format}")
+        return tag
+
+    SECONDARY_ORD_REF_NUM = 1, "Q"
+    FIRM = 2, "4s"
+    MIN_QTY = 3, "I"
+    CUSTOMER_TYPE = 4, "1s"
+    MAX_FLOOR = 5, "I"
+    PRICE_TYPE = 6, "1s"
+    PEG_OFFSET = 7, "i"
+    DISCRETION_PRICE = 9, "Q"
+    DISCRETION_PRICE_TYPE = 10, "1s"
+    DISCRETION_PEG_OFFSET = 11, "i"
+    POST_ONLY = 12, "1s"
+    RANDOM_RESERVES = 13, "I"
+    ROUTE = 14, "4s"
+    EXPIRE_TIME = 15, "I"
+    TRADE_NOW = 16, "1s"
+    HANDLE_INST = 17, "1s"
+    BBO_WEIGHT = 18, "1s"
+    DISPLAY_QTY = 22, "I"
+    DISPLAY_PRICE = 23, "Q"
+    GROUP_ID = 24, "H"
+    SHARES_LOCATED = 25, "1s"
+    LOCATE_BROKER = 26, "4s"
+    SIDE = 27, "1s"
+    USER_REF_IDX = 28, "B"
+    AIQ_STRATEGY = 29, "1s"
+    AIQ_GROUP_ID = 30, "2s"
 
 
 class Appendage(NamedTuple):
@@ -93,43 +101,11 @@ class Appendage(NamedTuple):
 
 NO_APPENDAGE = Appendage()
 
-# Formats of the values by tag: Price(4) is Q, an offset is i, text is Ns.
-_FORMATS: dict[Tag, str] = {
-    Tag.SECONDARY_ORD_REF_NUM: "Q",
-    Tag.FIRM: "4s",
-    Tag.MIN_QTY: "I",
-    Tag.CUSTOMER_TYPE: "1s",
-    Tag.MAX_FLOOR: "I",
-    Tag.PRICE_TYPE: "1s",
-    Tag.PEG_OFFSET: "i",
-    Tag.DISCRETION_PRICE: "Q",
-    Tag.DISCRETION_PRICE_TYPE: "1s",
-    Tag.DISCRETION_PEG_OFFSET: "i",
-    Tag.POST_ONLY: "1s",
-    Tag.RANDOM_RESERVES: "I",
-    Tag.ROUTE: "4s",
-    Tag.EXPIRE_TIME: "I",
-    Tag.TRADE_NOW: "1s",
-    Tag.HANDLE_INST: "1s",
-    Tag.BBO_WEIGHT: "1s",
-    Tag.DISPLAY_QTY: "I",
-    Tag.DISPLAY_PRICE: "Q",
-    Tag.GROUP_ID: "H",
-    Tag.SHARES_LOCATED: "1s",
-    Tag.LOCATE_BROKER: "4s",
-    Tag.SIDE: "1s",
-    Tag.USER_REF_IDX: "B",
-    Tag.AIQ_STRATEGY: "1s",
-    Tag.AIQ_GROUP_ID: "2s",
-}
-assert list(_FORMATS) == list(Tag), "every tag has a format, in the order of tags"
 assert Appendage._fields == tuple(tag.name.lower() for tag in Tag), "every tag has a field"
 
-_VALUES: dict[int, struct.Struct] = {
-    int(tag): struct.Struct(f">{format_}") for tag, format_ in _FORMATS.items()
-}
-_NAMES: dict[int, str] = {int(tag): tag.name.lower() for tag in Tag}
-_TEXT_TAGS = frozenset(int(tag) for tag, format_ in _FORMATS.items() if format_.endswith("s"))
+_VALUES = {int(tag): tag.layout for tag in Tag}
+_NAMES = dict(zip(_VALUES, Appendage._fields, strict=True))
+_TEXT_TAGS = frozenset(tag for tag, value in _VALUES.items() if value.format.endswith("s"))
 
 MAX_APPENDAGE_LENGTH = sum(2 + value.size for value in _VALUES.values())
 """Maximum size of an appendage's elements: every tag once."""
@@ -178,12 +154,11 @@ def decode_appendage(data: bytes) -> Appendage:
     """
     if not data:
         return NO_APPENDAGE
-    fields: dict[str, int | str] = {}
-    for tag, raw in split_elements(data).items():
-        name = _NAMES[tag]
-        fields[name] = decode_text(raw) if tag in _TEXT_TAGS else _VALUES[tag].unpack(raw)[0]
-    make: Callable[..., Appendage] = Appendage
-    return make(**fields)
+    fields: dict[str, Any] = {
+        _NAMES[tag]: decode_text(raw) if tag in _TEXT_TAGS else _VALUES[tag].unpack(raw)[0]
+        for tag, raw in split_elements(data).items()
+    }
+    return Appendage(**fields)
 
 
 def encode_appendage(appendage: Appendage) -> bytes:
@@ -199,8 +174,7 @@ def encode_appendage(appendage: Appendage) -> bytes:
             raw = value.pack(encode_text(field, value.size) if isinstance(field, str) else field)
         except struct.error as error:
             raise Ouch50Error(f"tag {tag} ({_NAMES[tag]}), value {field!r}: {error}") from error
-        parts.append(bytes((1 + value.size, tag)))
-        parts.append(raw)
+        parts += bytes((1 + value.size, tag)), raw
     return b"".join(parts)
 
 

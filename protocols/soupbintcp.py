@@ -106,15 +106,6 @@ class LoginAccepted(NamedTuple):
 # --- packets out --------------------------------------------------------------------------------
 
 
-def _prefixes(packet_type: bytes) -> tuple[bytes, ...]:
-    """Length and type before a message, by its length; nearly all messages are that short."""
-    return tuple(_LENGTH.pack(1 + length) + packet_type for length in range(256))
-
-
-_SEQUENCED_PREFIXES = _prefixes(SEQUENCED_DATA)
-_UNSEQUENCED_PREFIXES = _prefixes(UNSEQUENCED_DATA)
-
-
 def _packet(packet_type: bytes, payload: bytes) -> bytes:
     if len(payload) > MAX_MESSAGE_LENGTH:
         raise SoupBinTCPError(
@@ -127,12 +118,12 @@ CLIENT_HEARTBEAT_PACKET = _packet(CLIENT_HEARTBEAT, b"")
 LOGOUT_REQUEST_PACKET = _packet(LOGOUT_REQUEST, b"")
 SERVER_HEARTBEAT_PACKET = _packet(SERVER_HEARTBEAT, b"")
 END_OF_SESSION_PACKET = _packet(END_OF_SESSION, b"")
+# Length and type before a message, by its length; nearly all messages are that short.
+_SEQUENCED_PREFIXES = [_LENGTH.pack(1 + length) + SEQUENCED_DATA for length in range(256)]
 
 
 def encode_sequenced_data(message: bytes) -> bytes:
     """S. Raises SoupBinTCPError for a message beyond 65,534 bytes."""
-    if len(message) < 256:
-        return _SEQUENCED_PREFIXES[len(message)] + message
     return _packet(SEQUENCED_DATA, message)
 
 
@@ -152,8 +143,6 @@ def encode_sequenced(messages: Sequence[bytes]) -> bytes:
 
 def encode_unsequenced_data(message: bytes) -> bytes:
     """U. Raises SoupBinTCPError for a message beyond 65,534 bytes."""
-    if len(message) < 256:
-        return _UNSEQUENCED_PREFIXES[len(message)] + message
     return _packet(UNSEQUENCED_DATA, message)
 
 
@@ -291,22 +280,24 @@ def _decode_number(field: str, raw: bytes, largest: int) -> int | None:
 
 # --- bytes in -----------------------------------------------------------------------------------
 
-# Allowed lengths by type; None means any.
-_CLIENT_LENGTHS: dict[int, frozenset[int] | None] = {
-    ord(LOGIN_REQUEST): frozenset({1 + _LOGIN_LENGTH, 1 + _LOGIN_WITH_TIMEOUT_LENGTH}),
-    ord(UNSEQUENCED_DATA): None,
-    ord(CLIENT_HEARTBEAT): frozenset({1}),
-    ord(LOGOUT_REQUEST): frozenset({1}),
-    ord(DEBUG): None,
-}
-_SERVER_LENGTHS: dict[int, frozenset[int] | None] = {
-    ord(LOGIN_ACCEPTED): frozenset({31}),
-    ord(LOGIN_REJECTED): frozenset({2}),
-    ord(SEQUENCED_DATA): None,
-    ord(UNSEQUENCED_DATA): None,
-    ord(SERVER_HEARTBEAT): frozenset({1}),
-    ord(END_OF_SESSION): frozenset({1}),
-    ord(DEBUG): None,
+# Allowed lengths of type and payload by type; () means any.
+_LENGTHS: dict[Direction, dict[bytes, tuple[int, ...]]] = {
+    Direction.CLIENT_TO_SERVER: {
+        LOGIN_REQUEST: (1 + _LOGIN_LENGTH, 1 + _LOGIN_WITH_TIMEOUT_LENGTH),
+        UNSEQUENCED_DATA: (),
+        CLIENT_HEARTBEAT: (1,),
+        LOGOUT_REQUEST: (1,),
+        DEBUG: (),
+    },
+    Direction.SERVER_TO_CLIENT: {
+        LOGIN_ACCEPTED: (31,),
+        LOGIN_REJECTED: (2,),
+        SEQUENCED_DATA: (),
+        UNSEQUENCED_DATA: (),
+        SERVER_HEARTBEAT: (1,),
+        END_OF_SESSION: (1,),
+        DEBUG: (),
+    },
 }
 
 
@@ -314,12 +305,11 @@ _SERVER_LENGTHS: dict[int, frozenset[int] | None] = {
 def _short_packets(direction: Direction, longest: int) -> dict[bytes, tuple[bytes, int]]:
     """Map the header of every valid short packet to its type and size (header included). Nearly all
     packets are short, and one lookup replaces the separate checks."""
-    by_client = direction is Direction.CLIENT_TO_SERVER
     return {
-        _LENGTH.pack(length) + bytes((code,)): (bytes((code,)), 2 + length)
-        for code, lengths in (_CLIENT_LENGTHS if by_client else _SERVER_LENGTHS).items()
-        for length in range(1, min(longest, 255) + 1)
-        if lengths is None or length in lengths
+        _LENGTH.pack(length) + packet_type: (packet_type, 2 + length)
+        for packet_type, lengths in _LENGTHS[direction].items()
+        for length in lengths or range(1, 256)
+        if length <= longest
     }
 
 
@@ -334,7 +324,6 @@ class PacketReader:
     def __init__(self, direction: Direction, max_packet_bytes: int = MAX_PACKET_BYTES) -> None:
         assert HEADER_LENGTH <= max_packet_bytes <= MAX_PACKET_BYTES, max_packet_bytes
         by_client = direction is Direction.CLIENT_TO_SERVER
-        self._lengths = _CLIENT_LENGTHS if by_client else _SERVER_LENGTHS
         self._direction = direction
         self._data_type = UNSEQUENCED_DATA if by_client else SEQUENCED_DATA
         self._longest = max_packet_bytes - 2
@@ -362,9 +351,6 @@ class PacketReader:
                 return []
             data = bytes(self._buffer)
             self._buffer.clear()
-        return self._split(data)
-
-    def _split(self, data: bytes) -> list[Packet]:
         packets: list[Packet] = []
         short = self._short
         offset, end = 0, len(data)
@@ -402,11 +388,12 @@ class PacketReader:
             return f"packet of {length + 2} bytes: at most {self._longest + 2} are allowed"
         if len(rest) < HEADER_LENGTH:
             return None
-        if rest[2] not in self._lengths:
-            known = " ".join(map(chr, self._lengths))
+        types = _LENGTHS[self._direction]
+        lengths = types.get(rest[2:3])
+        if lengths is None:
+            known = b" ".join(types).decode()
             return f"packet type {rest[2:3]!r}: a {self._direction.value} sends {known}"
-        lengths = self._lengths[rest[2]]
-        if lengths is None or length in lengths:
+        if not lengths or length in lengths:
             return None
-        wanted = " or ".join(map(str, sorted(lengths)))
+        wanted = " or ".join(map(str, lengths))
         return f"packet type {chr(rest[2])}: length {length}, must be {wanted}"

@@ -131,7 +131,6 @@ def test_every_type_has_its_published_length_and_survives_the_round_trip(
     assert wire[:1] == kind.encode()
     assert itch50.decode(wire) == message
     assert type(itch50.decode(wire)) is itch50.MESSAGE_CLASSES[kind]
-    assert itch50.decode_by_table(wire) == message
 
 
 def test_an_add_order_is_laid_out_as_published() -> None:
@@ -180,7 +179,6 @@ def test_random_bodies_of_the_right_length_are_decoded_back_or_refused(
     except itch50.ItchError:
         assert not all(0x20 <= byte < 0x7F for byte in data)
         return
-    assert message == itch50.decode_by_table(data)
     assert itch50.encode(message) == data
 
 
