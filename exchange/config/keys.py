@@ -56,7 +56,7 @@ def toml_text(value: object) -> str:
         return "true" if value else "false"
     if isinstance(value, int):
         return f"{value:_}" if value >= 10_000 and value % 1_000 == 0 else str(value)
-    if isinstance(value, (list, tuple)) and not isinstance(value, Address):
+    if isinstance(value, list | tuple) and not isinstance(value, Address | PasswordHash):
         return "[" + ", ".join(toml_text(item) for item in value) + "]"
     escaped = "" if value is None else str(value).replace("\\", "\\\\").replace('"', '\\"')
     return f'"{escaped}"'

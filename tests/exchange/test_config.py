@@ -369,6 +369,11 @@ def test_a_gateway_gets_the_hash_of_the_file() -> None:
     assert str(fix_gateway_settings(config).sessions["A"].password_hash) == HASH
 
 
+def test_a_hash_is_written_as_it_was_read() -> None:
+    config = parse_text(ONE_SESSION + f"password_hash = '{HASH}'\n")
+    assert parse_text(default_text(config=config)) == config
+
+
 def test_the_file_of_the_containers_is_right() -> None:
     path = Path(__file__).resolve().parents[2] / "deploy" / "exchange.toml"
     config = load(path)
