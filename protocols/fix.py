@@ -24,7 +24,6 @@ MAX_MESSAGE_BYTES = 8_192
 """Default upper bound of one message on the wire."""
 
 _FRAME_START = b"8=FIX"
-_MAX_BEGIN_STRING_FIELD = 16  # "8=FIX.5.0SP2" + SOH and a little room
 _MAX_BODY_LENGTH_DIGITS = 7
 _TRAILER_LENGTH = 7  # 10=ddd|
 _TRAILERS = tuple(b"10=%03d\x01" % value for value in range(256))
@@ -33,7 +32,11 @@ _CHECK_SUM_OF_END = {b"\x01" + trailer: value for value, trailer in enumerate(_T
 _MAX_HEAD_LENGTH = 30  # 8=...|9=...|35=
 _MAX_FRAME_SIZES = 4_096
 _HEAD = re.compile(rb"8=FIX[^\x01]{0,10}\x019=([0-9]{1,%d})\x0135=" % _MAX_BODY_LENGTH_DIGITS)
-_BODY_LENGTH = re.compile(rb"9=([0-9]{1,%d})\x01" % _MAX_BODY_LENGTH_DIGITS)
+_UNFINISHED_HEAD = re.compile(
+    rb"8=FIX[^\x01]{0,10}(\x01|\x019|\x019=|\x019=[0-9]{1,%d}(\x01|\x013|\x0135)?)?"
+    % _MAX_BODY_LENGTH_DIGITS
+)
+"""Data that can still become a _HEAD."""
 _OWN_FRAME = re.compile(
     rb"8=([^\x01]+)\x019=\d+\x0135=([^\x01]+)\x0149=([^\x01]+)\x0156=([^\x01]+)\x0134=(\d+)\x01"
     rb"52=([^\x01]+)\x01(.*)10=\d{3}\x01",
@@ -333,7 +336,7 @@ class FixDecoder:
         if size is None:
             head = _HEAD.match(buffer, start)
             if head is None:
-                return self._judge_head(buffer, start)
+                return b"" if _UNFINISHED_HEAD.fullmatch(buffer, start) else None
             size = _learn_size(head)
         if size > self._max_message_bytes:
             self._long = _LongFrame(size, self._max_message_bytes)
@@ -345,23 +348,6 @@ class FixDecoder:
         if told is None or told != check_sum(frame[:-_TRAILER_LENGTH]):
             return None
         return frame
-
-    def _judge_head(self, buffer: bytes, start: int) -> bytes | None:
-        """b"" if the data could still become the start of a message, else None."""
-        if not buffer.startswith(_FRAME_START, start):
-            return None
-        begin_string_end = buffer.find(b"\x01", start, start + _MAX_BEGIN_STRING_FIELD)
-        if begin_string_end < 0:
-            return b"" if len(buffer) - start < _MAX_BEGIN_STRING_FIELD else None
-        length_start = begin_string_end + 1
-        body_length = _BODY_LENGTH.match(buffer, length_start)
-        if body_length is None:
-            rest = buffer[length_start : length_start + _MAX_BODY_LENGTH_DIGITS + 3]
-            could_be = rest in (b"", b"9", b"9=") or (rest[:2] == b"9=" and rest[2:].isdigit())
-            unfinished = len(rest) < _MAX_BODY_LENGTH_DIGITS + 3
-            return b"" if could_be and unfinished else None
-        rest = buffer[body_length.end() : body_length.end() + 3]
-        return b"" if b"35="[: len(rest)] == rest and len(rest) < 3 else None
 
     def _unfinished(self, buffer: bytes, start: int) -> bytes | None:
         """Distinguish an incomplete frame (b"") from one whose BodyLength is too large (None).
@@ -459,8 +445,7 @@ class UtcTimestampCache:
         return f"{self._prefix}{rest // 1_000_000:03d}"
 
 
-_shared_cache = UtcTimestampCache()
-format_utc_timestamp = _shared_cache.format
+format_utc_timestamp = UtcTimestampCache().format
 """ns since the epoch -> UTCTimestamp text."""
 
 _TIMESTAMP = re.compile(

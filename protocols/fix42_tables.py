@@ -20,16 +20,16 @@ SELF_TRADE: Final = "2362 2964"
 SELF_TRADE_ALIASES: Final = "7928 8000"
 """The same by the tags that venues used before the standard had any."""
 
-SESSION_MESSAGES: Final[dict[str, tuple[str, str]]] = {
-    "A": ("Logon", "98! 108! 95 96 141 383 384(372 385) 8013"),
-    "0": ("Heartbeat", "112"),
-    "1": ("TestRequest", "112!"),
-    "2": ("ResendRequest", "7! 16!"),
-    "3": ("Reject", f"45! 371 372 373 {TEXT}"),
-    "4": ("SequenceReset", "123 36!"),
-    "5": ("Logout", TEXT),
+SESSION_MESSAGES: Final[dict[str, str]] = {
+    "A": "98! 108! 95 96 141 383 384(372 385) 8013",
+    "0": "112",
+    "1": "112!",
+    "2": "7! 16!",
+    "3": f"45! 371 372 373 {TEXT}",
+    "4": "123 36!",
+    "5": TEXT,
 }
-BUSINESS_MESSAGE_REJECT: Final = ("BusinessMessageReject", f"45 372! 379 380! {TEXT}")
+BUSINESS_MESSAGE_REJECT: Final = f"45 372! 379 380! {TEXT}"
 ROUTING: Final = "215(216 217)"
 LINES_OF_TEXT: Final = f"33!(58! {TEXT.removeprefix('58 ')})"
 
@@ -41,44 +41,25 @@ _ORDER: Final = f"""11! 21! 55! {_INSTRUMENT} 54! 60! 40! {_TERMS}
 _MD_ENTRY: Final = f"""269! 270! 15 271 272 273 274 275 336 276 277 282 283 284 286 59 432 126 110
     18 287 37 299 288 289 346 290 {TEXT}"""
 
-_MESSAGES: Final[dict[str, tuple[str, str]]] = {
+_MESSAGES: Final[dict[str, str]] = {
     **SESSION_MESSAGES,
-    "D": ("NewOrderSingle", f"{_ORDER} 81 140 23 117"),
-    "F": (
-        "OrderCancelRequest",
-        f"41! 37 11! 66 1 109 76 55! {_INSTRUMENT} 54! 60! 38 152 376 377 {TEXT}",
-    ),
-    "G": ("OrderCancelReplaceRequest", f"37 41! 66 {_ORDER}"),
-    "H": ("OrderStatusRequest", f"37 11! 109 1 76 55! {_INSTRUMENT} 54!"),
-    "8": (
-        "ExecutionReport",
-        f"""37! 198 11 41 382(375 337 437 438) 66 17! 20! 19 150! 39! 103 378 55! {_INSTRUMENT} 54!
-        {_TERMS} 40 32 31 194 195 30 336 29 151! 14! 6! 424 425 426 75 60 113 381 119 155 156
-        21 442""",
-    ),
-    "9": ("OrderCancelReject", f"37! 198 11! 41! 39! 109 76 66 1 60 434! 102 {TEXT}"),
-    "V": ("MarketDataRequest", f"262! 263! 264! 265 266 267!(269!) 146!(55! {_INSTRUMENT} 336)"),
-    "W": (
-        "MarketDataSnapshotFullRefresh",
-        f"262 55! {_INSTRUMENT} 291 292 387 268!({_MD_ENTRY})",
-    ),
-    "Y": ("MarketDataRequestReject", f"262! 281 {TEXT}"),
-    "e": ("SecurityStatusRequest", f"324! 55! {_INSTRUMENT} 15 263! 336"),
-    "f": (
-        "SecurityStatus",
-        f"""324 55! {_INSTRUMENT} 15 336 325 326 291 292 327 328 329 330 331 332 333 31 60
-        334""",
-    ),
-    "g": ("TradingSessionStatusRequest", "335! 336 338 339 263!"),
-    "h": (
-        "TradingSessionStatus",
-        f"335 336! 338 339 325 340! 341 342 343 344 345 387 {TEXT}",
-    ),
+    "D": f"{_ORDER} 81 140 23 117",
+    "F": f"41! 37 11! 66 1 109 76 55! {_INSTRUMENT} 54! 60! 38 152 376 377 {TEXT}",
+    "G": f"37 41! 66 {_ORDER}",
+    "H": f"37 11! 109 1 76 55! {_INSTRUMENT} 54!",
+    "8": f"""37! 198 11 41 382(375 337 437 438) 66 17! 20! 19 150! 39! 103 378 55! {_INSTRUMENT} 54!
+        {_TERMS} 40 32 31 194 195 30 336 29 151! 14! 6! 424 425 426 75 60 113 381 119 155 156 21
+        442""",
+    "9": f"37! 198 11! 41! 39! 109 76 66 1 60 434! 102 {TEXT}",
+    "V": f"262! 263! 264! 265 266 267!(269!) 146!(55! {_INSTRUMENT} 336)",
+    "W": f"262 55! {_INSTRUMENT} 291 292 387 268!({_MD_ENTRY})",
+    "Y": f"262! 281 {TEXT}",
+    "e": f"324! 55! {_INSTRUMENT} 15 263! 336",
+    "f": f"324 55! {_INSTRUMENT} 15 336 325 326 291 292 327 328 329 330 331 332 333 31 60 334",
+    "g": "335! 336 338 339 263!",
+    "h": f"335 336! 338 339 325 340! 341 342 343 344 345 387 {TEXT}",
     "j": BUSINESS_MESSAGE_REJECT,
-    "B": (
-        "News",
-        f"42 61 148! 358 359 {ROUTING} 146(46 {_INSTRUMENT}) {LINES_OF_TEXT} 149 95 96",
-    ),
+    "B": f"42 61 148! 358 359 {ROUTING} 146(46 {_INSTRUMENT}) {LINES_OF_TEXT} 149 95 96",
 }
 
 ENUMERATIONS: Final[dict[int, str]] = {

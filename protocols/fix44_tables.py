@@ -20,9 +20,9 @@ from protocols.fix42_tables import (
 )
 from protocols.fix_tables import VersionTables
 
-SESSION_MESSAGES: Final[dict[str, tuple[str, str]]] = {
+SESSION_MESSAGES: Final[dict[str, str]] = {
     **fix42_tables.SESSION_MESSAGES,
-    "A": ("Logon", "98! 108! 95 96 141 789 383 384(372 385) 464 553 554 8013"),
+    "A": "98! 108! 95 96 141 789 383 384(372 385) 464 553 554 8013",
 }
 
 # The component blocks that versions after this one use as they are.
@@ -76,86 +76,47 @@ _OF_POSITIONS: Final = "1! 660 581! 15"
 _INQUIRY: Final = f"1 581 11 37 198 526 124(17) 897(571 818) {FINANCING} 64 53 854 15"
 
 
-def account_messages(parties: str, instrument: str) -> dict[str, tuple[str, str]]:
+def account_messages(parties: str, instrument: str) -> dict[str, str]:
     """The messages about positions and collateral, with the component blocks of a version."""
     listed = f"{parties} {_OF_POSITIONS} 55 {instrument}"
     inquiry = f"{parties} {_INQUIRY} 55 {instrument}"
     values = f"""899 900 901 768(769 770 771) 54 44 423 159 920 921 922 {SPREAD_AND_YIELD}
         {STIPULATIONS}"""
     return {
-        "AN": (
-            "RequestForPositions",
-            f"710! 724! 573 263 {listed} 715! 716 717 {SESSIONS} 60! 725 726 {TEXT}",
-        ),
-        "AO": (
-            "RequestForPositionsAck",
-            f"721! 710 727 325 728! 729! {listed} 725 726 {TEXT}",
-        ),
-        "AP": (
-            "PositionReport",
-            f"""721! 710 724 263 727 325 728! 715! 716 717 {listed} 730! 731! 734!
-            702!(703 704 705 706 539(524 525 538 804(545 805))) 753!(707 708) 506 743 {TEXT}""",
-        ),
-        "BB": (
-            "CollateralInquiry",
-            f"909 938(896) 263 725 726 {inquiry} {values} 336 625 716 717 715 {TEXT}",
-        ),
-        "BA": (
-            "CollateralReport",
-            f"908! 909 910! 911 912 {inquiry} {values} 336 625 716 717 715 {TEXT}",
-        ),
-        "BG": (
-            "CollateralInquiryAck",
-            f"909! 945! 946 938(896) 911 {inquiry} 336 625 716 717 715 725 726 {TEXT}",
-        ),
+        "AN": f"710! 724! 573 263 {listed} 715! 716 717 {SESSIONS} 60! 725 726 {TEXT}",
+        "AO": f"721! 710 727 325 728! 729! {listed} 725 726 {TEXT}",
+        "AP": f"""721! 710 724 263 727 325 728! 715! 716 717 {listed} 730! 731! 734! 702!(703 704
+            705 706 539(524 525 538 804(545 805))) 753!(707 708) 506 743 {TEXT}""",
+        "BB": f"909 938(896) 263 725 726 {inquiry} {values} 336 625 716 717 715 {TEXT}",
+        "BA": f"908! 909 910! 911 912 {inquiry} {values} 336 625 716 717 715 {TEXT}",
+        "BG": f"909! 945! 946 938(896) 911 {inquiry} 336 625 716 717 715 725 726 {TEXT}",
     }
 
 
-_MESSAGES: Final[dict[str, tuple[str, str]]] = {
+_MESSAGES: Final[dict[str, str]] = {
     **SESSION_MESSAGES,
-    "D": ("NewOrderSingle", f"{_ORDER} {NEW_ORDER_ONLY}"),
-    "F": ("OrderCancelRequest", f"{CANCEL} {_PARTIES} 55! {_INSTRUMENT} {FINANCING}"),
-    "G": ("OrderCancelReplaceRequest", f"{_ORDER} {REPLACE_ONLY}"),
-    "H": ("OrderStatusRequest", f"{STATUS_REQUEST} {_PARTIES} 55! {_INSTRUMENT} {FINANCING}"),
-    "AF": (
-        "OrderMassStatusRequest",
-        f"584! 585! {_PARTIES} 1 660 336 625 55 {_INSTRUMENT} 54",
-    ),
-    "q": (
-        "OrderMassCancelRequest",
-        f"11! 526 530! 336 625 55 {_INSTRUMENT} 54 60! {TEXT}",
-    ),
-    "r": (
-        "OrderMassCancelReport",
-        f"{MASS_CANCEL_REPORT} 534(41 535 536) 55 {_INSTRUMENT}",
-    ),
-    "8": (
-        "ExecutionReport",
-        f"""{EXECUTION} 6! 382(375 337 437 438 655) {_PARTIES} 55! {_INSTRUMENT} {FINANCING}
+    "D": f"{_ORDER} {NEW_ORDER_ONLY}",
+    "F": f"{CANCEL} {_PARTIES} 55! {_INSTRUMENT} {FINANCING}",
+    "G": f"{_ORDER} {REPLACE_ONLY}",
+    "H": f"{STATUS_REQUEST} {_PARTIES} 55! {_INSTRUMENT} {FINANCING}",
+    "AF": f"584! 585! {_PARTIES} 1 660 336 625 55 {_INSTRUMENT} 54",
+    "q": f"11! 526 530! 336 625 55 {_INSTRUMENT} 54 60! {TEXT}",
+    "r": f"{MASS_CANCEL_REPORT} 534(41 535 536) 55 {_INSTRUMENT}",
+    "8": f"""{EXECUTION} 6! 382(375 337 437 438 655) {_PARTIES} 55! {_INSTRUMENT} {FINANCING}
         {TERMS}""",
-    ),
-    "9": ("OrderCancelReject", CANCEL_REJECT),
-    "V": ("MarketDataRequest", f"{MD_REQUEST} 146!(55! {_INSTRUMENT})"),
-    "W": (
-        "MarketDataSnapshotFullRefresh",
-        f"262 55! {_INSTRUMENT} 291 292 451 268!({_MD_ENTRY}) 813 814",
-    ),
-    "Y": ("MarketDataRequestReject", MD_REQUEST_REJECT),
-    "x": (
-        "SecurityListRequest",
-        f"320! 559! 55 {_INSTRUMENT} {ATTRIBUTES} {FINANCING} 15 {TEXT} 336 625 263",
-    ),
-    "y": ("SecurityList", f"320! 322! 560! 393 893 146({_LISTED})"),
-    "e": (
-        "SecurityStatusRequest",
-        f"324! 55! {_INSTRUMENT} {ATTRIBUTES} 15 263! 336 625",
-    ),
-    "f": ("SecurityStatus", f"{SECURITY_STATUS} 55! {_INSTRUMENT}"),
-    "g": ("TradingSessionStatusRequest", "335! 336 625 338 339 263!"),
-    "h": ("TradingSessionStatus", TRADING_SESSION_STATUS),
+    "9": CANCEL_REJECT,
+    "V": f"{MD_REQUEST} 146!(55! {_INSTRUMENT})",
+    "W": f"262 55! {_INSTRUMENT} 291 292 451 268!({_MD_ENTRY}) 813 814",
+    "Y": MD_REQUEST_REJECT,
+    "x": f"320! 559! 55 {_INSTRUMENT} {ATTRIBUTES} {FINANCING} 15 {TEXT} 336 625 263",
+    "y": f"320! 322! 560! 393 893 146({_LISTED})",
+    "e": f"324! 55! {_INSTRUMENT} {ATTRIBUTES} 15 263! 336 625",
+    "f": f"{SECURITY_STATUS} 55! {_INSTRUMENT}",
+    "g": "335! 336 625 338 339 263!",
+    "h": TRADING_SESSION_STATUS,
     **account_messages(_PARTIES, _INSTRUMENT),
     "j": fix42_tables.BUSINESS_MESSAGE_REJECT,
-    "B": ("News", f"{NEWS} 146(55 {_INSTRUMENT})"),
+    "B": f"{NEWS} 146(55 {_INSTRUMENT})",
 }
 
 ENUMERATIONS: Final[dict[int, str]] = {

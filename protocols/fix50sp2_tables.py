@@ -16,15 +16,12 @@ from protocols.fix44_tables import ATTRIBUTES, FINANCING, SPREAD_AND_YIELD, STIP
 from protocols.fix_tables import VersionTables
 
 _REFERRED_VERSION: Final = "1130 1406 1131"
-_SESSION_MESSAGES: Final[dict[str, tuple[str, str]]] = {
+_SESSION_MESSAGES: Final[dict[str, str]] = {
     **fix44_tables.SESSION_MESSAGES,
-    "A": (
-        "Logon",
-        f"""98! 108! 95 96 141 789 383 384(372 385 {_REFERRED_VERSION} 1410) 464 553 554
-        925 1400 1401 1402 1403 1404 1409 1137! 1407 1408 {TEXT} 8013""",
-    ),
-    "3": ("Reject", f"45! 371 372 {_REFERRED_VERSION} 373 {TEXT}"),
-    "5": ("Logout", f"1409 {TEXT}"),
+    "A": f"""98! 108! 95 96 141 789 383 384(372 385 {_REFERRED_VERSION} 1410) 464 553 554 925 1400
+        1401 1402 1403 1404 1409 1137! 1407 1408 {TEXT} 8013""",
+    "3": f"45! 371 372 {_REFERRED_VERSION} 373 {TEXT}",
+    "5": f"1409 {TEXT}",
 }
 
 _MARKET: Final = "1301 1300"
@@ -54,87 +51,39 @@ _REPLACE_ONLY: Final = fix44_tables.REPLACE_ONLY.replace("41!", "41")
 _STATUS_REQUEST: Final = fix44_tables.STATUS_REQUEST.replace("11!", "11")
 """OrderID(37) may stand for the ClOrdID of the order."""
 
-_MESSAGES: Final[dict[str, tuple[str, str]]] = {
+_MESSAGES: Final[dict[str, str]] = {
     **_SESSION_MESSAGES,
-    "D": ("NewOrderSingle", f"{_ORDER} {fix44_tables.NEW_ORDER_ONLY} 1080 1081"),
-    "F": (
-        "OrderCancelRequest",
-        f"{_CANCEL} 1300 1133 100 {_PARTIES} 55! {_INSTRUMENT} {FINANCING}",
-    ),
-    "G": (
-        "OrderCancelReplaceRequest",
-        f"{_ORDER} {_REPLACE_ONLY} {STIPULATIONS}",
-    ),
-    "H": (
-        "OrderStatusRequest",
-        f"{_STATUS_REQUEST} 1300 {_PARTIES} 55! {_INSTRUMENT} {FINANCING}",
-    ),
-    "AF": (
-        "OrderMassStatusRequest",
-        f"584! 585! {_PARTIES} 1 660 336 625 55 {_INSTRUMENT} 54",
-    ),
-    "q": (
-        "OrderMassCancelRequest",
-        f"11! 526 530! 336 625 {_PARTIES} 55 {_INSTRUMENT} {_MARKET} 54 60! {TEXT}",
-    ),
-    "r": (
-        "OrderMassCancelReport",
-        f"""{fix44_tables.MASS_CANCEL_REPORT} 1369! 534(1824 535 536) {_PARTIES} 55 {_INSTRUMENT}
+    "D": f"{_ORDER} {fix44_tables.NEW_ORDER_ONLY} 1080 1081",
+    "F": f"{_CANCEL} 1300 1133 100 {_PARTIES} 55! {_INSTRUMENT} {FINANCING}",
+    "G": f"{_ORDER} {_REPLACE_ONLY} {STIPULATIONS}",
+    "H": f"{_STATUS_REQUEST} 1300 {_PARTIES} 55! {_INSTRUMENT} {FINANCING}",
+    "AF": f"584! 585! {_PARTIES} 1 660 336 625 55 {_INSTRUMENT} 54",
+    "q": f"11! 526 530! 336 625 {_PARTIES} 55 {_INSTRUMENT} {_MARKET} 54 60! {TEXT}",
+    "r": f"""{fix44_tables.MASS_CANCEL_REPORT} 1369! 534(1824 535 536) {_PARTIES} 55 {_INSTRUMENT}
         {_MARKET}""",
-    ),
-    "8": (
-        "ExecutionReport",
-        f"""{_APPLICATION_SEQUENCE} {fix44_tables.EXECUTION} 6 278 961 1166 880 1328 828 829 855
+    "8": f"""{_APPLICATION_SEQUENCE} {fix44_tables.EXECUTION} 6 278 961 1166 880 1328 828 829 855
         570 70 {fix44_tables.PRE_ALLOCATION} 100 574 1115 1093 1095 1057 1056 1071 631 1430 84 1361
         893 1080 1081 1385 1380 1188 1189 1190 382(375 337 437 438 655) {_PARTIES} 55! {_INSTRUMENT}
         {FINANCING} {_TERMS}""",
-    ),
-    "9": ("OrderCancelReject", f"{fix44_tables.CANCEL_REJECT} 1328 100 1133 {_PARTIES}"),
-    "V": (
-        "MarketDataRequest",
-        f"{fix44_tables.MD_REQUEST} {_PARTIES} 146!(55! {_INSTRUMENT}) 1070",
-    ),
-    "W": (
-        "MarketDataSnapshotFullRefresh",
-        f"""{_APPLICATION_SEQUENCE} 911 963 715 1021 1173 264 1022 1187 75 262 {_MARKET} 55!
+    "9": f"{fix44_tables.CANCEL_REJECT} 1328 100 1133 {_PARTIES}",
+    "V": f"{fix44_tables.MD_REQUEST} {_PARTIES} 146!(55! {_INSTRUMENT}) 1070",
+    "W": f"""{_APPLICATION_SEQUENCE} 911 963 715 1021 1173 264 1022 1187 75 262 {_MARKET} 55!
         {_INSTRUMENT} 779! 291 292 451 268!({_MD_ENTRY}) 813 814""",
-    ),
-    "Y": ("MarketDataRequestReject", f"{fix44_tables.MD_REQUEST_REJECT} {_PARTIES}"),
-    "x": (
-        "SecurityListRequest",
-        f"""320! 559! 1465 1470 1471 {_MARKET} 55 {_INSTRUMENT} {ATTRIBUTES} {FINANCING} 15 {TEXT}
+    "Y": f"{fix44_tables.MD_REQUEST_REJECT} {_PARTIES}",
+    "x": f"""320! 559! 1465 1470 1471 {_MARKET} 55 {_INSTRUMENT} {ATTRIBUTES} {FINANCING} 15 {TEXT}
         336 625 263""",
-    ),
-    "y": (
-        "SecurityList",
-        f"""{_APPLICATION_SEQUENCE} 964 715 1465 1466 1467 1468 1469 1470 1471 320 322 560 60 393
+    "y": f"""{_APPLICATION_SEQUENCE} 964 715 1465 1466 1467 1468 1469 1470 1471 320 322 560 60 393
         {_MARKET} 893 146({_LISTED})""",
-    ),
-    "e": (
-        "SecurityStatusRequest",
-        f"324! 55! {_INSTRUMENT} {ATTRIBUTES} 15 263! {_MARKET} 336 625",
-    ),
-    "f": (
-        "SecurityStatus",
-        f"""{_APPLICATION_SEQUENCE} {fix44_tables.SECURITY_STATUS} 1174 {_MARKET} 75 1021 264 730
+    "e": f"324! 55! {_INSTRUMENT} {ATTRIBUTES} 15 263! {_MARKET} 336 625",
+    "f": f"""{_APPLICATION_SEQUENCE} {fix44_tables.SECURITY_STATUS} 1174 {_MARKET} 75 1021 264 730
         731 1025 55! {_INSTRUMENT}""",
-    ),
-    "g": ("TradingSessionStatusRequest", f"335! {_MARKET} 336 625 338 339 263! 207"),
-    "h": (
-        "TradingSessionStatus",
-        f"""{_APPLICATION_SEQUENCE} {fix44_tables.TRADING_SESSION_STATUS} {_MARKET} 75 1368 60 55
+    "g": f"335! {_MARKET} 336 625 338 339 263! 207",
+    "h": f"""{_APPLICATION_SEQUENCE} {fix44_tables.TRADING_SESSION_STATUS} {_MARKET} 75 1368 60 55
         {_INSTRUMENT}""",
-    ),
     **fix44_tables.account_messages(_PARTIES, _INSTRUMENT),
-    "j": (
-        "BusinessMessageReject",
-        f"45 372! {_REFERRED_VERSION} 379 380! {TEXT}",
-    ),
-    "B": (
-        "News",
-        f"""{_APPLICATION_SEQUENCE} 1472 1475(1476 1477) 1473 1474 {fix44_tables.NEWS} {_MARKET}
+    "j": f"45 372! {_REFERRED_VERSION} 379 380! {TEXT}",
+    "B": f"""{_APPLICATION_SEQUENCE} 1472 1475(1476 1477) 1473 1474 {fix44_tables.NEWS} {_MARKET}
         146(55 {_INSTRUMENT})""",
-    ),
 }
 
 _ENUMERATIONS: Final[dict[int, str]] = {

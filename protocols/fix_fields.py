@@ -184,3 +184,14 @@ FIELDS: Final[dict[str, str]] = {
         1404 EncryptedNewPassword, 1469 EncodedSecurityListDesc""",
 }
 """Type -> "tag name, ..."."""
+
+MESSAGES: Final = """0 Heartbeat, 1 TestRequest, 2 ResendRequest, 3 Reject, 4 SequenceReset,
+    5 Logout, 8 ExecutionReport, 9 OrderCancelReject, A Logon, B News, D NewOrderSingle,
+    F OrderCancelRequest, G OrderCancelReplaceRequest, H OrderStatusRequest, V MarketDataRequest,
+    W MarketDataSnapshotFullRefresh, Y MarketDataRequestReject, e SecurityStatusRequest,
+    f SecurityStatus, g TradingSessionStatusRequest, h TradingSessionStatus,
+    j BusinessMessageReject, q OrderMassCancelRequest, r OrderMassCancelReport,
+    x SecurityListRequest, y SecurityList, AF OrderMassStatusRequest, AN RequestForPositions,
+    AO RequestForPositionsAck, AP PositionReport, BA CollateralReport, BB CollateralInquiry,
+    BG CollateralInquiryAck"""
+"""MsgType and name of the supported messages."""

@@ -31,8 +31,8 @@ class VersionTables(NamedTuple):
     """Tag -> the values that it may have; fields without an entry take any value of their type."""
     header: str
     trailer: str
-    messages: Mapping[str, tuple[str, str]]
-    """MsgType -> (name, layout of the body)."""
+    messages: Mapping[str, str]
+    """MsgType -> layout of the body."""
     msg_types: str
     """All of the standard, supported or not."""
 

@@ -8,13 +8,13 @@ protocols/fix_dictionary.py.
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from datetime import date
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from protocols.fix import MAX_LEARNED_FIELDS, FixMessage, LongMessage, parse_utc_timestamp
-from protocols.fix_fields import FIELDS
+from protocols.fix_fields import FIELDS, MESSAGES
 from protocols.fix_tables import LayoutField, VersionTables, parse_layout, parse_tag_ranges
 
 Check = Callable[[str], object]
@@ -24,22 +24,15 @@ MULTIPLE_VALUES: Final = "MULTIPLEVALUESTRING"
 """The type of a field that holds several values of its list, separated by single blanks."""
 
 _FLOAT: Final = re.compile(r"-?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)").fullmatch
+_DECIMAL_TYPES: Final = ("FLOAT", "QTY", "PRICE", "PRICEOFFSET", "AMT", "PERCENTAGE")
 _POSITIVE: Final = re.compile("[0-9]{1,10}").fullmatch
 _WORD: Final = re.compile(r"[!-~](?:[ -~]*[!-~])?").fullmatch
-_MONTH_DAY: Final = "(?:0[1-9]|1[0-2])(?:0[1-9]|[12][0-9]|3[01])"
 _MINUTE: Final = "(?:[01][0-9]|2[0-3]):[0-5][0-9]"
 _SECOND: Final = r":(?:[0-5][0-9]|60)(?:\.[0-9]{3}(?:[0-9]{3}){0,3})?"
-_DATE: Final = re.compile("[0-9]{4}" + _MONTH_DAY).fullmatch
 
 
 def _is_date(value: str) -> bool:
-    if not _DATE(value):
-        return False
-    try:
-        date(int(value[:4]), int(value[4:6]), int(value[6:]))
-    except ValueError:  # 31 February, year 0
-        return False
-    return True
+    return parse_utc_timestamp(f"{value}-00:00:00") is not None
 
 
 def _is_timestamp(value: str) -> bool:
@@ -51,16 +44,9 @@ TYPE_CHECKS: Final[dict[str, tuple[Check, str]]] = {
     "CHAR": (re.compile("[!-~]").fullmatch, "one character"),
     "BOOLEAN": (frozenset("YN").__contains__, "Y or N"),
     "INT": (re.compile("-?[0-9]{1,10}").fullmatch, "a whole number"),
-    "LENGTH": (_POSITIVE, "a whole number"),
-    "SEQNUM": (_POSITIVE, "a whole number"),
-    "NUMINGROUP": (_POSITIVE, "a whole number"),
+    **dict.fromkeys(("LENGTH", "SEQNUM", "NUMINGROUP"), (_POSITIVE, "a whole number")),
     "DAYOFMONTH": (re.compile("0?[1-9]|[12][0-9]|3[01]").fullmatch, "a day of a month"),
-    "FLOAT": (_FLOAT, "a decimal number"),
-    "QTY": (_FLOAT, "a decimal number"),
-    "PRICE": (_FLOAT, "a decimal number"),
-    "PRICEOFFSET": (_FLOAT, "a decimal number"),
-    "AMT": (_FLOAT, "a decimal number"),
-    "PERCENTAGE": (_FLOAT, "a decimal number"),
+    **dict.fromkeys(_DECIMAL_TYPES, (_FLOAT, "a decimal number")),
     "CURRENCY": (re.compile("[A-Z]{3}").fullmatch, "three capital letters"),
     "COUNTRY": (re.compile("[A-Z]{2}").fullmatch, "two capital letters"),
     "LANGUAGE": (re.compile("[a-z]{2}").fullmatch, "two small letters"),
@@ -86,7 +72,7 @@ FREE_TEXT: Final = frozenset((58, 148))
 """Text and Headline are free text, so any latin-1 character is accepted."""
 
 
-def one_of(values: str, type_name: str) -> Check:
+def _one_of(values: str, type_name: str) -> Check:
     """The check of a field that has a list of values; `values` are separated by blanks."""
     allowed = frozenset(values.split())
     if type_name == MULTIPLE_VALUES:
@@ -99,13 +85,13 @@ BODY: Final = 1
 TRAILER: Final = 2
 
 APPL_VER_ID: Final = 1128
+_MESSAGE_NAMES: Final = dict(map(str.split, MESSAGES.split(",")))
 
 
 class Group(NamedTuple):
     """A repeating group of one message. Its first field starts each entry; members may be groups
     themselves. `order`: tag -> place within an entry."""
 
-    count_tag: int
     first_tag: int
     order: dict[int, int]
     required: tuple[int, ...]
@@ -126,62 +112,24 @@ class MessageRules(NamedTuple):
     """Tags of valid messages -> the value checks that remain. Clients send few shapes."""
 
 
-class FieldTypes:
-    """Names, types, enumerations and checks of the fields of one version."""
-
-    def __init__(self, tables: VersionTables) -> None:
-        self.names: dict[int, str] = {}
-        self.types: dict[int, str] = {}
-        for fields in (FIELDS, tables.fields):
-            for type_name, text in fields.items():
-                for entry in text.split(","):
-                    number, name = entry.split()
-                    self.names[int(number)] = name
-                    self.types[int(number)] = type_name
-        self.enumerations = {tag: tuple(text.split()) for tag, text in tables.enumerations.items()}
-        self._checks = {
-            tag: one_of(text, self.types[tag]) for tag, text in tables.enumerations.items()
-        }
-        if tables.appl_ver_id:
-            self._checks[APPL_VER_ID] = frozenset((tables.appl_ver_id,)).__contains__
-
-    def check_of(self, tag: int) -> Check:
-        """The strictest check of a field's value: the list of its values, or else its type."""
-        return self._checks.get(tag) or TYPE_CHECKS[self.types[tag]][0]
-
-    def keep_only(self, tags: frozenset[int]) -> None:
-        """Forget the fields that no message of the version has."""
-        self.enumerations = {tag: v for tag, v in self.enumerations.items() if tag in tags}
-        self.names = {tag: name for tag, name in self.names.items() if tag in tags}
-        self.types = {tag: type_name for tag, type_name in self.types.items() if tag in tags}
-
-
-def make_rules(tables: VersionTables, types: FieldTypes) -> dict[str, MessageRules]:
-    """MsgType -> rules of all messages of a version."""
-    header, trailer = parse_layout(tables.header), parse_layout(tables.trailer)
-    return {
-        msg_type: _rules_of(
-            name, ((HEADER, header), (BODY, parse_layout(body)), (TRAILER, trailer)), types
-        )
-        for msg_type, (name, body) in tables.messages.items()
-    }
-
-
 def _rules_of(
-    name: str, sections: Iterable[tuple[int, tuple[LayoutField, ...]]], types: FieldTypes
+    msg_type: str, layouts: tuple[str, str, str], checks: dict[int, Check]
 ) -> MessageRules:
-    rules = MessageRules(name, (), {}, frozenset(), {}, {})
+    """`layouts` are those of HEADER, BODY and TRAILER; `checks` has the strictest of each field."""
+    rules = MessageRules(_MESSAGE_NAMES[msg_type], (), {}, frozenset(), {}, {})
     required: list[int] = []
     top_level: list[int] = []
-    for section, layout in sections:
+    for section, layout in enumerate(map(parse_layout, layouts)):
         top_level += [field.tag for field in layout]
         if section != TRAILER:  # without a CheckSum(10) there is no message
             required += [field.tag for field in layout if field.is_required]
-        for field in _with_members(layout):
-            rules.fields[field.tag] = section, types.check_of(field.tag)
-            if field.members:
-                rules.groups[field.tag] = _group_of(field)
-    assert len(set(top_level)) == len(top_level), f"{name} has a field twice: {sorted(top_level)}"
+        for tag, _, members in _with_members(layout):
+            rules.fields[tag] = section, checks[tag]
+            if members:
+                order = {member.tag: place for place, member in enumerate(members)}
+                needed = tuple(member.tag for member in members if member.is_required)
+                rules.groups[tag] = Group(members[0].tag, order, needed)
+    assert len(set(top_level)) == len(top_level), f"{rules.name} has a field twice: {top_level}"
     return rules._replace(required=tuple(required), top_level=frozenset(top_level))
 
 
@@ -190,12 +138,6 @@ def _with_members(layout: Iterable[LayoutField]) -> Iterator[LayoutField]:
     for field in layout:
         yield field
         yield from _with_members(field.members)
-
-
-def _group_of(field: LayoutField) -> Group:
-    tags = [member.tag for member in field.members]
-    required = tuple(member.tag for member in field.members if member.is_required)
-    return Group(field.tag, tags[0], {tag: place for place, tag in enumerate(tags)}, required)
 
 
 _MAX_SHAPES: Final = 256
@@ -225,6 +167,9 @@ class SessionRejectReason(IntEnum):
     OTHER = 99
 
 
+_Reason: TypeAlias = SessionRejectReason
+
+
 class SessionReject(NamedTuple):
     """Why a message is rejected at session level. `ref_tag` is None if no single tag is wrong."""
 
@@ -246,12 +191,25 @@ class FixDictionary:
         self.appl_ver_id = tables.appl_ver_id
         self.msg_types = frozenset(tables.msg_types.split())
         """All MsgTypes of the version, supported or not."""
-        types = FieldTypes(tables)
-        self._rules = make_rules(tables, types)
-        types.keep_only(frozenset(tag for rules in self._rules.values() for tag in rules.fields))
-        self.names = types.names
-        self.types = types.types
-        self.enumerations = types.enumerations
+        known = {
+            int(tag): (name, type_name)
+            for fields in (FIELDS, tables.fields)
+            for type_name, text in fields.items()
+            for tag, name in map(str.split, text.split(","))
+        }
+        checks = {tag: TYPE_CHECKS[type_name][0] for tag, (_, type_name) in known.items()}
+        checks |= {tag: _one_of(text, known[tag][1]) for tag, text in tables.enumerations.items()}
+        checks[APPL_VER_ID] = _one_of(tables.appl_ver_id, "STRING")
+        self._rules = {
+            msg_type: _rules_of(msg_type, (tables.header, body, tables.trailer), checks)
+            for msg_type, body in tables.messages.items()
+        }
+        used = {tag for rules in self._rules.values() for tag in rules.fields}
+        self.names = {tag: name for tag, (name, _) in known.items() if tag in used}
+        self.types = {tag: known[tag][1] for tag in self.names}
+        self.enumerations = {
+            tag: tuple(text.split()) for tag, text in tables.enumerations.items() if tag in used
+        }
         self._defined_tags = parse_tag_ranges(tables.defined_tags)
         self._reject_reasons = frozenset(int(v) for v in self.enumerations[_SESSION_REJECT_REASON])
 
@@ -292,18 +250,17 @@ class FixDictionary:
             self._learn_shape(message, rules)
         return reject
 
+    def _reject(self, tag: int, reason: SessionRejectReason, problem: str) -> SessionReject:
+        """A reject whose text starts with the name of the field."""
+        return SessionReject(tag, reason, f"{self.field_name(tag)} {problem}")
+
     def _judge_msg_type(self, msg_type: str) -> SessionReject | None:
         if msg_type in self.msg_types:
             return None
         if not msg_type:
-            return SessionReject(
-                35, SessionRejectReason.TAG_WITHOUT_VALUE, "MsgType(35) has no value"
-            )
-        return SessionReject(
-            35,
-            SessionRejectReason.INVALID_MSG_TYPE,
-            f"MsgType(35) {printable(msg_type)} is not defined in {self.name}",
-        )
+            return self._reject(35, _Reason.TAG_WITHOUT_VALUE, "has no value")
+        problem = f"{printable(msg_type)} is not defined in {self.name}"
+        return self._reject(35, _Reason.INVALID_MSG_TYPE, problem)
 
     def _learn_shape(self, message: FixMessage, rules: MessageRules) -> None:
         """Cache the value checks for messages with the same tags as this valid one.
@@ -324,203 +281,108 @@ class FixDictionary:
     def _explain(self, message: FixMessage, rules: MessageRules) -> SessionReject | None:
         """Check every field in wire order and return the first error."""
         if isinstance(message, LongMessage):
-            return SessionReject(
-                None,
-                SessionRejectReason.OTHER,
-                f"The message has {message.size_bytes} bytes; at most {message.limit_bytes} are"
-                " accepted",
-            )
-        fields = message.fields
+            size, limit = message.size_bytes, message.limit_bytes
+            text = f"The message has {size} bytes; at most {limit} are accepted"
+            return SessionReject(None, _Reason.OTHER, text)
         if 0 in message.tags:
-            return _without_tag(fields)
+            return _without_tag(message)
+        fields = deque(message.fields)
         seen: set[int] = set()
         last_section = HEADER
-        position = 0
-        while position < len(fields):
-            tag, value = fields[position]
-            wrong = self._explain_field(tag, value, rules)
-            if wrong is not None:
+        while fields:
+            tag, value = fields.popleft()
+            if wrong := self._explain_field(tag, value, rules):
                 return wrong
             if tag not in rules.top_level:
-                return SessionReject(
-                    tag,
-                    SessionRejectReason.TAG_NOT_DEFINED_FOR_MESSAGE,
-                    f"{self.field_name(tag)} is outside its repeating group",
-                )
+                problem = "is outside its repeating group"
+                return self._reject(tag, _Reason.TAG_NOT_DEFINED_FOR_MESSAGE, problem)
             if tag in seen:
-                return SessionReject(
-                    tag,
-                    SessionRejectReason.TAG_REPEATED,
-                    f"{self.field_name(tag)} appears more than once",
-                )
+                return self._reject(tag, _Reason.TAG_REPEATED, "appears more than once")
             seen.add(tag)
             section = rules.fields[tag][0]
             if section < last_section:
                 place = "standard header" if section == HEADER else "body"
-                return SessionReject(
-                    tag,
-                    SessionRejectReason.TAG_OUT_OF_ORDER,
-                    f"{self.field_name(tag)} is out of order; it belongs in the {place}",
-                )
+                problem = f"is out of order; it belongs in the {place}"
+                return self._reject(tag, _Reason.TAG_OUT_OF_ORDER, problem)
             last_section = section
-            position += 1
-            if tag in rules.groups:
-                end = self._walk_group(fields, position, rules.groups[tag], int(value), rules)
-                if isinstance(end, SessionReject):
-                    return end
-                position = end
-        missing = next((tag for tag in rules.required if tag not in seen), None)
-        if missing is None:
-            return None
-        return SessionReject(
-            missing,
-            SessionRejectReason.REQUIRED_TAG_MISSING,
-            f"{self.field_name(missing)} is required in {rules.name}({message.msg_type})",
-        )
+            if tag in rules.groups and (wrong := self._explain_group(tag, value, fields, rules)):
+                return wrong
+        return self._missing(rules.required, seen, f"{rules.name}({message.msg_type})")
+
+    def _missing(self, required: Iterable[int], seen: set[int], place: str) -> SessionReject | None:
+        for tag in required:
+            if tag not in seen:
+                return self._reject(tag, _Reason.REQUIRED_TAG_MISSING, f"is required in {place}")
+        return None
 
     def _explain_field(self, tag: int, value: str, rules: MessageRules) -> SessionReject | None:
         """Check one field by itself."""
-        name = self.field_name(tag)
         if tag not in self.names and tag not in self._defined_tags:
-            return SessionReject(
-                tag,
-                SessionRejectReason.INVALID_TAG_NUMBER,
-                f"tag {tag} is not known to this {self.name} session",
-            )
+            problem = f"is not known to this {self.name} session"
+            return self._reject(tag, _Reason.INVALID_TAG_NUMBER, problem)
         if not value:
-            return SessionReject(tag, SessionRejectReason.TAG_WITHOUT_VALUE, f"{name} has no value")
+            return self._reject(tag, _Reason.TAG_WITHOUT_VALUE, "has no value")
         if tag not in rules.fields:
-            return SessionReject(
-                tag,
-                SessionRejectReason.TAG_NOT_DEFINED_FOR_MESSAGE,
-                f"{name} is not a field of {rules.name}",
-            )
-        check, description = TYPE_CHECKS[self.types[tag]]
+            problem = f"is not a field of {rules.name}"
+            return self._reject(tag, _Reason.TAG_NOT_DEFINED_FOR_MESSAGE, problem)
+        check, valid = TYPE_CHECKS[self.types[tag]]
         is_text = self.types[tag] == "DATA" or tag in FREE_TEXT
         if not (check(value) and (is_text or value.isascii())):
-            return SessionReject(
-                tag,
-                SessionRejectReason.INCORRECT_DATA_FORMAT,
-                f"{name} {printable(value)} is not {description}",
-            )
-        if rules.fields[tag][1](value):
+            reason = _Reason.INCORRECT_DATA_FORMAT
+        elif rules.fields[tag][1](value):
             return None
-        if tag == APPL_VER_ID:
-            return SessionReject(
-                tag,
-                SessionRejectReason.INVALID_APPL_VERSION,
-                f"{name} {printable(value)} is not {self.appl_ver_id} ({self.name})",
-            )
-        return SessionReject(
-            tag,
-            SessionRejectReason.VALUE_OUT_OF_RANGE,
-            f"{name} {printable(value)} is not one of {' '.join(self.enumerations[tag])}",
-        )
+        elif tag == APPL_VER_ID:
+            reason, valid = _Reason.INVALID_APPL_VERSION, f"{self.appl_ver_id} ({self.name})"
+        else:
+            reason, valid = _Reason.VALUE_OUT_OF_RANGE, f"one of {' '.join(self.enumerations[tag])}"
+        return self._reject(tag, reason, f"{printable(value)} is not {valid}")
 
-    def _walk_group(
-        self,
-        fields: list[tuple[int, str]],
-        position: int,
-        group: Group,
-        count: int,
-        rules: MessageRules,
-    ) -> int | SessionReject:
-        """Position after a repeating group whose first entry begins at `position`."""
-        found = 0
-        last_tag = 0
+    def _explain_group(
+        self, count_tag: int, count: str, fields: deque[tuple[int, str]], rules: MessageRules
+    ) -> SessionReject | None:
+        """Check the entries of a repeating group, and remove them from the start of `fields`."""
+        group, name = rules.groups[count_tag], self.field_name(count_tag)
+        each_entry = f"each entry of {name}"
+        found = last_tag = 0
         seen: set[int] = set()
-        while position < len(fields):
-            tag, value = fields[position]
-            if tag not in group.order:
-                break
+        while fields and fields[0][0] in group.order:
+            tag, value = fields.popleft()
             if tag == group.first_tag:
-                missing = self._missing_in_entry(group, seen) if found else None
-                if missing is not None:
-                    return missing
+                if found and (wrong := self._missing(group.required, seen, each_entry)):
+                    return wrong
                 found += 1
                 seen.clear()
-            else:
-                wrong = (
-                    self._misplaced_in_entry(tag, last_tag, group, seen)
-                    if found
-                    else (self._not_first_in_entry(tag, group))
-                )
-                if wrong is not None:
-                    return wrong
+            elif not found:
+                first, other = self.field_name(group.first_tag), self.field_name(tag)
+                text = f"{first} must be the first field of {each_entry}, found {other}"
+                return SessionReject(tag, _Reason.GROUP_FIELDS_OUT_OF_ORDER, text)
+            elif tag in seen:
+                problem = f"appears more than once in an entry of {name}"
+                return self._reject(tag, _Reason.TAG_REPEATED, problem)
+            elif group.order[tag] < group.order[last_tag]:
+                problem = f"must precede {self.field_name(last_tag)} in an entry of {name}"
+                return self._reject(tag, _Reason.GROUP_FIELDS_OUT_OF_ORDER, problem)
             seen.add(tag)
             last_tag = tag
-            wrong = self._explain_field(tag, value, rules)
-            if wrong is not None:
+            if wrong := self._explain_field(tag, value, rules):
                 return wrong
-            position += 1
-            if tag in rules.groups:
-                end = self._walk_group(fields, position, rules.groups[tag], int(value), rules)
-                if isinstance(end, SessionReject):
-                    return end
-                position = end
-        if found != count:
-            return SessionReject(
-                group.count_tag,
-                SessionRejectReason.WRONG_NUM_IN_GROUP,
-                f"{self.field_name(group.count_tag)} is {count}, but the message has {found}",
-            )
-        return (self._missing_in_entry(group, seen) if found else None) or position
-
-    def _not_first_in_entry(self, tag: int, group: Group) -> SessionReject:
-        return SessionReject(
-            tag,
-            SessionRejectReason.GROUP_FIELDS_OUT_OF_ORDER,
-            f"{self.field_name(group.first_tag)} must be the first field of each entry of"
-            f" {self.field_name(group.count_tag)}, found {self.field_name(tag)}",
-        )
-
-    def _misplaced_in_entry(
-        self, tag: int, last_tag: int, group: Group, seen: set[int]
-    ) -> SessionReject | None:
-        """Check the position of a field that is not the first of its entry."""
-        if tag in seen:
-            return SessionReject(
-                tag,
-                SessionRejectReason.TAG_REPEATED,
-                f"{self.field_name(tag)} appears more than once in an entry of"
-                f" {self.field_name(group.count_tag)}",
-            )
-        if group.order[tag] < group.order[last_tag]:
-            return SessionReject(
-                tag,
-                SessionRejectReason.GROUP_FIELDS_OUT_OF_ORDER,
-                f"{self.field_name(tag)} must precede {self.field_name(last_tag)} in an entry of "
-                f"{self.field_name(group.count_tag)}",
-            )
-        return None
-
-    def _missing_in_entry(self, group: Group, seen: set[int]) -> SessionReject | None:
-        for tag in group.required:
-            if tag not in seen:
-                return SessionReject(
-                    tag,
-                    SessionRejectReason.REQUIRED_TAG_MISSING,
-                    f"{self.field_name(tag)} is required in each entry of"
-                    f" {self.field_name(group.count_tag)}",
-                )
-        return None
+            if tag in rules.groups and (wrong := self._explain_group(tag, value, fields, rules)):
+                return wrong
+        if found != int(count):
+            problem = f"is {int(count)}, but the message has {found}"
+            return self._reject(count_tag, _Reason.WRONG_NUM_IN_GROUP, problem)
+        return self._missing(group.required, seen, each_entry) if found else None
 
 
-def _without_tag(fields: list[tuple[int, str]]) -> SessionReject:
+def _without_tag(message: FixMessage) -> SessionReject:
     """The error for the first field that does not start with a tag."""
-    position = next(position for position, (tag, _) in enumerate(fields) if tag == 0)
-    found = fields[position][1]
+    position = message.tags.index(0)
+    found = message.values[position]
     if "=" in found:
-        return SessionReject(
-            None,
-            SessionRejectReason.INVALID_TAG_NUMBER,
-            f"field {printable(found)} does not start with a tag number and =",
-        )
-    return SessionReject(
-        fields[position - 1][0],
-        SessionRejectReason.VALUE_CONTAINS_SOH,
-        f"{printable(found)} is not a field: it has no =, or the value before it contains SOH",
-    )
+        text = f"field {printable(found)} does not start with a tag number and ="
+        return SessionReject(None, _Reason.INVALID_TAG_NUMBER, text)
+    text = f"{printable(found)} is not a field: it has no =, or the value before it contains SOH"
+    return SessionReject(message.tags[position - 1], _Reason.VALUE_CONTAINS_SOH, text)
 
 
 def printable(value: str) -> str:
