@@ -105,15 +105,12 @@ class ConnectionAdmission:
         self.connections.pop(connection, None)
         self._passwords.forget(connection)
 
-    def is_checking(self, connection: Connection) -> bool:
-        """Whether the Logon's password is being checked; call admit() again later."""
-        return self._passwords.is_under_way(connection)
-
     def admit(
         self, connection: Connection, message: FixMessage, now_ns: int
     ) -> ClientSession | None:
         """Bind a connection to its session. The first message must be a Logon of a client that is
-        not connected. Returns None if it is refused or its password is being checked."""
+        not connected. Returns None if it is refused, or while its password is being checked: then
+        call it again later."""
         if message.msg_type != LOGON:
             self.refuse(connection, "the first message is not a Logon", now_ns)
             return None
@@ -123,9 +120,14 @@ class ConnectionAdmission:
         if problem and not self._hides_names:
             self.refuse(connection, problem, now_ns)
             return None
-        if session is None or problem or not self._is_checked(connection, session, message):
-            stored = None if session is None or problem else _password_of(session)
-            self._check(connection, comp_id, stored, password_of(message) or "", problem)
+        stored = None if session is None or problem else _password_of(session)
+        password = password_of(message) or ""
+        needs_check = stored is not None and not (
+            connection.was_password_checked
+            or self._passwords.knows(comp_id, connection.peer, stored, password)
+        )
+        if session is None or problem or needs_check:
+            self._check(connection, comp_id, stored, password, problem)
             return None
         if session.connection is not None:
             self.refuse(connection, f"{comp_id} is already connected", now_ns)
@@ -140,24 +142,16 @@ class ConnectionAdmission:
     ) -> str:
         """The reason to refuse a Logon before its password is checked, or ""."""
         comp_id, target = message.get(49) or "", message.get(56) or ""
-        if session is None or target != self._settings.sender_comp_id:
-            return self._why_unknown(comp_id, target)
+        is_for_us = target == self._settings.sender_comp_id
+        if session is None and is_for_us and comp_id in self._settings.elsewhere:
+            return f"{comp_id} belongs to {self._settings.elsewhere[comp_id]}"
+        if session is None or not is_for_us:
+            return f"no session {printable(comp_id)} to {printable(target)}"
         client = session.settings
         found = objection(
             client.allowed_addresses, client.certificate_name, connection.peer, connection.names
         )
         return f"{comp_id}: {found}" if found else ""
-
-    def _is_checked(
-        self, connection: Connection, session: ClientSession, message: FixMessage
-    ) -> bool:
-        """Whether the password needs no further check."""
-        stored, comp_id = _password_of(session), session.settings.comp_id
-        return (
-            stored is None
-            or connection.was_password_checked
-            or self._passwords.knows(comp_id, connection.peer, stored, password_of(message) or "")
-        )
 
     def _check(
         self,
@@ -183,12 +177,6 @@ class ConnectionAdmission:
                 self.refuse(connection, refusal, self._clock_ns())
 
         self._passwords.start(connection, comp_id, connection.peer, stored, password, tell)
-
-    def _why_unknown(self, comp_id: str, target: str) -> str:
-        belongs_to = self._settings.elsewhere.get(comp_id)
-        if belongs_to is not None and target == self._settings.sender_comp_id:
-            return f"{comp_id} belongs to {belongs_to}"
-        return f"no session {printable(comp_id)} to {printable(target)}"
 
     def refuse(self, connection: Connection, reason: str, now_ns: int) -> None:
         """Close a connection that has no session."""

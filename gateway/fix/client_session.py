@@ -76,9 +76,7 @@ class ClientSession:
     ) -> None:
         self.settings = settings
         self.store = store
-        if (
-            not store.unsent_from
-        ):  # killed while the client was logged on: all messages count as sent
+        if not store.unsent_from:  # killed while the client was logged on: all count as sent
             store.append_unsent(store.next_out)
         self.fix = FixSession(
             Role.ACCEPTOR,
@@ -122,6 +120,7 @@ class ClientSession:
             gateway.market_zone or gateway.schedule.zone,
             gateway.max_resent_order_age_s,
             self._day_began_ns,
+            self.notes,
         )
 
     def begin_trading_day(self, transact_time: str) -> None:

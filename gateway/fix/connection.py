@@ -111,9 +111,6 @@ class Connection(asyncio.Protocol):
         if not self._reads_later:
             self.drain()
 
-    def eof_received(self) -> None:
-        return None
-
     @reports_disk_errors
     def connection_lost(self, exc: Exception | None) -> None:
         self._inbox.clear()
@@ -137,7 +134,7 @@ class Connection(asyncio.Protocol):
         if inbox:
             self._endpoint.take(self, inbox)
         if not inbox and self._may_read_on():
-            self._decode(self._next_piece())
+            self._decode_piece()
             self._endpoint.take(self, inbox)
         is_done = not inbox and not self._unread
         if not is_done and not inbox and self._may_read_on():
@@ -158,14 +155,11 @@ class Connection(asyncio.Protocol):
         """Whether to decode more. Before logon, only the maximum size of one message is decoded."""
         return bool(self._unread) and (self.is_logged_on or self._bytes_before_logon > 0)
 
-    def _next_piece(self) -> bytes:
+    def _decode_piece(self) -> None:
         size = _PIECE_BYTES if self.is_logged_on else min(_PIECE_BYTES, self._bytes_before_logon)
-        piece, self._unread = self._unread[:size], self._unread[size:]
+        data, self._unread = self._unread[:size], self._unread[size:]
         if not self.is_logged_on:
-            self._bytes_before_logon -= len(piece)
-        return piece
-
-    def _decode(self, data: bytes) -> None:
+            self._bytes_before_logon -= len(data)
         garbled = self._decoder.garbled
         messages = self._decoder.feed(data)
         traffic = self._endpoint.traffic

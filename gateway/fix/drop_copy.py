@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from gateway.fix.application.reports import application_message
+from gateway.fix.application.reports import ORDER_REPORTS, application_message
 from gateway.fix.application.requests import NOT_AUTHORIZED, OTHER, REJECTS, business_reject
 from gateway.fix.client_session import ClientSession, TimedEvent
-from gateway.fix.order_entry import OrderEntry
+from gateway.fix.order_entry import OrderEntry, Times
 from gateway.fix.session_layer.session import Received
 from gateway.fix.session_layer.settings import FixSessionSettings
 from oms.events import Event, EventKind, OrderAccepted, OrderRejected, OrderReplaced
@@ -23,30 +23,10 @@ from protocols.fix import format_utc_timestamp
 from protocols.ouch50_fields import decode_text
 from protocols.ouch50_tails import cl_ord_id_of_enter, cl_ord_id_of_replace
 
-COPIED_KINDS: Final = frozenset(
-    (
-        EventKind.ORDER_ACCEPTED,
-        EventKind.ORDER_EXECUTED,
-        EventKind.ORDER_CANCELED,
-        EventKind.EXECUTION_BUSTED,
-        EventKind.ORDER_REPLACED,
-        EventKind.ORDER_REDUCED,
-        EventKind.ORDER_MODIFIED,
-        EventKind.ORDER_TRIGGERED,
-        EventKind.ORDER_RESTATED,
-        EventKind.ORDER_REJECTED,
-        EventKind.CANCEL_REJECTED,
-        EventKind.STATUS_SET,
-        EventKind.LIMIT_NEARED,
-    )
-)
-"""Order events, limit warnings and status changes are copied; answers to queries are not."""
-_WITHOUT_MARK: Final = (
-    int(EventKind.CANCEL_REJECTED),
-    int(EventKind.STATUS_SET),
-    int(EventKind.LIMIT_NEARED),
-)
+_WITHOUT_MARK: Final = (EventKind.CANCEL_REJECTED, EventKind.STATUS_SET, EventKind.LIMIT_NEARED)
 """Their messages have no CopyMsgIndicator(797)."""
+COPIED_KINDS: Final = frozenset((*ORDER_REPORTS, *_WITHOUT_MARK))
+"""Order events, limit warnings and status changes are copied; answers to queries are not."""
 
 _MEMOS: Final = {
     int(EventKind.ORDER_ACCEPTED): OrderAccepted._fields.index("memo"),
@@ -102,42 +82,23 @@ class DropCopy(OrderEntry):
         message, seq, _ = received
         if seq in session.store.answered or message.msg_type in REJECTS:
             return
-        reason = NOT_AUTHORIZED if session.dialect.copy_msg_indicator else OTHER
+        reason = NOT_AUTHORIZED if session.dialect.defines(797) else OTHER
         text = "A drop copy session is read-only: it receives copies of other sessions' reports"
         answer = business_reject(message, seq, reason, text)
         self._answer(session, answer, seq, format_utc_timestamp(now_ns))
 
     def _on_event(
-        self,
-        session: ClientSession,
-        event_seq: int,
-        event: Event,
-        sending_time: str,
-        transact_time: str,
+        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
     ) -> None:
-        """Copy an event, unless it was stored before a crash."""
-        if event_seq > session.store.last_event_seq:
-            self._on_past_event(session, event_seq, event, sending_time, transact_time)
-
-    def _on_past_event(
-        self,
-        session: ClientSession,
-        event_seq: int,
-        event: Event,
-        sending_time: str,
-        transact_time: str,
-    ) -> None:
-        """Copy the report of an event of COPIED_KINDS, even if the store has later events of other
-        sessions; ignore other events."""
-        if event[0] not in COPIED_KINDS:
+        """Copy the report of an event, unless it was stored before a crash. A past event is copied
+        even if the store has later events of other sessions."""
+        if event[0] not in COPIED_KINDS or (seq <= session.store.last_event_seq and not is_past):
             return
         dialect = session.dialect
-        msg_type, body = application_message(
-            event, event_seq, transact_time, dialect, session.notes
-        )
-        is_marked = dialect.copy_msg_indicator and event[0] not in _WITHOUT_MARK
+        msg_type, body = application_message(event, seq, times.transact, dialect, session.notes)
+        is_marked = dialect.defines(797) and event[0] not in _WITHOUT_MARK
         mark = f"797=Y\x01{_secondary_cl_ord_id(event)}" if is_marked else ""
-        self._send(session, msg_type, f"115={event[1]}\x01{body}{mark}", sending_time, event_seq)
+        self._send(session, msg_type, f"115={event[1]}\x01{body}{mark}", times.sending, seq)
 
     def session_facts(self) -> list[dict[str, Any]]:
         """The content of /sessions, with the sessions that each client watches."""

@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import dataclasses
 import logging
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 from cluster.client import EventBatch
@@ -34,12 +34,11 @@ from gateway.fix.admission import ConnectionAdmission, Counters
 from gateway.fix.application.open_requests import (
     LISTED_KINDS,
     LONG_ANSWERS,
-    MAX_BOOKS,
-    MAX_LISTINGS,
+    MAX_EXTRA_COMMANDS,
+    Listings,
 )
 from gateway.fix.application.reports import REPORTED_KINDS, application_message
 from gateway.fix.application.requests import (
-    MAX_SYMBOLS,
     NOT_AVAILABLE,
     OTHER,
     REQUESTS,
@@ -48,10 +47,10 @@ from gateway.fix.application.requests import (
     business_reject,
     translate,
 )
-from gateway.fix.application.texts import Facts, reject_text
+from gateway.fix.application.texts import Facts, news, reject_text
 from gateway.fix.client_session import ClientSession, TimedEvent, Unanswered
 from gateway.fix.connection import Connection, Inbox
-from gateway.fix.session_layer.logon import logon_problem, unknown_version, version_of
+from gateway.fix.session_layer.logon import logon_problem, version_of
 from gateway.fix.session_layer.schedule import Periods
 from gateway.fix.session_layer.session import (
     LOGOUT,
@@ -73,7 +72,6 @@ from protocols.fix import (
     NS_PER_SECOND,
     FixMessage,
     UtcTimestampCache,
-    encode_body,
     format_utc_timestamp,
 )
 from protocols.fix_validation import printable
@@ -84,11 +82,13 @@ _SESSION_OPENED: Final = int(EventKind.SESSION_OPENED)
 _SESSION_REFUSED: Final = int(EventKind.SESSION_REFUSED)
 _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
 _TRADING_DAY_STARTED: Final = int(EventKind.TRADING_DAY_STARTED)
-_NEWS: Final = "B"
 _NOT_REACHED: Final = "the exchange is unavailable"
 """The logged reason for disconnecting a client whose Logon the cluster does not answer."""
 _UNAVAILABLE: Final = "The exchange is temporarily unavailable"
 _REFUSED: Final = f"{_UNAVAILABLE}; the request was not entered. Send it again later"
+_CLOSED_BY_THE_EXCHANGE: Final = (
+    "The exchange has closed the session because the gateway was disconnected for too long"
+)
 _OUTAGE_NEWS: Final = {
     True: (_UNAVAILABLE, "Unanswered orders will be processed or rejected within the next seconds"),
     False: (
@@ -97,6 +97,13 @@ _OUTAGE_NEWS: Final = {
     ),
 }
 """Headline(148) and text at the start and the end of an outage."""
+
+
+class Times(NamedTuple):
+    """SendingTime(52) and TransactTime(60) of a report."""
+
+    sending: str
+    transact: str
 
 
 class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
@@ -165,8 +172,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def queue_capacity(self) -> int:
         """The required size of the command queue: the limit for orders, plus commands that cannot
         wait (early messages, books, pages of lists, opening and closing of sessions)."""
-        books = MAX_BOOKS + MAX_SYMBOLS
-        per_session = self.settings.max_early_messages + books + MAX_LISTINGS + 2
+        per_session = self.settings.max_early_messages + MAX_EXTRA_COMMANDS + 2
         return self.settings.max_pending + per_session * len(self.sessions) + 1_000
 
     def close_left_open(self) -> None:
@@ -202,25 +208,13 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._admission.configure(settings)
         self._periods.until_ns = 0  # new sessions need their period
         self._follow_schedule(now_ns)
-        sending_time = format_utc_timestamp(now_ns)
         for event_seq, time_ns, event in past:
             if event_seq <= self.last_event_seq:
-                transact_time = self._transact_times.format(time_ns)
+                times = Times(format_utc_timestamp(now_ns), self._transact_times.format(time_ns))
                 for session in self._audience[event[1]]:
-                    self._on_past_event(session, event_seq, event, sending_time, transact_time)
+                    self._on_event(session, event_seq, event, times, is_past=True)
         for session in self.sessions.values():
             self._flush(session, now_ns)
-
-    def _on_past_event(
-        self,
-        session: ClientSession,
-        event_seq: int,
-        event: Event,
-        sending_time: str,
-        transact_time: str,
-    ) -> None:
-        """Process an event of a session that was not followed before."""
-        self._on_event(session, event_seq, event, sending_time, transact_time)
 
     # ---- messages of clients ----
 
@@ -257,14 +251,12 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def _accept_first(self, connection: Connection, message: FixMessage, now_ns: int) -> bool:
         self._follow_schedule(now_ns)
         if self._is_full():
-            self._admission.refuse(
-                connection, "the exchange is unavailable and the queue is full", now_ns
-            )
+            self._admission.refuse(connection, f"{_NOT_REACHED} and the queue is full", now_ns)
             return True
         session = self._admission.admit(connection, message, now_ns)
         if session is not None:
             self._act(session, session.fix.receive(message, now_ns, now_ns), now_ns, now_ns)
-        return not self._admission.is_checking(connection)
+        return not self._passwords.is_under_way(connection)
 
     def _accept_late(self, connection: Connection, message: FixMessage) -> None:
         """Process a message that follows a Logout."""
@@ -317,7 +309,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         elif message.msg_type in LONG_ANSWERS and (refusal := session.listings.refusal(message)):
             outcome = business_reject(message, seq, OTHER, refusal)
         else:
-            outcome = translate(message, seq, sending_time, session.sender, session.notes)
+            outcome = translate(message, seq, sending_time, session.sender)
         if isinstance(outcome, Answer):
             self._answer(session, outcome, seq, sending_time)
             return
@@ -350,9 +342,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Store an application message and queue it for _flush()."""
         if session.store.numbering.is_version_open or not session.store.numbering.version:
             session.set_version(session.fix.dictionary.name)  # a report before any Logon decides
-        session.fix.send(
-            msg_type, body, sending_time, event_seq=event_seq, answered_seq=answered_seq
-        )
+        session.fix.send(msg_type, body, sending_time, event_seq, answered_seq)
 
     def _flush(self, session: ClientSession, now_ns: int) -> None:
         """Write this turn's messages to the store, then to the connection."""
@@ -378,14 +368,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if closed is not None:
             self._act(session, session.fix.turn_away(closed), now_ns)
             return
-        version = version_of(logon)
-        problem: str | None
-        if version is None:
-            problem = unknown_version(logon)
-        else:
-            problem = logon_problem(logon, version, session.settings, self.settings, received_ns)
-            if problem is None and logon.get(141) != "Y":
-                problem = session.version_problem(version.name)
+        problem = logon_problem(logon, session.settings, self.settings, received_ns)
+        if problem is None and logon.get(141) != "Y":
+            problem = session.version_problem(version_of(logon))
         if problem is not None:
             self._act(session, session.fix.logout(problem, now_ns), now_ns)
             return
@@ -439,15 +424,13 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             session.connection.is_logged_on = True
         fix, logon = session.fix, session.fix.logon
         assert logon is not None, f"{session.settings.comp_id} is opening without a Logon"
-        version = version_of(logon)
-        assert version is not None, f"{session.settings.comp_id} opens in no version: {logon!r}"
-        problem = None
+        version, problem = version_of(logon), None
         if logon.get(141) == "Y":
-            session.reset_numbers(opened.event_seq, version.name)
+            session.reset_numbers(opened.event_seq, version)
         else:
-            problem = session.version_problem(version.name)  # a report may have decided it
-            if problem is None and version.name != session.version:
-                session.set_version(version.name)
+            problem = session.version_problem(version)  # a report may have decided it
+            if problem is None and version != session.version:
+                session.set_version(version)
         last_msg_seq_num = opened.event[3]
         ended = fix.logout(problem, now_ns) if problem else fix.accept(last_msg_seq_num, now_ns)
         self._act(session, ended, now_ns)
@@ -462,8 +445,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             return
         now_ns = self.clock_ns()
         self._follow_schedule(now_ns)
-        sending_time = format_utc_timestamp(now_ns)
-        transact_time = self._transact_times.format(batch.time_ns)
+        times = Times(format_utc_timestamp(now_ns), self._transact_times.format(batch.time_ns))
         self.counters.batches += 1
         self.counters.events += len(batch.events)
         touched: dict[ClientSession, None] = {}
@@ -471,9 +453,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             for session in self._audience.get(event[1], ()):
                 touched[session] = None
                 if session.opening is None:
-                    self._on_event(session, event_seq, event, sending_time, transact_time)
+                    self._on_event(session, event_seq, event, times)
                 else:
-                    self._hold(session, TimedEvent(event_seq, event, transact_time), sending_time)
+                    self._hold(session, TimedEvent(event_seq, event, times.transact), now_ns)
         self.last_event_seq = batch.last_event_seq
         for session in list(self._waiting):
             touched[session] = None
@@ -484,71 +466,48 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             self._resume_stalled()
 
     def _on_event(
-        self,
-        session: ClientSession,
-        event_seq: int,
-        event: Event,
-        sending_time: str,
-        transact_time: str,
+        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
     ) -> None:
+        """Process event number `seq`. `is_past`: its session was not followed before."""
         kind = event[0]
-        if event_seq <= session.store.last_event_seq:
+        if seq <= session.store.last_event_seq:
             return  # stored before a crash
         if kind in REPORTED_KINDS:
-            self._report(session, event_seq, event, sending_time, transact_time)
+            msg_type, body = application_message(
+                event, seq, times.transact, session.dialect, session.notes
+            )
+            self._send(session, msg_type, body, times.sending, seq)
+            if kind in LISTED_KINDS and (next_page := session.listings.count(event)):
+                self._queue.submit(next_page)
         elif kind == _TRADING_DAY_STARTED:
-            session.begin_trading_day(transact_time)
+            session.begin_trading_day(times.transact)
         elif (
             kind == _SESSION_CLOSED
             and event[2] == self.settings.gateway_id
             and session.fix.state is SessionState.ACTIVE
         ):
-            text = (
-                "The exchange has closed the session because the gateway was disconnected for "
-                "too long"
-            )
             session.is_open_in_cluster = False
-            self._log_out(session, text, self.clock_ns())
+            self._log_out(session, _CLOSED_BY_THE_EXCHANGE, self.clock_ns())
 
-    def _report(
-        self,
-        session: ClientSession,
-        event_seq: int,
-        event: Event,
-        sending_time: str,
-        transact_time: str,
-    ) -> None:
-        """Report an event of REPORTED_KINDS to a session."""
-        msg_type, body = application_message(
-            event, event_seq, transact_time, session.dialect, session.notes
-        )
-        self._send(session, msg_type, body, sending_time, event_seq)
-        if event[0] in LISTED_KINDS:
-            next_page = session.listings.count(event)
-            if next_page is not None:
-                self._queue.submit(next_page)
-
-    def _hold(self, session: ClientSession, timed: TimedEvent, sending_time: str) -> None:
+    def _hold(self, session: ClientSession, timed: TimedEvent, now_ns: int) -> None:
         """Handle an event of a session that is being opened.
 
         A SessionOpened may answer an older OpenSession of this gateway. If another one follows, the
         events held so far precede the answer to the Logon.
         """
-        event, due = timed.event, [timed]
+        event = timed.event
         if event[0] in {_SESSION_OPENED, _SESSION_REFUSED} and event[2] == self.settings.gateway_id:
-            due, session.held = session.held, []
             session.verdict = timed
-        elif session.verdict is not None:
+        else:
             session.held.append(timed)
-            return
-        for event_seq, held, transact_time in due:
-            self._on_event(session, event_seq, held, sending_time, transact_time)
+        if session.verdict in (None, timed):
+            self._report_held(session, now_ns)
 
     def _report_held(self, session: ClientSession, now_ns: int) -> None:
         held, session.held = session.held, []
         for event_seq, event, transact_time in held:
-            sending_time = format_utc_timestamp(now_ns)
-            self._on_event(session, event_seq, event, sending_time, transact_time)
+            times = Times(format_utc_timestamp(now_ns), transact_time)
+            self._on_event(session, event_seq, event, times)
 
     def _on_answered(self, session: ClientSession, answered: int, now_ns: int) -> None:
         """The cluster has applied all commands up to number `answered`."""
@@ -650,8 +609,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def _send_news(self, session: ClientSession, headline: str, line: str, now_ns: int) -> None:
         """News is an application message, so a client that misses it gets it after its next
         Logon."""
-        news = encode_body([(148, headline), (33, 1), (58, line)])
-        self._send(session, _NEWS, news, format_utc_timestamp(now_ns))
+        self._send(session, *news(headline, line), format_utc_timestamp(now_ns))
 
     # ---- connections ----
 
@@ -687,7 +645,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Detach the connection from its session and close the session in the cluster."""
         logger.info("%s disconnected: %s", session.settings.comp_id, reason)
         self.counters.disconnects += 1
-        session.listings.clear()
+        session.listings = Listings()
         session.connection = None
         session.cancels_on_disconnect = session.settings.cancel_on_disconnect
         session.opening = None
@@ -729,12 +687,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     def disconnect(self, name: str) -> None:
         """End the connection of a session with a Logout. Raises Refused."""
-        session = self._find(name)
+        session, now_ns = self._find(name), self.clock_ns()
         if session.connection is None:
             raise Refused(f"{name} is not connected")
-        self._log_out(
-            session, "The exchange operator has disconnected this session", self.clock_ns()
-        )
+        self._log_out(session, "The exchange operator has disconnected this session", now_ns)
 
     def reset(self, name: str) -> None:
         """Restart both sequence numbers of a session at 1 and discard its stored messages. A

@@ -9,7 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.reports import REPORTED_KINDS, average_price, execution_report_body
+from gateway.fix.application.open_requests import Notes
+from gateway.fix.application.reports import REPORTED_KINDS, application_message, average_price
 from gateway.fix.application.texts import CANCEL_TEXTS, Facts, reject_text
 from oms.events import CancelReason, EventKind, OrderRejected, OrdStatus, RejectReason
 from protocols.fix import parse_offset, parse_quantity
@@ -160,11 +161,11 @@ def test_offsets(text, offset):
     assert parse_offset(text) == offset
 
 
-@pytest.mark.parametrize("dialect", DIALECTS.values(), ids=lambda dialect: dialect.name)
+@pytest.mark.parametrize("dialect", DIALECTS.values(), ids=list(DIALECTS))
 def test_the_copy_of_an_ouch_order_with_a_blank_symbol_has_no_field_without_value(dialect):
     order = ("ACC1", "", 1, 2, 0, 100, 1_000_000, 0, 0, 0, int(OrdStatus.REJECTED), 0)
     kind, reason = int(EventKind.ORDER_REJECTED), int(RejectReason.UNKNOWN_SYMBOL)
     rejected = OrderRejected(kind, "OUCH1", "5", 0, *order, reason, "", "")
-    body = execution_report_body(rejected, 7, "20240102-09:30:00", dialect)
+    _, body = application_message(rejected, 7, "20240102-09:30:00", dialect, Notes())
     assert "55=[N/A]\x01" in body
     assert all(field.partition("=")[2] for field in body.split("\x01")[:-1])

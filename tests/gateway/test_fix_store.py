@@ -285,3 +285,14 @@ def test_sync_store_calls_fdatasync_once_per_flush(tmp_path, monkeypatch):
     assert len(calls) == 1
     store.flush()
     assert len(calls) == 1
+
+
+def test_a_message_that_was_damaged_after_the_start_is_not_sent_again(tmp_path):
+    path = tmp_path / "CLIENT1.store"
+    store = SessionStore(path)
+    store.append_sent(1, b"38=100", event_seq=1, answered_seq=0, is_admin=False)
+    store.flush()
+    path.write_bytes(path.read_bytes().replace(b"38=100", b"38=900"))
+    with pytest.raises(StoreError, match="is damaged"):
+        list(store.read_sent(1, 1))
+    store.close()

@@ -10,8 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.fix.application.dialects import DIALECTS
-from gateway.fix.application.reports import terms_text
-from gateway.fix.application.terms import TERM_TAGS, Reading, Refusal, read_terms
+from gateway.fix.application.terms import TERM_TAGS, Reading, Refusal, read_terms, terms_text
 from matching.types import OrderType, PegType, SelfTradeAction
 from oms.terms import Instruction, Terms
 from protocols.fix import FixMessage

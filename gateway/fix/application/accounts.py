@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from gateway.fix.application.texts import Message, news
 from oms.accounts.limits import AccountType, Scope, Status
 from oms.accounts.statuses import Party
 from oms.events import AccountReported, Event, LimitNeared, PositionListed, StatusSet
@@ -60,8 +61,8 @@ def _whose(account: str, firm: str, account_type: int) -> str:
     return f"453=1\x01448={firm}\x01447=D\x01452=1\x011={account}\x01581={kind}\x01"
 
 
-def position_message(event: Event, event_seq: int, transact_time: str) -> tuple[str, str]:
-    """(MsgType, body) of a PositionListed. The first event of an answer gives the count."""
+def positions(event: Event, event_seq: int, transact_time: str) -> Message:
+    """The message of a PositionListed. The first event of an answer gives the count."""
     listed = PositionListed(*event)
     head = f"721={event_seq}\x01710={listed.request_id}\x01"
     whose = _whose(listed.account, listed.firm, listed.account_type)
@@ -82,8 +83,8 @@ def position_message(event: Event, event_seq: int, transact_time: str) -> tuple[
     )
 
 
-def collateral_message(event: Event, event_seq: int) -> tuple[str, str]:
-    """(MsgType, body) of an AccountReported."""
+def collateral(event: Event, event_seq: int) -> Message:
+    """The message of an AccountReported."""
     account = AccountReported(*event)
     if not account.is_counted:
         return COLLATERAL_ACK, collateral_refused(account.request_id, NOT_COUNTED)
@@ -98,20 +99,19 @@ def collateral_message(event: Event, event_seq: int) -> tuple[str, str]:
     )
 
 
-def status_news_body(event: Event) -> str:
+def status_news(event: Event) -> Message:
     """News(B) of a StatusSet."""
     status = StatusSet(*event)
     who = Party(status.scope, status.name, status.symbol).describe()
     name = Status(status.status).name.lower()
-    line = _STATUS_LINES[status.status]
-    return f"148=The exchange has set {who} to {name}\x0133=1\x0158={line}\x01"
+    return news(f"The exchange has set {who} to {name}", _STATUS_LINES[status.status])
 
 
-def limit_news_body(event: Event) -> str:
+def limit_news(event: Event) -> Message:
     """News(B) of a LimitNeared."""
     near = LimitNeared(*event)
     is_money = near.control.endswith("value")
     used, most = (format_amount(n) if is_money else f"{n:,}" for n in (near.used, near.limit))
     who = f"{Scope(near.scope).name.lower()} {near.name}"
-    head = f"148={near.percent} % of the limit of {who} on {near.control} is used\x01"
-    return f"{head}33=1\x0158={used} of {most}\x01"
+    headline = f"{near.percent} % of the limit of {who} on {near.control} is used"
+    return news(headline, f"{used} of {most}")

@@ -12,8 +12,8 @@ LastRptRequested(912)=Y.
 
 from __future__ import annotations
 
-from collections import deque
-from typing import Final, NamedTuple
+from collections import Counter, deque
+from typing import Final
 
 from oms.commands import Command, QueryOrders
 from oms.events import Event, EventKind, InstrumentsListed, OrderListed, PositionListed
@@ -35,9 +35,6 @@ class Notes:
     def __init__(self) -> None:
         self.copies: dict[str, int] = {}
         self._texts: dict[str, deque[str]] = {}
-
-    def __len__(self) -> int:
-        return len(self._texts)
 
     def add(self, name: str, text: str) -> None:
         """Keep a note until its answer comes."""
@@ -62,121 +59,72 @@ MAX_LISTINGS: Final = 16
 """Limit on one session's open requests of each type: AF, x and AN."""
 MAX_BOOKS: Final = 50
 """A session with this many unanswered books cannot send another MarketDataRequest(V)."""
+MAX_SYMBOLS: Final = 50
+"""Books in the answer to one MarketDataRequest(V)."""
+MAX_EXTRA_COMMANDS: Final = MAX_BOOKS + MAX_SYMBOLS + MAX_LISTINGS
+"""Books and pages of one session, which cannot wait for room in the queue."""
 
-_ORDER_MASS_STATUS_REQUEST: Final = "AF"
-_SECURITY_LIST_REQUEST: Final = "x"
-_MARKET_DATA_REQUEST: Final = "V"
-_REQUEST_FOR_POSITIONS: Final = "AN"
-LONG_ANSWERS: Final = frozenset(
-    (
-        _ORDER_MASS_STATUS_REQUEST,
-        _SECURITY_LIST_REQUEST,
-        _MARKET_DATA_REQUEST,
-        _REQUEST_FOR_POSITIONS,
-    )
-)
-_ORDER_LISTED: Final = int(EventKind.ORDER_LISTED)
-_INSTRUMENTS_LISTED: Final = int(EventKind.INSTRUMENTS_LISTED)
-_BOOK_REPORTED: Final = int(EventKind.BOOK_REPORTED)
-
-_POSITION_LISTED: Final = int(EventKind.POSITION_LISTED)
-
-LISTED_KINDS: Final = frozenset(
-    (_ORDER_LISTED, _INSTRUMENTS_LISTED, _BOOK_REPORTED, _POSITION_LISTED)
-)
-"""The events that form a long answer."""
-
-
-class _Listing(NamedTuple):
-    """A request and the number of orders reported on its current page."""
-
-    request: QueryOrders
-    reported: int
+LONG_ANSWERS: Final = {
+    "AF": (MAX_LISTINGS, "OrderMassStatusRequests"),
+    "x": (MAX_LISTINGS, "SecurityListRequests"),
+    "AN": (MAX_LISTINGS, "RequestsForPositions"),
+    "V": (MAX_BOOKS, "books"),
+}
+"""MsgType -> the limit on its open commands, and their name in a refusal."""
+LISTED_KINDS: Final = {
+    int(EventKind.ORDER_LISTED): "AF",
+    int(EventKind.INSTRUMENTS_LISTED): "x",
+    int(EventKind.POSITION_LISTED): "AN",
+    int(EventKind.BOOK_REPORTED): "V",
+}
+"""The events that form a long answer -> the MsgType that they answer."""
 
 
 class Listings:
-    """The open queries of one session; AF by MassStatusReqID(584)."""
+    """The open queries of one connection. Submitted commands are answered before the next Logon."""
 
     def __init__(self) -> None:
-        self._open: dict[str, _Listing] = {}
-        self._instrument_lists = 0
-        self._books = 0
-        self._position_lists = 0
+        self._counts: Counter[str] = Counter()
+        self._pages: dict[str, tuple[QueryOrders, int]] = {}
+        """MassStatusReqID(584) -> the request, and the orders reported on its current page."""
 
     def refusal(self, message: FixMessage) -> str | None:
         """Text(58) if a query in LONG_ANSWERS exceeds a limit, else None."""
-        msg_type = message.msg_type
-        if msg_type == _MARKET_DATA_REQUEST:
-            if self._books >= MAX_BOOKS:
-                return f"{self._books} books are still being answered; wait for the answers"
-        elif msg_type == _SECURITY_LIST_REQUEST:
-            if self._instrument_lists >= MAX_LISTINGS:
-                return (
-                    f"{MAX_LISTINGS} SecurityListRequests are still being answered; wait for the "
-                    "answers"
-                )
-        elif msg_type == _REQUEST_FOR_POSITIONS:
-            if self._position_lists >= MAX_LISTINGS:
-                return (
-                    f"{MAX_LISTINGS} RequestsForPositions are still being answered; wait for the "
-                    "answers"
-                )
-        elif message.get(584) in self._open:
+        if message.get(584) in self._pages:
             return f"MassStatusReqID(584) {message.get(584)} is being answered; use another one"
-        elif len(self._open) >= MAX_LISTINGS:
-            return (
-                f"{MAX_LISTINGS} OrderMassStatusRequests are still being answered; wait for the "
-                "answers"
-            )
+        count, (limit, what) = self._counts[message.msg_type], LONG_ANSWERS[message.msg_type]
+        if count >= limit:
+            return f"{count} {what} are still being answered; wait for the answers"
         return None
 
     def begin(self, msg_type: str, commands: tuple[Command, ...]) -> None:
         """Count the commands of a query that goes to the cluster."""
-        if msg_type == _MARKET_DATA_REQUEST:
-            self._books += len(commands)
-        elif msg_type == _SECURITY_LIST_REQUEST:
-            self._instrument_lists += 1
-        elif msg_type == _REQUEST_FOR_POSITIONS:
-            self._position_lists += 1
-        elif msg_type == _ORDER_MASS_STATUS_REQUEST:
+        self._counts[msg_type] += len(commands)
+        if msg_type == "AF":
             # The first page consumes the MsgSeqNum. Later pages carry none, because the numbers may
             # restart at 1 before they are applied.
-            request = QueryOrders(*commands[0])
-            later = request._replace(msg_seq_num=0)
-            self._open[request.request_id] = _Listing(later, 0)
+            request = QueryOrders(*commands[0])._replace(msg_seq_num=0)
+            self._pages[request.request_id] = request, 0
 
     def count(self, event: Event) -> QueryOrders | None:
         """Count an event of LISTED_KINDS. After the last order of a page, return the request for
         the next page."""
-        kind = event[0]
-        if kind == _ORDER_LISTED:
+        msg_type = LISTED_KINDS[event[0]]
+        if msg_type == "AF":
             return self._next_page(OrderListed(*event))
-        if kind == _BOOK_REPORTED:
-            self._books = max(0, self._books - 1)  # an earlier process may have asked
-        elif kind == _POSITION_LISTED:
-            if PositionListed(*event).remaining == 0:
-                self._position_lists = max(0, self._position_lists - 1)
-        elif InstrumentsListed(*event).remaining == 0:
-            self._instrument_lists = max(0, self._instrument_lists - 1)
+        listed = PositionListed if msg_type == "AN" else InstrumentsListed
+        is_last = msg_type == "V" or listed(*event).remaining == 0
+        if is_last and self._counts[msg_type]:  # an earlier process may have asked
+            self._counts[msg_type] -= 1
         return None
 
     def _next_page(self, listed: OrderListed) -> QueryOrders | None:
-        listing = self._open.get(listed.request_id)
-        if listing is None:
+        if listed.request_id not in self._pages:
             return None
-        reported = listing.reported + 1
+        request, reported = self._pages.pop(listed.request_id)
         if listed.remaining == 0:
-            del self._open[listed.request_id]
-        elif reported == ORDERS_PER_PAGE:
-            request = listing.request._replace(after_order_id=listed.order_id)
-            self._open[listed.request_id] = _Listing(request, 0)
-            return request
-        else:
-            self._open[listed.request_id] = listing._replace(reported=reported)
-        return None
-
-    def clear(self) -> None:
-        """Forget all queries after a disconnect. Submitted commands are answered before the next
-        Logon."""
-        self._open.clear()
-        self._instrument_lists = self._position_lists = self._books = 0
+            self._counts["AF"] -= 1
+            return None
+        reported = (reported + 1) % ORDERS_PER_PAGE
+        self._pages[listed.request_id] = request, reported
+        return None if reported else request._replace(after_order_id=listed.order_id)

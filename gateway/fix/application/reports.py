@@ -6,8 +6,7 @@
 
 A report is a pure function of the event, its number, its time and the version of FIX, so a report
 rebuilt after a crash differs only in the session header. ExecID(17) is the number of the event, 0
-when the report answers a question. Each function returns the fields after the standard header as
-`tag=value|...|` text.
+when the report answers a question.
 
 Each version gets only its own fields and codes (dialects.py): the match number is
 SecondaryExecID(527) in 4.4 and TrdMatchID(880) in 5.0 SP2; a trade is ExecType(150) F, in 4.2 1 or
@@ -20,20 +19,16 @@ StopPx(99) and ExpireTime(126), which FIX requires in every report of such an or
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import lru_cache
-from typing import Any, Final
+from typing import Final, NamedTuple
 
-from gateway.fix.application.accounts import (
-    collateral_message,
-    limit_news_body,
-    position_message,
-    status_news_body,
-)
+from gateway.fix.application.accounts import collateral, limit_news, positions, status_news
 from gateway.fix.application.dialects import Dialect
 from gateway.fix.application.open_requests import Notes
-from gateway.fix.application.texts import CANCEL_TEXTS, Facts, money, reject_text
-from matching.types import OrderType, PegType, SelfTradeAction
+from gateway.fix.application.terms import terms_text
+from gateway.fix.application.texts import CANCEL_TEXTS, Facts, Message, money, news, reject_text
+from matching.types import OrderType
 from oms.events import (
     BEFORE_TERMS,
     ORDER_FIELDS,
@@ -60,7 +55,7 @@ from oms.events import (
 )
 from oms.price import format_price
 from oms.state.trading_state import DayStatistics
-from oms.terms import Instruction, Terms
+from oms.terms import Terms
 from protocols.fix import format_utc_timestamp
 
 EXECUTION_REPORT: Final = "8"
@@ -110,8 +105,6 @@ _LAST_LIQUIDITY: Final = {
 _EXPIRED: Final = chr(OrdStatus.EXPIRED)  # ExecType(150) and OrdStatus(39)
 _RESTATED: Final = "D"  # ExecType(150)
 _TRADE_CANCEL: Final = "H"
-_BUSTED_TEXT: Final = "The exchange has busted the trade; its quantity is not restored to the order"
-_TRIGGERED_TEXT: Final = "A trade has triggered the stop order"
 _NO_EXEC_ID: Final = 0
 """ExecID(17) of a status."""
 _NEW_MESSAGE: Final = "20=0\x01"  # ExecTransType(20): 0 new, 1 cancel, 3 status
@@ -119,13 +112,20 @@ _CANCEL_MESSAGE: Final = "20=1\x01"
 _STATUS_MESSAGE: Final = "20=3\x01"
 _ALL_ORDERS: Final = 7  # MassCancelRequestType(530) and MassCancelResponse(531)
 _ORDERS_OF_SYMBOL: Final = 1
-_MASS_CANCEL_REFUSED: Final = 0
-_MASS_CANCEL_REJECT_REASONS: Final = {RejectReason.UNKNOWN_SYMBOL: 1}  # 532; all others are 99
 _UNDISCLOSED: Final = 7
 """Side(54) of a report without a side."""
 _NO_SYMBOL: Final = "[N/A]"
 """Symbol(55) of a report about all orders, or of an OUCH order with a blank Symbol."""
 _price_text = lru_cache(maxsize=65_536)(format_price)
+
+
+class _Occasion(NamedTuple):
+    """The arguments of application_message() besides the event."""
+
+    event_seq: int
+    transact_time: str
+    dialect: Dialect
+    notes: Notes
 
 
 def average_price(cum_value: int, cum_qty: int) -> str:
@@ -153,29 +153,12 @@ def _order_report(
 ) -> str:
     """The ExecutionReport of an event that starts with ORDER_FIELDS. `orig` is OrigClOrdID(41) or
     ""; `more` holds the fields specific to the event."""
-    (
-        kind,
-        _,
-        cl_ord_id,
-        order_id,
-        account,
-        symbol,
-        side,
-        order_type,
-        time_in_force,
-        quantity,
-        price,
-        cum_qty,
-        leaves_qty,
-        cum_value,
-        ord_status,
-        _,
-    ) = event[:16]
+    kind, _, cl_ord_id, order_id, account, symbol, side, order_type, time_in_force = event[:9]
+    quantity, price, cum_qty, leaves_qty, cum_value, ord_status = event[9:15]
     orig_text = f"41={orig}\x01" if orig else ""
     price_text = f"44={_price_text(price)}\x01" if price > 0 else ""
     if order_type == _PEGGED and kind not in _CARRY_THE_LIMIT:
-        is_told = price > 0 and dialect.working_indicator
-        price_text = f"839={_price_text(price)}\x01" if is_told else ""
+        price_text = dialect.optional(839, _price_text(price)) if price > 0 else ""
     status: object = _EXPIRED if ord_status == _STATUS_EXPIRED else ord_status
     type_text, time_text = dialect.type_and_time.get((order_type, time_in_force), _OMITTED)
     average = average_price(cum_value, cum_qty) if cum_qty else "0"
@@ -186,59 +169,6 @@ def _order_report(
         f"38={quantity}\x01{type_text}{price_text}{time_text}{lasting_terms_text(event)}{more}"
         f"151={leaves_qty}\x0114={cum_qty}\x016={average}\x0160={transact_time}\x01"
     )
-
-
-_POST_ONLY: Final = "6"
-_ALL_OR_NONE: Final = "G"
-_TRAILING_STOP: Final = "a"
-_TRAILING_STOP_PEG: Final = 8  # PegPriceType(1094)
-_PEGS: Final = {
-    int(PegType.PRIMARY): ("R", 5),
-    int(PegType.MARKET): ("P", 4),
-    int(PegType.MIDPOINT): ("M", 2),
-}
-"""PegType -> ExecInst(18) and PegPriceType(1094)."""
-_SELF_TRADE_INSTRUCTIONS: Final = {
-    int(SelfTradeAction.CANCEL_NEWEST): 1,
-    int(SelfTradeAction.CANCEL_OLDEST): 2,
-    int(SelfTradeAction.CANCEL_BOTH): 3,
-}
-"""SelfTradeAction -> SelfMatchPreventionInstruction(2964), which knows no decrement."""
-
-
-def terms_text(values: Sequence[Any], dialect: Dialect) -> str:
-    """The FIX fields of terms, in the order of oms.terms.Terms."""
-    terms = Terms(*values)
-    fields: list[tuple[int, object]] = []
-    words = []
-    if terms.instructions & Instruction.POST_ONLY:
-        words.append(_POST_ONLY)
-    if terms.instructions & Instruction.ALL_OR_NONE:
-        words.append(_ALL_OR_NONE)
-    if terms.stop_price:
-        fields.append((99, format_price(max(terms.stop_price, 0))))
-    if terms.trail_amount or terms.peg:
-        word, peg_price_type = _PEGS.get(terms.peg, (_TRAILING_STOP, _TRAILING_STOP_PEG))
-        if dialect.components:
-            fields.append((1094, peg_price_type))
-        elif terms.peg or dialect.working_indicator:
-            words.append(word)
-        offset = terms.trail_amount or terms.peg_offset
-        if offset:
-            fields.append((211, f"{'-' if offset < 0 else ''}{format_price(abs(offset))}"))
-    fields += _display_fields(terms, dialect)
-    if terms.min_qty:
-        fields.append((110, terms.min_qty))
-    if words:
-        fields.append((18, " ".join(words)))
-    if terms.self_trade_group and dialect.components:
-        fields.append((2362, terms.self_trade_group))
-        instruction = _SELF_TRADE_INSTRUCTIONS.get(terms.self_trade_action)
-        if instruction:
-            fields.append((2964, instruction))
-    if terms.expire_time_ns:
-        fields.append((126, format_utc_timestamp(terms.expire_time_ns)))
-    return "".join(f"{tag}={value}\x01" for tag, value in fields)
 
 
 def lasting_terms_text(event: Event) -> str:
@@ -252,24 +182,6 @@ def lasting_terms_text(event: Event) -> str:
     return f"{stop}126={end}\x01" if end else stop
 
 
-def _display_fields(terms: Terms, dialect: Dialect) -> list[tuple[int, object]]:
-    """The display fields of an order; none if it is fully displayed."""
-    is_hidden = terms.instructions & Instruction.HIDDEN
-    if not (is_hidden or terms.display_qty):
-        return []
-    if not dialect.components:
-        return [(111, 0 if is_hidden else terms.display_qty)]
-    if is_hidden:
-        return [(1138, 0), (1084, 4)]
-    if not terms.display_range:
-        return [(1138, terms.display_qty), (1084, 1)]
-    lowest, highest = (
-        terms.display_qty - terms.display_range,
-        terms.display_qty + terms.display_range,
-    )
-    return [(1138, terms.display_qty), (1084, 3), (1085, lowest), (1086, highest)]
-
-
 def _plain(dialect: Dialect) -> str:
     return _NEW_MESSAGE if dialect.exec_trans_type else ""
 
@@ -278,8 +190,8 @@ def _accepted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
     more = _plain(dialect)
     if len(event) > _TERMS_OF_ACCEPTED:
         more += terms_text(event[_TERMS_OF_ACCEPTED], dialect)
-        if event[7] in _STOPS and dialect.working_indicator:
-            more += "636=N\x01"
+        if event[7] in _STOPS:
+            more += dialect.optional(636, "N")
     return _order_report(event, exec_id, "0", transact_time, "", more, dialect)
 
 
@@ -302,7 +214,7 @@ def _busted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) ->
     report."""
     last_qty, last_price, match_number, execution_seq = event[_ORDER_FIELDS : _ORDER_FIELDS + 4]
     more = f"19={execution_seq}\x0132={last_qty}\x0131={_price_text(last_price)}\x01"
-    more += f"58={_BUSTED_TEXT}\x01"
+    more += "58=The exchange has busted the trade; its quantity is not restored to the order\x01"
     if dialect.exec_trans_type:
         more = _CANCEL_MESSAGE + more
         exec_type = status_text(event[14])
@@ -359,9 +271,7 @@ def _triggered(event: Event, exec_id: int, transact_time: str, dialect: Dialect)
     more = _plain(dialect)
     if dialect.triggered == _RESTATED:
         more += f"378={dialect.unsolicited_reason}\x01"
-    if dialect.working_indicator:
-        more += "636=Y\x01"
-    more += f"58={_TRIGGERED_TEXT}\x01"
+    more += f"{dialect.optional(636, 'Y')}58=A trade has triggered the stop order\x01"
     return _order_report(event, exec_id, dialect.triggered, transact_time, "", more, dialect)
 
 
@@ -369,7 +279,7 @@ def _restated(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
     """An iceberg displays its next part."""
     shown_qty = event[_ORDER_FIELDS]
     more = f"{_plain(dialect)}378={dialect.refresh_reason}\x01"
-    more += f"1138={shown_qty}\x01" if dialect.components else ""
+    more += dialect.optional(1138, shown_qty)
     more += f"58={shown_qty} shares are displayed now, last in the queue of their price\x01"
     return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
 
@@ -384,130 +294,104 @@ def _rejected(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
     return _order_report(event, exec_id, "8", transact_time, "", more, dialect)
 
 
-def _status(event: Event, transact_time: str, dialect: Dialect, more: str) -> str:
+def _status(event: Event, at: _Occasion, more: str) -> str:
     exec_type = "I"
-    if dialect.exec_trans_type:
+    if at.dialect.exec_trans_type:
         exec_type = status_text(event[14])
         more = _STATUS_MESSAGE + more
-    return _order_report(event, _NO_EXEC_ID, exec_type, transact_time, "", more, dialect)
+    return _order_report(event, _NO_EXEC_ID, exec_type, at.transact_time, "", more, at.dialect)
 
 
-def _no_order(event: Event, transact_time: str, dialect: Dialect, name: str, more: str) -> str:
+def _no_order(event: Event, at: _Occasion, name: str, more: str) -> str:
     """A status report without an order. `name` is the requested ClOrdID(11)."""
-    exec_type, transaction = ("8", _STATUS_MESSAGE) if dialect.exec_trans_type else ("I", "")
+    exec_type, transaction = ("8", _STATUS_MESSAGE) if at.dialect.exec_trans_type else ("I", "")
     name_text = f"11={name}\x01" if name else ""
     symbol, side = event[5], event[6]
     return (
         f"37={NO_ORDER_ID}\x01{name_text}17={_NO_EXEC_ID}\x01{transaction}150={exec_type}\x01"
         f"39={event[14]}\x01{more}55={symbol or _NO_SYMBOL}\x0154={side or _UNDISCLOSED}\x01"
-        f"38=0\x01151=0\x0114=0\x016=0\x0160={transact_time}\x01"
+        f"38=0\x01151=0\x0114=0\x016=0\x0160={at.transact_time}\x01"
     )
 
 
-def _status_reported(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    if event[3]:
-        more = terms_text(event[_ORDER_FIELDS], dialect) if len(event) > _ORDER_FIELDS else ""
-        return _status(event, transact_time, dialect, more)
+def _status_reported(event: Event, at: _Occasion) -> Message:
     name = event[2]
-    more = f"103=5\x0158=ClOrdID(11) {name} matches no order that this session can still query\x01"
-    return _no_order(event, transact_time, dialect, name, more)
+    if event[3]:
+        more = terms_text(event[_ORDER_FIELDS], at.dialect) if len(event) > _ORDER_FIELDS else ""
+        body = _status(event, at, more)
+    else:
+        text = f"ClOrdID(11) {name} matches no order that this session can still query"
+        body = _no_order(event, at, name, f"103=5\x0158={text}\x01")
+    request_id = at.notes.take(f"I{name}")
+    return EXECUTION_REPORT, f"{body}790={request_id}\x01" if request_id else body
 
 
-def _listed(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _listed(event: Event, at: _Occasion) -> Message:
     """One order of the answer to an OrderMassStatusRequest(AF)."""
     listed = OrderListed(*event)
     is_last = "N" if listed.remaining else "Y"
     more = f"584={listed.request_id}\x01911={listed.total}\x01912={is_last}\x01"
     if listed.order_id:
         if listed.terms:
-            more = terms_text(listed.terms, dialect) + more
-        return _status(event[:_ORDER_FIELDS], transact_time, dialect, more)
+            more = terms_text(listed.terms, at.dialect) + more
+        return EXECUTION_REPORT, _status(event[:_ORDER_FIELDS], at, more)
     more += "58=No open order of this session matches the request\x01"
-    return _no_order(event, transact_time, dialect, "", more)
+    return EXECUTION_REPORT, _no_order(event, at, "", more)
 
 
-def cancel_reject_body(event: Event, transact_time: str, dialect: Dialect, text: str | None) -> str:
-    """OrderCancelReject(9) of a CancelRejected; `text` overrides the standard Text(58)."""
+_NOTE_APPLIES: Final = frozenset(
+    (RejectReason.INVALID_QUANTITY, RejectReason.INVALID_PRICE, RejectReason.ORDER_MISMATCH)
+)
+"""The rejections that a note can explain: see requests.py."""
+
+
+def _cancel_rejected(event: Event, at: _Occasion) -> Message:
     refused = CancelRejected(*event)
-    facts = Facts(refused.found, refused.limit, refused.symbol, refused.orig_cl_ord_id)
-    sentence = text or reject_text(refused.reason, facts)
+    text = at.notes.take(f"9{refused.cl_ord_id}")
+    if not text or refused.reason not in _NOTE_APPLIES:
+        facts = Facts(refused.found, refused.limit, refused.symbol, refused.orig_cl_ord_id)
+        text = reject_text(refused.reason, facts)
     account = f"1={refused.account}\x01" if refused.account else ""
-    return (
+    return ORDER_CANCEL_REJECT, (
         f"37={refused.order_id or NO_ORDER_ID}\x0111={refused.cl_ord_id}\x01"
         f"41={refused.orig_cl_ord_id}\x0139={status_text(refused.ord_status)}\x01{account}"
-        f"60={transact_time}\x01434={refused.response_to}\x01"
-        f"102={dialect.cxl_rej_reason(refused.reason)}\x0158={sentence}\x01"
+        f"60={at.transact_time}\x01434={refused.response_to}\x01"
+        f"102={at.dialect.cxl_rej_reason(refused.reason)}\x0158={text}\x01"
     )
 
 
-def mass_cancel_body(event: Event, event_seq: int, transact_time: str, dialect: Dialect) -> str:
-    """OrderMassCancelReport(r) of an OrdersCanceled; the reports of the orders follow it."""
+def _mass_canceled(event: Event, at: _Occasion) -> Message:
+    """The reports of the orders follow it."""
     canceled = OrdersCanceled(*event)
     asked = _ORDERS_OF_SYMBOL if canceled.symbol else _ALL_ORDERS
     result = f"531={asked}\x01533={canceled.canceled}\x01"
     if canceled.reason:
         text = reject_text(canceled.reason, Facts(canceled.found, canceled.limit, canceled.symbol))
-        reason = RejectReason(canceled.reason)
-        code = _MASS_CANCEL_REJECT_REASONS.get(reason, 99)
-        result = f"531={_MASS_CANCEL_REFUSED}\x01532={code}\x0158={text}\x01"
+        code = 1 if canceled.reason == RejectReason.UNKNOWN_SYMBOL else 99
+        result = f"531=0\x01532={code}\x0158={text}\x01"
     symbol = f"55={canceled.symbol}\x01" if canceled.symbol else ""
     side = f"54={canceled.side}\x01" if canceled.side else ""
-    return mass_cancel_head(str(event_seq), canceled.cl_ord_id, asked, dialect) + (
-        f"{result}{symbol}{side}60={transact_time}\x01"
-    )
+    head = mass_cancel_head(str(at.event_seq), canceled.cl_ord_id, asked, at.dialect)
+    return ORDER_MASS_CANCEL_REPORT, f"{head}{result}{symbol}{side}60={at.transact_time}\x01"
 
 
 def mass_cancel_head(report_id: str, cl_ord_id: str, asked: int | str, dialect: Dialect) -> str:
     """The first fields of every OrderMassCancelReport(r). `asked` is MassCancelRequestType(530)."""
-    action_id = f"1369={report_id}\x01" if dialect.mass_action_report_id else ""
-    return f"11={cl_ord_id}\x0137={report_id}\x01{action_id}530={asked}\x01"
-
-
-_REPORTS: Final[dict[int, Callable[[Event, int, str, Dialect], str]]] = {
-    EventKind.ORDER_ACCEPTED: _accepted,
-    EventKind.ORDER_EXECUTED: _executed,
-    EventKind.ORDER_CANCELED: _canceled,
-    EventKind.EXECUTION_BUSTED: _busted,
-    EventKind.ORDER_REPLACED: _replaced,
-    EventKind.ORDER_REDUCED: _reduced,
-    EventKind.ORDER_MODIFIED: _reduced,
-    EventKind.ORDER_TRIGGERED: _triggered,
-    EventKind.ORDER_RESTATED: _restated,
-    EventKind.ORDER_REJECTED: _rejected,
-    EventKind.ORDER_STATUS_REPORTED: _status_reported,
-    EventKind.ORDER_LISTED: _listed,
-}
-
-EXECUTION_REPORT_KINDS: Final = frozenset(_REPORTS)
-"""The events that become an ExecutionReport(8)."""
-
-
-def execution_report_body(
-    event: Event, event_seq: int, transact_time: str, dialect: Dialect
-) -> str:
-    """ExecutionReport(8) of an event of EXECUTION_REPORT_KINDS, its number and time given."""
-    return _REPORTS[event[0]](event, event_seq, transact_time, dialect)
+    return f"11={cl_ord_id}\x0137={report_id}\x01{dialect.optional(1369, report_id)}530={asked}\x01"
 
 
 SECURITY_LIST: Final = "y"
-NEWS: Final = "B"
 SECURITY_STATUS: Final = "f"
 TRADING_SESSION_STATUS: Final = "h"
 MARKET_DATA_SNAPSHOT: Final = "W"
 MARKET_DATA_REQUEST_REJECT: Final = "Y"
 
-BID: Final = "0"
-OFFER: Final = "1"
-TRADE: Final = "2"
-_OPENING: Final = "4"
-_HIGH: Final = "7"
-_LOW: Final = "8"
-_AVERAGE: Final = "9"
-_VOLUME: Final = "B"
+_BID, _OFFER, _TRADE = "0", "1", "2"
+_OPENING, _HIGH, _LOW, _AVERAGE, _VOLUME = "4", "7", "8", "9", "B"
 ENTRY_TYPES: Final = {
-    BID: "bid",
-    OFFER: "offer",
-    TRADE: "the last trade",
+    _BID: "bid",
+    _OFFER: "offer",
+    _TRADE: "the last trade",
     _OPENING: "opening price",
     _HIGH: "highest",
     _LOW: "lowest",
@@ -535,50 +419,47 @@ _HALTED, _OPEN, _CLOSED, _PRE_OPEN, _PRE_CLOSE = 1, 2, 3, 4, 5  # TradSesStatus(
 _UNKNOWN_SYMBOL: Final = 0  # MDReqRejReason(281)
 
 
-def security_list_body(event: Event, event_seq: int, dialect: Dialect) -> str:
-    """SecurityList(y) of an InstrumentsListed; a long list comes in several of them."""
+def _security_list(event: Event, at: _Occasion) -> Message:
+    """A long list comes in several messages."""
     listed = InstrumentsListed(*event)
-    head = f"320={listed.request_id}\x01322={event_seq}\x01"
+    body = f"320={listed.request_id}\x01322={at.event_seq}\x01"
     if not listed.rows:
-        return f"{head}560={_NO_INSTRUMENT}\x01"
+        return SECURITY_LIST, f"{body}560={_NO_INSTRUMENT}\x01"
     is_last = "N" if listed.remaining else "Y"
-    entries = []
+    body += f"560=0\x01393={listed.total}\x01893={is_last}\x01146={len(listed.rows)}\x01"
     for symbol, _, lot_size, tick_size, _, _ in listed.rows:
         tick = format_price(tick_size)
-        if dialect.trading_rules:
-            ticks = f"1205=1\x011206=0\x011208={tick}\x01"
-            lots = f"1234=1\x011093={_ROUND_LOT}\x011231={lot_size}\x01"
-            entries.append(f"55={symbol}\x01{ticks}{lots}")
+        if at.dialect.defines(1205):  # groups for ticks and lots
+            body += f"55={symbol}\x011205=1\x011206=0\x011208={tick}\x01"
+            body += f"1234=1\x011093={_ROUND_LOT}\x011231={lot_size}\x01"
         else:
-            entries.append(f"55={symbol}\x01561={lot_size}\x0158=tick {tick}\x01")
-    rows = "".join(entries)
-    count = len(entries)
-    return f"{head}560=0\x01393={listed.total}\x01893={is_last}\x01146={count}\x01{rows}"
+            body += f"55={symbol}\x01561={lot_size}\x0158=tick {tick}\x01"
+    return SECURITY_LIST, body
 
 
-def security_status_body(event: Event, transact_time: str, dialect: Dialect) -> str:
-    """SecurityStatus(f) of an InstrumentStatusReported."""
+def _security_status(event: Event, at: _Occasion) -> Message:
     status = InstrumentStatusReported(*event)
-    head = f"324={status.request_id}\x0155={status.symbol}\x01"
-    if not status.is_known:
-        text = f"58=Symbol(55) {status.symbol} is not listed here\x01"
-        return f"{head}326={_UNKNOWN_SECURITY}\x01{text if dialect.security_status_text else ''}"
-    code = _SECURITY_TRADING_STATUS[TradingState(status.trading_state)]
-    code = min(code, dialect.highest_security_status)
-    last = f"31={format_price(status.last_price)}\x01" if status.last_price else ""
-    day = DayStatistics(status.day)
-    if day.trade_count:
-        prices = f"332={format_price(day.high_price)}\x01333={format_price(day.low_price)}\x01"
-        last = f"{prices}{last}"
-    band = f"{format_price(status.band_low)} to {format_price(status.band_high)}"
-    text = f"58=price band {band}\x01" if dialect.security_status_text else ""
-    return f"{head}326={code}\x01{last}60={transact_time}\x01{text}"
+    body = f"324={status.request_id}\x0155={status.symbol}\x01"
+    if status.is_known:
+        code = _SECURITY_TRADING_STATUS[TradingState(status.trading_state)]
+        body += f"326={at.dialect.code(326, code)}\x01"
+        day = DayStatistics(status.day)
+        if day.trade_count:
+            body += f"332={format_price(day.high_price)}\x01333={format_price(day.low_price)}\x01"
+        if status.last_price:
+            body += f"31={format_price(status.last_price)}\x01"
+        body += f"60={at.transact_time}\x01"
+        text = f"price band {format_price(status.band_low)} to {format_price(status.band_high)}"
+    else:
+        body += f"326={_UNKNOWN_SECURITY}\x01"
+        text = f"Symbol(55) {status.symbol} is not listed here"
+    return SECURITY_STATUS, f"{body}58={text}\x01" if at.dialect.security_status_text else body
 
 
-def trading_session_status_body(event: Event) -> str:
-    """TradingSessionStatus(h) of a MarketStatusReported: open while anything trades or is called,
-    else pre-open or pre-close while orders are collected for that, halted while something would
-    trade if it were not halted, else closed. Text(58) has the counts."""
+def _trading_session_status(event: Event, at: _Occasion) -> Message:
+    """Open while anything trades or is called, else pre-open or pre-close while orders are
+    collected for that, halted while something would trade if it were not halted, else closed.
+    Text(58) has the counts."""
     status = MarketStatusReported(*event)
     if status.trading or status.auction_call:
         code = _OPEN
@@ -588,11 +469,7 @@ def trading_session_status_body(event: Event) -> str:
         code = _PRE_CLOSE
     else:
         code = _HALTED if status.halted else _CLOSED
-    counts = [
-        f"{status.trading} symbols trade",
-        f"{status.halted} are halted",
-        f"{status.closed} closed",
-    ]
+    text = f"{status.trading} symbols trade, {status.halted} are halted, {status.closed} closed"
     others = {
         "in pre-open": status.pre_open,
         "in the opening auction": status.opening_auction,
@@ -600,139 +477,95 @@ def trading_session_status_body(event: Event) -> str:
         "in an auction call": status.auction_call,
         "closed in an emergency": status.emergency_closed,
     }
-    text = ", ".join([*counts, *(f"{count} {where}" for where, count in others.items() if count)])
-    return f"335={status.request_id}\x01336={TRADING_SESSION}\x01340={code}\x0158={text}\x01"
+    text += "".join(f", {count} {where}" for where, count in others.items() if count)
+    body = f"335={status.request_id}\x01336={TRADING_SESSION}\x01340={code}\x0158={text}\x01"
+    return TRADING_SESSION_STATUS, body
 
 
-def news_body(event: Event) -> str:
-    """News(B) of an EmergencyClosed."""
+def _emergency(event: Event, at: _Occasion) -> Message:
     closed = EmergencyClosed(*event)
     what = f"Symbol(55) {closed.symbol}" if closed.symbol else "Every symbol"
     line = "Open orders are canceled and new orders are rejected until the exchange reopens it"
-    return f"148={what} is closed in an emergency\x0133=1\x0158={line}\x01"
+    return news(f"{what} is closed in an emergency", line)
 
 
-def book_answer(
-    event: Event, transact_time: str, entry_types: frozenset[str], dialect: Dialect
-) -> tuple[str, str]:
-    """(MsgType, body) of a BookReported: the requested entries, or a rejection."""
+def _book(event: Event, at: _Occasion) -> Message:
+    """The requested entries, or a rejection."""
     book = BookReported(*event)
+    asked = at.notes.take(f"W{book.request_id}:{book.symbol}")
     if not book.is_known:
         text = f"Symbol(55) {book.symbol} is not listed here"
-        return MARKET_DATA_REQUEST_REJECT, md_reject_body(book.request_id, _UNKNOWN_SYMBOL, text)
-    entries: list[str] = []
-    for entry_type, levels in ((BID, book.bids), (OFFER, book.asks)):
-        if entry_type in entry_types:
-            entries += [
-                f"269={entry_type}\x01270={format_price(price)}\x01271={quantity}\x01"
-                f"346={order_count}\x01290={position}\x01"
-                for position, (price, quantity, order_count) in enumerate(levels, start=1)
-            ]
-    if TRADE in entry_types and book.last_price:
-        entries.append(f"269={TRADE}\x01270={format_price(book.last_price)}\x01")
-    entries += _day_entries(DayStatistics(book.day), entry_types)
-    time = f"779={transact_time}\x01" if dialect.last_update_time else ""
-    head = f"262={book.request_id}\x0155={book.symbol}\x01{time}268={len(entries)}\x01"
-    return MARKET_DATA_SNAPSHOT, head + "".join(entries)
-
-
-def _day_entries(day: DayStatistics, entry_types: frozenset[str]) -> list[str]:
-    """The requested statistics of the day; none before the first trade."""
-    if day.trade_count == 0:
-        return []
-    values = {
-        _OPENING: f"270={format_price(day.open_price)}",
-        _HIGH: f"270={format_price(day.high_price)}",
-        _LOW: f"270={format_price(day.low_price)}",
-        _AVERAGE: f"270={format_price(day.value // day.volume)}",
-        _VOLUME: f"271={day.volume}",
-    }
-    return [
-        f"269={entry_type}\x01{value}\x01"
-        for entry_type, value in values.items()
-        if entry_type in entry_types
+        return market_data_reject(book.request_id, _UNKNOWN_SYMBOL, text)
+    entries = [
+        (side, f"270={format_price(price)}\x01271={quantity}\x01346={orders}\x01290={position}")
+        for side, levels in ((_BID, book.bids), (_OFFER, book.asks))
+        for position, (price, quantity, orders) in enumerate(levels, start=1)
     ]
+    if book.last_price:
+        entries.append((_TRADE, f"270={format_price(book.last_price)}"))
+    day = DayStatistics(book.day)
+    if day.trade_count:
+        entries += [
+            (_OPENING, f"270={format_price(day.open_price)}"),
+            (_HIGH, f"270={format_price(day.high_price)}"),
+            (_LOW, f"270={format_price(day.low_price)}"),
+            (_AVERAGE, f"270={format_price(day.value // day.volume)}"),
+            (_VOLUME, f"271={day.volume}"),
+        ]
+    rows = [f"269={kind}\x01{row}\x01" for kind, row in entries if asked is None or kind in asked]
+    time = at.dialect.optional(779, at.transact_time)
+    head = f"262={book.request_id}\x0155={book.symbol}\x01{time}268={len(rows)}\x01"
+    return MARKET_DATA_SNAPSHOT, head + "".join(rows)
 
 
-def md_reject_body(request_id: str, reason: int, text: str) -> str:
+def market_data_reject(request_id: str, reason: int, text: str) -> Message:
     """MarketDataRequestReject(Y)."""
-    return f"262={request_id}\x01281={reason}\x0158={text}\x01"
+    return MARKET_DATA_REQUEST_REJECT, f"262={request_id}\x01281={reason}\x0158={text}\x01"
 
 
-_CANCEL_REJECTED: Final = int(EventKind.CANCEL_REJECTED)
-_REJECTED: Final = int(EventKind.ORDER_REJECTED)
-_STATUS_REPORTED: Final = int(EventKind.ORDER_STATUS_REPORTED)
-_ORDERS_CANCELED: Final = int(EventKind.ORDERS_CANCELED)
-_INSTRUMENTS_LISTED: Final = int(EventKind.INSTRUMENTS_LISTED)
-_INSTRUMENT_STATUS: Final = int(EventKind.INSTRUMENT_STATUS_REPORTED)
-_MARKET_STATUS: Final = int(EventKind.MARKET_STATUS_REPORTED)
-_BOOK_REPORTED: Final = int(EventKind.BOOK_REPORTED)
-
-_EMERGENCY_CLOSED: Final = int(EventKind.EMERGENCY_CLOSED)
-_POSITION_LISTED: Final = int(EventKind.POSITION_LISTED)
-_ACCOUNT_REPORTED: Final = int(EventKind.ACCOUNT_REPORTED)
-_STATUS_SET: Final = int(EventKind.STATUS_SET)
-_LIMIT_NEARED: Final = int(EventKind.LIMIT_NEARED)
-
-REPORTED_KINDS: Final = EXECUTION_REPORT_KINDS | {
-    _CANCEL_REJECTED,
-    _ORDERS_CANCELED,
-    _INSTRUMENTS_LISTED,
-    _INSTRUMENT_STATUS,
-    _MARKET_STATUS,
-    _BOOK_REPORTED,
-    _EMERGENCY_CLOSED,
-    _POSITION_LISTED,
-    _ACCOUNT_REPORTED,
-    _STATUS_SET,
-    _LIMIT_NEARED,
+ORDER_REPORTS: Final[dict[int, Callable[[Event, int, str, Dialect], str]]] = {
+    EventKind.ORDER_ACCEPTED: _accepted,
+    EventKind.ORDER_EXECUTED: _executed,
+    EventKind.ORDER_CANCELED: _canceled,
+    EventKind.EXECUTION_BUSTED: _busted,
+    EventKind.ORDER_REPLACED: _replaced,
+    EventKind.ORDER_REDUCED: _reduced,
+    EventKind.ORDER_MODIFIED: _reduced,
+    EventKind.ORDER_TRIGGERED: _triggered,
+    EventKind.ORDER_RESTATED: _restated,
+    EventKind.ORDER_REJECTED: _rejected,
 }
-"""The events that are reported to a client."""
+"""The events in the life of an order: each gives the body of an ExecutionReport(8)."""
 
-_NOTE_APPLIES: Final = frozenset(
-    (RejectReason.INVALID_QUANTITY, RejectReason.INVALID_PRICE, RejectReason.ORDER_MISMATCH)
-)
-"""The rejections that a note can explain: see requests.py."""
+_OTHERS: Final[dict[int, Callable[[Event, _Occasion], Message]]] = {
+    EventKind.ORDER_STATUS_REPORTED: _status_reported,
+    EventKind.ORDER_LISTED: _listed,
+    EventKind.CANCEL_REJECTED: _cancel_rejected,
+    EventKind.ORDERS_CANCELED: _mass_canceled,
+    EventKind.INSTRUMENTS_LISTED: _security_list,
+    EventKind.INSTRUMENT_STATUS_REPORTED: _security_status,
+    EventKind.MARKET_STATUS_REPORTED: _trading_session_status,
+    EventKind.BOOK_REPORTED: _book,
+    EventKind.EMERGENCY_CLOSED: _emergency,
+    EventKind.POSITION_LISTED: lambda event, at: positions(event, at.event_seq, at.transact_time),
+    EventKind.ACCOUNT_REPORTED: lambda event, at: collateral(event, at.event_seq),
+    EventKind.STATUS_SET: lambda event, at: status_news(event),
+    EventKind.LIMIT_NEARED: lambda event, at: limit_news(event),
+}
+REPORTED_KINDS: Final = frozenset((*ORDER_REPORTS, *_OTHERS))
+"""The events that are reported to a client."""
+_REJECTED: Final = int(EventKind.ORDER_REJECTED)
 
 
 def application_message(
     event: Event, event_seq: int, transact_time: str, dialect: Dialect, notes: Notes
-) -> tuple[str, str]:
-    """(MsgType, body) of an event of REPORTED_KINDS with the number `event_seq`, which happened at
-    `transact_time`. The body are the fields after the standard header."""
-    kind = event[0]
-    if kind in EXECUTION_REPORT_KINDS:
-        if kind == _REJECTED and event[2] in notes.copies and event[3]:
-            # A PossResend copy of a known order gets its status (FIX, order state changes, F.1.b).
-            event = (_STATUS_REPORTED, *event[1 : len(ORDER_FIELDS)])
-        body = execution_report_body(event, event_seq, transact_time, dialect)
-        if kind == _STATUS_REPORTED and notes:
-            request_id = notes.take(f"I{event[2]}")
-            body += f"790={request_id}\x01" if request_id else ""
-        return EXECUTION_REPORT, body
-    if kind == _CANCEL_REJECTED:
-        note = notes.take(f"9{event[2]}")
-        text = note if CancelRejected(*event).reason in _NOTE_APPLIES else None
-        return ORDER_CANCEL_REJECT, cancel_reject_body(event, transact_time, dialect, text)
-    if kind == _ORDERS_CANCELED:
-        return ORDER_MASS_CANCEL_REPORT, mass_cancel_body(event, event_seq, transact_time, dialect)
-    if kind == _INSTRUMENTS_LISTED:
-        return SECURITY_LIST, security_list_body(event, event_seq, dialect)
-    if kind == _INSTRUMENT_STATUS:
-        return SECURITY_STATUS, security_status_body(event, transact_time, dialect)
-    if kind == _EMERGENCY_CLOSED:
-        return NEWS, news_body(event)
-    if kind == _STATUS_SET:
-        return NEWS, status_news_body(event)
-    if kind == _LIMIT_NEARED:
-        return NEWS, limit_news_body(event)
-    if kind == _POSITION_LISTED:
-        return position_message(event, event_seq, transact_time)
-    if kind == _ACCOUNT_REPORTED:
-        return collateral_message(event, event_seq)
-    if kind == _MARKET_STATUS:
-        return TRADING_SESSION_STATUS, trading_session_status_body(event)
-    assert kind == _BOOK_REPORTED, f"no message reports an event of kind {kind}"
-    asked = notes.take(f"W{event[2]}:{event[3]}")
-    entry_types = frozenset(ENTRY_TYPES if asked is None else asked)
-    return book_answer(event, transact_time, entry_types, dialect)
+) -> Message:
+    """The message of an event of REPORTED_KINDS with the number `event_seq`, which happened at
+    `transact_time`."""
+    if event[0] == _REJECTED and event[2] in notes.copies and event[3]:
+        # A PossResend copy of a known order gets its status (FIX, order state changes, F.1.b).
+        event = (int(EventKind.ORDER_STATUS_REPORTED), *event[1:_ORDER_FIELDS])
+    report = ORDER_REPORTS.get(event[0])
+    if report is not None:
+        return EXECUTION_REPORT, report(event, event_seq, transact_time, dialect)
+    return _OTHERS[event[0]](event, _Occasion(event_seq, transact_time, dialect, notes))

@@ -1,10 +1,5 @@
 """Translates FIX application messages to commands; translate() selects the handler.
 
-    D  NewOrderSingle               q  OrderMassCancelRequest       x  SecurityListRequest
-    F  OrderCancelRequest           AF OrderMassStatusRequest       e  SecurityStatusRequest
-    G  OrderCancelReplaceRequest    V  MarketDataRequest            g  TradingSessionStatusRequest
-    H  OrderStatusRequest           AN RequestForPositions          BB CollateralInquiry
-
 The gateway rejects a value that no command can carry, except in a replace or cancel:
 OrderCancelReject(9) must report the order's status, which only the cluster knows. Such a value
 becomes NOT_REPRESENTABLE, the state machine rejects it, and a note keeps Text(58) until the
@@ -29,25 +24,26 @@ from gateway.fix.application.accounts import (
 )
 from gateway.fix.application.accounts import NOT_AUTHORIZED as POSITIONS_NOT_AUTHORIZED
 from gateway.fix.application.dialects import Dialect
-from gateway.fix.application.open_requests import Notes
+from gateway.fix.application.open_requests import MAX_SYMBOLS, Notes
 from gateway.fix.application.reports import (
     ENTRY_TYPES,
     EXECUTION_REPORT,
-    MARKET_DATA_REQUEST_REJECT,
     NO_ORDER_ID,
     ORDER_MASS_CANCEL_REPORT,
     SECURITY_LIST,
     TRADING_SESSION,
+    market_data_reject,
     mass_cancel_head,
-    md_reject_body,
 )
 from gateway.fix.application.terms import (
+    A_PRICE,
     INCORRECT_QUANTITY,
     OTHER_REASON,
+    SHARES,
     TERM_TAGS,
     TOO_LATE_TO_ENTER,
-    UNSUPPORTED_CHARACTERISTIC,
     Refusal,
+    not_supported,
     read_terms,
 )
 from gateway.fix.application.texts import Facts, reject_text
@@ -69,7 +65,6 @@ from oms.commands import (
     ReplaceOrder,
 )
 from oms.events import RejectReason
-from oms.price import HIGHEST_PRICE, format_price
 from oms.terms import Terms
 from protocols.fix import (
     NS_PER_SECOND,
@@ -79,14 +74,12 @@ from protocols.fix import (
     parse_quantity,
     parse_utc_timestamp,
 )
-from protocols.fix_dictionary import FIX44, FIX50SP2, VERSIONS
+from protocols.fix_dictionary import FIX44
 from protocols.fix_validation import printable
 
 BUSINESS_MESSAGE_REJECT: Final = "j"
 REJECTS: Final = frozenset(("3", BUSINESS_MESSAGE_REJECT))
 """Logged but not answered, or both sides would keep rejecting each other's rejects."""
-THIRD_PARTY: Final = frozenset((115, 128))
-"""OnBehalfOfCompID and DeliverToCompID."""
 MAX_ID_LENGTH: Final = 64
 MAX_NAME_LENGTH: Final = 16
 
@@ -96,23 +89,6 @@ NOT_AVAILABLE: Final = 4
 CONDITIONAL_FIELD_MISSING: Final = 5
 NOT_AUTHORIZED: Final = 6
 
-_ID: Final = MAX_ID_LENGTH
-_NAME: Final = MAX_NAME_LENGTH
-_LENGTH_LIMITS: Final[dict[str, tuple[tuple[int, int], ...]]] = {
-    "D": ((11, _ID), (55, _NAME), (1, _NAME)),
-    "F": ((11, _ID), (41, _ID), (55, _NAME)),
-    "G": ((11, _ID), (41, _ID), (55, _NAME), (1, _NAME)),
-    "H": ((11, _ID), (790, _ID), (55, _NAME)),
-    "q": ((11, _ID), (55, _NAME)),
-    "AF": ((584, _ID), (55, _NAME)),
-    "V": ((262, _ID), (55, _NAME)),
-    "x": ((320, _ID), (55, _NAME)),
-    "e": ((324, _ID), (55, _NAME)),
-    "g": ((335, _ID),),
-    "AN": ((710, _ID), (55, _NAME), (1, _NAME)),
-    "BB": ((909, _ID), (1, _NAME)),
-}
-"""Length limits of the texts in a command: MsgType -> (tag, characters)."""
 _REQUEST_NAMES: Final = (66, 11, 584, 262, 320, 324, 335, 710, 909)
 """The tags that identify a request, for BusinessRejectRefID(379). A list's ID precedes the IDs of
 its orders."""
@@ -141,13 +117,14 @@ class Sender(NamedTuple):
     zone: tzinfo
     max_resent_order_age_s: int
     day_began_ns: int
+    notes: Notes
 
 
 Outcome: TypeAlias = tuple[Command, ...] | Answer
 """The result of a message: commands, or an answer from the gateway."""
 
-Handler: TypeAlias = Callable[[FixMessage, int, str, Sender, Notes], Outcome]
-"""(message, its MsgSeqNum, TransactTime(60) of an answer, sender, notes) -> Outcome."""
+Handler: TypeAlias = Callable[[FixMessage, int, str, Sender], Outcome]
+"""(message, its MsgSeqNum, TransactTime(60) of an answer, sender) -> Outcome."""
 
 
 def business_reject(message: FixMessage, seq: int, reason: int, text: str) -> Answer:
@@ -167,30 +144,6 @@ def missing_id_reject(message: FixMessage, seq: int, tag: int) -> Answer:
     return business_reject(message, seq, CONDITIONAL_FIELD_MISSING, text)
 
 
-def third_party_reject(message: FixMessage, seq: int) -> Answer | None:
-    """Reject a message that is sent on behalf of, or addressed to, a third party."""
-    for tag in sorted(THIRD_PARTY):
-        value = message.get(tag)
-        if value is not None:
-            text = (
-                f"{FIX44.field_name(tag)} {printable(value)}: third-party routing is not supported"
-            )
-            return business_reject(message, seq, OTHER, text)
-    return None
-
-
-def too_long(message: FixMessage, seq: int) -> Answer | None:
-    """Reject a message with an ID or name that is too long for a command."""
-    get = message.get
-    for tag, limit in _LENGTH_LIMITS[message.msg_type]:
-        value = get(tag)
-        if value is not None and len(value) > limit:
-            name = FIX44.field_name(tag)
-            text = f"{name} has {len(value)} characters, at most {limit} are allowed"
-            return business_reject(message, seq, OTHER, text)
-    return None
-
-
 NOT_REPRESENTABLE: Final = -1
 """The price or quantity that replaces a value which no command can carry."""
 
@@ -199,7 +152,7 @@ _REPLACE: Final = int(CommandKind.REPLACE_ORDER)
 _CANCEL: Final = int(CommandKind.CANCEL_ORDER)
 _QUERY: Final = int(CommandKind.QUERY_ORDER)
 _SIDES: Final = {"1": 1, "2": 2, "5": 5}
-_SIDES_SUPPORTED: Final = "1 (buy), 2 (sell), 5 (sell short)"
+_USE_A_SIDE: Final = "use 1 (buy), 2 (sell), 5 (sell short)"
 _NOT_SUPPORTED: Final = frozenset((
     15, 48, 63, 64, 65, 100, 114, 120, 121, 152, 167, 168, 192, 193, 200, 201, 202, 205, 206, 207,
     210, 223, 224, 226, 227, 228, 231, 240, 386, 388, 389, 423, 455, 460, 461, 516, 541, 640, 667,
@@ -229,30 +182,19 @@ _EXCHANGE_SYMBOL: Final = "8"
 _LIMITED: Final = (int(OrderType.LIMIT), int(OrderType.STOP_LIMIT))
 _AT_THE_CLOSE: Final = int(TimeInForce.AT_THE_CLOSE)
 
-Asked: TypeAlias = tuple[int, int, int, int, int, Terms | None]
-"""(side, order type, time in force, quantity, price (0 for none), terms) of D and G."""
+Asked: TypeAlias = tuple[tuple[int, int, int, int, int], Terms | None]
+"""(side, order type, time in force, quantity, price (0 for none)) and terms of D and G."""
 
 
-def enter(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes) -> Outcome:
+def enter(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """NewOrderSingle(D)."""
     get = message.get
     asked = _asked(message, now, sender)
     if isinstance(asked, Refusal):
         return _rejected(message, seq, now, sender, asked)
-    side, order_type, time_in_force, quantity, price, terms = asked
-    command = EnterOrder(
-        _ENTER,
-        sender.session,
-        seq,
-        get(1) or sender.account,
-        get(11) or "",
-        get(55) or "",
-        side,
-        order_type,
-        time_in_force,
-        quantity,
-        price,
-    )
+    order, terms = asked
+    account = get(1) or sender.account
+    command = EnterOrder(_ENTER, sender.session, seq, account, get(11) or "", get(55) or "", *order)
     return (command,) if terms is None else ((*command, tuple(terms)),)
 
 
@@ -266,36 +208,43 @@ def _asked(message: FixMessage, now: str, sender: Sender) -> Asked | Refusal:
     terms = None
     is_plain = not message.has_any(_NOT_PLAIN)
     if not is_plain:
-        refusal = _refusal_of_age(message, now, sender) or _refusal_of_fields(message)
-        if refusal is not None:
+        if refusal := _refusal_of_age(message, now, sender):
             return refusal
+        for tag, found in message.fields:
+            if tag in _NOT_SUPPORTED and found != _usual(tag, message):
+                return not_supported(tag, found, "leave it out")
     if get(21) == _MANUAL:
-        return _not_in_the_set(21, _MANUAL, "1 or 2 (automated)")
+        return not_supported(21, _MANUAL, "use 1 or 2 (automated)")
     if side is None:
-        return _not_in_the_set(54, get(54), _SIDES_SUPPORTED)
+        return not_supported(54, get(54), _USE_A_SIDE)
     if order_type is None:
         order_type = dialect.types_at_the_close.get(get(40) or "")
         if order_type is None:
             supported = (*dialect.order_types, *dialect.types_at_the_close)
-            return _not_in_the_set(40, get(40), " ".join(supported))
+            return not_supported(40, get(40), f"use {' '.join(supported)}")
         if time_in_force:
-            return _not_in_the_set(59, get(59), f"0 with OrdType(40) {get(40)}")
+            return not_supported(59, get(59), f"use 0 with OrdType(40) {get(40)}")
         time_in_force = _AT_THE_CLOSE
     elif time_in_force is None:
-        return _not_in_the_set(59, get(59), " ".join(dialect.times_in_force))
+        return not_supported(59, get(59), f"use {' '.join(dialect.times_in_force)}")
     if not is_plain:
         reading = read_terms(message, order_type, sender.zone)
         if isinstance(reading, Refusal):
             return reading
         order_type, terms = reading
-    quantity = parse_quantity(get(38) or "")
-    if quantity is None:
-        return _refusal_of_quantity(get(38))
-    price_text = get(44)
-    price = parse_fix_price(price_text) if price_text is not None else 0
-    if price is None or (price_text is None and order_type in _LIMITED):
-        return _refusal_of_price(price_text, get(40))
-    return side, order_type, time_in_force, quantity, price, terms
+    quantity_text, price_text = get(38), get(44)
+    if quantity_text is None:
+        return Refusal(INCORRECT_QUANTITY, "OrderQty(38) is missing")
+    if (quantity := parse_quantity(quantity_text)) is None:
+        return Refusal(INCORRECT_QUANTITY, f"OrderQty(38) {quantity_text[:40]} is not {SHARES}")
+    price: int | None
+    if price_text is None:
+        if order_type in _LIMITED:
+            return Refusal(OTHER_REASON, f"Price(44) is missing; OrdType(40) {get(40)} needs one")
+        price = 0
+    elif (price := parse_fix_price(price_text)) is None:
+        return Refusal(OTHER_REASON, f"Price(44) {price_text[:40]} is not {A_PRICE}")
+    return (side, order_type, time_in_force, quantity, price), terms
 
 
 def _refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | None:
@@ -318,15 +267,6 @@ def _refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | 
     return Refusal(TOO_LATE_TO_ENTER, text)
 
 
-def _refusal_of_fields(message: FixMessage) -> Refusal | None:
-    """Reject the first field that requests an unsupported feature."""
-    for tag, found in message.fields:
-        if tag in _NOT_SUPPORTED and found != _usual(tag, message):
-            text = f"{FIX50SP2.field_name(tag)} {found} is not supported; leave it out"
-            return Refusal(UNSUPPORTED_CHARACTERISTIC, text)
-    return None
-
-
 def _usual(tag: int, message: FixMessage) -> str | None:
     """The default value, and so the only accepted one, of a field in _NOT_SUPPORTED."""
     if tag in _VENUE:
@@ -336,29 +276,6 @@ def _usual(tag: int, message: FixMessage) -> str | None:
     if tag == _CFI_CODE and (message.get(tag) or "").startswith(_COMMON_SHARES):
         return message.get(tag)
     return _AS_USUAL.get(tag)
-
-
-def _not_in_the_set(tag: int, found: str | None, supported: str) -> Refusal:
-    text = f"{FIX50SP2.field_name(tag)} {found} is not supported; use {supported}"
-    return Refusal(UNSUPPORTED_CHARACTERISTIC, text)
-
-
-def _refusal_of_quantity(found: str | None) -> Refusal:
-    if found is None:
-        return Refusal(INCORRECT_QUANTITY, "OrderQty(38) is missing")
-    text = f"OrderQty(38) {found[:40]} is not a whole number of shares below 10^12"
-    return Refusal(INCORRECT_QUANTITY, text)
-
-
-def _refusal_of_price(found: str | None, order_type: str | None) -> Refusal:
-    if found is None:
-        text = f"Price(44) is missing; OrdType(40) {order_type} needs one"
-        return Refusal(OTHER_REASON, text)
-    text = (
-        f"Price(44) {found[:40]} is not a price: digits with at most 4 decimals,"
-        f" up to {format_price(HIGHEST_PRICE)}"
-    )
-    return Refusal(OTHER_REASON, text)
 
 
 def _rejected(message: FixMessage, seq: int, now: str, sender: Sender, refusal: Refusal) -> Answer:
@@ -378,7 +295,7 @@ def _rejected(message: FixMessage, seq: int, now: str, sender: Sender, refusal: 
         (55, get(55)),
         (54, get(54)),
         *echoed,
-        (103, sender.dialect.gateway_ord_rej_reason(refusal.ord_rej_reason)),
+        (103, sender.dialect.code(103, refusal.ord_rej_reason)),
         (58, refusal.text),
         (151, 0),
         (14, 0),
@@ -388,7 +305,7 @@ def _rejected(message: FixMessage, seq: int, now: str, sender: Sender, refusal: 
     return Answer(EXECUTION_REPORT, encode_body(fields))
 
 
-def replace(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes) -> Outcome:
+def replace(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """OrderCancelReplaceRequest(G)."""
     get = message.get
     if get(41) is None:
@@ -399,22 +316,11 @@ def replace(message: FixMessage, seq: int, now: str, sender: Sender, notes: Note
         facts = Facts(get(1) or "", sender.account)
         asked = Refusal(OTHER_REASON, reject_text(RejectReason.UNKNOWN_ACCOUNT, facts))
     if isinstance(asked, Refusal):
-        notes.add(f"9{cl_ord_id}", asked.text)
+        sender.notes.add(f"9{cl_ord_id}", asked.text)
         asked = _not_representable(message, sender)
-    side, order_type, time_in_force, quantity, price, terms = asked
-    command = ReplaceOrder(
-        _REPLACE,
-        sender.session,
-        seq,
-        cl_ord_id,
-        get(41) or "",
-        get(55) or "",
-        side,
-        order_type,
-        time_in_force,
-        quantity,
-        price,
-    )
+    order, terms = asked
+    names = cl_ord_id, get(41) or "", get(55) or ""
+    command = ReplaceOrder(_REPLACE, sender.session, seq, *names, *order)
     order_id = _given_order_id(message)
     if order_id:
         return ((*command, None if terms is None else tuple(terms), order_id),)
@@ -427,17 +333,17 @@ def _not_representable(message: FixMessage, sender: Sender) -> Asked:
     types = {**sender.dialect.order_types, **sender.dialect.types_at_the_close}
     order_type = types.get(get(40) or "", 0)
     time_in_force = sender.dialect.times_in_force.get(get(59) or "0", none)
-    return _SIDES.get(get(54) or "", 0), order_type, time_in_force, none, none, None
+    return (_SIDES.get(get(54) or "", 0), order_type, time_in_force, none, none), None
 
 
-def cancel(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes) -> Outcome:
+def cancel(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """OrderCancelRequest(F)."""
     get = message.get
     if get(41) is None:
         return missing_id_reject(message, seq, 41)
     side = _SIDES.get(get(54) or "", 0)
     if side == 0:
-        notes.add(f"9{get(11)}", f"Side(54) {get(54)} is not supported; use {_SIDES_SUPPORTED}")
+        sender.notes.add(f"9{get(11)}", not_supported(54, get(54), _USE_A_SIDE).text)
     command = CancelOrder(
         _CANCEL, sender.session, seq, get(11) or "", get(41) or "", get(55) or "", side
     )
@@ -451,21 +357,17 @@ def _given_order_id(message: FixMessage) -> str:
     return "" if said == NO_ORDER_ID else said
 
 
-def query(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes) -> Outcome:
+def query(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """OrderStatusRequest(H)."""
     get = message.get
     if get(11) is None:
         return missing_id_reject(message, seq, 11)
     side = _SIDES.get(get(54) or "", 0)
     if side == 0:
-        text = f"Side(54) {get(54)} is not supported; use {_SIDES_SUPPORTED}"
-        return business_reject(message, seq, OTHER, text)
-    notes.add(f"I{get(11)}", get(790) or "")
+        return business_reject(message, seq, OTHER, not_supported(54, get(54), _USE_A_SIDE).text)
+    sender.notes.add(f"I{get(11)}", get(790) or "")
     return (QueryOrder(_QUERY, sender.session, seq, get(11) or "", get(55) or "", side),)
 
-
-MAX_SYMBOLS: Final = 50
-"""Books in the answer to one MarketDataRequest(V)."""
 
 _SIDES_OF_MANY: Final = {"1": 1, "2": 2, "5": 2, "6": 2}
 """Side(54) of a mass request: all kinds of sale count as one side."""
@@ -481,133 +383,93 @@ _TOO_MUCH, _NO_SUBSCRIPTION, _BAD_DEPTH, _NO_SINGLE_ORDERS, _BAD_ENTRY_TYPE = 2,
 _MAX_DEPTH_DIGITS: Final = 9
 
 
-def cancel_orders(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes) -> Outcome:
+def cancel_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """OrderMassCancelRequest(q)."""
-    get = message.get
-    kind, symbol, side = get(530), get(55) or "", get(54)
-    problem = _problem_of_choice("MassCancelRequestType(530)", kind, symbol, side)
-    if problem is not None:
+    cl_ord_id, scope = message.get(11) or "", message.get(530)
+    choice = _choice(message, 530)
+    if isinstance(choice, str):
         report_id = f"{sender.exec_id_prefix}{seq}"
-        head = mass_cancel_head(report_id, get(11) or "", kind or _ALL, sender.dialect)
-        code = _TYPE_NOT_SUPPORTED if kind not in (_OF_SYMBOL, _ALL) else _OTHER_REASON
-        body = f"{head}531=0\x01532={code}\x0158={problem}\x0160={now}\x01"
+        head = mass_cancel_head(report_id, cl_ord_id, scope or _ALL, sender.dialect)
+        code = _TYPE_NOT_SUPPORTED if scope not in (_OF_SYMBOL, _ALL) else _OTHER_REASON
+        body = f"{head}531=0\x01532={code}\x0158={choice}\x0160={now}\x01"
         return Answer(ORDER_MASS_CANCEL_REPORT, body)
-    command = CancelOrders(
-        int(CommandKind.CANCEL_ORDERS),
-        sender.session,
-        seq,
-        get(11) or "",
-        symbol if kind == _OF_SYMBOL else "",
-        0 if side is None else _SIDES_OF_MANY[side],
-    )
-    return (command,)
+    return (CancelOrders(int(CommandKind.CANCEL_ORDERS), sender.session, seq, cl_ord_id, *choice),)
 
 
-def query_orders(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes) -> Outcome:
+def query_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """OrderMassStatusRequest(AF)."""
-    get = message.get
-    kind, symbol, side = get(585), get(55) or "", get(54)
-    problem = _problem_of_choice("MassStatusReqType(585)", kind, symbol, side)
-    if problem is not None:
-        return business_reject(message, seq, OTHER, problem)
-    command = QueryOrders(
-        int(CommandKind.QUERY_ORDERS),
-        sender.session,
-        seq,
-        get(584) or "",
-        symbol if kind == _OF_SYMBOL else "",
-        0 if side is None else _SIDES_OF_MANY[side],
-        0,
-    )
-    return (command,)
+    choice = _choice(message, 585)
+    if isinstance(choice, str):
+        return business_reject(message, seq, OTHER, choice)
+    kind = int(CommandKind.QUERY_ORDERS)
+    return (QueryOrders(kind, sender.session, seq, message.get(584) or "", *choice, 0),)
 
 
-def _problem_of_choice(name: str, kind: str | None, symbol: str, side: str | None) -> str | None:
-    """Why a selection of orders is not supported. `name` is the field that holds `kind`."""
-    if kind not in (_OF_SYMBOL, _ALL):
-        return f"{name} {kind} is not supported; use 1 (orders of a symbol) or 7 (all orders)"
-    if kind == _OF_SYMBOL and not symbol:
-        return f"{name} 1 needs a Symbol(55)"
+def _choice(message: FixMessage, tag: int) -> tuple[str, int] | str:
+    """The symbol and side that a mass request selects ("" and 0: all), or why it is not supported.
+    `tag` is the field with its scope."""
+    scope, symbol, side = message.get(tag), message.get(55) or "", message.get(54)
+    if scope not in (_OF_SYMBOL, _ALL):
+        return not_supported(tag, scope, "use 1 (orders of a symbol) or 7 (all orders)").text
+    if scope == _OF_SYMBOL and not symbol:
+        return f"{FIX44.field_name(tag)} 1 needs a Symbol(55)"
     if side is not None and side not in _SIDES_OF_MANY:
-        return f"Side(54) {side} is not supported; leave it out, or use 1 (buy) or 2 (sell)"
-    return None
+        return not_supported(54, side, "leave it out, or use 1 (buy) or 2 (sell)").text
+    return symbol if scope == _OF_SYMBOL else "", 0 if side is None else _SIDES_OF_MANY[side]
 
 
-def query_instruments(
-    message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes
-) -> Outcome:
+def query_instruments(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """SecurityListRequest(x)."""
     get = message.get
-    kind, symbol = get(559), get(55) or ""
-    is_known = kind == _LIST_OF_ALL or (kind == _LIST_OF_SYMBOL and symbol != "")
-    if not is_known or get(263) not in (None, _SNAPSHOT):
+    symbol = get(55) if get(559) == _LIST_OF_SYMBOL else None
+    if not (symbol or get(559) == _LIST_OF_ALL) or _subscription(message):
         response = f"{sender.exec_id_prefix}{seq}"
         body = f"320={get(320)}\x01322={response}\x01560={_INVALID_LIST_REQUEST}\x01"
         return Answer(SECURITY_LIST, body)
-    command = QueryInstruments(
-        int(CommandKind.QUERY_INSTRUMENTS),
-        sender.session,
-        seq,
-        get(320) or "",
-        symbol if kind == _LIST_OF_SYMBOL else "",
-    )
-    return (command,)
+    kind = int(CommandKind.QUERY_INSTRUMENTS)
+    return (QueryInstruments(kind, sender.session, seq, get(320) or "", symbol or ""),)
 
 
-def query_instrument_status(
-    message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes
-) -> Outcome:
+def query_instrument_status(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """SecurityStatusRequest(e)."""
-    get = message.get
-    if get(263) != _SNAPSHOT:
-        return business_reject(message, seq, OTHER, _only_once(get(263)))
-    command = QueryInstrumentStatus(
-        int(CommandKind.QUERY_INSTRUMENT_STATUS),
-        sender.session,
-        seq,
-        get(324) or "",
-        get(55) or "",
-    )
-    return (command,)
-
-
-def query_market_status(
-    message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes
-) -> Outcome:
-    """TradingSessionStatusRequest(g)."""
-    get = message.get
-    if get(263) != _SNAPSHOT:
-        return business_reject(message, seq, OTHER, _only_once(get(263)))
-    if get(336) not in (None, TRADING_SESSION):
-        text = f"TradingSessionID(336) {get(336)} is not known; there is only {TRADING_SESSION}"
+    if text := _subscription(message):
         return business_reject(message, seq, OTHER, text)
-    command = QueryMarketStatus(
-        int(CommandKind.QUERY_MARKET_STATUS), sender.session, seq, get(335) or ""
-    )
-    return (command,)
+    get, kind = message.get, int(CommandKind.QUERY_INSTRUMENT_STATUS)
+    return (QueryInstrumentStatus(kind, sender.session, seq, get(324) or "", get(55) or ""),)
 
 
-def _only_once(said: str | None) -> str:
-    return f"SubscriptionRequestType(263) {said} is not supported; use 0 (snapshot)"
+def query_market_status(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
+    """TradingSessionStatusRequest(g)."""
+    get, text = message.get, _subscription(message)
+    if not text and get(336) not in (None, TRADING_SESSION):
+        text = f"TradingSessionID(336) {get(336)} is not known; there is only {TRADING_SESSION}"
+    if text:
+        return business_reject(message, seq, OTHER, text)
+    kind = int(CommandKind.QUERY_MARKET_STATUS)
+    return (QueryMarketStatus(kind, sender.session, seq, get(335) or ""),)
 
 
-def query_books(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes) -> Outcome:
+def _subscription(message: FixMessage) -> str:
+    """Text(58) if a query asks for more than a snapshot, else ""."""
+    said = message.get(263)
+    return "" if said in (None, _SNAPSHOT) else not_supported(263, said, "use 0 (snapshot)").text
+
+
+def query_books(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """MarketDataRequest(V): one snapshot for each symbol."""
     get = message.get
     request_id = get(262) or ""
     symbols = list(dict.fromkeys(value for tag, value in message.fields if tag == 55))
     entry_types = [value for tag, value in message.fields if tag == 269]
     depth = get(264) or ""
-    reason, text = _TOO_MUCH, ""
-    if get(263) != _SNAPSHOT:
-        reason, text = _NO_SUBSCRIPTION, _only_once(get(263))
+    reason = _TOO_MUCH
+    if text := _subscription(message):
+        reason = _NO_SUBSCRIPTION
     elif not depth.isdigit() or len(depth) > _MAX_DEPTH_DIGITS:
         reason, text = _BAD_DEPTH, f"MarketDepth(264) {depth} is not a number of levels (0: all)"
     elif get(266) == "N":
-        reason, text = (
-            _NO_SINGLE_ORDERS,
-            ("AggregatedBook(266) N is not supported; the ITCH feed has individual orders"),
-        )
+        reason = _NO_SINGLE_ORDERS
+        text = not_supported(266, "N", "the ITCH feed has individual orders").text
     elif not ENTRY_TYPES.keys() >= set(entry_types):
         reason = _BAD_ENTRY_TYPE
         known = ", ".join(f"{entry_type} ({what})" for entry_type, what in ENTRY_TYPES.items())
@@ -615,9 +477,9 @@ def query_books(message: FixMessage, seq: int, now: str, sender: Sender, notes: 
     elif len(symbols) > MAX_SYMBOLS:
         text = f"NoRelatedSym(146): {len(symbols)} symbols, at most {MAX_SYMBOLS} are allowed"
     if text:
-        return Answer(MARKET_DATA_REQUEST_REJECT, md_reject_body(request_id, reason, text))
+        return Answer(*market_data_reject(request_id, reason, text))
     for symbol in symbols:
-        notes.add(f"W{request_id}:{symbol}", "".join(entry_types))
+        sender.notes.add(f"W{request_id}:{symbol}", "".join(entry_types))
     kind = int(CommandKind.QUERY_BOOK)
     levels = int(depth)
     return tuple(
@@ -625,21 +487,15 @@ def query_books(message: FixMessage, seq: int, now: str, sender: Sender, notes: 
     )
 
 
-def query_positions(
-    message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes
-) -> Outcome:
+def query_positions(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """RequestForPositions(AN)."""
     get = message.get
-    reason, text = 0, ""
+    reason, text = NOT_SUPPORTED, _subscription(message)
     if get(1) != sender.account:
-        reason, text = (
-            POSITIONS_NOT_AUTHORIZED,
-            (f"Account(1) {get(1)} does not belong to this session"),
-        )
+        reason = POSITIONS_NOT_AUTHORIZED
+        text = f"Account(1) {get(1)} does not belong to this session"
     elif get(724) != _POSITIONS:
-        reason, text = NOT_SUPPORTED, f"PosReqType(724) {get(724)} is not supported; use 0"
-    elif get(263) not in (None, _SNAPSHOT):
-        reason, text = NOT_SUPPORTED, _only_once(get(263))
+        text = not_supported(724, get(724), "use 0").text
     if text:
         names = f"{sender.exec_id_prefix}{seq}", get(710) or "", get(1) or "", get(581) or ""
         return Answer(POSITIONS_ACK, positions_refused(*names, reason, text))
@@ -647,58 +503,62 @@ def query_positions(
     return (QueryPositions(kind, sender.session, seq, get(710) or "", get(55) or ""),)
 
 
-def query_collateral(
-    message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes
-) -> Outcome:
+def query_collateral(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """CollateralInquiry(BB)."""
     get = message.get
-    inquiry_id, text = get(909) or "", ""
+    inquiry_id, text = get(909) or "", _subscription(message)
     if get(1) not in (None, sender.account):
         text = f"Account(1) {get(1)} does not belong to this session"
-    elif get(263) not in (None, _SNAPSHOT):
-        text = _only_once(get(263))
     if text:
         return Answer(COLLATERAL_ACK, collateral_refused(inquiry_id, text))
     return (QueryAccount(int(CommandKind.QUERY_ACCOUNT), sender.session, seq, inquiry_id),)
 
 
-_HANDLERS: Final[dict[str, Handler]] = {
-    "D": enter,
-    "F": cancel,
-    "G": replace,
-    "H": query,
-    "q": cancel_orders,
-    "AF": query_orders,
-    "V": query_books,
-    "x": query_instruments,
-    "e": query_instrument_status,
-    "g": query_market_status,
-    "AN": query_positions,
-    "BB": query_collateral,
+def _lengths(*tags: int) -> tuple[tuple[int, int], ...]:
+    """These tags with their limits in a command: Symbol(55), Account(1), or else an ID."""
+    return tuple((tag, MAX_NAME_LENGTH if tag in (55, 1) else MAX_ID_LENGTH) for tag in tags)
+
+
+REQUESTS: Final[dict[str, tuple[Handler, tuple[tuple[int, int], ...]]]] = {
+    "D": (enter, _lengths(11, 55, 1)),
+    "F": (cancel, _lengths(11, 41, 55)),
+    "G": (replace, _lengths(11, 41, 55, 1)),
+    "H": (query, _lengths(11, 790, 55)),
+    "q": (cancel_orders, _lengths(11, 55)),
+    "AF": (query_orders, _lengths(584, 55)),
+    "V": (query_books, _lengths(262, 55)),
+    "x": (query_instruments, _lengths(320, 55)),
+    "e": (query_instrument_status, _lengths(324, 55)),
+    "g": (query_market_status, _lengths(335)),
+    "AN": (query_positions, _lengths(710, 55, 1)),
+    "BB": (query_collateral, _lengths(909, 1)),
 }
-REQUESTS: Final = frozenset(_HANDLERS)
 """The MsgTypes that become commands."""
+_THIRD_PARTY: Final = (115, 128)  # OnBehalfOfCompID, DeliverToCompID
 _POSS_RESEND: Final = 97
-_MARKS: Final = THIRD_PARTY | {_POSS_RESEND}
+_MARKS: Final = frozenset((*_THIRD_PARTY, _POSS_RESEND))
 
 
-def translate(message: FixMessage, seq: int, now: str, sender: Sender, notes: Notes) -> Outcome:
-    """Translate a validated message. `seq` is its MsgSeqNum, `now` the TransactTime(60) of an
-    answer.
-
-    Returns no command for a message in REJECTS.
-    """
-    handler = _HANDLERS.get(message.msg_type)
-    if handler is not None:
-        refusal = too_long(message, seq)
-        if refusal is None and message.has_any(_MARKS):
-            refusal = third_party_reject(message, seq)
-            if message.msg_type == "D" and message.get(_POSS_RESEND) == "Y":
-                notes.copies[message.get(11) or ""] = seq
-        return refusal or handler(message, seq, now, sender, notes)
-    if message.msg_type in REJECTS:
-        return ()
-    supports = VERSIONS[sender.dialect.name].supports
-    taken = " ".join(filter(supports, _HANDLERS))
-    text = f"MsgType(35)={message.msg_type} is not supported; this session accepts {taken}"
-    return business_reject(message, seq, UNSUPPORTED_MESSAGE, text)
+def translate(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
+    """Translate a validated message; the arguments are those of a Handler. Returns no command for a
+    message in REJECTS."""
+    get, msg_type = message.get, message.msg_type
+    if msg_type not in REQUESTS:
+        taken = " ".join(filter(sender.dialect.dictionary.supports, REQUESTS))
+        text = f"MsgType(35)={msg_type} is not supported; this session accepts {taken}"
+        unsupported = business_reject(message, seq, UNSUPPORTED_MESSAGE, text)
+        return () if msg_type in REJECTS else unsupported
+    handler, lengths = REQUESTS[msg_type]
+    for tag, limit in lengths:
+        if (value := get(tag)) is not None and len(value) > limit:
+            found = f"{FIX44.field_name(tag)} has {len(value)} characters"
+            return business_reject(message, seq, OTHER, f"{found}, at most {limit} are allowed")
+    if message.has_any(_MARKS):
+        if msg_type == "D" and get(_POSS_RESEND) == "Y":
+            sender.notes.copies[get(11) or ""] = seq
+        for tag in _THIRD_PARTY:
+            if (value := get(tag)) is not None:
+                found = f"{FIX44.field_name(tag)} {printable(value)}"
+                text = f"{found}: third-party routing is not supported"
+                return business_reject(message, seq, OTHER, text)
+    return handler(message, seq, now, sender)

@@ -1,4 +1,4 @@
-"""Order terms (everything besides side, quantity and limit) from FIX fields.
+"""Order terms (everything besides side, quantity and limit) from FIX fields and back.
 
 The dictionary defines which fields a version has; this module defines their meaning. An unsupported
 field that would change the order's behaviour is rejected, never ignored. Sources: FIX 4.2, 4.4 and
@@ -8,10 +8,13 @@ TriggeringInstruction.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from datetime import date, datetime, time, timedelta, tzinfo
-from typing import Final, NamedTuple
+from functools import partial
+from typing import Any, Final, NamedTuple
 
+from gateway.fix.application.dialects import Dialect
+from gateway.fix.application.texts import money
 from matching.types import OrderType, PegType, SelfTradeAction
 from oms.price import HIGHEST_PRICE, format_price
 from oms.terms import Instruction, Terms
@@ -19,6 +22,8 @@ from oms.trading.terms_checks import HIGHEST_GROUP
 from protocols.fix import (
     NS_PER_SECOND,
     FixMessage,
+    encode_body,
+    format_utc_timestamp,
     parse_fix_price,
     parse_offset,
     parse_quantity,
@@ -32,6 +37,7 @@ UNSUPPORTED_CHARACTERISTIC: Final = 11
 INCORRECT_QUANTITY: Final = 13
 OTHER_REASON: Final = 99
 
+_name: Final = FIX50SP2.field_name
 _STOP: Final = int(OrderType.STOP)
 _PEGGED: Final = int(OrderType.PEGGED)
 _LAST_NS: Final = 2**63 - 1
@@ -63,7 +69,7 @@ def _moment(text: str) -> int | None:
     return moment_ns if moment_ns is not None and moment_ns <= _LAST_NS else None
 
 
-def _end_of_day(text: str, zone: tzinfo) -> int | None:
+def _end_of_day(zone: tzinfo, text: str) -> int | None:
     """The midnight that ends a validated date, in ns since the epoch."""
     try:
         next_day = date(int(text[:4]), int(text[4:6]), int(text[6:])) + timedelta(days=1)
@@ -73,10 +79,8 @@ def _end_of_day(text: str, zone: tzinfo) -> int | None:
     return end_ns if 0 < end_ns <= _LAST_NS else None
 
 
-_A_PRICE: Final = f"a price: digits with at most 4 decimals, up to {format_price(HIGHEST_PRICE)}"
-_AN_OFFSET: Final = "an offset: a price with an optional sign"
-_SHARES: Final = "a whole number of shares below 10^12"
-_A_GROUP: Final = f"a group number from 1 to {HIGHEST_GROUP}"
+A_PRICE: Final = f"a price: digits with at most 4 decimals, up to {format_price(HIGHEST_PRICE)}"
+SHARES: Final = "a whole number of shares below 10^12"
 
 _INSTRUCTIONS_OF_SELF_TRADES: Final = {
     "1": int(SelfTradeAction.CANCEL_NEWEST),
@@ -91,18 +95,11 @@ _LETTERS_OF_SELF_TRADES: Final = {
 }
 
 _AMOUNTS: Final[dict[int, tuple[Callable[[str], int | None], str]]] = {
-    99: (parse_fix_price, _A_PRICE),
-    1102: (parse_fix_price, _A_PRICE),
-    110: (parse_quantity, _SHARES),
-    111: (parse_quantity, _SHARES),
-    1138: (parse_quantity, _SHARES),
-    1085: (parse_quantity, _SHARES),
-    1086: (parse_quantity, _SHARES),
-    1088: (parse_quantity, _SHARES),
-    211: (parse_offset, _AN_OFFSET),
+    **dict.fromkeys((99, 1102), (parse_fix_price, A_PRICE)),
+    **dict.fromkeys((110, 111, 1085, 1086, 1088, 1138), (parse_quantity, SHARES)),
+    211: (parse_offset, "an offset: a price with an optional sign"),
     126: (_moment, "a time before the year 2262"),
-    2362: (_group, _A_GROUP),
-    7928: (_group, _A_GROUP),
+    **dict.fromkeys((2362, 7928), (_group, f"a group number from 1 to {HIGHEST_GROUP}")),
     2964: (_INSTRUCTIONS_OF_SELF_TRADES.get, "1 (cancel the aggressor), 2 (the passive), 3 (both)"),
     8000: (
         _LETTERS_OF_SELF_TRADES.get,
@@ -138,10 +135,10 @@ _FIXED: Final = {
     1107: "2",  # TriggerPriceType: the last trade
 }
 """Fields with a single supported value."""
-_DISPLAY_METHODS: Final = ("1", _RANDOM, _UNDISCLOSED)
+_CHOICES: Final = {1094: tuple(_PEG_PRICE_TYPES), 1084: ("1", _RANDOM, _UNDISCLOSED)}
 _ALTERNATIVES: Final = ((99, 1102), (111, 1138), (126, 432), (2362, 7928), (2964, 8000))
 
-TERM_TAGS: Final = frozenset((*_AMOUNTS, *_FIXED, 18, 432, 1084, 1094))
+TERM_TAGS: Final = frozenset((*_AMOUNTS, *_FIXED, *_CHOICES, 18, 432))
 """The fields that hold order terms."""
 
 
@@ -201,28 +198,20 @@ def read_terms(message: FixMessage, order_type: int, zone: tzinfo) -> Reading | 
 
 def _read_field(tag: int, text: str, amounts: dict[int, int], zone: tzinfo) -> Refusal | None:
     """Read one field; a numeric value goes into `amounts`."""
-    if tag in _AMOUNTS:
-        parse, what = _AMOUNTS[tag]
+    if tag in _AMOUNTS or tag == 432:
+        parse, what = _AMOUNTS.get(tag) or (partial(_end_of_day, zone), "a day from 1970 to 2262")
         amount = parse(text)
         if amount is None:
             return Refusal(OTHER_REASON, f"{_name(tag)} {printable(text)} is not {what}")
         amounts[tag] = amount
-    elif tag == 432:
-        end_ns = _end_of_day(text, zone)
-        if end_ns is None:
-            reason = f"{_name(tag)} {printable(text)} is not a day from 1970 to 2262"
-            return Refusal(OTHER_REASON, reason)
-        amounts[tag] = end_ns
     elif tag == 18:
         for word in text.split(" "):
             if word not in _INSTRUCTIONS and word not in _PEG_TYPES and word != _TRAILING:
-                return _not_supported(tag, word, f"use {_EXEC_INST}")
-    elif tag == 1094 and text not in _PEG_PRICE_TYPES:
-        return _not_supported(tag, text, f"use {' '.join(_PEG_PRICE_TYPES)}")
-    elif tag == 1084 and text not in _DISPLAY_METHODS:
-        return _not_supported(tag, text, f"use {' '.join(_DISPLAY_METHODS)}")
+                return not_supported(tag, printable(word), f"use {_EXEC_INST}")
+    elif tag in _CHOICES and text not in _CHOICES[tag]:
+        return not_supported(tag, printable(text), f"use {' '.join(_CHOICES[tag])}")
     elif tag in _FIXED and text != _FIXED[tag]:
-        return _not_supported(tag, text, f"use {_FIXED[tag]} or leave it out")
+        return not_supported(tag, printable(text), f"use {_FIXED[tag]} or leave it out")
     return None
 
 
@@ -240,11 +229,8 @@ def _display(said: dict[int, str], amounts: dict[int, int]) -> tuple[int, int, i
         lowest, highest = amounts[1085], amounts[1086]
         middle = (lowest + highest) // 2
         if (lowest + highest) % 2 or display_qty not in (None, middle):
-            text = (
-                f"{_name(1138)} must be the mean of {_name(1085)} and {_name(1086)}, in whole "
-                "shares"
-            )
-            return Refusal(OTHER_REASON, text)
+            text = f"{_name(1138)} must be the mean of {_name(1085)} and {_name(1086)}"
+            return Refusal(OTHER_REASON, f"{text}, in whole shares")
         return middle, highest - middle, 0
     if 1085 in amounts or 1086 in amounts:
         text = f"{_name(1085)} and {_name(1086)} need {_name(1084)} 3 (random)"
@@ -257,10 +243,56 @@ def _display(said: dict[int, str], amounts: dict[int, int]) -> tuple[int, int, i
     return display_qty or 0, 0, 0
 
 
-def _not_supported(tag: int, text: str, advice: str) -> Refusal:
-    text = f"{_name(tag)} {printable(text)} is not supported; {advice}"
+def not_supported(tag: int, found: str | None, advice: str) -> Refusal:
+    """The refusal of a value."""
+    text = f"{_name(tag)} {found} is not supported; {advice}"
     return Refusal(UNSUPPORTED_CHARACTERISTIC, text)
 
 
-def _name(tag: int) -> str:
-    return FIX50SP2.field_name(tag)
+def _text_of(value: object, meanings: Mapping[str, object]) -> str:
+    """The FIX value with this meaning, or ""."""
+    return next((text for text, meaning in meanings.items() if meaning == value), "")
+
+
+def terms_text(values: Sequence[Any], dialect: Dialect) -> str:
+    """The FIX fields of terms, in the order of oms.terms.Terms."""
+    terms = Terms(*values)
+    fields: list[tuple[int, object]] = []
+    words = [word for word, bit in _INSTRUCTIONS.items() if terms.instructions & bit]
+    if terms.stop_price:
+        fields.append((99, format_price(max(terms.stop_price, 0))))
+    if terms.trail_amount or terms.peg:
+        word = _text_of(terms.peg, _PEG_TYPES) or _TRAILING
+        if dialect.components:
+            fields.append((1094, _text_of(word, _PEG_PRICE_TYPES)))
+        elif terms.peg or word in dialect.dictionary.enumerations[18]:
+            words.append(word)
+        if offset := terms.trail_amount or terms.peg_offset:
+            fields.append((211, money(offset)))
+    fields += _display_fields(terms, dialect)
+    if terms.min_qty:
+        fields.append((110, terms.min_qty))
+    if words:
+        fields.append((18, " ".join(words)))
+    if terms.self_trade_group and dialect.components:
+        fields.append((2362, terms.self_trade_group))
+        # SelfMatchPreventionInstruction(2964) has no code for a decrement.
+        if instruction := _text_of(terms.self_trade_action, _INSTRUCTIONS_OF_SELF_TRADES):
+            fields.append((2964, instruction))
+    if terms.expire_time_ns:
+        fields.append((126, format_utc_timestamp(terms.expire_time_ns)))
+    return encode_body(fields)
+
+
+def _display_fields(terms: Terms, dialect: Dialect) -> list[tuple[int, object]]:
+    """The display fields of an order; none if it is fully displayed."""
+    shown, varies_by = terms.display_qty, terms.display_range
+    if terms.instructions & Instruction.HIDDEN:
+        return [(1138, 0), (1084, _UNDISCLOSED)] if dialect.components else [(111, 0)]
+    if not shown:
+        return []
+    if not dialect.components:
+        return [(111, shown)]
+    if not varies_by:
+        return [(1138, shown), (1084, 1)]
+    return [(1138, shown), (1084, _RANDOM), (1085, shown - varies_by), (1086, shown + varies_by)]

@@ -1,4 +1,4 @@
-"""Text(58) of rejections and cancellations: the tag, the value found and the rule.
+"""Codes of rejections, and Text(58) of rejections and cancellations.
 
 The texts are the same in every FIX version.
 """
@@ -7,11 +7,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from string import Formatter
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from oms.events import CancelReason, OrdStatus, RejectReason, TradingState
 from oms.price import format_price
 from protocols.fix import format_utc_timestamp
+
+Message: TypeAlias = tuple[str, str]
+"""MsgType(35), and the fields after the standard header as `tag=value|...|`."""
 
 CANCEL_TEXTS: Final[dict[int, str]] = {
     CancelReason.USER: "",
@@ -47,14 +51,6 @@ CANCEL_TEXTS: Final[dict[int, str]] = {
     CancelReason.HALTED_BY_STATUS: "The exchange has halted this session, its account or its firm",
 }
 
-_STATUS_NAMES: Final = {
-    OrdStatus.NEW: "new",
-    OrdStatus.PARTIALLY_FILLED: "partially filled",
-    OrdStatus.FILLED: "filled",
-    OrdStatus.CANCELED: "canceled",
-    OrdStatus.EXPIRED: "expired",
-    OrdStatus.REJECTED: "rejected",
-}
 
 _FIX_NAMES: Final = {
     "symbol": "Symbol(55)",
@@ -68,12 +64,14 @@ _FIX_NAMES: Final = {
     "ALL_OR_NONE": "ExecInst(18) G",
 }
 
-_DAY_WHEN_MISSING: Final[dict[int | str, str]] = {
-    "time_in_force 0": " (Day, also when it is missing)"
-}
 
 _ORDER_TYPE: Final = re.compile(r"\border_type ([0-9]{2})\b")
 """An order type that FIX writes as a letter and the exchange as its ASCII code."""
+
+
+def news(headline: str, line: str) -> Message:
+    """News(B) with one line of text."""
+    return "B", f"148={headline}\x0133=1\x0158={line}\x01"
 
 
 def money(value: int | str) -> str:
@@ -100,21 +98,11 @@ class Facts(NamedTuple):
     orig_cl_ord_id: str = ""
 
 
-def _too_late(facts: Facts) -> str:
-    name = _STATUS_NAMES.get(OrdStatus(int(facts.found)), str(facts.found))
-    return f"OrigClOrdID(41) {facts.orig_cl_ord_id} refers to an order that is already {name}"
-
-
 def _with_tag(said: int | str) -> str:
     """`symbol AAPL` as `Symbol(55) AAPL`, `POST_ONLY with order_type 80` as `ExecInst(18) 6 with
     OrdType(40) P`."""
     words = _ORDER_TYPE.sub(lambda found: f"OrdType(40) {chr(int(found[1]))}", str(said)).split(" ")
     return " ".join(_FIX_NAMES.get(word, word) for word in words)
-
-
-def _not_trading(facts: Facts) -> str:
-    state = TradingState(int(facts.found)).name.lower()
-    return f"Symbol(55) {facts.symbol} is {state}; this request requires a symbol that is trading"
 
 
 def _last_word(found: int | str) -> str:
@@ -154,144 +142,197 @@ def _moment(found: int | str) -> str:
     return format_utc_timestamp(found) if found else "(missing)"
 
 
-def _not_in_this_state(facts: Facts) -> str:
-    state = TradingState(int(facts.limit)).name.lower()
-    what = _with_tag(facts.found)
-    return (
-        f"Symbol(55) {facts.symbol} is {state}; orders with {what} are not accepted in this state"
-    )
-
-
-def _not_in_this_session(facts: Facts) -> str:
-    return f"The {facts.found} is not supported in this session"
-
-
-REJECT_TEXTS: Final[dict[int, Callable[[Facts], str]]] = {
-    RejectReason.UNKNOWN_SYMBOL: lambda f: f"Symbol(55) {f.found} is not listed here",
-    RejectReason.UNKNOWN_ACCOUNT: lambda f: (
-        f"Account(1) {f.found} is not the account {f.limit} of this session"
-    ),
-    RejectReason.DUPLICATE_CL_ORD_ID: lambda f: (
-        f"ClOrdID(11) {f.found} is already used; it must be unique within the trading day"
-    ),
-    RejectReason.INVALID_SIDE: lambda f: (
-        f"Side(54) {f.found} is not supported; use 1 (buy), 2 (sell), 5 (sell short)"
-    ),
-    RejectReason.INVALID_ORDER_TYPE: lambda f: f"OrdType(40) {f.found} is not supported",
-    RejectReason.INVALID_TIME_IN_FORCE: lambda f: (
-        f"TimeInForce(59) {f.found} is not valid for this OrdType(40)"
-    ),
-    RejectReason.INVALID_QUANTITY: lambda f: f"OrderQty(38) {f.found} is not above 0",
-    RejectReason.QUANTITY_NOT_ROUND_LOT: lambda f: (
-        f"OrderQty(38) {f.found} is not a multiple of the lot size {f.limit}"
-    ),
-    RejectReason.QUANTITY_TOO_LARGE: lambda f: (
-        f"OrderQty(38) {f.found} is above the limit of {f.limit}"
-    ),
-    RejectReason.INVALID_PRICE: lambda f: (
-        f"Price(44) {money(f.found)} is not allowed: it must be above 0 for an order with a limit "
-        "and absent otherwise"
-    ),
-    RejectReason.PRICE_OFF_GRID: lambda f: (
-        f"Price(44) {money(f.found)} is not a multiple of the tick {money(f.limit)}"
-    ),
-    RejectReason.PRICE_OUT_OF_BAND: lambda f: (
-        f"Price(44) {money(f.found)} is outside the price band {_band(f.limit)}"
-    ),
-    RejectReason.ORDER_VALUE_TOO_LARGE: lambda f: (
-        f"OrderQty(38) times Price(44) is {money(f.found)}, above the limit of {money(f.limit)}"
-    ),
-    RejectReason.MARKET_CLOSED: _not_trading,
-    RejectReason.HALTED: _not_trading,
-    RejectReason.EMERGENCY_CLOSED: _not_trading,
-    RejectReason.UNKNOWN_ORDER: lambda f: (
-        f"OrigClOrdID(41) {f.found} matches no order of this session"
-    ),
-    RejectReason.TOO_LATE: _too_late,
-    RejectReason.ORDER_MISMATCH: lambda f: (
-        f"The request has {_with_tag(f.found)}{_DAY_WHEN_MISSING.get(f.found, '')}, but the order "
-        f"with OrigClOrdID(41) {f.orig_cl_ord_id} has {_with_tag(f.limit)}"
-    ),
-    RejectReason.INVALID_DISPLAY: lambda f: (
-        f"MaxFloor(111) or DisplayQty(1138) {_last_word(f.found)} is not valid: it must be a "
-        "multiple of the lot size, at least 1/20 of the open quantity, not vary too widely, and "
-        "belong to a displayed order that can rest"
-    ),
-    RejectReason.INVALID_MIN_QUANTITY: lambda f: (
-        f"MinQty(110) {f.found} is not between 1 and OrderQty(38) {f.limit}, or is not valid for "
-        "this OrdType(40), TimeInForce(59) or ExecInst(18)"
-    ),
-    RejectReason.INVALID_STOP_PRICE: _stop_price,
-    RejectReason.INVALID_PEG: _peg,
-    RejectReason.INVALID_INSTRUCTION: lambda f: f"{_with_tag(f.found)} is not supported",
-    RejectReason.INVALID_EXPIRE_TIME: lambda f: (
-        f"ExpireTime(126) {_moment(f.found)} is not valid: it must be in the future for "
-        "TimeInForce(59) 6 and absent otherwise"
-    ),
-    RejectReason.INVALID_SELF_TRADE: lambda f: (
-        "SelfMatchPreventionID(2362) and SelfMatchPreventionInstruction(2964) must be sent "
-        f"together; found only {f.found}"
-    ),
-    RejectReason.UNKNOWN_SESSION: lambda f: f"The session {f.found} is not open on this exchange",
-    # FIX cannot request these features, but another protocol of the same session can.
-    RejectReason.INVALID_MAX_FLOOR: _not_in_this_session,
-    RejectReason.INTERMARKET_SWEEP_NOT_ALLOWED: _not_in_this_session,
-    RejectReason.FIRM_NOT_AUTHORIZED: lambda f: f"This session may not trade for {f.found}",
-    RejectReason.INVALID_CROSS_TYPE: _not_in_this_session,
-    RejectReason.ROUTING_NOT_ALLOWED: _not_in_this_session,
-    RejectReason.ORDER_ENTRY_DISABLED: lambda f: (
-        f"The session {f.found} has disabled order entry; it can still cancel orders or enable "
-        "order entry again"
-    ),
-    RejectReason.POST_ONLY_WOULD_TRADE: lambda f: (
-        f"Price(44) {money(f.found)} of a post-only order would trade immediately"
-    ),
-    RejectReason.NOT_IN_THIS_STATE: _not_in_this_state,
-    RejectReason.EXCHANGE_WAS_AWAY: lambda f: (
-        "Rejected: the exchange was unavailable and Price(44) may be stale. Send the order again"
-    ),
-    RejectReason.BUYING_POWER: lambda f: f"Buying power of {f.found}, {f.limit} available",
-    RejectReason.POSITION_LIMIT: lambda f: f"Position limit of {f.found}, {f.limit} allowed",
-    RejectReason.CONCENTRATION_LIMIT: lambda f: (
-        f"Concentration limit of {f.found} with this order, {f.limit} allowed"
-    ),
-    RejectReason.SECTOR_LIMIT: lambda f: (
-        f"Sector limit of {f.found} with this order, {f.limit} allowed"
-    ),
-    RejectReason.GROSS_VALUE_LIMIT: lambda f: f"Credit limit of {f.found}, {f.limit} allowed",
-    RejectReason.ORDER_COUNT_LIMIT: lambda f: f"Order limit of {f.found}, {f.limit} allowed",
-    RejectReason.ORDER_RATE_LIMIT: lambda f: (
-        f"Rate limit of {f.found}: {f.limit} orders and replaces per second. Send the request "
-        "again later"
-    ),
-    RejectReason.VOLUME_LIMIT: lambda f: f"Volume limit of {f.found}, {f.limit} allowed",
-    RejectReason.DUPLICATE_ORDER: lambda f: (
-        f"Duplicate limit of {f.found}: the same order more than {f.limit} times in a second"
-    ),
-    RejectReason.SHORT_SALE_NOT_MARKED: lambda f: (
-        f"Side(54) 2 exceeds the position of {f.found}, {f.limit} available; use Side(54) 5 for a "
-        "short sale"
-    ),
-    RejectReason.SHORT_SALE_NOT_ALLOWED: lambda f: (
-        f"Short sales are not allowed on the cash account {f.found}"
-    ),
-    RejectReason.SHARES_NOT_LOCATED: lambda f: (
-        f"Shares must be located before they are sold short: {f.found}, {f.limit} located"
-    ),
-    RejectReason.STATUS_SUSPENDED: lambda f: (
-        f"The exchange has blocked order entry for {f.found}; contact the exchange operator"
-    ),
-    RejectReason.RESTRICTED: lambda f: (
-        f"Restricted list: no orders are accepted from {f.found}; ask the exchange's operator"
-    ),
-    RejectReason.STATUS_REDUCING: lambda f: (
-        f"Only orders that reduce a position are accepted from {f.found}"
-    ),
-    RejectReason.TOO_MANY_OF_A_KIND: lambda f: (
-        f"Account(1) has {f.found} orders of this kind in {f.symbol} (pegged, or with MinQty(110) "
-        f"or ExecInst(18) G); at most {f.limit} are allowed"
-    ),
+_FORMATS: Final[dict[str, Callable[[Any], str]]] = {
+    "": str,
+    "money": money,
+    "band": _band,
+    "tags": _with_tag,
+    "last_word": _last_word,
+    "time": _moment,
+    "state": lambda state: TradingState(int(state)).name.lower(),
+    "status": lambda status: OrdStatus(int(status)).name.lower().replace("_", " "),
+    "default": lambda said: " (Day, also when it is missing)" if said == "time_in_force 0" else "",
 }
+
+
+class _Formatter(Formatter):
+    """Fills a text with Facts: `{found:money}` uses the entry "money" of _FORMATS."""
+
+    def format_field(self, value: Any, format_spec: str) -> str:
+        return _FORMATS[format_spec](value)
+
+
+class RejectCodes(NamedTuple):
+    """The codes of a reason in the latest version: OrdRejReason(103) and CxlRejReason(102)."""
+
+    ord_rej_reason: int
+    cxl_rej_reason: int
+
+
+_NOT_TRADING: Final = (
+    "Symbol(55) {symbol} is {found:state}; this request requires a symbol that is trading"
+)
+_NOT_IN_THIS_SESSION: Final = "The {found} is not supported in this session"
+"""FIX cannot request such a feature, but another protocol of the same session can."""
+
+_REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] = {
+    # 0 where the order is not permitted at all, 3 where a limit is exceeded: codes from 20 on came
+    # with later extension packs, and the dictionary of an older client does not have them.
+    RejectCodes(0, 2): {
+        RejectReason.ORDER_ENTRY_DISABLED: (
+            "The session {found} has disabled order entry; it can still cancel orders or enable "
+            "order entry again"
+        ),
+        RejectReason.SHORT_SALE_NOT_MARKED: (
+            "Side(54) 2 exceeds the position of {found}, {limit} available; use Side(54) 5 for a "
+            "short sale"
+        ),
+        RejectReason.SHORT_SALE_NOT_ALLOWED: (
+            "Short sales are not allowed on the cash account {found}"
+        ),
+        RejectReason.SHARES_NOT_LOCATED: (
+            "Shares must be located before they are sold short: {found}, {limit} located"
+        ),
+        RejectReason.STATUS_SUSPENDED: (
+            "The exchange has blocked order entry for {found}; contact the exchange operator"
+        ),
+        RejectReason.RESTRICTED: (
+            "Restricted list: no orders are accepted from {found}; ask the exchange's operator"
+        ),
+        RejectReason.STATUS_REDUCING: (
+            "Only orders that reduce a position are accepted from {found}"
+        ),
+    },
+    RejectCodes(1, 99): {
+        RejectReason.UNKNOWN_SYMBOL: "Symbol(55) {found} is not listed here",
+    },
+    RejectCodes(2, 2): {
+        RejectReason.MARKET_CLOSED: _NOT_TRADING,
+        RejectReason.HALTED: _NOT_TRADING,
+        RejectReason.EMERGENCY_CLOSED: _NOT_TRADING,
+    },
+    RejectCodes(3, 2): {
+        RejectReason.BUYING_POWER: "Buying power of {found}, {limit} available",
+        RejectReason.POSITION_LIMIT: "Position limit of {found}, {limit} allowed",
+        RejectReason.CONCENTRATION_LIMIT: (
+            "Concentration limit of {found} with this order, {limit} allowed"
+        ),
+        RejectReason.SECTOR_LIMIT: "Sector limit of {found} with this order, {limit} allowed",
+        RejectReason.GROSS_VALUE_LIMIT: "Credit limit of {found}, {limit} allowed",
+        RejectReason.ORDER_COUNT_LIMIT: "Order limit of {found}, {limit} allowed",
+        RejectReason.ORDER_RATE_LIMIT: (
+            "Rate limit of {found}: {limit} orders and replaces per second. Send the request again "
+            "later"
+        ),
+        RejectReason.VOLUME_LIMIT: "Volume limit of {found}, {limit} allowed",
+        RejectReason.DUPLICATE_ORDER: (
+            "Duplicate limit of {found}: the same order more than {limit} times in a second"
+        ),
+    },
+    RejectCodes(3, 99): {
+        RejectReason.QUANTITY_TOO_LARGE: "OrderQty(38) {found} is above the limit of {limit}",
+        RejectReason.ORDER_VALUE_TOO_LARGE: (
+            "OrderQty(38) times Price(44) is {found:money}, above the limit of {limit:money}"
+        ),
+        RejectReason.TOO_MANY_OF_A_KIND: (
+            "Account(1) has {found} orders of this kind in {symbol} (pegged, or with MinQty(110) or"
+            " ExecInst(18) G); at most {limit} are allowed"
+        ),
+    },
+    RejectCodes(4, 0): {
+        RejectReason.TOO_LATE: (
+            "OrigClOrdID(41) {orig_cl_ord_id} refers to an order that is already {found:status}"
+        ),
+    },
+    RejectCodes(4, 99): {
+        RejectReason.EXCHANGE_WAS_AWAY: (
+            "Rejected: the exchange was unavailable and Price(44) may be stale. Send the order "
+            "again"
+        ),
+    },
+    RejectCodes(5, 1): {
+        RejectReason.UNKNOWN_ORDER: "OrigClOrdID(41) {found} matches no order of this session",
+    },
+    RejectCodes(6, 6): {
+        RejectReason.DUPLICATE_CL_ORD_ID: (
+            "ClOrdID(11) {found} is already used; it must be unique within the trading day"
+        ),
+    },
+    RejectCodes(11, 99): {
+        RejectReason.INVALID_SIDE: (
+            "Side(54) {found} is not supported; use 1 (buy), 2 (sell), 5 (sell short)"
+        ),
+        RejectReason.INVALID_ORDER_TYPE: "OrdType(40) {found} is not supported",
+        RejectReason.INVALID_TIME_IN_FORCE: (
+            "TimeInForce(59) {found} is not valid for this OrdType(40)"
+        ),
+        RejectReason.INVALID_DISPLAY: (
+            "MaxFloor(111) or DisplayQty(1138) {found:last_word} is not valid: it must be a "
+            "multiple of the lot size, at least 1/20 of the open quantity, not vary too widely, and"
+            " belong to a displayed order that can rest"
+        ),
+        RejectReason.INVALID_MIN_QUANTITY: (
+            "MinQty(110) {found} is not between 1 and OrderQty(38) {limit}, or is not valid for "
+            "this OrdType(40), TimeInForce(59) or ExecInst(18)"
+        ),
+        RejectReason.INVALID_STOP_PRICE: _stop_price,
+        RejectReason.INVALID_PEG: _peg,
+        RejectReason.INVALID_INSTRUCTION: "{found:tags} is not supported",
+        RejectReason.INVALID_EXPIRE_TIME: (
+            "ExpireTime(126) {found:time} is not valid: it must be in the future for "
+            "TimeInForce(59) 6 and absent otherwise"
+        ),
+        RejectReason.INVALID_SELF_TRADE: (
+            "SelfMatchPreventionID(2362) and SelfMatchPreventionInstruction(2964) must be sent "
+            "together; found only {found}"
+        ),
+        RejectReason.INVALID_MAX_FLOOR: _NOT_IN_THIS_SESSION,
+        RejectReason.INTERMARKET_SWEEP_NOT_ALLOWED: _NOT_IN_THIS_SESSION,
+        RejectReason.INVALID_CROSS_TYPE: _NOT_IN_THIS_SESSION,
+        RejectReason.ROUTING_NOT_ALLOWED: _NOT_IN_THIS_SESSION,
+    },
+    RejectCodes(13, 99): {
+        RejectReason.INVALID_QUANTITY: "OrderQty(38) {found} is not above 0",
+        RejectReason.QUANTITY_NOT_ROUND_LOT: (
+            "OrderQty(38) {found} is not a multiple of the lot size {limit}"
+        ),
+    },
+    RejectCodes(15, 99): {
+        RejectReason.UNKNOWN_ACCOUNT: (
+            "Account(1) {found} is not the account {limit} of this session"
+        ),
+    },
+    RejectCodes(16, 99): {
+        RejectReason.PRICE_OUT_OF_BAND: (
+            "Price(44) {found:money} is outside the price band {limit:band}"
+        ),
+    },
+    RejectCodes(18, 18): {
+        RejectReason.PRICE_OFF_GRID: (
+            "Price(44) {found:money} is not a multiple of the tick {limit:money}"
+        ),
+    },
+    RejectCodes(99, 99): {
+        RejectReason.INVALID_PRICE: (
+            "Price(44) {found:money} is not allowed: it must be above 0 for an order with a limit "
+            "and absent otherwise"
+        ),
+        RejectReason.ORDER_MISMATCH: (
+            "The request has {found:tags}{found:default}, but the order with OrigClOrdID(41) "
+            "{orig_cl_ord_id} has {limit:tags}"
+        ),
+        RejectReason.UNKNOWN_SESSION: "The session {found} is not open on this exchange",
+        RejectReason.FIRM_NOT_AUTHORIZED: "This session may not trade for {found}",
+        RejectReason.POST_ONLY_WOULD_TRADE: (
+            "Price(44) {found:money} of a post-only order would trade immediately"
+        ),
+        RejectReason.NOT_IN_THIS_STATE: (
+            "Symbol(55) {symbol} is {limit:state}; orders with {found:tags} are not accepted in "
+            "this state"
+        ),
+    },
+}
+REJECT_CODES: Final = {reason: codes for codes, texts in _REJECTIONS.items() for reason in texts}
 
 
 def reject_text(reason: int, facts: Facts) -> str:
@@ -301,6 +342,7 @@ def reject_text(reason: int, facts: Facts) -> str:
     in its own format. An unexpected value must not stop this gateway.
     """
     try:
-        return REJECT_TEXTS[reason](facts)
+        text = _REJECTIONS[REJECT_CODES[reason]][reason]
+        return text(facts) if callable(text) else _Formatter().format(text, **facts._asdict())
     except (KeyError, TypeError, ValueError):
         return f"Rejected with reason {reason}: {facts.found}"

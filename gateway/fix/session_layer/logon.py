@@ -8,27 +8,15 @@ from gateway.fix.session_layer.session import inaccurate
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from protocols.fix import NS_PER_SECOND, FixMessage, parse_utc_timestamp
 from protocols.fix_dictionary import FIX42, VERSIONS
-from protocols.fix_validation import FixDictionary, printable
+from protocols.fix_validation import printable
 
 _BY_BEGIN_STRING = {dictionary.begin_string: dictionary for dictionary in VERSIONS.values()}
 _SUPPORTED = "FIX.4.2, FIX.4.4, or FIXT.1.1 with DefaultApplVerID(1137) 9 (FIX 5.0 SP2)"
 
 
-def version_of(logon: FixMessage) -> FixDictionary | None:
-    """The FIX version of a Logon; None if it is not supported."""
-    dictionary = _BY_BEGIN_STRING.get(logon.begin_string)
-    if dictionary is None or not dictionary.appl_ver_id:
-        return dictionary
-    return dictionary if logon.get(1137) == dictionary.appl_ver_id else None
-
-
-def unknown_version(logon: FixMessage) -> str:
-    """Text(58) for a Logon with an unsupported version."""
-    found = f"BeginString(8) {printable(logon.begin_string)}"
-    appl_ver_id = logon.get(1137)
-    if appl_ver_id is not None:
-        found += f" with DefaultApplVerID(1137) {printable(appl_ver_id)}"
-    return f"{found} is not supported; use {_SUPPORTED}"
+def version_of(logon: FixMessage) -> str:
+    """The FIX version of a Logon without a problem."""
+    return _BY_BEGIN_STRING[logon.begin_string].name
 
 
 def password_of(logon: FixMessage) -> str | None:
@@ -37,17 +25,19 @@ def password_of(logon: FixMessage) -> str | None:
 
 
 def logon_problem(
-    logon: FixMessage,
-    dictionary: FixDictionary,
-    client: FixSessionSettings,
-    gateway: FixGatewaySettings,
-    now_ns: int,
+    logon: FixMessage, client: FixSessionSettings, gateway: FixGatewaySettings, now_ns: int
 ) -> str | None:
-    """The first reason why a Logon in this version cannot be accepted, for Text(58)."""
+    """The first reason why a Logon cannot be accepted, for Text(58)."""
+    get = logon.get
+    dictionary, appl_ver_id = _BY_BEGIN_STRING.get(logon.begin_string), get(1137)
+    if dictionary is None or dictionary.appl_ver_id not in ("", appl_ver_id):
+        found = f"BeginString(8) {printable(logon.begin_string)}"
+        if appl_ver_id is not None:
+            found += f" with DefaultApplVerID(1137) {printable(appl_ver_id)}"
+        return f"{found} is not supported; use {_SUPPORTED}"
     reject = dictionary.validate(logon)
     if reject is not None:
         return reject.text
-    get = logon.get
     tolerance_ns = gateway.sending_time_tolerance_s * NS_PER_SECOND
     sent_ns = parse_utc_timestamp(get(52) or "")
     if sent_ns is None or abs(now_ns - sent_ns) > tolerance_ns:

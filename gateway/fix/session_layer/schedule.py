@@ -81,15 +81,6 @@ class SessionSchedule:
         return f"Sessions are open from {self.start} to {self.end} ({self.zone})"
 
 
-class Change(NamedTuple):
-    """The effect of a schedule change on all sessions. `ending` is the text with which connections
-    end; "": they continue. `period_s` is the start of the period that their numbers belong to; 0:
-    numbers continue across periods."""
-
-    ending: str
-    period_s: int
-
-
 class Periods:
     """Follows a schedule. Between `from_ns` and `until_ns` there is nothing to do."""
 
@@ -98,8 +89,10 @@ class Periods:
         self._schedule = schedule
         self._period: Period | None = None
 
-    def follow(self, now_ns: int) -> Change:
-        """The state from now on, also on the first call after the clock was set back."""
+    def follow(self, now_ns: int) -> tuple[str, int]:
+        """The state from now on, also on the first call after the clock was set back: the text with
+        which connections end ("": they continue), and the start in s of the period that numbers
+        belong to (0: they continue across periods)."""
         schedule, before = self._schedule, self._period
         period = self._period = schedule.period_at(now_ns)
         is_closed = now_ns >= period.end_ns
@@ -108,4 +101,4 @@ class Periods:
         ending = ""
         if is_closed or (before is not None and before.end_ns < period.start_ns):
             ending = schedule.why_closed(now_ns) or schedule.hours
-        return Change(ending, period.start_ns // NS_PER_SECOND if schedule.reset_daily else 0)
+        return ending, period.start_ns // NS_PER_SECOND if schedule.reset_daily else 0

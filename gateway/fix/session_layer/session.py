@@ -21,6 +21,8 @@ from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
+from itertools import groupby
+from operator import attrgetter
 from typing import Annotated, Final, NamedTuple, Protocol, TypeAlias
 
 from gateway.fix.session_layer.store import StoredMessage
@@ -316,13 +318,7 @@ class FixSession:
     # ---- sending ----
 
     def send(
-        self,
-        msg_type: str,
-        body: str,
-        sending_time: str,
-        *,
-        event_seq: int = 0,
-        answered_seq: int = 0,
+        self, msg_type: str, body: str, sending_time: str, event_seq: int = 0, answered_seq: int = 0
     ) -> int:
         """Number and store a message and queue it for data_to_send(); returns its MsgSeqNum.
         Without a logged-on peer it is only stored. `event_seq` and `answered_seq` go to the store.
@@ -406,26 +402,18 @@ class FixSession:
         return data
 
     def _sent_again(self, first_seq: int, last_seq: int, sending_time: str) -> bytes:
-        """Messages as possible duplicates."""
+        """Messages as possible duplicates; a gap fill replaces each run of admin messages."""
         frames: list[bytes] = []
-        fill_from = 0  # first admin message of the current gap fill
-        for message in self._store.read_sent(first_seq, last_seq):
-            if message.is_admin:
-                fill_from = fill_from or message.seq
-                continue
-            if fill_from:
-                frames.append(self._gap_fill(fill_from, message.seq, sending_time))
-                fill_from = 0
-            frames.append(possible_duplicate(message.frame, sending_time))
-        if fill_from:
-            frames.append(self._gap_fill(fill_from, last_seq + 1, sending_time))
+        stored = self._store.read_sent(first_seq, last_seq)
+        for is_admin, messages in groupby(stored, attrgetter("is_admin")):
+            run = list(messages)
+            if is_admin:
+                body = f"43=Y\x01122={sending_time}\x01123=Y\x0136={run[-1].seq + 1}\x01"
+                frames.append(self._encoder.encode(SEQUENCE_RESET, body, run[0].seq, sending_time))
+            else:
+                frames += [possible_duplicate(message.frame, sending_time) for message in run]
         self._traffic.resent += len(frames)
         return b"".join(frames)
-
-    def _gap_fill(self, first_seq: int, new_seq: int, sending_time: str) -> bytes:
-        """A SequenceReset that replaces the messages first_seq .. new_seq - 1."""
-        body = f"43=Y\x01122={sending_time}\x01123=Y\x0136={new_seq}\x01"
-        return self._encoder.encode(SEQUENCE_RESET, body, first_seq, sending_time)
 
     @property
     def backlog(self) -> int:
@@ -498,11 +486,8 @@ class FixSession:
         expected_text = logon.get(789)
         expected = answer_seq if expected_text is None else int(expected_text)
         if not 1 <= expected <= answer_seq:
-            text = (
-                f"NextExpectedMsgSeqNum(789) {expected} is not between 1 and {answer_seq},"
-                " the number of our next message"
-            )
-            return self.logout(text, now_ns)
+            text = f"NextExpectedMsgSeqNum(789) {expected} is not between 1 and {answer_seq}"
+            return self.logout(f"{text}, the number of our next message", now_ns)
         self._heartbeat_ns = int(logon.get(108) or 0) * NS_PER_SECOND
         has_gap = self._become_active(logon, seq, now_ns)
         self._answer_logon(logon, now_ns)

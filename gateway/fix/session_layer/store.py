@@ -37,9 +37,11 @@ from array import array
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from crc32c import crc32c
+
+from cluster.storage.disk import RealDisk
 
 FORMAT_VERSION = 3
 _FIRST_VERSION = 2
@@ -58,12 +60,16 @@ _KIND_NUMBERING = 3
 _KIND_UNSENT = 4
 _MAX_PAYLOAD = 1 << 21
 _OWNER_ONLY = 0o600
-_READ_CHUNK = 1 << 18
+_READ_CHUNK = _RECORD.size + _MAX_PAYLOAD  # holds any record
 _SECTOR = 512
 
 _PROGRESS_MAGIC = b"FIXPROGR"
 _PROGRESS_HEADER = struct.Struct("<8sHHI")
 _PROGRESS_SLOT = struct.Struct("<QQI")
+
+
+Reports: TypeAlias = Iterable[tuple[int, bytes]]
+"""(event, frame) of messages."""
 
 
 class StoreError(OSError):
@@ -108,18 +114,9 @@ class SessionStore:
         """Open or create. Raises StoreError when the file is damaged or of a newer version."""
         self._path = path
         self._sync = sync
-        self._offsets = array("Q")  # of the record of message 1, 2, ...
         self._pending: list[bytes] = []
-        self._size = 0  # of the file plus unflushed records
-        self.next_out = 1
-        self.received_through = 0
-        self.last_event_seq = 0
-        self.answered: set[int] = set()
-        self.resets = 0
-        self.numbering = Numbering()
-        self.unsent_from = 0
         if not path.exists():
-            self._create(0, 0)
+            self._create(0, 0, Numbering())
         self._file = os.open(path, os.O_RDWR | os.O_APPEND)
         with suppress(PermissionError):  # another user owns the file and has set its mode
             os.fchmod(self._file, _OWNER_ONLY)
@@ -128,6 +125,46 @@ class SessionStore:
         except StoreError:
             os.close(self._file)
             raise
+
+    def _load(self) -> None:
+        """Take the whole state from the file."""
+        header = os.pread(self._file, _HEADER_SIZE, 0)
+        if len(header) < _HEADER_SIZE or not header.startswith(_MAGIC):
+            raise StoreError(f"{self._path} is not a FIX session store; move it away")
+        _, version, _, resets, event_seq_at_reset = _HEADER.unpack_from(header)
+        if not _FIRST_VERSION <= version <= FORMAT_VERSION:
+            raise StoreError(
+                f"{self._path} has format version {version}, this program reads {_FIRST_VERSION}"
+                f" to {FORMAT_VERSION}; run the program that wrote it"
+            )
+        if _U32.unpack_from(header, _HEADER.size)[0] != crc32c(header[: _HEADER.size]):
+            raise StoreError(f"{self._path}: the header is damaged; move the file away")
+        self.resets: int = resets
+        self.last_event_seq: int = event_seq_at_reset
+        self.next_out = 1
+        self.received_through = 0
+        self.unsent_from = 0
+        self.answered: set[int] = set()
+        self.numbering = Numbering()
+        self._offsets = array("Q")  # of the record of message 1, 2, ...
+        self._size = _HEADER_SIZE  # of the file plus unflushed records
+        with mmap.mmap(self._file, 0, access=mmap.ACCESS_READ) as data:
+            while payload := _payload_at(data, self._size):
+                self._load_record(payload, self._size)
+                self._size += _RECORD.size + len(payload)
+            has_rest = self._size < len(data)
+            if has_rest and not _is_torn(data, self._size):
+                raise StoreError(
+                    f"{self._path}: the record at byte {self._size} is damaged; move the file away "
+                    "to reset the session (the client must then log on with ResetSeqNumFlag(141)=Y)"
+                )
+        if has_rest:
+            os.ftruncate(self._file, self._size)
+        if version < FORMAT_VERSION:  # the current format only adds record kinds
+            with self._path.open("r+b", buffering=0) as file:  # self._file would append
+                file.write(_header(resets, event_seq_at_reset))
+                if self._sync:
+                    os.fdatasync(file.fileno())
 
     def close(self) -> None:
         """Flush and close the file."""
@@ -189,62 +226,43 @@ class SessionStore:
             os.fdatasync(self._file)
 
     def read_sent(self, first_seq: int, last_seq: int) -> Iterator[StoredMessage]:
-        """The messages first_seq .. last_seq in order, read from the file in chunks."""
+        """The messages first_seq .. last_seq in order, read from the file in chunks. Raises
+        StoreError if the file was damaged after it was opened."""
         self.flush()
         assert 1 <= first_seq <= last_seq < self.next_out, f"{first_seq}..{last_seq} are not stored"
-        position = self._offsets[first_seq - 1]
         end = self._offsets[last_seq] if last_seq < len(self._offsets) else self._size
-        while position < end:
-            chunk = os.pread(self._file, min(_READ_CHUNK, end - position), position)
-            first_length = self._record_length(chunk, 0)
-            if first_length > len(chunk):
-                chunk = os.pread(self._file, first_length, position)
-            used = 0
-            while used + _RECORD.size <= len(chunk):
-                length = self._record_length(chunk, used)
-                if used + length > len(chunk):
-                    break
-                payload = chunk[used + _RECORD.size : used + length]
-                used += length
-                if payload[0] == _KIND_SENT:
-                    _, seq, event_seq, _, is_admin = _SENT.unpack_from(payload)
-                    yield StoredMessage(seq, bool(is_admin), payload[_SENT.size :], event_seq)
-            assert used > 0, f"{self._path}: no record at {position}"
-            position += used
+        chunk, chunk_at = b"", 0
+        for position in self._offsets[first_seq - 1 : last_seq]:
+            payload = _payload_at(chunk, position - chunk_at)
+            if not payload:  # it ends beyond the chunk
+                chunk_at = position
+                chunk = os.pread(self._file, min(_READ_CHUNK, end - position), position)
+                payload = _payload_at(chunk, 0)
+            if not payload:
+                raise StoreError(f"{self._path}: the record at byte {position} is damaged")
+            _, seq, event_seq, _, is_admin = _SENT.unpack_from(payload)
+            yield StoredMessage(seq, bool(is_admin), payload[_SENT.size :], event_seq)
 
-    @staticmethod
-    def _record_length(chunk: bytes, at: int) -> int:
-        length: int = _RECORD.unpack_from(chunk, at)[0]
-        return length + _RECORD.size
-
-    def reset(
-        self, event_seq: int, numbering: Numbering, reports: Iterable[tuple[int, bytes]] = ()
-    ) -> None:
+    def reset(self, event_seq: int, numbering: Numbering, reports: Reports = ()) -> None:
         """Restart the numbers at 1 in both directions and discard the stored messages.
 
-        Events up to `event_seq` are not reported again. `reports` (event, frame) become the first
+        Events up to `event_seq` are not reported again. `reports` become the first
         messages of the new numbers and may be read from this store. The new file replaces the old
         one atomically.
         """
-        self.numbering = numbering
-        self._create(self.resets + 1, max(event_seq, self.last_event_seq), reports)
+        self._create(self.resets + 1, max(event_seq, self.last_event_seq), numbering, reports)
         self._pending.clear()
         replaced, self._file = self._file, os.open(self._path, os.O_RDWR | os.O_APPEND)
         os.close(replaced)
-        self._offsets = array("Q")
-        self.answered.clear()
-        self.next_out = 1
-        self.received_through = 0
-        self.unsent_from = 0
         self._load()
 
     def _create(
-        self, resets: int, last_event_seq: int, reports: Iterable[tuple[int, bytes]] = ()
+        self, resets: int, last_event_seq: int, numbering: Numbering, reports: Reports = ()
     ) -> None:
         temporary = self._path.with_suffix(".new")
         with temporary.open("wb") as file:
             os.fchmod(file.fileno(), _OWNER_ONLY)
-            file.write(_header(resets, last_event_seq) + _numbering_record(self.numbering))
+            file.write(_header(resets, last_event_seq) + _record(_numbering_payload(numbering)))
             for seq, (event_seq, frame) in enumerate(reports, 1):
                 if seq == 1:
                     file.write(_record(_SEQ.pack(_KIND_UNSENT, seq)))
@@ -254,61 +272,7 @@ class SessionStore:
                 os.fsync(file.fileno())
         temporary.rename(self._path)
         if self._sync:
-            sync_directory(self._path.parent)
-
-    def _load(self) -> None:
-        if os.fstat(self._file).st_size < _HEADER_SIZE:
-            raise StoreError(f"{self._path} is not a FIX session store; move it away")
-        with mmap.mmap(self._file, 0, access=mmap.ACCESS_READ) as data:
-            version = self._load_header(data)
-            position = self._load_records(data)
-            is_torn = position < len(data)
-        if is_torn:
-            os.ftruncate(self._file, position)
-        self._size = position
-        if version < FORMAT_VERSION:
-            self._upgrade()
-
-    def _upgrade(self) -> None:
-        """Raise the version in the header; the current format only adds record kinds."""
-        with self._path.open("r+b") as file:  # self._file would append
-            file.write(_header(self.resets, self._event_seq_at_reset))
-            file.flush()
-            if self._sync:
-                os.fdatasync(file.fileno())
-
-    def _load_records(self, data: mmap.mmap) -> int:
-        """Returns the position after the last intact record."""
-        position = _HEADER_SIZE
-        while position < len(data):
-            payload = _payload_at(data, position)
-            if not payload:
-                if not _is_torn(data, position):
-                    raise StoreError(
-                        f"{self._path}: the record at byte {position} is damaged; move the file "
-                        "away to reset the session (the client must then log on with "
-                        "ResetSeqNumFlag(141)=Y)"
-                    )
-                break
-            self._load_record(payload, position)
-            position += _RECORD.size + len(payload)
-        return position
-
-    def _load_header(self, data: mmap.mmap) -> int:
-        """Returns the version of the format."""
-        if data[: len(_MAGIC)] != _MAGIC:
-            raise StoreError(f"{self._path} is not a FIX session store; move it away")
-        _, version, _, resets, last_event_seq = _HEADER.unpack_from(data)
-        if not _FIRST_VERSION <= version <= FORMAT_VERSION:
-            raise StoreError(
-                f"{self._path} has format version {version}, this program reads {_FIRST_VERSION}"
-                f" to {FORMAT_VERSION}; run the program that wrote it"
-            )
-        if _U32.unpack_from(data, _HEADER.size)[0] != crc32c(data[: _HEADER.size]):
-            raise StoreError(f"{self._path}: the header is damaged; move the file away")
-        self.resets = resets
-        self.last_event_seq = self._event_seq_at_reset = last_event_seq
-        return int(version)
+            RealDisk().sync_directory(self._path.parent)
 
     def _load_record(self, payload: bytes, position: int) -> None:
         kind = payload[0]
@@ -345,15 +309,11 @@ def _numbering_payload(numbering: Numbering) -> bytes:
     return _NUMBERING.pack(_KIND_NUMBERING, period_s, flags) + version.encode("ascii")
 
 
-def _numbering_record(numbering: Numbering) -> bytes:
-    return _record(_numbering_payload(numbering))
-
-
 def _record(payload: bytes) -> bytes:
     return _RECORD.pack(len(payload), crc32c(payload)) + payload
 
 
-def _payload_at(data: mmap.mmap, position: int) -> bytes:
+def _payload_at(data: mmap.mmap | bytes, position: int) -> bytes:
     """The payload of the record at `position`; empty if no intact record starts there."""
     start = position + _RECORD.size
     if start >= len(data):
@@ -375,14 +335,9 @@ def _is_torn(data: mmap.mmap, position: int) -> bool:
     if start + length > len(data):
         # The record is truncated, unless its length field is damaged: then its payload is complete,
         # or other records follow it.
-        return crc32c(data[start:]) != checksum and not _holds_a_record(data, start)
+        following = (_payload_at(data, at) for at in range(start, len(data)))
+        return crc32c(data[start:]) != checksum and not any(following)
     return not _payload_at(data, start + length) and _misses_a_sector(data, position)
-
-
-def _holds_a_record(data: mmap.mmap, position: int) -> bool:
-    """Whether an intact record starts anywhere in the at most _MAX_PAYLOAD bytes from
-    `position`."""
-    return any(_payload_at(data, at) for at in range(position, len(data)))
 
 
 def _misses_a_sector(data: mmap.mmap, position: int) -> bool:
@@ -440,12 +395,3 @@ class ProgressFile:
     def close(self) -> None:
         """Close the file."""
         os.close(self._file)
-
-
-def sync_directory(path: Path) -> None:
-    """Make a rename in a directory durable."""
-    directory = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
