@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+import marshal
+from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from cluster.admission.addresses import objection
 from cluster.admission.password_checks import RIGHT, PasswordChecks
-from cluster.admission.passwords import PasswordHash
 from cluster.limited_log import LimitedLog
 from gateway.ouch.connection import Connection, ConnectionState
 from gateway.ouch.outbound import Outbound, rejection_text
-from gateway.ouch.saved_sessions import SavedSession, write_session
+from gateway.ouch.saved_state import SESSION_FORMAT
 from gateway.ouch.settings import OuchUserSettings
-from gateway.ouch.stream import MessageStream
-from gateway.ouch.trading_days import SessionAtDayStart, session_of_day
+from gateway.ouch.stream import MessageStream, SavedStream
 from oms.events import Event
 from protocols.soupbintcp import LoginRejectReason, LoginRequest, normalized_credential
 
@@ -24,7 +23,6 @@ logger = logging.getLogger(__name__)
 
 _rejection_log = LimitedLog(logger)
 
-MESSAGES: Final = ".messages"
 SESSION: Final = ".session"
 
 RECONNECT_GRACE_NS: Final = 10_000_000_000
@@ -32,24 +30,35 @@ RECONNECT_GRACE_NS: Final = 10_000_000_000
 as disconnected, so that these events alone do not cancel its open orders."""
 
 
+class SavedSession(NamedTuple):
+    """A session as of event `event_seq`. `first` is the SoupBinTCP session of the first day; the
+    other fields are those of ClientSession and Outbound. The defaults start `day`."""
+
+    first: str = ""
+    event_seq: int = 0
+    day: int = 1
+    holder: str = ""
+    has_begun: bool = False
+    orders: dict[str, bytes] | None = None
+    last_rejection: str = ""
+    stream: SavedStream | None = None
+    previous_stream: SavedStream | None = None
+
+
+def session_path(directory: Path, username: str) -> Path:
+    """The file in which this user's session is saved."""
+    return directory / f"{username.encode().hex()}{SESSION}"
+
+
 class ClientSession:
     """One user's messages of the day and current connection."""
 
-    def __init__(
-        self,
-        settings: OuchUserSettings,
-        directory: Path,
-        day: int,
-        before: SessionAtDayStart | None,
-        saved: SavedSession | None = None,
-    ) -> None:
-        """Start in trading day `day`, with `before` as the state left by days that are no longer
-        read, or continue from `saved`. Raises StreamLost if the saved messages are missing."""
+    def __init__(self, settings: OuchUserSettings, directory: Path, saved: SavedSession) -> None:
+        """Continue from `saved`. Raises StreamLost if its messages are missing."""
         self.settings = settings
-        self._directory = directory
-        self._name = settings.username.encode().hex()
-        self.day = day if saved is None else saved.day
-        self.event_seq = 0 if saved is None else saved.event_seq
+        self._path = session_path(directory, settings.username)
+        self.day = saved.day
+        self.event_seq = saved.event_seq
         """The saved state covers the events up to this one."""
         self.saved_as = self.event_seq
         """The event number in the session's file; lower if the session has not changed since."""
@@ -57,25 +66,21 @@ class ClientSession:
         """Whether the session changed since it was saved."""
         self.previous_stream: MessageStream | None = None
         """The previous day's messages, for a client that has not read them all."""
-        if saved is not None and saved.previous_stream is not None:
+        if saved.previous_stream is not None:
             self.previous_stream = MessageStream(self._path_of(self.day - 1), saved.previous_stream)
         try:
-            self.stream = MessageStream(self._path_of(self.day), saved and saved.stream)
+            self.stream = MessageStream(self._path_of(self.day), saved.stream)
         except BaseException:
             if self.previous_stream is not None:
                 self.previous_stream.close()
             raise
-        self.outbound = Outbound(None if before is None else before.orders)
-        if saved is not None:
-            self.outbound = Outbound(saved.orders, saved.has_begun)
+        self.outbound = Outbound(saved.orders, saved.has_begun)
         self.connection: Connection | None = None
         self.waiting: Connection | None = None
         """The latest connection whose login found the queue full."""
         self.opening: int | None = None
         """Command number of the unanswered OpenSession."""
-        self.holder = "" if before is None else before.holder
-        if saved is not None:
-            self.holder = saved.holder
+        self.holder = saved.holder
         """The gateway that holds the session according to the events; "" for none."""
         self.reader: Connection | None = None
         """The connection that reads the rest of the previous day."""
@@ -84,7 +89,7 @@ class ClientSession:
         """A pending close waits until then, because the client is expected to reconnect."""
         self.is_disabled = False
         """True after an internal error; the session is no longer served."""
-        self.last_rejection = "" if saved is None else saved.last_rejection
+        self.last_rejection = saved.last_rejection
         """The reason for the day's latest Rejected, as text."""
 
     def take(self, connection: Connection, request: LoginRequest) -> None:
@@ -124,13 +129,8 @@ class ClientSession:
     def disable(self, event_seq: int, error: Exception) -> None:
         """Stop serving the session, because its next message cannot be determined."""
         self.is_disabled = True
-        name = self.settings.username
-        logger.critical(
-            "session %s is disabled: event %d cannot be converted to a message",
-            name,
-            event_seq,
-            exc_info=error,
-        )
+        text = "session %s is disabled: event %d cannot be converted to a message"
+        logger.critical(text, self.settings.username, event_seq, exc_info=error)
         if self.connection is not None:
             self.connection.finish("the exchange cannot serve this session; contact the operator")
 
@@ -176,12 +176,7 @@ class ClientSession:
         return [numbered for numbered in events if numbered[0] > self.event_seq]
 
     def _path_of(self, day: int) -> Path:
-        return self._directory / f"{self._name}-{day}{MESSAGES}"
-
-    @staticmethod
-    def path(directory: Path, username: str) -> Path:
-        """The file in which this user's session is saved."""
-        return directory / f"{username.encode().hex()}{SESSION}"
+        return self._path.with_name(f"{self._path.stem}-{day}.messages")
 
     def save(self, first: str, event_seq: int) -> None:
         """Save the session as of event `event_seq` for the next process. Raises OSError."""
@@ -197,13 +192,12 @@ class ClientSession:
             self.stream.save(),
             None if before is None else before.save(),
         )
-        write_session(self.path(self._directory, self.settings.username), saved)
+        SESSION_FORMAT.write(self._path, marshal.dumps(tuple(saved)))
         self.event_seq = self.saved_as = saved.event_seq
         self.has_changed = False
 
     def facts(self) -> dict[str, Any]:
-        """{"username", "account", "state", "next_out", "backlog", "holder",
-        "last_rejection", "peer"}"""
+        """The session's entry in /sessions."""
         connection = self.connection
         return {
             "username": self.settings.username,
@@ -218,90 +212,37 @@ class ClientSession:
 
     def close(self) -> None:
         """Close the files; the next process continues from the saved state."""
-        self.stream.close()
-        if self.previous_stream is not None:
-            self.previous_stream.close()
+        for stream in self.streams:
+            stream.close()
 
 
-def _objection(user: ClientSession, connection: Connection) -> str:
-    client = user.settings
-    return objection(
-        client.allowed_addresses, client.certificate_name, connection.peer, connection.names
-    )
+def authenticate(
+    connection: Connection,
+    request: LoginRequest,
+    users: Mapping[str, ClientSession],
+    passwords: PasswordChecks,
+) -> ClientSession | None:
+    """The user of a request, or None while the password is being checked; the connection is then
+    rejected or drained again later. `users` are by normalized name.
 
+    Any problem gets the same answer after the same delay as a wrong password, so that user names
+    cannot be probed.
+    """
+    name, given = normalized_credential(request.username), normalized_credential(request.password)
+    problem, stored, peer = "there is no such user", None, connection.peer
+    if name in users:
+        user = users[name].settings
+        problem = objection(user.allowed_addresses, user.certificate_name, peer, connection.names)
+        if not problem:
+            stored = user.password_hash or normalized_credential(user.password)
+            if passwords.knows(name, peer, stored, given):
+                return users[name]
 
-def _password_of(user: ClientSession) -> PasswordHash | str:
-    return user.settings.password_hash or normalized_credential(user.settings.password)
+    def on_verdict(verdict: str) -> None:
+        if verdict == RIGHT:
+            connection.drain()
+        else:
+            connection.reject(LoginRejectReason.NOT_AUTHORIZED, f"{name}: {problem or verdict}")
 
-
-class LoginRefused(Exception):
-    """A Login Request that is answered with Login Rejected: `reason` is its code, the text is for
-    the gateway's log."""
-
-    def __init__(self, reason: LoginRejectReason, text: str) -> None:
-        super().__init__(text)
-        self.reason = reason
-
-
-class Logins:
-    """Validates the user and SoupBinTCP session of logins. `first` is the session of the first
-    trading day."""
-
-    def __init__(
-        self, first: str, users: Iterable[ClientSession], passwords: PasswordChecks
-    ) -> None:
-        self._first = first
-        self._users = {normalized_credential(user.settings.username): user for user in users}
-        self._passwords = passwords
-
-    def user_of(self, connection: Connection, request: LoginRequest) -> ClientSession | None:
-        """Return the authenticated user of a request, or None while the password is being checked;
-        the connection is then rejected or drained again later. Raises LoginRefused."""
-        name = normalized_credential(request.username)
-        given = normalized_credential(request.password)
-        user = self._users.get(name)
-        problem = "there is no such user" if user is None else _objection(user, connection)
-        stored = None if user is None or problem else _password_of(user)
-        if (
-            user is None
-            or stored is None
-            or not self._passwords.knows(name, connection.peer, stored, given)
-        ):
-            self._check(connection, name, stored, given, problem)
-            return None
-        if user.is_disabled:
-            text = "the session is disabled; see the gateway's log"
-            raise LoginRefused(LoginRejectReason.SESSION_NOT_AVAILABLE, text)
-        return user
-
-    def _check(
-        self,
-        connection: Connection,
-        name: str,
-        stored: PasswordHash | str | None,
-        given: str,
-        problem: str,
-    ) -> None:
-        """Start a password check. A `problem` gets the same answer after the same delay as a wrong
-        password, so that user names cannot be probed."""
-
-        def on_verdict(verdict: str) -> None:
-            if verdict == RIGHT:
-                connection.drain()
-            else:
-                text = f"{name}: {problem or verdict}"
-                connection.reject(LoginRejectReason.NOT_AUTHORIZED, text)
-
-        self._passwords.start(connection, name, connection.peer, stored, given, on_verdict)
-
-    def is_for_today(self, user: ClientSession, request: LoginRequest) -> bool:
-        """Whether a login is for today's session rather than the previous day's. Raises
-        LoginRefused for any other session."""
-        today = session_of_day(self._first, user.day)
-        if request.session in ("", today):
-            return True
-        is_known = user.previous_stream is not None
-        if is_known and request.session == session_of_day(self._first, user.day - 1):
-            return False
-        text = f"session {request.session!r} is not {today!r}"
-        raise LoginRefused(LoginRejectReason.SESSION_NOT_AVAILABLE, text)
+    passwords.start(connection, name, peer, stored, given, on_verdict)
+    return None

@@ -230,15 +230,10 @@ class Connection(asyncio.Protocol):
             self._is_reading_paused = True
             self._transport.pause_reading()
 
-    def eof_received(self) -> None:
-        return None
-
     @reports_disk_errors
     def connection_lost(self, exc: Exception | None) -> None:
-        self.state = ConnectionState.CLOSING
-        self._inbox.clear()
-        self._raw = b""
-        self._transport = self._stream = None
+        self._stop()
+        self._transport = None
         self._gateway.connection_lost(self)
 
     def pause_writing(self) -> None:
@@ -263,9 +258,7 @@ class Connection(asyncio.Protocol):
         self._next = min(self.requested or next_number, next_number)
         self._end_at_login = next_number
         self._stream = stream
-        self.last_received_ns = (
-            self._gateway.clock_ns()
-        )  # waiting for the cluster does not count as client silence
+        self.last_received_ns = self._gateway.clock_ns()  # waiting for the cluster is no silence
         self._write(encode_login_accepted(session, self._next))
         self._is_catching_up = True
         self._catch_up()
@@ -342,7 +335,8 @@ class Connection(asyncio.Protocol):
                 self.abort()
         elif self.state in _LOGGING_IN:
             if now_ns - self.since_ns > settings.login_timeout_ms * NS_PER_MS:
-                self.timed_out()
+                self.end_for_outage()  # no answer from the cluster, or no room in the queue
+                self.finish("no Login Request was received in time")
         elif self.missed > settings.max_backlog_messages:
             self.finish(f"the client reads too slowly: {self.missed} messages are waiting")
         elif not self._is_reading_paused and (
@@ -353,12 +347,6 @@ class Connection(asyncio.Protocol):
             now_ns - self._sent_ns >= settings.heartbeat_ms * NS_PER_MS
         ):
             self._write(SERVER_HEARTBEAT_PACKET)
-
-    def timed_out(self) -> None:
-        """End a login that timed out: no Login Request, no answer from the cluster, or no room in
-        the queue."""
-        self.end_for_outage()
-        self.finish("no Login Request was received in time")
 
     def end_for_outage(self) -> None:
         """End a connection that is logged in or logging in, because the exchange is unavailable."""
@@ -379,7 +367,7 @@ class Connection(asyncio.Protocol):
         """Stop reading, send the reason, and close once it is sent or after CLOSE_TIMEOUT_NS. A
         lagging client gets the whole packets already written and then the reason, not its
         backlog."""
-        self._end(encode_debug(_ascii(reason)), reason)
+        self._end(encode_debug(reason.encode("ascii", "replace").decode()), reason)
 
     def _end(self, packets: bytes, reason: str) -> None:
         if self.state is ConnectionState.CLOSING:
@@ -388,10 +376,8 @@ class Connection(asyncio.Protocol):
             logger.info("%s (%s) disconnected: %s", self.username, self.peer, reason)
         else:
             _of_strangers.warning("connection from %s refused: %s", self.peer, reason)
-        self.enter(ConnectionState.CLOSING, self._gateway.clock_ns())
-        self._inbox.clear()
-        self._raw = b""
-        self._stream = None
+        self._stop()
+        self.since_ns = self._gateway.clock_ns()
         if self._transport is not None:
             self._transport.write(packets)
             self._transport.close()
@@ -399,14 +385,14 @@ class Connection(asyncio.Protocol):
 
     def abort(self) -> None:
         """Close at once, discarding unsent data."""
-        self.state = ConnectionState.CLOSING
-        self._inbox.clear()
-        self._raw = b""
-        self._stream = None
+        self._stop()
         if self._transport is not None:
             self._transport.abort()
         self._gateway.connection_ends(self)
 
-
-def _ascii(text: str) -> str:
-    return text.encode("ascii", "replace").decode("ascii")
+    def _stop(self) -> None:
+        """Read and write no more messages."""
+        self.state = ConnectionState.CLOSING
+        self._inbox.clear()
+        self._raw = b""
+        self._stream = None

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import dataclasses
 import logging
+import marshal
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from operator import attrgetter
@@ -26,11 +27,12 @@ from gateway.ouch.client_session import (
     RECONNECT_GRACE_NS,
     SESSION,
     ClientSession,
-    LoginRefused,
-    Logins,
+    SavedSession,
+    authenticate,
+    session_path,
 )
 from gateway.ouch.connection import EXCHANGE_UNAVAILABLE, Connection, ConnectionState, Counters
-from gateway.ouch.saved_sessions import read_positions, read_session, write_positions
+from gateway.ouch.saved_state import SESSION_FORMAT
 from gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
 from gateway.ouch.stream import StreamLost
 from gateway.ouch.trading_days import DayStarts, SessionAtDayStart, session_of_day
@@ -49,6 +51,7 @@ from protocols.soupbintcp import (
     Packet,
     SoupBinTCPError,
     decode_login_request,
+    normalized_credential,
 )
 
 logger = logging.getLogger(__name__)
@@ -97,7 +100,9 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         self._next_save_ns = 0
         self._positions_seq = 0
         """The event at which the positions of all sessions were last written."""
-        self._positions = read_positions(self._directory / POSITIONS)
+        positions = SESSION_FORMAT.read(self._directory / POSITIONS)
+        self._positions: dict[str, tuple[int, int]] = marshal.loads(positions) if positions else {}
+        """User -> the `event_seq` of the saved session, and up to which event it is unchanged."""
         self.sessions = {name: self._session_of(user) for name, user in settings.users.items()}
         self._remove_old_streams()
         self.from_event_seq = min(
@@ -106,36 +111,33 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         )
         """The first event after the saved state or, without one, the start of the previous day:
         messages can be numbered only if all earlier ones of their day are known."""
-        self._logins = Logins(settings.session, self.sessions.values(), self._passwords)
+        self._by_login = {normalized_credential(name): each for name, each in self.sessions.items()}
 
     def _session_of(self, user: OuchUserSettings) -> ClientSession:
         """Return a session as an earlier process saved it, or as of the previous day's start."""
-        first = self._days.first
-        saved = read_session(
-            ClientSession.path(self._directory, user.username), self.settings.session
-        )
-        if saved is not None and self._days.knows(user.username, saved.day):
+        data = SESSION_FORMAT.read(session_path(self._directory, user.username))
+        saved = SavedSession(*marshal.loads(data)) if data else None
+        is_ours = saved and saved.first == self.settings.session
+        if saved and is_ours and self._days.knows(user.username, saved.day):
             try:
-                session = ClientSession(user, self._directory, saved.day, None, saved)
+                session = ClientSession(user, self._directory, saved)
                 saved_as, until = self._positions.get(user.username, (0, 0))
                 if saved_as == saved.event_seq:
                     session.event_seq = until
                 return session
             except (StreamLost, OSError) as error:
                 logger.warning("%s: rebuilding the session from events: %s", user.username, error)
-        before = first.sessions.get(user.username)
-        session = ClientSession(user, self._directory, first.day, before)
+        first = self._days.first
+        holder, orders = first.sessions.get(user.username) or ("", None)
+        saved = SavedSession(day=first.day, holder=holder, orders=orders)
+        session = ClientSession(user, self._directory, saved)
         session.event_seq = first.event_seq - 1
         return session
 
     def _remove_old_streams(self) -> None:
         """Delete the streams of days that ended while no process ran, and of removed users."""
-        known = {
-            path
-            for session in self.sessions.values()
-            for stream in session.streams
-            for path in stream.paths
-        }
+        streams = [stream for session in self.sessions.values() for stream in session.streams]
+        known = {path for stream in streams for path in stream.paths}
         for path in set(self._directory.iterdir()) - known:
             if path.suffix != SESSION and path.name != POSITIONS:
                 path.unlink()
@@ -171,14 +173,14 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
                 )
         self.settings = dataclasses.replace(self.settings, users=clients)
         new = {
-            name: ClientSession(user, self._directory, self._days.today, None)
+            name: ClientSession(user, self._directory, SavedSession(day=self._days.today))
             for name, user in clients.items()
             if name not in self.sessions
         }
         self.sessions |= new
         for name, user in clients.items():
             self.sessions[name].settings = user
-        self._logins = Logins(self.settings.session, self.sessions.values(), self._passwords)
+        self._by_login = {normalized_credential(name): each for name, each in self.sessions.items()}
         if new:
             self._days.add_users(new)
         for event_seq, time_ns, event in past:
@@ -307,21 +309,27 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             return None
         try:
             request = decode_login_request(packet[1])
-            session = self._logins.user_of(connection, request)
-            if session is None:
-                return None
-            if self._logins.is_for_today(session, request):
-                if self._outage.is_long:
-                    raise LoginRefused(
-                        LoginRejectReason.SESSION_NOT_AVAILABLE, EXCHANGE_UNAVAILABLE
-                    )
-                return session, request
-            self._not_logged_in.pop(connection, None)
-            session.serve_previous_day(connection, request, self.clock_ns())
         except SoupBinTCPError as error:
             connection.malformed(str(error))
-        except LoginRefused as refused:
-            connection.reject(refused.reason, str(refused))
+            return None
+        session = authenticate(connection, request, self._by_login, self._passwords)
+        if session is None:
+            return None
+        today = session_of_day(self.settings.session, session.day)
+        day_before = session_of_day(self.settings.session, session.day - 1)
+        if session.is_disabled:
+            refusal = "the session is disabled; see the gateway's log"
+        elif request.session in ("", today):
+            if not self._outage.is_long:
+                return session, request
+            refusal = EXCHANGE_UNAVAILABLE
+        elif request.session == day_before and session.previous_stream is not None:
+            self._not_logged_in.pop(connection, None)
+            session.serve_previous_day(connection, request, self.clock_ns())
+            return None
+        else:
+            refusal = f"session {request.session!r} is not {today!r}"
+        connection.reject(LoginRejectReason.SESSION_NOT_AVAILABLE, refusal)
         return None
 
     def _open(self, connection: Connection, session: ClientSession, request: LoginRequest) -> None:
@@ -332,14 +340,9 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         session.waiting = None
         self._not_logged_in.pop(connection, None)
         session.take(connection, request)
+        kind, gateway_id = int(CommandKind.OPEN_SESSION), self.settings.gateway_id
         session.opening = self._queue.submit(
-            OpenSession(
-                int(CommandKind.OPEN_SESSION),
-                settings.username,
-                self.settings.gateway_id,
-                settings.cancel_on_disconnect,
-                False,
-            )
+            OpenSession(kind, settings.username, gateway_id, settings.cancel_on_disconnect, False)
         )
         session.close_pending = False
         self._opening[session] = None
@@ -363,10 +366,8 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         if connection is None:
             return
         if session.holder != self.settings.gateway_id:
-            connection.reject(
-                LoginRejectReason.SESSION_NOT_AVAILABLE,
-                f"the session is open at {session.holder or 'no gateway'}",
-            )
+            text = f"the session is open at {session.holder or 'no gateway'}"
+            connection.reject(LoginRejectReason.SESSION_NOT_AVAILABLE, text)
             return
         self.counters.logins += 1
         logger.info("%s logged in from %s", session.settings.username, connection.peer)
@@ -531,7 +532,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         positions = {
             name: (session.saved_as, session.event_seq) for name, session in self.sessions.items()
         }
-        write_positions(self._directory / POSITIONS, positions)
+        SESSION_FORMAT.write(self._directory / POSITIONS, marshal.dumps(positions))
 
     # ---- shutdown ----
 

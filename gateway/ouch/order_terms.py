@@ -7,7 +7,7 @@ Replace Order and Appendix A.
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
 from oms.events import RejectReason
@@ -15,6 +15,8 @@ from oms.terms import KEPT, Instruction, Terms
 from protocols.ouch50_appendage import NO_APPENDAGE, Appendage
 from protocols.ouch50_codes import MARKET_PRICE, AiqStrategy, Display, PostOnly, PriceType
 from protocols.ouch50_messages import EnterOrder, ReplaceOrder
+
+Order: TypeAlias = EnterOrder | ReplaceOrder
 
 NS_PER_SECOND: Final = 1_000_000_000
 SECONDS_PER_DAY: Final = 86_400
@@ -42,7 +44,6 @@ CROSSES: Final[dict[str, int]] = {
     "O": int(TimeInForce.AT_THE_OPEN),
     "C": int(TimeInForce.AT_THE_CLOSE),
 }
-_TIMES_OF_CROSSES: Final = (TIMES_IN_FORCE["0"], TIMES_IN_FORCE["3"])
 _PEGS: Final[dict[str, int]] = {
     PriceType.PRIMARY_PEG: int(PegType.PRIMARY),
     PriceType.MARKET_PEG: int(PegType.MARKET),
@@ -93,7 +94,7 @@ WITHOUT_EFFECT: Final = frozenset({"firm", "shares_located", "locate_broker", "u
 assert set(Appendage._fields) == set(OFFERED) | JUDGED_BY_THE_EXCHANGE | WITHOUT_EFFECT
 
 
-def refusal_of_tags(m: EnterOrder | ReplaceOrder) -> Refusal:
+def refusal_of_tags(m: Order) -> Refusal:
     """Return the refusal for the first unsupported tag of an Enter or Replace."""
     appendage = m.appendage
     for name, (taken, reason) in OFFERED.items():
@@ -115,13 +116,6 @@ def order_type_and_price(price: int, appendage: Appendage) -> tuple[int, int]:
     if appendage is not NO_APPENDAGE and appendage.price_type in _PEGS:
         return _PEGGED, 0 if price >= MARKET_PRICE else price
     return (_LIMIT, price) if price < MARKET_PRICE else (_MARKET, 0)
-
-
-def time_of_cross(cross_type: str, time_in_force: int) -> int:
-    """The time in force of an order for an auction."""
-    if cross_type in CROSSES and time_in_force in _TIMES_OF_CROSSES:
-        return CROSSES[cross_type]
-    return time_in_force
 
 
 def entered_terms(m: EnterOrder) -> tuple[int, ...] | None:

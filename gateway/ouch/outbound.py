@@ -12,7 +12,8 @@ from collections.abc import Callable
 from typing import Final
 
 import native
-from matching.types import SelfTradeAction, Side, TimeInForce
+from gateway.ouch.order_terms import SIDES
+from matching.types import SelfTradeAction, TimeInForce
 from native.events import NumberedEvents
 from oms.events import (
     CancelReason,
@@ -48,12 +49,7 @@ from protocols.ouch50_tails import (
     replaced_tail,
 )
 
-_SIDES: Final = {
-    int(Side.BUY): b"B",
-    int(Side.SELL): b"S",
-    int(Side.SELL_SHORT): b"T",
-    int(Side.SELL_SHORT_EXEMPT): b"E",
-}
+_SIDES: Final = {side: code.encode() for code, side in SIDES.items()}
 _LIVE: Final = b"L"
 _HIGHEST_NUMBER: Final = 0xFFFF_FFFF
 _HIGHEST_CHANNEL: Final = 0xFF

@@ -10,10 +10,11 @@ from __future__ import annotations
 import fcntl
 import os
 from array import array
+from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import accumulate
 from pathlib import Path
-from typing import NamedTuple
+from typing import TypeAlias
 
 from crc32c import crc32c
 
@@ -26,15 +27,10 @@ PIECE_BYTES = 256 << 10
 _WRITE_BACK_BYTES = 1 << 20
 """Data is written back to disk in pieces of this size as it arrives, so that no other sync has to
 wait for a whole day's data."""
-_ENDS = ".ends"
 
 
-class SavedStream(NamedTuple):
-    """A stream when it was saved: the number of messages and the checksums of its files."""
-
-    messages: int
-    checksum: int
-    checksum_of_ends: int
+SavedStream: TypeAlias = tuple[int, int, int]
+"""A stream when it was saved: the number of messages, their checksum, and that of their ends."""
 
 
 class StreamLost(Exception):
@@ -48,6 +44,7 @@ class MessageStream:
         """Create a new file, or continue a saved one. Raises OSError if the file cannot be created,
         StreamLost if the saved data is missing."""
         self._path = path
+        self.paths = path, path.with_suffix(".ends")
         self._ends = array("Q", [0])
         """Bytes of the first n messages, without the headers of their packets."""
         self._checksum = 0
@@ -55,7 +52,7 @@ class MessageStream:
         self._checksum_of_ends = 0
         if saved is None:
             self.remove()  # another process may still have it open
-        self._files = [_open(path, saved is None), _open(path.with_suffix(_ENDS), saved is None)]
+        self._files = [_open(each, saved is None) for each in self.paths]
         self._content, self._content_of_ends = map(RealDiskFile, self._files)
         if saved is not None:
             try:
@@ -66,17 +63,18 @@ class MessageStream:
         self._handed_over = self._offset(self.count)
 
     def _restore(self, saved: SavedStream) -> None:
-        ends = self._content_of_ends.read_at(0, 8 * saved.messages)
-        if len(ends) != 8 * saved.messages or crc32c(ends) != saved.checksum_of_ends:
+        count, checksum, checksum_of_ends = saved
+        ends = self._content_of_ends.read_at(0, 8 * count)
+        if len(ends) != 8 * count or crc32c(ends) != checksum_of_ends:
             raise StreamLost(f"{self._path} does not match the saved messages")
         self._ends.frombytes(ends)
-        size = self._offset(saved.messages)
+        size = self._offset(count)
         for place in range(0, size, _WRITE_BACK_BYTES):
             piece = self._content.read_at(place, min(_WRITE_BACK_BYTES, size - place))
             self._checksum = crc32c(piece, self._checksum)
-        if self._checksum != saved.checksum:
+        if self._checksum != checksum:
             raise StreamLost(f"{self._path} is damaged")
-        self._saved_ends, self._checksum_of_ends = saved.messages, saved.checksum_of_ends
+        self._saved_ends, self._checksum_of_ends = count, checksum_of_ends
 
     def save(self) -> SavedStream:
         """Return the state from which a later process continues. Raises OSError on a full disk."""
@@ -84,7 +82,7 @@ class MessageStream:
         self._content_of_ends.write_at(8 * self._saved_ends, new)
         self._checksum_of_ends = crc32c(new, self._checksum_of_ends)
         self._saved_ends = self.count
-        return SavedStream(self.count, self._checksum, self._checksum_of_ends)
+        return self.count, self._checksum, self._checksum_of_ends
 
     @property
     def count(self) -> int:
@@ -110,26 +108,17 @@ class MessageStream:
         """Packets from message `first` (1 .. count) on, about PIECE_BYTES of them and at least one;
         and the number of the message after them."""
         start = self._offset(first - 1)
-        low, high = first, self.count
-        while low < high:  # the last message that ends within the piece
-            middle = (low + high + 1) // 2
-            if self._offset(middle) - start <= PIECE_BYTES:
-                low = middle
-            else:
-                high = middle - 1
-        size = self._offset(low) - start
+        after = bisect_right(
+            range(self.count + 1), start + PIECE_BYTES, first + 1, key=self._offset
+        )
+        size = self._offset(after - 1) - start
         piece = self._content.read_at(start, size)
         assert len(piece) == size, "this process is the only writer of the file"
-        return piece, low + 1
+        return piece, after
 
     def _offset(self, count: int) -> int:
         """Bytes of the first `count` packets."""
         return self._ends[count] + HEADER_LENGTH * count
-
-    @property
-    def paths(self) -> tuple[Path, Path]:
-        """The stream's files."""
-        return self._path, self._path.with_suffix(_ENDS)
 
     def close(self) -> None:
         """Close the files without deleting them."""

@@ -10,17 +10,14 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import NamedTuple
 
-from crc32c import crc32c
+from gateway.ouch.saved_state import DAY_FORMAT
 
 logger = logging.getLogger(__name__)
-
-_HEAD: Final = "OUCH gateway, beginning of a trading day, version 1, checksum "
 
 
 def session_of_day(first: str, day: int) -> str:
@@ -32,8 +29,7 @@ def session_of_day(first: str, day: int) -> str:
     return f"{head}{number % 10**width:0{width}}" if width else first
 
 
-@dataclass(frozen=True, slots=True)
-class SessionAtDayStart:
+class SessionAtDayStart(NamedTuple):
     """A session at the start of a day: the gateway that holds it ("" for none), and the terms of
     its live orders (gateway/ouch/outbound.py)."""
 
@@ -41,7 +37,7 @@ class SessionAtDayStart:
     orders: dict[str, bytes]
 
 
-@dataclass(slots=True)
+@dataclass
 class DayStart:
     """The start of a trading day in the log. `event_seq` is the first event to read; `day` is the
     number of the preceding day, which all sessions are in until then."""
@@ -59,17 +55,10 @@ class DayFile:
 
     def read(self, session: str, users: Collection[str]) -> DayStart:
         """Return where a gateway with this first session and these users must start reading."""
-        try:
-            head, _, text = self._path.read_text(encoding="ascii").partition("\n")
-        except FileNotFoundError:
+        data = DAY_FORMAT.read(self._path)
+        if not data:
             return DayStart()
-        except (OSError, UnicodeDecodeError) as error:
-            logger.warning("%s is ignored, the whole log is read instead: %s", self._path, error)
-            return DayStart()
-        if head != _head_of(text):
-            logger.warning("%s is damaged: the whole log is read instead", self._path)
-            return DayStart()
-        content = json.loads(text)
+        content = json.loads(data)
         if content["session"] != session or not set(users) <= set(content["sessions"]):
             logger.info("%s belongs to other sessions: the whole log is read instead", self._path)
             return DayStart()
@@ -84,27 +73,10 @@ class DayFile:
 
     def write(self, session: str, beginning: DayStart) -> None:
         """Replace the file atomically. If that fails, the next start reads more of the log."""
-        sessions = {
-            name: {
-                "holder": known.holder,
-                "orders": {order: terms.hex() for order, terms in known.orders.items()},
-            }
-            for name, known in beginning.sessions.items()
-        }
-        content = {
-            "session": session,
-            "event_seq": beginning.event_seq,
-            "day": beginning.day,
-            "sessions": sessions,
-        }
-        text = json.dumps(content)
-        new = self._path.with_suffix(".new")
+        sessions = {name: known._asdict() for name, known in beginning.sessions.items()}
+        content = {"session": session, **vars(beginning), "sessions": sessions}
         try:
-            with new.open("w", encoding="ascii") as file:
-                file.write(f"{_head_of(text)}\n{text}")
-                file.flush()
-                os.fsync(file.fileno())
-            new.replace(self._path)
+            DAY_FORMAT.write(self._path, json.dumps(content, default=bytes.hex).encode())
         except OSError as error:
             logger.error("%s cannot be written: %s", self._path, error)
 
@@ -181,7 +153,3 @@ class DayStarts:
         beginning.sessions[user] = before
         self._first_events[day + 1] = min(self._first_events.get(day + 1, event_seq), event_seq)
         self.today = max(self.today, day + 1)
-
-
-def _head_of(text: str) -> str:
-    return f"{_HEAD}{crc32c(text.encode('ascii')):08X}"

@@ -23,12 +23,12 @@ from gateway.ouch.order_terms import (
     SIDES,
     TIMES_IN_FORCE,
     WITHOUT_EFFECT,
+    Order,
     Refusal,
     changed_terms,
     entered_terms,
     order_type_and_price,
     refusal_of_tags,
-    time_of_cross,
 )
 from matching.types import OrderType
 from oms.commands import (
@@ -67,17 +67,14 @@ from protocols.ouch50_plain import (
 )
 
 _ENTER_NUMBERED_ORDER: Final = int(CommandKind.ENTER_NUMBERED_ORDER)
-_MASS_CANCEL: Final = int(CommandKind.MASS_CANCEL)
-_MODIFY_NUMBERED_ORDER: Final = int(CommandKind.MODIFY_NUMBERED_ORDER)
-_QUERY_NUMBERS: Final = int(CommandKind.QUERY_NUMBERS)
 _REDUCE_NUMBERED_ORDER: Final = int(CommandKind.REDUCE_NUMBERED_ORDER)
 _REPLACE_NUMBERED_ORDER: Final = int(CommandKind.REPLACE_NUMBERED_ORDER)
-_SET_ORDER_ENTRY: Final = int(CommandKind.SET_ORDER_ENTRY)
 _ALL_CHANNELS: Final = -1
 _WITH_AIQ: Final = (b"O", b"U")
 _PORT_DEFAULTS: Final = ("", str(AiqStrategy.PORT_DEFAULT))
 _VISIBLE: Final = str(Display.VISIBLE)
 _DISPLAYS: Final = (_VISIBLE, str(Display.HIDDEN))
+_TIMES_OF_CROSSES: Final = ("0", "3")  # day, immediate or cancel
 _CONTINUOUS: Final = str(CrossType.CONTINUOUS)
 
 
@@ -106,18 +103,14 @@ def translate_any(
 ) -> Command:
     """As `translate`, by the general path only; tests compare the two."""
     decoded = ouch50.decode_inbound(message)
-    if aiq_default and isinstance(
-        decoded, ouch50_messages.EnterOrder | ouch50_messages.ReplaceOrder
-    ):
+    if aiq_default and isinstance(decoded, Order):
         decoded = _with_aiq(decoded, aiq_default)
     command = _TRANSLATORS[type(decoded)](decoded, message, session, firm)
     kind, _, channel, *more = command
     return (kind, session, channel + (days_before << CHANNEL_BITS), *more)
 
 
-def _with_aiq(
-    m: ouch50_messages.EnterOrder | ouch50_messages.ReplaceOrder, aiq_default: str
-) -> ouch50_messages.EnterOrder | ouch50_messages.ReplaceOrder:
+def _with_aiq(m: Order, aiq_default: str) -> Order:
     """Apply the user's AIQ Strategy to an order that requests it or specifies none. A Replace that
     specifies none keeps the order's strategy."""
     said = m.appendage.aiq_strategy
@@ -210,14 +203,15 @@ _PLAIN: Final = {
 def _enter(m: ouch50_messages.EnterOrder, message: bytes, session: str, firm: str) -> Command:
     appendage = m.appendage
     side = SIDES.get(m.side, 0)
-    refusal = _refusal_of_order(m, appendage, firm)
+    refusal = _refusal_of_order(m, firm)
     if refusal is NONE and (m.capacity not in "APRO" or not m.capacity):
         refusal = Refusal(int(RejectReason.INVALID_INSTRUCTION), f"capacity {m.capacity!r}")
     time_in_force = TIMES_IN_FORCE.get(m.time_in_force, NO_TIME_IN_FORCE)
-    if m.cross_type != _CONTINUOUS:
-        time_in_force = time_of_cross(m.cross_type, time_in_force)
-        if refusal is NONE and m.cross_type not in CROSSES:
-            refusal = Refusal(int(RejectReason.INVALID_CROSS_TYPE), f"cross type {m.cross_type!r}")
+    if m.cross_type in CROSSES:
+        if m.time_in_force in _TIMES_OF_CROSSES:
+            time_in_force = CROSSES[m.cross_type]
+    elif refusal is NONE and m.cross_type != _CONTINUOUS:
+        refusal = Refusal(int(RejectReason.INVALID_CROSS_TYPE), f"cross type {m.cross_type!r}")
     order_type, price = order_type_and_price(m.price, appendage)
     terms = None
     if refusal is NONE and not (appendage is NO_APPENDAGE and m.display == _VISIBLE):
@@ -234,8 +228,7 @@ def _enter(m: ouch50_messages.EnterOrder, message: bytes, session: str, firm: st
         m.quantity,
         price,
         appendage.group_id or 0,
-        refusal.reason,
-        refusal.found,
+        *refusal,
         b"O" + message[26:],
     )
     return command if terms is None else (*command, terms)
@@ -243,7 +236,7 @@ def _enter(m: ouch50_messages.EnterOrder, message: bytes, session: str, firm: st
 
 def _replace(m: ouch50_messages.ReplaceOrder, message: bytes, session: str, firm: str) -> Command:
     appendage = m.appendage
-    refusal = _refusal_of_order(m, appendage, firm)
+    refusal = _refusal_of_order(m, firm)
     if refusal is NONE and appendage.group_id is not None:
         refusal = Refusal(int(RejectReason.INVALID_INSTRUCTION), "GroupID cannot be replaced")
     order_type, price = order_type_and_price(m.price, appendage)
@@ -260,16 +253,13 @@ def _replace(m: ouch50_messages.ReplaceOrder, message: bytes, session: str, firm
         m.quantity,
         price,
         order_type,
-        refusal.reason,
-        refusal.found,
+        *refusal,
         b"U" + message[21:],
     )
     return command if terms is None else (*command, terms)
 
 
-def _refusal_of_order(
-    m: ouch50_messages.EnterOrder | ouch50_messages.ReplaceOrder, appendage: Appendage, firm: str
-) -> Refusal:
+def _refusal_of_order(m: Order, firm: str) -> Refusal:
     """Return the refusal for an unsupported value in the fields that Enter and Replace share."""
     if m.display not in _DISPLAYS:
         return Refusal(int(RejectReason.INVALID_DISPLAY), f"display {m.display!r}")
@@ -279,32 +269,21 @@ def _refusal_of_order(
     if m.time_in_force not in TIMES_IN_FORCE:
         found = f"time in force {m.time_in_force!r}"
         return Refusal(int(RejectReason.INVALID_TIME_IN_FORCE), found)
-    if appendage is NO_APPENDAGE:
+    if m.appendage is NO_APPENDAGE:
         return NONE
-    if appendage.firm not in ("", firm, None):
-        return Refusal(int(RejectReason.FIRM_NOT_AUTHORIZED), f"firm {appendage.firm}")
-    return refusal_of_tags(m)
+    refusal = _refusal_of_firm(m.appendage.firm or "", firm)
+    return refusal_of_tags(m) if refusal is NONE else refusal
 
 
 def _cancel(m: ouch50_messages.CancelOrder, message: bytes, session: str, firm: str) -> Command:
-    return ReduceNumberedOrder(
-        _REDUCE_NUMBERED_ORDER,
-        session,
-        m.appendage.user_ref_idx or 0,
-        m.user_ref_num,
-        m.quantity,
-    )
+    channel = m.appendage.user_ref_idx or 0
+    return ReduceNumberedOrder(_REDUCE_NUMBERED_ORDER, session, channel, m.user_ref_num, m.quantity)
 
 
 def _modify(m: ouch50_messages.ModifyOrder, message: bytes, session: str, firm: str) -> Command:
-    return ModifyNumberedOrder(
-        _MODIFY_NUMBERED_ORDER,
-        session,
-        m.appendage.user_ref_idx or 0,
-        m.user_ref_num,
-        SIDES.get(m.side, 0),
-        m.quantity,
-    )
+    kind, channel = int(CommandKind.MODIFY_NUMBERED_ORDER), m.appendage.user_ref_idx or 0
+    side = SIDES.get(m.side, 0)
+    return ModifyNumberedOrder(kind, session, channel, m.user_ref_num, side, m.quantity)
 
 
 _OF_A_MASS_CANCEL: Final = frozenset({"side", "group_id", *WITHOUT_EFFECT})
@@ -332,7 +311,7 @@ def _mass_cancel(m: ouch50_messages.MassCancel, message: bytes, session: str, fi
             refusal = Refusal(int(RejectReason.INVALID_SIDE), f"side {appendage.side!r}")
     channel = appendage.user_ref_idx or 0
     return MassCancel(
-        _MASS_CANCEL,
+        int(CommandKind.MASS_CANCEL),
         session,
         channel,
         m.user_ref_num,
@@ -340,8 +319,7 @@ def _mass_cancel(m: ouch50_messages.MassCancel, message: bytes, session: str, fi
         side,
         ALL_GROUPS if appendage.group_id is None else appendage.group_id,
         channel or _ALL_CHANNELS,
-        refusal.reason,
-        refusal.found,
+        *refusal,
         b"C" + message[5:],
     )
 
@@ -360,19 +338,18 @@ def _set_order_entry(
 ) -> Command:
     refusal = _refusal_of_firm(m.firm, firm)
     return SetOrderEntry(
-        _SET_ORDER_ENTRY,
+        int(CommandKind.SET_ORDER_ENTRY),
         session,
         m.appendage.user_ref_idx or 0,
         m.user_ref_num,
         isinstance(m, ouch50_messages.EnableOrderEntry),
-        refusal.reason,
-        refusal.found,
+        *refusal,
         message[:1] + message[5:],
     )
 
 
 def _query(m: ouch50_messages.AccountQuery, message: bytes, session: str, firm: str) -> Command:
-    return QueryNumbers(_QUERY_NUMBERS, session, m.appendage.user_ref_idx or 0)
+    return QueryNumbers(int(CommandKind.QUERY_NUMBERS), session, m.appendage.user_ref_idx or 0)
 
 
 _TRANSLATORS: Final[dict[type, Callable[[Any, bytes, str, str], Command]]] = {

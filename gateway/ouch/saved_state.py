@@ -1,0 +1,58 @@
+"""Files that spare a restarted gateway from reading all events again.
+
+Their content is derived from the log: if a file is missing, damaged or of another version, the
+gateway rebuilds it from the cluster's events.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from crc32c import crc32c
+
+logger = logging.getLogger(__name__)
+
+
+class FileFormat(NamedTuple):
+    """A first line with `title` and the checksum of the data, then the data."""
+
+    title: bytes
+    mode: int
+    is_synced: bool
+
+    def write(self, path: Path, data: bytes) -> None:
+        """Replace the file atomically. Raises OSError."""
+        new = path.with_suffix(".new")
+        with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, self.mode), "wb") as file:
+            file.write(b"%b\n%b" % (self._head_of(data), data))
+            if self.is_synced:
+                file.flush()
+                os.fsync(file.fileno())
+        new.replace(path)
+
+    def read(self, path: Path) -> bytes | None:
+        """The data; None if there is no usable file."""
+        try:
+            head, _, data = path.read_bytes().partition(b"\n")
+        except FileNotFoundError:
+            return None
+        except OSError as error:
+            logger.warning("%s is ignored, events are read instead: %s", path, error)
+            return None
+        if head != self._head_of(data):
+            logger.warning("%s is damaged or has another format: events are read instead", path)
+            return None
+        return data
+
+    def _head_of(self, data: bytes) -> bytes:
+        return b"%b, checksum %08X" % (self.title, crc32c(data))
+
+
+SESSION_FORMAT: Final = FileFormat(b"OUCH session, version 1", 0o600, is_synced=False)
+"""Also raise the version when the same events produce different messages."""
+DAY_FORMAT: Final = FileFormat(
+    b"OUCH gateway, beginning of a trading day, version 1", 0o666, is_synced=True
+)
