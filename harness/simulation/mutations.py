@@ -286,7 +286,6 @@ PROMISES = (
         Elections,
         "seek_vote",
         edited("self._core.abstain(self._highest_term())"),
-        unneeded="a leader with its vote has an entry of that term, and it votes once it has that",
     ),
     Mutation(
         "A20",

@@ -62,12 +62,14 @@ def _same_leader_again(nemesis: Nemesis) -> Steps:
     nemesis.cut([other], outside)
     _connect_anew(nemesis, [again], outside)
     yield lambda: _last_index(again) == last
+    fabric.muted[again.node_id] = "append_entries"
     yield lambda: nemesis.transfer(again)
     yield lambda: checks.leader_id == again.node_id
     for node in _shuffled(nemesis, outside)[1:]:
         fabric.hold(again.node_id, node.node_id)
+    fabric.muted.clear()
     fabric.release(other.node_id, again.node_id)
-    yield 0.05
+    yield 0.1
     return True
 
 
@@ -315,7 +317,90 @@ def _two_clocks_are_left(nemesis: Nemesis) -> Steps:
     return True
 
 
+def _two_clocks_and_no_time(nemesis: Nemesis) -> Steps:
+    """(1) The members of a new cluster have met; (2) before their first entry, two of them start
+    again without the third, and one of their clocks is behind. Neither time may reach the log."""
+    clocks = nemesis.checks.clocks
+    if clocks is None or len(nemesis.members) != 3:
+        return False
+    clocks.end()
+    clocks.set_ahead(-7_200.0)
+    for member in nemesis.members:
+        member.crash(power_loss=False)
+    other, late = nemesis.others(clocks.member)
+    for member in (clocks.member, other):
+        nemesis.restart(member)
+    yield 0.4
+    nemesis.restart(late)
+    return True
+
+
+def _an_old_entry_on_a_majority(nemesis: Nemesis) -> Steps:
+    """Raft, figure 8. (1) Leader A alone has an entry; (2) B is elected, and alone has another one
+    at that index; (3) A is elected again, and C gets the old entry but none of the new term; (4) C
+    elects B, whose entry replaces the one that a majority had."""
+    fabric, checks, first = nemesis.fabric, nemesis.checks, nemesis.leader
+    if first is None or len(nemesis.members) != 3:
+        return False
+    others, term = nemesis.others(first), checks.leader_term
+    yield lambda: all(_last_index(member) == checks.newest_committed for member in nemesis.members)
+    nemesis.cut([first], others)
+    fabric.muted |= {member.node_id: "append_entries" for member in others}
+    yield lambda: checks.leader_term > term
+    second, index = nemesis.members[checks.leader_id - 1], _last_index(first)
+    if second is first or _last_index(second) != index:
+        return False
+    (third,) = nemesis.others(first, second)
+    term = checks.leader_term
+    fabric.blocked.clear()
+    nemesis.cut([second], [first, third])
+    _connect_anew(nemesis, [first], [third])
+    yield lambda: checks.leader_term > term
+    yield lambda: _last_index(third) >= index
+    fabric.muted = {first.node_id: "append_entries"}
+    yield 0.03
+    term = checks.leader_term
+    fabric.blocked.clear()
+    nemesis.cut([first], others)
+    _connect_anew(nemesis, [second], [third])
+    yield lambda: checks.leader_term > term
+    return True
+
+
+def _a_vote_lost_with_its_disk(nemesis: Nemesis) -> Steps:
+    """(1) X stands, unknown to the leader, and has the vote of W; a third vote is delayed; (2) W
+    loses its disk and gets the log from the leader; (3) that leader restarts, and there is an
+    election for the same term; (4) the delayed vote arrives."""
+    fabric, checks, leader = nemesis.fabric, nemesis.checks, nemesis.leader
+    if leader is None or len(nemesis.members) < 5:
+        return False
+    candidate, loser, late, other = _shuffled(nemesis, nemesis.others(leader))
+    term = checks.leader_term
+    yield lambda: nemesis.transfer(candidate)
+    yield lambda: candidate.core is not None and candidate.core.term > term
+    nemesis.cut([candidate, late, loser], [leader, other])
+    fabric.hold(late.node_id, candidate.node_id)
+    fabric.muted |= {member.node_id: "pre_vote" for member in (candidate, late)}
+    yield lambda: loser.core is not None and loser.core.term > term
+    yield 0.02
+    if not nemesis.wipe(loser):
+        return False
+    nemesis.restart(loser)
+    fabric.blocked.clear()
+    nemesis.cut([candidate, late], [leader, other])
+    yield lambda: loser.is_voter
+    leader.crash(power_loss=False)
+    nemesis.restart(leader)
+    yield lambda: checks.leader_term > term
+    fabric.release(late.node_id, candidate.node_id)
+    yield 0.05
+    return True
+
+
 LEFT_BEHIND = "left behind"
+LOST_VOTE = "a vote lost with its disk"
+NO_TIME = "two clocks and no time"
+OLD_ENTRY = "an old entry on a majority"
 LONG_ENTRY = "an entry that takes long"
 BETWEEN_TWO_LEADERS = "disk lost between two leaders"
 FAILED_SYNC = "a sync that fails"
@@ -333,12 +418,16 @@ PLOTS: dict[str, Plot] = dict(
         ),
         strict=True,
     )
-)
-PLOTS[LEFT_BEHIND] = _left_behind
-PLOTS[LONG_ENTRY] = _an_entry_that_takes_long
-PLOTS[BETWEEN_TWO_LEADERS] = _disk_lost_between_two_leaders
-PLOTS[FAILED_SYNC] = _a_sync_that_fails
-PLOTS[TWO_CLOCKS] = _two_clocks_are_left
+) | {
+    LEFT_BEHIND: _left_behind,
+    LONG_ENTRY: _an_entry_that_takes_long,
+    BETWEEN_TWO_LEADERS: _disk_lost_between_two_leaders,
+    FAILED_SYNC: _a_sync_that_fails,
+    TWO_CLOCKS: _two_clocks_are_left,
+    LOST_VOTE: _a_vote_lost_with_its_disk,
+    NO_TIME: _two_clocks_and_no_time,
+    OLD_ENTRY: _an_old_entry_on_a_majority,
+}
 
 
 def _connect_anew(nemesis: Nemesis, some: list[Member], others: list[Member]) -> None:
@@ -396,10 +485,9 @@ class PlotRunner:
         self._look(self._steps)
 
     def _is_quiet(self) -> bool:
-        """Every plot begins with a leader and all its followers."""
+        """A plot begins with a leader and all its followers, or with a cluster that has met."""
         nemesis = self._nemesis
-        leader = nemesis.leader
-        return leader is not None and all(
+        return (nemesis.leader is not None or self._name == NO_TIME) and all(
             member.is_up and member.is_voter for member in nemesis.members
         )
 
