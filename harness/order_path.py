@@ -24,7 +24,16 @@ from harness.trading.fix_client import FixClient, new_order_single
 from protocols.fix import FixMessage
 
 ROOT = Path(__file__).resolve().parent.parent
-PACKAGES = ("matching", "oms", "protocols", "cluster", "gateway", "marketdata", "exchange")
+PACKAGES = (
+    "native",
+    "matching",
+    "oms",
+    "protocols",
+    "cluster",
+    "gateway",
+    "marketdata",
+    "exchange",
+)
 ORDERS = 40
 """At most 255: the number of the order under way is one shared byte."""
 SHARE_OF_ORDERS = 0.75

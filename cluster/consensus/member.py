@@ -459,7 +459,7 @@ class Consensus:
 
     def _has_work(self) -> bool:
         """Whether a follower needs a tick. Skipping the others keeps an idle cluster cheap."""
-        is_behind = self.applied_index < self.journal.last_index
+        is_behind = self.applied_index < self.commit_index
         return is_behind or self.journal.needs_sync() or not self.elections.may_vote
 
     def _schedule_tick(self) -> None:

@@ -7,6 +7,7 @@ its log. Proposing, committing and applying bypass it.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from operator import attrgetter
 from types import SimpleNamespace
@@ -47,6 +48,7 @@ if VERSION != STOCK_VERSION:  # this file uses private names of that version
 stock.createJournal = lambda journal: journal
 stock.createPoller = lambda _kind: SimpleNamespace(poll=lambda _timeout: None)
 stock.PIPE_NOTIFIER_ENABLED = False
+stock.monotonicTime = time.monotonic
 
 
 def use_clock(clock: Callable[[], float]) -> None:
@@ -59,12 +61,9 @@ def _private(name: str) -> Any:
     return property(attrgetter(f"_SyncObj__{name}"))
 
 
-class _Peer(Node):  # type: ignore[misc]
-    """A member. pysyncobj keeps members in sets: this hash gives them the same order in every
-    process, so that a simulation can be repeated."""
-
-    def __hash__(self) -> int:
-        return int(self.id)
+class _Peer(int, Node):  # type: ignore[misc]
+    """A member, equal to its id. pysyncobj keeps members in sets: as numbers they have the same
+    order in every process, so that a simulation can be repeated."""
 
 
 class RaftCore(stock.SyncObj):  # type: ignore[misc]
@@ -84,8 +83,8 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
     applied_index: int = _private("raftLastApplied")
     noop_index: int | None = _private("noopIDx")
     """Index of the empty entry with which this leader started its term."""
-    _next_indexes: dict[_Peer, int] = _private("raftNextIndex")
-    _heard_s: dict[_Peer, float] = _private("lastResponseTime")
+    _next_indexes: dict[int, int] = _private("raftNextIndex")
+    _heard_s: dict[int, float] = _private("lastResponseTime")
 
     def __init__(
         self,
@@ -117,7 +116,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         own = self._peers.pop(settings.node_id)
         self._others_needed = (len(self._peers) + 1) // 2
         transport = Transport(None, None, [])
-        transport.send = lambda peer, message: reply(int(peer.id), message)
+        transport.send = lambda peer, message: reply(int(peer), message)
         configuration = SyncObjConf(
             autoTick=False,
             appendEntriesUseBatch=False,
@@ -154,10 +153,9 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         journal.add(_BATCH + payload, index, self.term)
         message, sent = self._message(index, [journal.entry(index)]), 0
         for peer in self._SyncObj__connectedNodes:
-            peer_id = int(peer.id)
-            if next_indexes[peer] == index and self._network.backlog(peer_id) <= _BACKLOG_BYTES_MAX:
+            if next_indexes[peer] == index and self._network.backlog(peer) <= _BACKLOG_BYTES_MAX:
                 next_indexes[peer] = index + 1
-                self._network.send(peer_id, message)
+                self._network.send(peer, message)
                 sent += 1
         if sent == len(next_indexes):  # the entry replaces a heartbeat
             self._SyncObj__newAppendEntriesTime = stock.monotonicTime() + self._heartbeat_s
@@ -168,7 +166,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         most one entry."""
         journal, entries = self._journal, message["entries"]
         return (
-            self._SyncObj__raftLeader is self._peers[peer_id]
+            self._SyncObj__raftLeader == peer_id
             and self.state == _FOLLOWER
             and message["term"] == self.term
             and message["prevLogIdx"] == journal.last_index
@@ -176,12 +174,12 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
             and (not entries or (len(entries) == 1 and entries[0][1] == journal.last_index + 1))
         )
 
-    def acknowledged(self, peer_id: int, message: Message) -> None:
+    def acknowledged(self, peer: int, message: Message) -> None:
         """On the leader: record a peer's answer. A success never lowers the next index: entries in
         transit would be sent again."""
-        peer, next_index = self._peers[peer_id], message["next_node_idx"]
+        next_index = message["next_node_idx"]
         if message["success"]:
-            self.match_indexes[peer_id] = max(self.match_indexes.get(peer_id, 0), next_index - 1)
+            self.match_indexes[peer] = max(self.match_indexes.get(peer, 0), next_index - 1)
             self._next_indexes[peer] = max(self._next_indexes[peer], next_index)
         elif message["reset"]:
             self._next_indexes[peer] = next_index
@@ -251,9 +249,9 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         snapshot if the journal no longer has those entries."""
         self._SyncObj__newAppendEntriesTime = stock.monotonicTime() + self._heartbeat_s
         self._announced_index = self.commit_index
-        for peer in self._SyncObj__otherNodes:
-            peer_id, index = int(peer.id), self._next_indexes[peer]
-            if peer not in self._SyncObj__connectedNodes:
+        for peer_id in map(int, self._SyncObj__otherNodes):
+            index = self._next_indexes[peer_id]
+            if peer_id not in self._SyncObj__connectedNodes:
                 continue
             if index <= self._journal.first_index:
                 self._offer_snapshot(peer_id)
@@ -266,7 +264,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
                     if entries and size > self.send_bytes:
                         break
                     entries.append(entry)
-            self._next_indexes[peer] = index + len(entries)
+            self._next_indexes[peer_id] = index + len(entries)
             self._network.send(peer_id, self._message(index, entries))
 
     def _message(self, index: int, entries: list[tuple[bytes, int, int]]) -> Message:
@@ -306,11 +304,10 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
     def disconnected(self, peer_id: int) -> None:
         """Forget the peer's acknowledgements, because it may return without its disk. End
         `expect_silence` for it, so that a leader without a majority steps down soon."""
-        peer = self._peers[peer_id]
         self.match_indexes.pop(peer_id, None)
-        if peer in self._heard_s:
-            self._heard_s[peer] = min(self._heard_s[peer], stock.monotonicTime())
-        self._SyncObj__connectedNodes.discard(peer)
+        if peer_id in self._heard_s:
+            self._heard_s[peer_id] = min(self._heard_s[peer_id], stock.monotonicTime())
+        self._SyncObj__connectedNodes.discard(peer_id)
 
     # --- terms and timeouts ---
 
