@@ -26,6 +26,9 @@ from harness.simulation.plots import (
     FAILED_SYNC,
     LEFT_BEHIND,
     LONG_ENTRY,
+    LOST_VOTE,
+    NO_TIME,
+    OLD_ENTRY,
     TWO_CLOCKS,
     PlotRunner,
 )
@@ -48,6 +51,7 @@ _LEFT_BEHIND_SHARE = 0.25
 _BETWEEN_TWO_LEADERS_SHARE = 0.35  # of chances from that one up
 _FAILED_SYNC_SHARE = 0.45  # likewise
 _SAME_LEADER_SHARE = 0.75  # likewise
+_LOST_VOTE_SHARE = 0.9  # likewise
 """Shares of the plots in a run that has plots."""
 _NO_SNAPSHOTS_BYTES = 1 << 30
 _MISTAKES_SHARE = 0.25
@@ -113,7 +117,8 @@ class Run:
         self._wrong_clock: WrongClock | None = None
         if self._faults_on and has_wrong_clocks(seed):
             self.checks.clocks = self._wrong_clock = WrongClock(self.world, self.members)
-            self.world.after(0.12, self._plots.begin_with, TWO_CLOCKS)
+            start_s, plot = (0.0, NO_TIME) if seed % 8 == 7 else (0.12, TWO_CLOCKS)
+            self.world.after(start_s, self._plots.begin_with, plot)
         # Drawn separately, so that it does not change the other random choices.
         apart = Random(seed * 2 + 1)
         chance = apart.random()
@@ -126,8 +131,11 @@ class Run:
         elif self._faults_on and chance < _FAILED_SYNC_SHARE:
             self.world.after(0.15, self._plots.begin_with, FAILED_SYNC)
         elif self._faults_on and not options.plot_weights:
-            is_one_of_five = len(options.members) == 5 and chance < _SAME_LEADER_SHARE
-            plot = SAME_LEADER_AGAIN if is_one_of_five else LONG_ENTRY
+            plot = LONG_ENTRY
+            if len(options.members) == 5 and chance < _LOST_VOTE_SHARE:
+                plot = SAME_LEADER_AGAIN if chance < _SAME_LEADER_SHARE else LOST_VOTE
+            elif len(options.members) == 3 and options.send_bytes == 1:  # one entry a message
+                plot = OLD_ENTRY
             self.world.after(0.15, self._plots.begin_with, plot)
         self._operator: Operator | None = None
         if self._faults_on and apart.random() < _MISTAKES_SHARE:

@@ -11,38 +11,33 @@ from harness.simulation.campaign import run_campaign
 from harness.simulation.mistakes import MISTAKES
 from harness.simulation.mutations import MUTATIONS, Mutation, notice
 from harness.simulation.options import FAULT_KINDS, PLOT_NAMES
-from harness.simulation.plots import TWO_CLOCKS
+from harness.simulation.plots import PLOTS, TWO_CLOCKS
 from harness.simulation.run import run_seed
 
 ROOT = Path(__file__).parents[2]
 SEEDS = range(1, 2_001)
 JOBS = 2
 MUTATION_SEEDS = range(1, 401)
-RARE = (
-    "A1 cap",
-    "A4",
-    "A13",
-    "A18, with A13 out",
-    "A19, with disk first out",
-    "C2",
-    "C5",
-    "disk first, hear all",
-    "disk first, abstain",
-    "next entry, own term",
-    "removed in order",
-    "snapshot's folder is synced",
-)
-"""Rules that take more seeds to miss than a suite has time for: `make mutation` tries 10,000."""
-
 NOTICED_BY = {
     "copies": 528,
+    "A1 cap": 405,
+    "A13": 6,
+    "A18, with A13 out": 42,
+    "A19, with disk first out": 248,
     "A20": 36,
+    "A4": 238,
+    "C2": 9,
+    "disk first, abstain": 147,
+    "disk first, hear all": 561,
+    "next entry, own term": 81,
+    "removed in order": 259,
+    "snapshot's folder is synced": 10,
     "A3": 21,
-    "clock: but not for ever": 71,
+    "clock: but not for ever": 83,
     "clock: hand over": 41,
     "clock: jumps": 137,
     "clock: the earlier of two": 65,
-    "clock: the first time": 5025311,
+    "clock: the first time": 47,
     "clock: the time that counts, with hand over out": 65,
     "clock: time goes on": 41,
     "day files are synced once": 20,
@@ -80,9 +75,9 @@ def test_every_kind_of_fault_really_happened(campaign: dict):
 
 
 def test_every_plot_came_to_its_end(campaign: dict):
-    ended = {name: campaign["work"].get(f"plot: {name}", 0) for name in PLOT_NAMES}
-    ended[TWO_CLOCKS] = campaign["work"].get(f"plot: {TWO_CLOCKS}", 0)
-    assert min(ended.values()) > 20, ended
+    ended = {name: campaign["work"].get(f"plot: {name}", 0) for name in PLOTS}
+    assert min(ended[name] for name in (*PLOT_NAMES, TWO_CLOCKS)) > 20, ended
+    assert min(ended.values()) > 5, ended
 
 
 def test_operators_made_every_mistake(campaign: dict):
@@ -145,7 +140,7 @@ def test_a_seed_gives_the_same_run_after_others():
 
 @pytest.mark.parametrize(
     "mutation",
-    [mutation for mutation in MUTATIONS if mutation.rule not in RARE],
+    [mutation for mutation in MUTATIONS if not mutation.unneeded],
     ids=lambda mutation: mutation.rule,
 )
 def test_a_rule_that_is_taken_out_is_noticed(mutation: Mutation):
