@@ -59,16 +59,25 @@ def top_of_book(book: InstrumentBook) -> dict[str, Any]:
     }
 
 
+class _Answers:
+    """Encoded answers, kept while their source has the same version."""
+
+    def __init__(self) -> None:
+        self._version = 0
+        self._bodies: dict[object, bytes] = {}
+
+    def at(self, version: int) -> dict[object, bytes]:
+        if version != self._version or len(self._bodies) >= ANSWERS_KEPT:
+            self._version, self._bodies = version, {}
+        return self._bodies
+
+
 class QuotePages:
     """The handlers of /v1/quotes, /v1/book and /v1/history."""
 
     def __init__(self, view: LiveBooks) -> None:
         self._view = view
-        self._answers: dict[str, bytes] = {}
-        """Cached answers by path and query, valid while the books are unchanged."""
-        self._answers_at = 0
-        self._histories: dict[tuple[Any, ...], bytes] = {}
-        self._histories_at = 0
+        self._answers, self._histories = _Answers(), _Answers()
 
     async def quote(self, request: web.Request) -> web.Response:
         book = self._book(request.match_info["symbol"])
@@ -112,15 +121,10 @@ class QuotePages:
     async def _history(
         self, symbol: str, interval: str, first: int | None, end: int | None, limit: int
     ) -> bytes:
-        history = self._view.history
-        if self._histories_at != history.version or len(self._histories) >= ANSWERS_KEPT:
-            self._histories.clear()
-            self._histories_at = history.version
-        key = (symbol, interval, first, end, limit)
-        known = self._histories.get(key)
-        if known is not None:
-            return known
-        version = history.version
+        history, key = self._view.history, (symbol, interval, first, end, limit)
+        known = self._histories.at(history.version)
+        if key in known:
+            return known[key]
         found = await history.candles(*key)
         if found is None:
             raise web.HTTPServiceUnavailable(
@@ -128,26 +132,18 @@ class QuotePages:
                 "process."
             )
         candles, following = found
-        body = json.dumps(
-            {
-                "symbol": symbol,
-                "candles": [_candle(start_s, candle) for start_s, candle in candles],
-                "next": None if following is None else _second_text(following),
-            }
-        ).encode()
-        if version == self._histories_at:
-            self._histories[key] = body
-        return body
+        page = {
+            "symbol": symbol,
+            "candles": [_candle(start_s, candle) for start_s, candle in candles],
+            "next": None if following is None else _second_text(following),
+        }
+        return known.setdefault(key, json.dumps(page).encode())
 
     def _answer(self, request: web.Request, make: Callable[[], dict[str, Any]]) -> web.Response:
-        sequence = self._view.depth.next_sequence_number
-        if self._answers_at != sequence or len(self._answers) >= ANSWERS_KEPT:
-            self._answers.clear()
-            self._answers_at = sequence
-        body = self._answers.get(request.path_qs)
-        if body is None:
-            body = self._answers[request.path_qs] = json.dumps(make()).encode()
-        return _json(body)
+        known = self._answers.at(self._view.sequence)
+        if request.path_qs not in known:
+            known[request.path_qs] = json.dumps(make()).encode()
+        return _json(known[request.path_qs])
 
     def _quote(self, book: InstrumentBook) -> dict[str, Any]:
         return {
@@ -169,10 +165,7 @@ class QuotePages:
         }
 
     def _position(self) -> dict[str, Any]:
-        return {
-            "timestamp": time_text(self._view.time_ns),
-            "sequence": self._view.sequence,
-        }
+        return {"timestamp": time_text(self._view.time_ns), "sequence": self._view.sequence}
 
     def _books(self, request: web.Request) -> list[InstrumentBook]:
         """The books named by the parameter `symbols`; all books without it."""
@@ -194,9 +187,7 @@ def known_book(depth: MarketDepth, symbol: str) -> InstrumentBook:
     book = depth.book(symbol)
     if book is None:
         known = ", ".join(depth.symbols[:20]) or "none yet"
-        raise web.HTTPNotFound(
-            reason="Not Found", text=f"Unknown symbol {symbol[:40]!r}; known symbols: {known}."
-        )
+        raise web.HTTPNotFound(text=f"Unknown symbol {symbol[:40]!r}; known symbols: {known}.")
     return book
 
 

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from cluster.failures import report_failure
 from cluster.http_library import aiohttp, web
-from marketdata.depth import InstrumentBook, PriceLevel
+from marketdata.depth import PriceLevel
 from marketdata.live_books import LiveBooks
 from marketdata.quotes import price_text, top_of_book
 from oms.price import format_price
@@ -28,6 +28,8 @@ MAX_REQUEST_BYTES: Final = 64 << 10
 TOO_SLOW: Final = 4408
 """Close code, modeled on HTTP's 408."""
 ALL: Final = "*"
+KINDS: Final = {"symbols": "TICK", "books": "BOOK"}
+"""The kind of topic, by the field of a request."""
 EXAMPLE: Final = '{"action": "subscribe", "symbols": ["AAPL"]}'
 
 
@@ -75,8 +77,8 @@ class TickStream:
         self._view = view
         self._readers: set[Reader] = set()
         self._topics: dict[Topic, set[Reader]] = {}
-        self._newest: dict[Topic, tuple[Any, bytes, int]] = {}
-        """State, encoded message and feed number of each topic."""
+        self._sent: dict[Topic, dict[str, Any] | None] = {}
+        """The state that all readers of a topic have; None if they have different ones."""
         self._task: asyncio.Task[None] | None = None
 
     @property
@@ -136,16 +138,14 @@ class TickStream:
             request = json.loads(text)
         except (ValueError, RecursionError):
             request = None
-        if not isinstance(request, dict) or request.get("action") not in (
-            "subscribe",
-            "unsubscribe",
-        ):
+        action = request.get("action") if isinstance(request, dict) else None
+        if action not in ("subscribe", "unsubscribe"):
             self._refuse(reader, "action must be subscribe or unsubscribe")
             return
         topics: list[Topic] = []
         unknown: list[str] = []
         depth = self._view.depth
-        for field, kind in (("symbols", "TICK"), ("books", "BOOK")):
+        for field, kind in KINDS.items():
             symbols = request.get(field, [])
             if not isinstance(symbols, list) or not all(isinstance(each, str) for each in symbols):
                 self._refuse(reader, f"{field} must be a list of symbols")
@@ -158,13 +158,13 @@ class TickStream:
         if unknown:  # the rest of the request is carried out
             examples = ", ".join(depth.symbols[:20]) or "none yet"
             self._refuse(reader, f"unknown symbol {unknown[0][:40]!r}; known: {examples}")
-        if request["action"] == "subscribe":
+        if action == "subscribe":
             self._subscribe(reader, topics)
         else:
             self._unsubscribe(reader, topics)
         named = {
             field: sorted(topic.symbol for topic in reader.topics if topic.kind == kind)
-            for field, kind in (("symbols", "TICK"), ("books", "BOOK"))
+            for field, kind in KINDS.items()
         }
         reader.put("SUBSCRIBED", _encode({"type": "SUBSCRIBED", **named}), 0)
 
@@ -176,9 +176,10 @@ class TickStream:
         for topic in topics:
             reader.topics.add(topic)
             self._topics.setdefault(topic, set()).add(reader)
-            self._refresh(topic)
-            _, message, sequence = self._newest[topic]
-            reader.put(topic, message, sequence)
+            state = self._state(topic)
+            if self._sent.setdefault(topic, state) != state:
+                self._sent[topic] = None
+            self._put(topic, state, [reader])
 
     def _unsubscribe(self, reader: Reader, topics: Iterable[Topic]) -> None:
         for topic in topics:
@@ -187,7 +188,7 @@ class TickStream:
             readers.discard(reader)
             if not readers:
                 self._topics.pop(topic, None)
-                self._newest.pop(topic, None)
+                self._sent.pop(topic, None)
 
     # --- messages to readers ----------------------------------------------------------------------
 
@@ -200,39 +201,29 @@ class TickStream:
             if sequence != seen:
                 seen = sequence
                 for topic, readers in self._topics.items():
-                    if self._refresh(topic):
-                        _, message, number = self._newest[topic]
-                        for reader in readers:
-                            reader.put(topic, message, number)
+                    if (state := self._state(topic)) != self._sent[topic]:
+                        self._sent[topic] = state
+                        self._put(topic, state, readers)
             if loop.time() >= heartbeat_s:
                 heartbeat_s = loop.time() + HEARTBEAT_S
                 heartbeat = _encode({"type": "HEARTBEAT", **self._position()})
                 for reader in self._readers:
                     reader.put("HEARTBEAT", heartbeat, sequence)
 
-    def _refresh(self, topic: Topic) -> bool:
-        """Encode the state of a topic again if it has changed, and return whether it has."""
+    def _state(self, topic: Topic) -> dict[str, Any]:
         book = self._view.depth.book(topic.symbol)
         assert book is not None, f"{topic} of an unknown instrument"
-        state = _tick(book) if topic.kind == "TICK" else _levels(book)
-        known = self._newest.get(topic)
-        if known is not None and known[0] == state:
-            return False
-        position = self._position()
-        message = {"type": topic.kind, "symbol": topic.symbol, **state, **position}
-        self._newest[topic] = (state, _encode(message), position["sequence"])
-        return True
+        if topic.kind == "TICK":
+            return {"price": price_text(book.last_price), **top_of_book(book)}
+        return {"bids": _rows(book.bids(BOOK_DEPTH)), "asks": _rows(book.asks(BOOK_DEPTH))}
+
+    def _put(self, topic: Topic, state: dict[str, Any], readers: Iterable[Reader]) -> None:
+        message = _encode({"type": topic.kind, "symbol": topic.symbol, **state, **self._position()})
+        for reader in readers:
+            reader.put(topic, message, self._view.sequence)
 
     def _position(self) -> dict[str, int]:
         return {"ts": self._view.time_ns // 1_000_000, "sequence": self._view.sequence}
-
-
-def _tick(book: InstrumentBook) -> dict[str, Any]:
-    return {"price": price_text(book.last_price), **top_of_book(book)}
-
-
-def _levels(book: InstrumentBook) -> dict[str, Any]:
-    return {"bids": _rows(book.bids(BOOK_DEPTH)), "asks": _rows(book.asks(BOOK_DEPTH))}
 
 
 def _rows(levels: Iterable[PriceLevel]) -> list[list[Any]]:

@@ -221,6 +221,26 @@ def test_ticks_and_books_are_the_newest_state(tmp_path: Path) -> None:
     run(test)
 
 
+def test_a_new_subscription_does_not_hide_a_change_from_other_readers(tmp_path: Path) -> None:
+    async def test() -> None:
+        async with (
+            a_lab(tmp_path) as lab,
+            a_server(lab) as server,
+            aiohttp.ClientSession() as session,
+            session.ws_connect(f"http://{server.http.address}/v1/ticks") as socket,
+        ):
+            lab.publish(0)
+            await traded(lab, server, 0)
+            await socket.send_json({"action": "subscribe", "books": ["AAPL"]})
+            before = await read(socket, "BOOK")
+            lab.publish(50)
+            server.books.receiver.read_waiting()
+            server.ticks._subscribe(ticks.Reader(None), [ticks.Topic("BOOK", "AAPL")])
+            assert (await read(socket, "BOOK"))["sequence"] > before["sequence"]
+
+    run(test)
+
+
 def test_wrong_requests_to_the_stream_are_explained(tmp_path: Path) -> None:
     async def test() -> None:
         async with (
