@@ -12,11 +12,10 @@ import sqlite3
 from array import array
 from collections import defaultdict
 from collections.abc import Sequence
-from contextlib import closing
 from datetime import UTC, tzinfo
 from itertools import chain
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final
 
 from marketdata.candles import (
     DAY_S,
@@ -60,18 +59,10 @@ Key = tuple[str, int, int]
 """Symbol, interval and start of a candle."""
 Minute = tuple[str, int]
 """Symbol, and the second in which a minute starts."""
-
-
-class _Kept(NamedTuple):
-    """A stored trade: six 64-bit integers. An auction is stored as its individual trades and also
-    as one trade for the whole."""
-
-    number: int
-    time_ns: int
-    price: int
-    shares: int
-    match_number: int
-    is_part: int
+Trades = Sequence[tuple[str, DatedTrade]]
+"""Trades with their symbols."""
+Breaks = Sequence[tuple[str, int]]
+"""Symbol and match number of busted trades."""
 
 
 class CandleStore:
@@ -119,31 +110,17 @@ class CandleStore:
                 database.execute("INSERT INTO gaps VALUES (?, ?)", (first, end))
                 self._go_on_at(end)
 
-    def add(
-        self,
-        trades: Sequence[DatedTrade],
-        parts: Sequence[DatedTrade],
-        breaks: Sequence[tuple[str, int]],
-        next_number: int,
-    ) -> None:
-        """Store everything up to message `next_number`: trades, the individual trades of auctions,
-        and symbol and match number of busted trades."""
+    def add(self, trades: Trades, breaks: Breaks, next_number: int) -> None:
+        """Store everything up to message `next_number`."""
         with self._database:
-            self._take(trades, parts, breaks)
+            self._take(trades, breaks)
             self._go_on_at(next_number)
 
-    def fill(
-        self,
-        trades: Sequence[DatedTrade],
-        parts: Sequence[DatedTrade],
-        breaks: Sequence[tuple[str, int]],
-        gap: tuple[int, int],
-        next_number: int,
-    ) -> None:
+    def fill(self, trades: Trades, breaks: Breaks, gap: tuple[int, int], next_number: int) -> None:
         """Store a gap's trades up to message `next_number`; the rest remains a gap."""
         first, end = gap
         with self._database as database:
-            self._take(trades, parts, breaks)
+            self._take(trades, breaks)
             database.execute("DELETE FROM gaps WHERE first = ?", (first,))
             if next_number < end:
                 database.execute("INSERT INTO gaps VALUES (?, ?)", (next_number, end))
@@ -170,37 +147,25 @@ class CandleStore:
     def _go_on_at(self, next_number: int) -> None:
         self._database.execute("INSERT OR REPLACE INTO position VALUES (1, ?)", (next_number,))
 
-    def _take(
-        self,
-        trades: Sequence[DatedTrade],
-        parts: Sequence[DatedTrade],
-        breaks: Sequence[tuple[str, int]],
-    ) -> None:
+    def _take(self, trades: Trades, breaks: Breaks) -> None:
         known = {match for (match,) in self._database.execute("SELECT match_number FROM breaks")}
         # A message after the gap may have busted a trade in the gap.
         broken_before = {
-            (each.symbol, each.match_number)
-            for each in (*trades, *parts)
-            if each.match_number in known
+            (symbol, trade.match_number) for symbol, trade in trades if trade.match_number in known
         }
-        printed: dict[Minute, list[DatedTrade]] = defaultdict(list)
-        for trade in trades:
-            printed[trade.symbol, trade.time_ns // NS_PER_MINUTE * MINUTE_S].append(trade)
-        kept: dict[Minute, list[_Kept]] = defaultdict(list)
-        for minute, group in printed.items():
-            kept[minute] = [_Kept(*each[:2], *each[3:], 0) for each in group]
-        for part in parts:
-            minute = (part.symbol, part.time_ns // NS_PER_MINUTE * MINUTE_S)
-            kept[minute].append(_Kept(*part[:2], *part[3:], 1))
+        kept: dict[Minute, list[DatedTrade]] = defaultdict(list)
+        for symbol, trade in trades:
+            kept[symbol, trade.time_ns // NS_PER_MINUTE * MINUTE_S].append(trade)
         for minute, rows in kept.items():
             self._keep(minute, rows)
-        self._join({minute: candle_of(group) for minute, group in printed.items()})
+        printed = {minute: candle for minute, rows in kept.items() if (candle := candle_of(rows))}
+        self._join(printed)
         for symbol, match_number in (*sorted(broken_before), *breaks):
             self._break(symbol, match_number)
         if printed:
             self._forget_old_trades(max(minute_s for _, minute_s in printed))
 
-    def _keep(self, minute: Minute, trades: Sequence[_Kept]) -> None:
+    def _keep(self, minute: Minute, trades: Sequence[DatedTrade]) -> None:
         matches = [trade.match_number for trade in trades]
         packed = array("q", chain.from_iterable(trades)).tobytes()
         first_number = min(trade.number for trade in trades)
@@ -209,15 +174,15 @@ class CandleStore:
             (*minute, first_number, min(matches), max(matches), packed),
         )
 
-    def _kept(self, minute: Minute) -> list[_Kept]:
+    def _kept(self, minute: Minute) -> list[DatedTrade]:
         """The trades of a minute in the order of their numbers."""
         values = array("q")
         for (packed,) in self._database.execute(
             "SELECT trades FROM trades WHERE symbol = ? AND minute_s = ?", minute
         ):
             values.frombytes(packed)
-        size = len(_Kept._fields)
-        return sorted(_Kept(*values[at : at + size]) for at in range(0, len(values), size))
+        size = len(DatedTrade._fields)
+        return sorted(DatedTrade(*values[at : at + size]) for at in range(0, len(values), size))
 
     def _join(self, minutes: dict[Minute, Candle]) -> None:
         """Merge a minute's candles into the stored candles of all intervals."""
@@ -227,8 +192,8 @@ class CandleStore:
                 key = (symbol, interval_s, self._calendar.start_of(start_s, interval_s))
                 joined[key] = join(joined[key], candle) if key in joined else candle
         for key, candle in joined.items():
-            stored = self._candle(key)
-            self._write(key, candle if stored is None else join(stored, candle))
+            stored = self._stored(*key[:2], range(key[2], key[2] + 1))
+            self._write(key, join_all([*stored, candle]))
 
     def _break(self, symbol: str, match_number: int) -> None:
         """Take a trade out of its candles."""
@@ -249,32 +214,24 @@ class CandleStore:
                     self._keep(minute, rest)
                 self._make_again(minute, rest)
 
-    def _make_again(self, minute: Minute, trades: Sequence[_Kept]) -> None:
+    def _make_again(self, minute: Minute, trades: Sequence[DatedTrade]) -> None:
         """Rebuild a minute's candles from its trades, and the longer ones from the minutes."""
         symbol, minute_s = minute
-        printed = [
-            DatedTrade(number, time_ns, symbol, price, shares, match_number)
-            for number, time_ns, price, shares, match_number, is_part in trades
-            if not is_part
-        ]
-        self._write((symbol, MINUTE_S, minute_s), candle_of(printed) if printed else None)
+        self._write((symbol, MINUTE_S, minute_s), candle_of(trades))
         for interval_s in INTERVALS.values():
             if interval_s != MINUTE_S:
                 start_s = self._calendar.start_of(minute_s, interval_s)
                 seconds = self._calendar.seconds_of(start_s, interval_s)
-                rows = self._database.execute(
-                    f"SELECT {_CANDLE} FROM candles WHERE symbol = ? AND interval_s = ?"
-                    " AND start_s >= ? AND start_s < ?",
-                    (symbol, MINUTE_S, seconds.start, seconds.stop),
-                )
-                self._write((symbol, interval_s, start_s), join_all(Candle(*row) for row in rows))
+                stored = self._stored(symbol, MINUTE_S, seconds)
+                self._write((symbol, interval_s, start_s), join_all(stored))
 
-    def _candle(self, key: Key) -> Candle | None:
-        row: tuple[Any, ...] | None = self._database.execute(
-            f"SELECT {_CANDLE} FROM candles WHERE symbol = ? AND interval_s = ? AND start_s = ?",
-            key,
-        ).fetchone()
-        return None if row is None else Candle(*row)
+    def _stored(self, symbol: str, interval_s: int, starts: range) -> list[Candle]:
+        rows = self._database.execute(
+            f"SELECT {_CANDLE} FROM candles WHERE symbol = ? AND interval_s = ?"
+            " AND start_s >= ? AND start_s < ?",
+            (symbol, interval_s, starts.start, starts.stop),
+        )
+        return [Candle(*row) for row in rows]
 
     def _write(self, key: Key, candle: Candle | None) -> None:
         if candle is None:
@@ -298,15 +255,11 @@ class CandleStore:
 
     def _dates(self) -> list[int]:
         """The dates that have a daily candle of any instrument."""
-        with closing(
-            self._database.execute(
-                "SELECT DISTINCT start_s FROM candles WHERE interval_s = ?", (DAY_S,)
-            )
-        ) as rows:
-            return [int(start) for (start,) in rows]
+        query = "SELECT DISTINCT start_s FROM candles WHERE interval_s = ?"
+        return [start for (start,) in self._database.execute(query, (DAY_S,))]
 
 
-def _without(trades: Sequence[_Kept], match_number: int) -> list[_Kept]:
+def _without(trades: Sequence[DatedTrade], match_number: int) -> list[DatedTrade]:
     """Return the trades without a busted one. A busted auction trade is also subtracted from the
     whole auction, whose match number follows those of its trades."""
     busted = [trade for trade in trades if trade.match_number == match_number]

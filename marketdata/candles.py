@@ -6,8 +6,9 @@ which determine open and close.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime, time, timedelta, tzinfo
+from functools import reduce
 from operator import mul
 from typing import Final, NamedTuple
 
@@ -18,14 +19,15 @@ INTERVALS: Final = {"1m": MINUTE_S, "5m": 300, "15m": 900, "1h": 3_600, "1d": DA
 
 
 class DatedTrade(NamedTuple):
-    """A trade with the number of its feed message, and its time in ns since 1970."""
+    """A trade with the number of its feed message and its time in ns since 1970, stored as six
+    64-bit integers. An auction is one trade for the whole, and its individual trades as parts."""
 
     number: int
     time_ns: int
-    symbol: str
     price: int
     shares: int
     match_number: int
+    is_part: int = 0
 
 
 class Candle(NamedTuple):
@@ -43,9 +45,12 @@ class Candle(NamedTuple):
     value: float
 
 
-def candle_of(trades: Sequence[DatedTrade]) -> Candle:
-    """The candle of trades in the order of their numbers."""
-    numbers, _, _, prices, shares, _ = zip(*trades, strict=True)
+def candle_of(trades: Sequence[DatedTrade]) -> Candle | None:
+    """The candle of trades in the order of their numbers; None if all are parts of auctions."""
+    trades = [trade for trade in trades if not trade.is_part]
+    if not trades:
+        return None
+    numbers, _, prices, shares, _, _ = zip(*trades, strict=True)
     value = float(sum(map(mul, prices, shares)))
     ends = (numbers[0], numbers[-1])
     return Candle(
@@ -70,12 +75,9 @@ def join(one: Candle, other: Candle) -> Candle:
     )
 
 
-def join_all(candles: Iterable[Candle]) -> Candle | None:
+def join_all(candles: Sequence[Candle]) -> Candle | None:
     """Merge candles; None if there are none."""
-    total: Candle | None = None
-    for candle in candles:
-        total = candle if total is None else join(total, candle)
-    return total
+    return reduce(join, candles) if candles else None
 
 
 class Calendar:

@@ -100,13 +100,13 @@ class Side(NamedTuple):
 class InstrumentBook:
     """One instrument: its orders by price and priority, its trades, its state."""
 
-    def __init__(self, symbol: str, stock_locate: int, trades_kept: int, orders: Orders) -> None:
+    def __init__(self, directory: m.StockDirectory, trades_kept: int, orders: Orders) -> None:
         """`orders` holds the orders of all books."""
-        self.symbol = symbol
-        self.stock_locate = stock_locate
+        self.symbol = directory.stock
+        self.stock_locate = directory.stock_locate
         self.trading_state = TradingStateCode.HALTED
-        self.round_lot_size = 1
-        self.directory: m.StockDirectory | None = None
+        self.round_lot_size = directory.round_lot_size
+        self.directory = directory
         self.trading_action: m.StockTradingAction | None = None
         """The latest R and H, which hold the rest of the instrument's state."""
         self.last_price: int | None = None
@@ -263,11 +263,6 @@ class MarketDepth:
         """Set the next message number after a snapshot was applied."""
         self.next_sequence_number = next_sequence_number
 
-    def set_totals(self, stock_locate: int, last_price: int, volume: int) -> None:
-        """Set an instrument's totals from another source, without the individual trades. A
-        `last_price` of 0 means that it has never traded."""
-        self._book_at(stock_locate).set_totals(last_price or None, volume)
-
     def move_last(self, order_reference_number: int) -> None:
         """Move an order, if present, to the end of its price level."""
         self._orders.move_last(order_reference_number)
@@ -406,7 +401,7 @@ class MarketDepth:
         if book is None:
             if symbol in self._symbols:
                 raise FeedError(f"{symbol} has the stock locates {locate} and another")
-            book = InstrumentBook(symbol, locate, self._trades_kept, self._orders)
+            book = InstrumentBook(message, self._trades_kept, self._orders)
             self._books[locate] = self._symbols[symbol] = book
             for code in SideCode:
                 key = side_key(locate, code)
@@ -439,18 +434,19 @@ class MarketDepth:
 
     def _broken_trade(self, message: m.BrokenTrade) -> None:
         # An unknown trade is not an error: only the last `trades_kept` are kept.
-        book = self._book_at(message.stock_locate)
+        book = self.book_at(message.stock_locate)
         book.break_trade(message.match_number)
         self._traded(TapeKind.BREAK, book, message.timestamp, 0, 0, message.match_number)
 
-    def _book_at(self, stock_locate: int) -> InstrumentBook:
+    def book_at(self, stock_locate: int) -> InstrumentBook:
+        """The book of a stock locate. Raises FeedError when the feed has not named it."""
         book = self._books.get(stock_locate)
         if book is None:
             raise FeedError(f"stock locate {stock_locate} was never named by a Stock Directory")
         return book
 
     def _book_of(self, stock_locate: int, stock: str) -> InstrumentBook:
-        book = self._book_at(stock_locate)
+        book = self.book_at(stock_locate)
         if book.symbol != stock:
             raise FeedError(f"stock locate {stock_locate} is {book.symbol}, not {stock!r}")
         return book

@@ -33,7 +33,7 @@ first message of the next day, and the reference price in I is the auction's.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -45,6 +45,7 @@ from oms import events as e
 from oms.events import Event, EventKind, Liquidity, SystemEventCode, TradingState
 from oms.version import RULES_VERSION
 from protocols import itch50
+from protocols import itch50_messages as m
 from protocols.itch50 import (
     pack_add_order,
     pack_order_cancel,
@@ -53,32 +54,8 @@ from protocols.itch50 import (
     pack_order_replace,
     pack_trade,
 )
-from protocols.itch50_messages import (
-    HALT_REASONS,
-    BrokenTrade,
-    CrossTrade,
-    EventCode,
-    LuldAuctionCollar,
-    Message,
-    MwcbDeclineLevel,
-    MwcbStatus,
-    NetOrderImbalance,
-    OrderExecutedWithPrice,
-    RegShoRestriction,
-    StockDirectory,
-    StockTradingAction,
-    SystemEvent,
-    TradingStateCode,
-)
+from protocols.itch50_messages import HALT_REASONS, EventCode, Message, TradingStateCode
 
-EVENT_CODES = {
-    SystemEventCode.START_OF_MESSAGES: EventCode.START_OF_MESSAGES,
-    SystemEventCode.START_OF_SYSTEM_HOURS: EventCode.START_OF_SYSTEM_HOURS,
-    SystemEventCode.START_OF_MARKET_HOURS: EventCode.START_OF_MARKET_HOURS,
-    SystemEventCode.END_OF_MARKET_HOURS: EventCode.END_OF_MARKET_HOURS,
-    SystemEventCode.END_OF_SYSTEM_HOURS: EventCode.END_OF_SYSTEM_HOURS,
-    SystemEventCode.END_OF_MESSAGES: EventCode.END_OF_MESSAGES,
-}
 TRADING_STATES = {
     # ITCH has no state "closed"; for a receiver both mean that nothing trades.
     TradingState.CLOSED: TradingStateCode.HALTED,
@@ -100,10 +77,10 @@ CROSS_TYPES = {
     TradingState.CLOSING_AUCTION: "C",
     TradingState.AUCTION_CALL: "H",
 }
-SIDES = {Side.BUY: b"B", Side.SELL: b"S", Side.SELL_SHORT: b"S", Side.SELL_SHORT_EXEMPT: b"S"}
 
 # Events carry plain integers, which are faster to look up than enumeration members.
-_SIDES = {int(side): code for side, code in SIDES.items()}
+_SELLS = (Side.SELL, Side.SELL_SHORT, Side.SELL_SHORT_EXEMPT)
+_SIDES = {int(Side.BUY): b"B"} | dict.fromkeys(map(int, _SELLS), b"S")
 _ORDER_EXECUTED = int(EventKind.ORDER_EXECUTED)
 _BOOK_ADDED = int(EventKind.BOOK_ADDED)
 _BOOK_REDUCED = int(EventKind.BOOK_REDUCED)
@@ -116,6 +93,19 @@ _RESTING = (
     int(Liquidity.ADDED_RESERVE),
     int(Liquidity.ADDED_AT_MIDPOINT),
 )
+_RARE: dict[int, type] = {
+    int(EventKind.BOOK_EXECUTED): e.BookExecuted,
+    int(EventKind.AUCTION_EXECUTED): e.AuctionExecuted,
+    int(EventKind.AUCTION_INDICATED): e.AuctionIndicated,
+    int(EventKind.AUCTION_COLLAR_SET): e.AuctionCollarSet,
+    int(EventKind.INSTRUMENT_ADDED): e.InstrumentAdded,
+    int(EventKind.TRADING_ACTION): e.TradingAction,
+    int(EventKind.SYSTEM_EVENT): e.SystemEvent,
+    int(EventKind.SHORT_SALES_RESTRICTED): e.ShortSalesRestricted,
+    int(EventKind.TRADE_BUSTED): e.TradeBusted,
+    int(EventKind.CIRCUIT_BREAKERS_SET): e.CircuitBreakersSet,
+    int(EventKind.CIRCUIT_BREAKER_TRIPPED): e.CircuitBreakerTripped,
+}
 _LAST_QTY = e.OrderExecuted._fields.index("last_qty")
 _LAST_PRICE = e.OrderExecuted._fields.index("last_price")
 _MATCH_NUMBER = e.OrderExecuted._fields.index("match_number")
@@ -201,26 +191,13 @@ class ItchFeed:
         """The rules version of the current batch."""
         self._stocks: dict[int, bytes] = {}
         self._locates: dict[str, int] = {}
-        self._rare_encoders: dict[int, Callable[[Event, int], Sequence[Message]]] = {
-            int(EventKind.BOOK_EXECUTED): self._book_executed,
-            int(EventKind.AUCTION_EXECUTED): self._auction_executed,
-            int(EventKind.AUCTION_INDICATED): self._auction_indicated,
-            int(EventKind.AUCTION_COLLAR_SET): self._collar_set,
-            int(EventKind.INSTRUMENT_ADDED): self._instrument_added,
-            int(EventKind.TRADING_ACTION): self._trading_action,
-            int(EventKind.SYSTEM_EVENT): self._system_event,
-            int(EventKind.SHORT_SALES_RESTRICTED): self._short_sales_restricted,
-            int(EventKind.TRADE_BUSTED): self._trade_busted,
-            int(EventKind.CIRCUIT_BREAKERS_SET): self._breakers_set,
-            int(EventKind.CIRCUIT_BREAKER_TRIPPED): self._breaker_tripped,
-        }
 
     def messages(self, batch: AppliedBatch) -> list[bytes]:
         """The messages of one batch; the first has the number that was `next_sequence_number`."""
         self._rules = batch.rules
         time_ns = batch.time_ns % itch50.NS_PER_DAY
         timestamp = itch50.timestamp_field(time_ns)
-        stocks, rare_encoders = self._stocks, self._rare_encoders
+        stocks = self._stocks
         messages: list[bytes] = []
         append = messages.append
         events: Iterable[Event] = batch.events
@@ -251,8 +228,8 @@ class ItchFeed:
             elif kind == _BOOK_REDUCED:
                 _, _, locate, reference, canceled = event
                 append(pack_order_cancel(b"X", locate, timestamp, reference, canceled))
-            elif kind in rare_encoders:
-                messages += map(itch50.encode, rare_encoders[kind](event, time_ns))
+            elif kind in _RARE:
+                messages += map(itch50.encode, self._rare(_RARE[kind](*event), time_ns))
         if messages:
             day = batch.time_ns // itch50.NS_PER_DAY
             if day != self.dates.last_day or self._day_starts:
@@ -281,10 +258,9 @@ class ItchFeed:
         self._day_ended = state["ended"]
         # Snapshots of the first release have no dates.
         self.dates = FeedDates(DatedMessage(*entry) for entry in state.get("dates", ()))
-        self._locates = {symbol: locate for locate, symbol in state["instruments"]}
-        self._stocks = {
-            locate: itch50.stock_field(symbol) for symbol, locate in self._locates.items()
-        }
+        self._stocks, self._locates = {}, {}
+        for locate, symbol in state["instruments"]:
+            self._add_instrument(symbol, locate)
 
     def _date(self, messages: list[bytes], day: int) -> None:
         """Record the date of a batch that is the first of a date, or in which a day starts."""
@@ -311,20 +287,48 @@ class ItchFeed:
         stock, price = self._stocks[locate], event[_LAST_PRICE]
         return pack_trade(b"P", locate, timestamp, 0, b"B", quantity, stock, price, match)
 
-    def _book_executed(self, event: Event, timestamp: int) -> Sequence[Message]:
-        _, _, locate, reference, quantity, price, match = event
-        head = (locate, 0, timestamp, reference, quantity, match)
-        return (OrderExecutedWithPrice(*head, "N", price),)
+    def _rare(self, event: Event, time: int) -> Sequence[Message]:
+        """The messages of an event of the _RARE classes."""
+        match event:
+            case e.BookExecuted():
+                _, _, locate, order, qty, price, number = event
+                return [m.OrderExecutedWithPrice(locate, 0, time, order, qty, number, "N", price)]
+            case e.AuctionExecuted(_, _, locate, symbol, shares, price, number, auction):
+                cross = CROSS_TYPES[TradingState(auction)]
+                return [m.CrossTrade(locate, 0, time, shares, symbol, price, number, cross)]
+            case e.AuctionIndicated():
+                return [self._imbalance(event, time)]
+            case e.AuctionCollarSet(_, _, locate, symbol, price, low, high, extension):
+                return [m.LuldAuctionCollar(locate, 0, time, symbol, price, high, low, extension)]
+            case e.InstrumentAdded(symbol=symbol, stock_locate=locate):
+                self._add_instrument(symbol, locate)
+                halted = m.StockTradingAction(locate, 0, time, symbol, "H", "", "")
+                return [_directory(event, time), halted]
+            case e.TradingAction(symbol=symbol, stock_locate=locate):
+                state = TRADING_STATES[TradingState(event.trading_state)]
+                # Operators write free text; the feed allows only listed four-character codes.
+                reason = event.reason.strip().upper()
+                reason = reason if reason in HALT_REASONS else ""
+                return [m.StockTradingAction(locate, 0, time, symbol, state, "", reason)]
+            case e.SystemEvent():
+                return [m.SystemEvent(0, 0, time, code) for code in self._system_codes(event.code)]
+            # After the end of the day, the next day publishes the restriction.
+            case e.ShortSalesRestricted() if not self._day_ended:
+                action = "021"[event.days]  # 2 days: the price fell today; 1: yesterday
+                return [m.RegShoRestriction(event.stock_locate, 0, time, event.symbol, action)]
+            case e.TradeBusted():
+                return [m.BrokenTrade(event.stock_locate, 0, time, event.match_number)]
+            case e.CircuitBreakersSet():
+                prices = [level * _PRICE_OF_INDEX for level in event[2:]]
+                return [m.MwcbDeclineLevel(0, 0, time, *prices)]
+            case e.CircuitBreakerTripped(_, _, level):
+                return [m.MwcbStatus(0, 0, time, str(level))]
+        return []
 
-    def _auction_executed(self, event: Event, timestamp: int) -> Sequence[Message]:
-        _, _, locate, symbol, quantity, price, match, auction = event
-        cross = CROSS_TYPES[TradingState(auction)]
-        return (CrossTrade(locate, 0, timestamp, quantity, symbol, price, match, cross),)
-
-    def _auction_indicated(self, event: Event, timestamp: int) -> Sequence[Message]:
+    def _imbalance(self, event: e.AuctionIndicated, timestamp: int) -> m.NetOrderImbalance:
         _, _, locate, symbol, paired, imbalance, price, reference, auction = event
         direction = "B" if imbalance > 0 else "S" if imbalance < 0 else "N" if paired else "O"
-        indicated = NetOrderImbalance(
+        return m.NetOrderImbalance(
             stock_locate=locate,
             tracking_number=0,
             timestamp=timestamp,
@@ -338,68 +342,24 @@ class ItchFeed:
             cross_type=CROSS_TYPES[TradingState(auction)],
             price_variation_indicator=_price_variation(price, reference),
         )
-        return (indicated,)
 
-    def _collar_set(self, event: Event, timestamp: int) -> Sequence[Message]:
-        _, _, locate, symbol, reference, lowest, highest, extension = event
-        return (
-            LuldAuctionCollar(locate, 0, timestamp, symbol, reference, highest, lowest, extension),
-        )
+    def _add_instrument(self, symbol: str, locate: int) -> None:
+        known = self._locates.get(symbol)  # every day announces all instruments again
+        is_new = known is None and locate not in self._stocks
+        assert known == locate or is_new, f"stock_locate {locate} was added twice"
+        self._stocks[locate] = itch50.stock_field(symbol)
+        self._locates[symbol] = locate
 
-    def _instrument_added(self, event: Event, timestamp: int) -> Sequence[Message]:
-        added = e.InstrumentAdded(*event)
-        locate = added.stock_locate
-        known = self._locates.get(added.symbol)  # every day announces all instruments again
-        assert known == locate or (known is None and locate not in self._stocks), (
-            f"stock_locate {locate} was added twice"
-        )
-        self._stocks[locate] = itch50.stock_field(added.symbol)
-        self._locates[added.symbol] = locate
-        halted = TradingStateCode.HALTED
-        action = StockTradingAction(locate, 0, timestamp, added.symbol, halted, "", "")
-        return _directory(added, timestamp), action
-
-    def _trading_action(self, event: Event, timestamp: int) -> Sequence[Message]:
-        action = e.TradingAction(*event)
-        state = TRADING_STATES[TradingState(action.trading_state)]
-        # Operators write free text; the feed allows only listed four-character codes.
-        reason = action.reason.strip().upper()
-        reason = reason if reason in HALT_REASONS else ""
-        locate, symbol = action.stock_locate, action.symbol
-        return (StockTradingAction(locate, 0, timestamp, symbol, state, "", reason),)
-
-    def _short_sales_restricted(self, event: Event, timestamp: int) -> Sequence[Message]:
-        if self._day_ended:
-            return ()  # the next day publishes the restriction
-        restricted = e.ShortSalesRestricted(*event)
-        action = "021"[restricted.days]  # 2 days: the price fell today; 1: yesterday
-        return (
-            RegShoRestriction(restricted.stock_locate, 0, timestamp, restricted.symbol, action),
-        )
-
-    def _system_event(self, event: Event, timestamp: int) -> Sequence[Message]:
-        code = EVENT_CODES[SystemEventCode(e.SystemEvent(*event).code)]
+    def _system_codes(self, event_code: int) -> list[EventCode]:
+        code = EventCode[SystemEventCode(event_code).name]
         if code == EventCode.END_OF_MESSAGES and self._day_ended:
-            return ()
+            return []
         codes = [code]
         if code == EventCode.END_OF_SYSTEM_HOURS and self._rules != _RULES_3:
             codes.append(EventCode.END_OF_MESSAGES)
         self._day_ended = codes[-1] == EventCode.END_OF_MESSAGES
         self._day_starts |= code == EventCode.START_OF_MESSAGES
-        return [SystemEvent(0, 0, timestamp, each) for each in codes]
-
-    def _trade_busted(self, event: Event, timestamp: int) -> Sequence[Message]:
-        busted = e.TradeBusted(*event)
-        return (BrokenTrade(busted.stock_locate, 0, timestamp, busted.match_number),)
-
-    def _breakers_set(self, event: Event, timestamp: int) -> Sequence[Message]:
-        _, _, *levels = event
-        prices = [level * _PRICE_OF_INDEX for level in levels]
-        return (MwcbDeclineLevel(0, 0, timestamp, *prices),)
-
-    def _breaker_tripped(self, event: Event, timestamp: int) -> Sequence[Message]:
-        _, _, level, _ = event
-        return (MwcbStatus(0, 0, timestamp, str(level)),)
+        return codes
 
 
 def _price_variation(price: int, reference: int) -> str:
@@ -411,12 +371,12 @@ def _price_variation(price: int, reference: int) -> str:
     return "L123456789"[percent] if percent < 10 else "ABC"[min(percent // 10, 3) - 1]
 
 
-def _directory(added: e.InstrumentAdded, timestamp: int) -> StockDirectory:
+def _directory(added: e.InstrumentAdded, timestamp: int) -> m.StockDirectory:
     """Return an instrument's R. Fields without a value here are blank, meaning not available.
 
     Orders must be multiples of the lot, so a lot of more than one share means round lots only.
     """
-    return StockDirectory(
+    return m.StockDirectory(
         stock_locate=added.stock_locate,
         tracking_number=0,
         timestamp=timestamp,

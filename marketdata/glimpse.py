@@ -27,8 +27,6 @@ from cluster.admission.addresses import objection, origin
 from cluster.admission.password_checks import RIGHT, CheckThreads, PasswordChecks
 from cluster.admission.tls import client_listener
 from cluster.limited_log import LimitedLog
-from cluster.settings import Address
-from cluster.tls import Listener
 from marketdata.depth import MarketDepth
 from marketdata.settings import GlimpseSettings
 from protocols import itch50, soupbintcp
@@ -72,10 +70,9 @@ def snapshot_messages(depth: MarketDepth) -> list[bytes]:
     start of a day the snapshot has no orders until the feed has added the first one, because the
     next messages add them all.
     """
-    books = [book for symbol in depth.symbols if (book := depth.book(symbol)) is not None]
     messages = [itch50.encode(event) for event in depth.system_events]
-    messages += [itch50.encode(book.directory) for book in books if book.directory is not None]
-    messages += [itch50.encode(b.trading_action) for b in books if b.trading_action is not None]
+    messages += [itch50.encode(book.directory) for book in depth.books]
+    messages += [itch50.encode(book.trading_action) for book in depth.books if book.trading_action]
     timestamp = itch50.timestamp_field(depth.timestamp)
     pack = itch50.pack_add_order
     messages += [
@@ -93,79 +90,58 @@ class GlimpseServer:
         self, settings: GlimpseSettings, session: str, books: Callable[[], MarketDepth | None]
     ) -> None:
         """`session` is the feed's. `books` returns the books with everything received so far, or
-        None while they are incomplete."""
+        None while they are incomplete. Raises OSError if the certificate is unusable."""
         self.settings = settings
         self.session = session
         self.counters = GlimpseCounters()
+        self.listener = client_listener(
+            "GLIMPSE port",
+            lambda names: _Connection(self, names or frozenset()),
+            settings.tls,
+            settings.login_timeout_s,
+        )
         self._books = books
-        self._listener: Listener | None = None
         self._threads = CheckThreads()
         self._passwords = PasswordChecks(
             time.monotonic_ns,
             self._threads.run_aside,
             max_per_name=settings.max_connections,  # all clients have the same name
         )
-        self._passwords_timer: asyncio.TimerHandle | None = None
+        self._passwords_timer = _Timer()
         self._connections: dict[_Connection, None] = {}
         self._waiting: dict[_Connection, float] = {}
         """Logged-in connections, each with the time at which it is refused."""
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer = _Timer()
         self._earliest_s = 0.0
 
-    async def start(self) -> None:
-        """Listen. Raises OSError if the address is in use or the certificate is unusable."""
-        settings = self.settings
-        listener = client_listener(
-            "GLIMPSE port",
-            lambda names: _Connection(self, names or frozenset()),
-            settings.tls,
-            settings.login_timeout_s,
-        )
-        await listener.start(settings.bind)
-        self._listener = listener
-
-    async def close(self) -> None:
-        """Stop listening and disconnect all clients. Idempotent."""
-        for timer in (self._timer, self._passwords_timer):
-            if timer is not None:
-                timer.cancel()
-        self._timer = self._passwords_timer = None
-        if self._listener is not None:
-            self._listener.close()
+    def close(self) -> None:
+        """Stop listening and disconnect all clients."""
+        self._timer.cancel()
+        self._passwords_timer.cancel()
+        self.listener.close()
         for connection in list(self._connections):
             connection.abort()
         self._threads.close()
 
-    @property
-    def address(self) -> Address:
-        """The listening address, with the actual port if the settings gave 0."""
-        assert self._listener is not None, "address before start"
-        return self._listener.address
-
     def admit(self, connection: _Connection) -> bool:
-        """Admit a connection, displacing another one if necessary. False if there is no room."""
-        if len(self._connections) >= self.settings.max_connections:
+        """Admit a connection. At the limit it displaces one that has not logged in, else one that
+        does not read, else one whose address would still have as many as the new client's; among
+        these the oldest of the address with the most. False if there is none."""
+        others = self._connections
+        if len(others) >= self.settings.max_connections:
             self.counters.too_many += 1
-            other = self._to_displace(connection.origin)
-            if other is None:
+            held = Counter(each.origin for each in others)
+            candidates = (
+                [each for each in others if not each.is_logged_in]
+                or [each for each in others if each.is_stalled]
+                or [each for each in others if held[each.origin] > held[connection.origin] + 1]
+            )
+            if not candidates:
                 return False
-            other.abort()
-        self._connections[connection] = None
-        self.counters.connections = len(self._connections)
+            max(candidates, key=lambda each: held[each.origin]).abort()
+        others[connection] = None
+        self.counters.connections = len(others)
         return True
-
-    def _to_displace(self, newcomer: str) -> _Connection | None:
-        """Choose the connection to displace for a new client: one that has not logged in, else one
-        that does not read, else one whose address would still have as many as the new client's.
-        Among these, choose the oldest of the address with the most."""
-        held = Counter(each.origin for each in self._connections)
-        strangers = [each for each in self._connections if not each.is_logged_in]
-        stalled = [each for each in self._connections if each.is_stalled]
-        crowded = [each for each in self._connections if held[each.origin] > held[newcomer] + 1]
-        for some in (strangers, stalled, crowded):
-            if some:
-                return max(some, key=lambda each: held[each.origin])
-        return None
 
     def forget(self, connection: _Connection) -> None:
         """Forget a closed connection."""
@@ -186,17 +162,13 @@ class GlimpseServer:
 
         def decide(verdict: str) -> None:
             if problem or verdict != RIGHT:
-                _of_strangers.warning(
-                    "GLIMPSE login of %s from %s refused: %s",
-                    name,
-                    connection.peer,
-                    problem or verdict,
-                )
+                facts = (name, connection.peer, problem or verdict)
+                _of_strangers.warning("GLIMPSE login of %s from %s refused: %s", *facts)
                 connection.refuse(LoginRejectReason.NOT_AUTHORIZED)
             elif login.session not in ("", self.session):
                 connection.refuse(LoginRejectReason.SESSION_NOT_AVAILABLE)
             else:
-                self.serve(connection)
+                self._queue(connection)
 
         stored, peer = settings.password_hash or password, connection.peer
         if not problem and self._passwords.knows(name, peer, stored, given):
@@ -209,46 +181,52 @@ class GlimpseServer:
     def _check_passwords(self) -> None:
         """Continue waiting password checks until none is left."""
         self._passwords.on_time()
-        if self._passwords_timer is not None:
-            self._passwords_timer.cancel()
-            self._passwords_timer = None
         if self._passwords.under_way:
-            loop = asyncio.get_running_loop()
-            self._passwords_timer = loop.call_later(PASSWORDS_S, self._check_passwords)
+            self._passwords_timer.set(PASSWORDS_S, self._check_passwords)
 
-    def serve(self, connection: _Connection) -> None:
+    def _queue(self, connection: _Connection) -> None:
         """Queue the connection for the next snapshot."""
         connection.is_logged_in = True
-        loop = asyncio.get_running_loop()
-        self._waiting[connection] = loop.time() + COMPLETE_WITHIN_S
-        if self._timer is None:
-            self._timer = loop.call_at(self._earliest_s, self._serve_waiting)
+        now_s = time.monotonic()
+        if not self._waiting:
+            self._timer.set(max(0, self._earliest_s - now_s), self._serve_waiting)
+        self._waiting[connection] = now_s + COMPLETE_WITHIN_S
 
     def _serve_waiting(self) -> None:
-        self._timer = None
         if not self._waiting:
             return
-        loop = asyncio.get_running_loop()
-        started_s = loop.time()
+        started_s = time.monotonic()
         depth = self._books()
         if depth is None:
             for connection, until_s in list(self._waiting.items()):
                 if started_s > until_s:
                     del self._waiting[connection]
                     connection.refuse(LoginRejectReason.SESSION_NOT_AVAILABLE)
-            if self._waiting:
-                self._timer = loop.call_later(RETRY_S, self._serve_waiting)
+            self._timer.set(RETRY_S, self._serve_waiting)
             return
         packets = soupbintcp.encode_login_accepted(self.session, soupbintcp.FIRST_MESSAGE)
         packets += soupbintcp.encode_sequenced(snapshot_messages(depth))
         packets += soupbintcp.END_OF_SESSION_PACKET
         self.counters.snapshots += 1
-        waiting = list(self._waiting)
-        self._waiting.clear()
+        waiting, self._waiting = self._waiting, {}
         for connection in waiting:
             connection.send(packets)
-        took_s = loop.time() - started_s
-        self._earliest_s = loop.time() + took_s / BUSY_SHARE
+        now_s = time.monotonic()
+        self._earliest_s = now_s + (now_s - started_s) / BUSY_SHARE
+
+
+class _Timer:
+    """At most one pending call."""
+
+    _handle: asyncio.TimerHandle | None = None
+
+    def set(self, delay_s: float, call: Callable[[], None]) -> None:
+        self.cancel()
+        self._handle = asyncio.get_running_loop().call_later(delay_s, call)
+
+    def cancel(self) -> None:
+        if self._handle is not None:
+            self._handle.cancel()
 
 
 class _Connection(asyncio.Protocol):
@@ -264,9 +242,7 @@ class _Connection(asyncio.Protocol):
         """Whether a Login Request was received."""
         self._server = server
         self._reader = PacketReader(Direction.CLIENT_TO_SERVER, MAX_CLIENT_PACKET_BYTES)
-        self._loop = asyncio.get_running_loop()
-        self._transport: asyncio.Transport | None = None
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer = _Timer()
         self._ended = False
         self._moved_s: float | None = None
         """When the client last accepted data; None before the first answer."""
@@ -283,12 +259,12 @@ class _Connection(asyncio.Protocol):
             self.abort()
             return
         self._transport.set_write_buffer_limits(high=PIECE_BYTES)
-        self._set_timer(self._server.settings.login_timeout_s)
+        self._timer.set(self._server.settings.login_timeout_s, self._on_timeout)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._ended = True
         self._rest = memoryview(b"")
-        self._cancel_timer()
+        self._timer.cancel()
         self._server.forget(self)
 
     def eof_received(self) -> None:
@@ -305,40 +281,34 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Handle the client's packets; a protocol violation disconnects it."""
-        if self._ended:
-            return
         try:
-            for packet_type, payload in self._reader.feed(data):
-                if not self._ended:
+            for packet_type, payload in () if self._ended else self._reader.feed(data):
+                if not self._ended and packet_type != soupbintcp.DEBUG:
                     self._take(packet_type, payload)
         except SoupBinTCPError:
             self._server.counters.malformed += 1
             self.abort()
 
     def _take(self, packet_type: bytes, payload: bytes) -> None:
-        if packet_type == soupbintcp.DEBUG:
-            return
-        if self._has_asked:
-            if packet_type == soupbintcp.LOGOUT_REQUEST:
-                self.abort()
-            elif packet_type != soupbintcp.CLIENT_HEARTBEAT:
-                raise SoupBinTCPError(f"{packet_type!r} after the login")
-            return
-        if packet_type != soupbintcp.LOGIN_REQUEST:
-            raise SoupBinTCPError(f"{packet_type!r} before the login")
-        self._has_asked = True
-        self._cancel_timer()
-        self._server.log_in(self, payload)
+        if not self._has_asked:
+            if packet_type != soupbintcp.LOGIN_REQUEST:
+                raise SoupBinTCPError(f"{packet_type!r} before the login")
+            self._has_asked = True
+            self._timer.cancel()
+            self._server.log_in(self, payload)
+        elif packet_type == soupbintcp.LOGOUT_REQUEST:
+            self.abort()
+        elif packet_type != soupbintcp.CLIENT_HEARTBEAT:
+            raise SoupBinTCPError(f"{packet_type!r} after the login")
 
     @property
     def is_stalled(self) -> bool:
         """Whether the client does not read, or does not close a finished connection."""
-        return self._moved_s is not None and self._loop.time() - self._moved_s > STALLED_S
+        return self._moved_s is not None and time.monotonic() - self._moved_s > STALLED_S
 
     def refuse(self, reason: LoginRejectReason) -> None:
         """Send Login Rejected and end."""
-        assert self._transport is not None
-        self._set_timer(self._server.settings.login_timeout_s)
+        self._timer.set(self._server.settings.login_timeout_s, self._on_timeout)
         if reason is LoginRejectReason.NOT_AUTHORIZED:
             self._server.counters.not_authorized += 1
         else:
@@ -348,7 +318,7 @@ class _Connection(asyncio.Protocol):
 
     def send(self, packets: bytes) -> None:
         """Send these in pieces, as fast as the client reads them, and end."""
-        self._set_timer(self._server.settings.send_timeout_s)
+        self._timer.set(self._server.settings.send_timeout_s, self._on_timeout)
         self._rest = memoryview(packets)
         self._write_on()
 
@@ -356,12 +326,11 @@ class _Connection(asyncio.Protocol):
         """Write the next piece. One per turn, so that a fast client cannot stall the feed."""
         if self._ended or self._paused or not self._rest:
             return
-        assert self._transport is not None
-        self._moved_s = self._loop.time()
+        self._moved_s = time.monotonic()
         self._transport.write(bytes(self._rest[:PIECE_BYTES]))
         self._rest = self._rest[PIECE_BYTES:]
         if self._rest:
-            self._loop.call_soon(self._write_on)
+            asyncio.get_running_loop().call_soon(self._write_on)
         else:
             self._server.counters.served += 1
             self._end()
@@ -373,9 +342,8 @@ class _Connection(asyncio.Protocol):
         would discard unsent data. TLS has no half-close, so a TLS client sees only End of Session
         or Login Rejected.
         """
-        assert self._transport is not None
         self._ended = True
-        self._moved_s = self._loop.time()
+        self._moved_s = time.monotonic()
         if self._transport.can_write_eof():
             self._transport.write_eof()
 
@@ -383,16 +351,7 @@ class _Connection(asyncio.Protocol):
         """Close at once."""
         self._ended = True
         self._server.forget(self)
-        if self._transport is not None:
-            self._transport.abort()
-
-    def _cancel_timer(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-
-    def _set_timer(self, seconds: float) -> None:
-        self._cancel_timer()
-        self._timer = self._loop.call_later(seconds, self._on_timeout)
+        self._transport.abort()
 
     def _on_timeout(self) -> None:
         if not self._ended:

@@ -13,9 +13,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import ssl
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
 from cluster.settings import Address
@@ -146,14 +145,8 @@ class BooksFromSnapshot:
         those of fetch_snapshot()."""
         self.depth = MarketDepth()
         self.failure: FeedError | None = None
-        self._fetch = functools.partial(
-            fetch_snapshot,
-            glimpse,
-            username,
-            password,
-            lines.session,
-            tls=tls,
-            server_hostname=server_hostname,
+        self._fetch: Callable[[], Awaitable[Snapshot]] = lambda: fetch_snapshot(
+            glimpse, username, password, lines.session, tls=tls, server_hostname=server_hostname
         )
         self._on_messages = on_messages
         self._on_snapshot = on_snapshot
@@ -192,7 +185,7 @@ class BooksFromSnapshot:
                 raise FeedError(f"messages {self.depth.next_sequence_number} to {last} are lost")
             self.depth.apply(messages)
         except (FeedError, ItchError) as error:
-            self.failure = error if isinstance(error, FeedError) else FeedError(str(error))
+            self.failure = FeedError(str(error))
             self.receiver.pause()
             return
         if self._on_messages is not None:

@@ -18,14 +18,13 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
-from marketdata.candle_store import CandleStore
+from marketdata.candle_store import Breaks, CandleStore, Trades
 from marketdata.candles import Candle, DatedTrade
 from marketdata.depth import FeedError, MarketDepth, TapeEntry, TapeKind
 from marketdata.feed import FeedDates
 from marketdata.nodes import Nodes
 from marketdata.publisher import MAX_QUERY_MESSAGES
-from protocols import itch50
-from protocols.itch50 import ItchError
+from protocols.itch50 import NS_PER_DAY, ItchError
 
 INTERVAL_S: Final = 1.0
 MAX_WAITING: Final = 1_000_000
@@ -71,7 +70,7 @@ class TradeHistory:
     async def close(self) -> None:
         """Write the dated trades and close the file."""
         if self._store is not None:
-            await self._write_dated()
+            await self._write_dated(self._store)
             await self._do(self._store.close)
             self._store = None
         self._thread.shutdown()
@@ -115,12 +114,9 @@ class TradeHistory:
                 if answer.next_sequence_number >= stored:
                     break
                 if time.monotonic() > deadline_s:
-                    facts = (self._path, stored, answer.next_sequence_number)
-                    log.warning(
-                        "%s has candles up to message %d but the feed is at %d: the feed is a "
-                        "different one, so the candles are cleared",
-                        *facts,
-                    )
+                    text = "%s has candles up to message %d but the feed is at %d: the feed is a "
+                    text += "different one, so the candles are cleared"
+                    log.warning(text, self._path, stored, answer.next_sequence_number)
                     await self._do(store.clear)
                     break
             await asyncio.sleep(INTERVAL_S)
@@ -130,10 +126,8 @@ class TradeHistory:
         if len(self._waiting) > MAX_WAITING:
             end = self._depth.next_sequence_number
             self._waiting.clear()
-            log.error(
-                "%d trades are waiting for their date or the disk: they will be read again",
-                MAX_WAITING,
-            )
+            text = "%d trades are waiting for their date or the disk: they will be read again"
+            log.error(text, MAX_WAITING)
             await self._do(lambda: store.skip(end))
         if not self._waiting and time.monotonic() < self._written_s + QUIET_S:
             return
@@ -142,13 +136,11 @@ class TradeHistory:
         if answer is not None:
             self._dates.merge(answer.dates)
             self._dated = answer.next_sequence_number
-            await self._write_dated()
+            await self._write_dated(store)
 
-    async def _write_dated(self) -> None:
+    async def _write_dated(self, store: CandleStore) -> None:
         """Write the trades whose dates are known, and the position reached."""
-        store, waiting = self._store, self._waiting
-        end = min(self._dated, self._depth.next_sequence_number)
-        assert store is not None, "write before start"
+        waiting, end = self._waiting, min(self._dated, self._depth.next_sequence_number)
         count = next((at for at, each in enumerate(waiting) if each.number >= end), len(waiting))
         stored = await self._do(lambda: store.next_number)
         if stored is None or stored >= end:
@@ -182,7 +174,7 @@ class TradeHistory:
                     log.warning("candles: messages %d to %d are skipped: %s", first, end, error)
                     break
                 return
-        await self._do(lambda: store.fill((), (), (), gap, end))  # no node can date or send them
+        await self._do(lambda: store.fill((), (), gap, end))  # no node can date or send them
 
     async def _read(self, store: CandleStore, gap: tuple[int, int], start: int) -> None:
         """Build the books from message `start` on, and keep the trades of a gap."""
@@ -222,19 +214,13 @@ class TradeHistory:
         return result
 
 
-def _dated(
-    noted: Sequence[TapeEntry], dates: FeedDates
-) -> tuple[list[DatedTrade], list[DatedTrade], list[tuple[str, int]]]:
-    """Trades, parts of auctions and busted trades, as CandleStore takes them."""
-    trades: list[DatedTrade] = []
-    parts: list[DatedTrade] = []
-    breaks: list[tuple[str, int]] = []
-    for number, kind, symbol, timestamp, price, shares, match_number in noted:
-        day = dates.day_of(number)
+def _dated(tape: Sequence[TapeEntry], dates: FeedDates) -> tuple[Trades, Breaks]:
+    trades, breaks = [], []
+    for number, kind, symbol, timestamp, price, shares, match_number in tape:
         if kind == TapeKind.BREAK:
             breaks.append((symbol, match_number))
-        elif day is not None and shares:
-            time_ns = day * itch50.NS_PER_DAY + timestamp
-            trade = DatedTrade(number, time_ns, symbol, price, shares, match_number)
-            (trades if kind == TapeKind.PRINT else parts).append(trade)
-    return trades, parts, breaks
+        elif shares and (day := dates.day_of(number)) is not None:
+            time_ns, is_part = day * NS_PER_DAY + timestamp, kind == TapeKind.PART_OF_AUCTION
+            trade = DatedTrade(number, time_ns, price, shares, match_number, is_part)
+            trades.append((symbol, trade))
+    return trades, breaks

@@ -204,8 +204,6 @@ class _Block:
     is freed.
     """
 
-    __slots__ = ("_firsts", "_offsets", "end", "first", "payload")
-
     def __init__(self, first: int) -> None:
         self.first = self.end = first
         self.payload: bytes | bytearray = bytearray()

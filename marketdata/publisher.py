@@ -16,6 +16,7 @@ import asyncio
 import errno
 import socket
 import time
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -43,7 +44,7 @@ class LineSender:
     def __init__(self, interface: str, ttl: int) -> None:
         """Raises OSError when `interface` is not an address of this machine."""
         self.sent = 0
-        self.dropped: dict[str, int] = {}
+        self.dropped: Counter[str] = Counter()
         """Datagrams dropped, by the kernel's reason (EAGAIN, ENOBUFS, ...)."""
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self._socket.setblocking(False)
@@ -58,8 +59,7 @@ class LineSender:
         try:
             self._socket.sendto(datagram, line)
         except OSError as error:
-            reason = errno.errorcode.get(error.errno or 0, "unknown")
-            self.dropped[reason] = self.dropped.get(reason, 0) + 1
+            self.dropped[errno.errorcode.get(error.errno or 0, "unknown")] += 1
         else:
             self.sent += 1
 
@@ -81,33 +81,33 @@ class ItchPublisher:
     * ["status"] -> a dict of counts
     """
 
+    # Both are opened by `start`; the store continues where the restored feed does.
+    _sender: LineSender
+    _store: MessageStore
+
     def __init__(self, settings: FeedSettings, sender: LineSender | None = None) -> None:
         """`sender` replaces the socket that `start` would open; the publisher closes it."""
         self.feed = ItchFeed()
         self._settings = settings
         self._session = moldudp64.session_field(settings.session)
-        self._sender = sender
-        self._store: MessageStore | None = None
+        self._given_sender = sender
         self._role = NodeRole.FOLLOWER
         self._line: Address | None = None
-        self._loop: asyncio.AbstractEventLoop | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._interval_s = settings.heartbeat_ms / 1_000
+        """None before `start`."""
         self._last_sent_s = 0.0
         self._heartbeats = 0
         self._snapshots = SnapshotPieces()
 
     def restore(self, state: Any) -> None:
         """Continue from an ItchFeed's snapshot; None: from the first message."""
-        assert self._store is None, "restore after start"
+        assert self._timer is None, "restore after start"
         self.feed.restore(state)
 
     async def start(self) -> None:
         """Open the socket and the store. Raises OSError if either fails."""
         settings = self._settings
-        self._loop = asyncio.get_running_loop()
-        if self._sender is None:
-            self._sender = LineSender(settings.interface, settings.ttl)
+        self._sender = self._given_sender or LineSender(settings.interface, settings.ttl)
         self._store = MessageStore(
             settings.store_dir,
             settings.session,
@@ -115,47 +115,35 @@ class ItchPublisher:
             max_bytes=settings.store_bytes,
             resume_at=self.feed.next_sequence_number,
         )
-        self._timer = self._loop.call_later(self._interval_s, self._on_timer)
+        self._on_timer()
 
     async def close(self) -> None:
         """Stop publishing; close the socket and the store."""
         self._line = None
         if self._timer is not None:
             self._timer.cancel()
-        if self._sender is not None:
             self._sender.close()
-        if self._store is not None:
             self._store.close()
 
     def on_batch(self, batch: AppliedBatch) -> None:
-        """Number, store and publish the messages of a batch."""
+        """Number, publish and store the messages of a batch."""
         first = self.feed.next_sequence_number
         messages = self.feed.messages(batch)
         if not messages:
             return
         framed = moldudp64.frame(messages)
-        store, sender, line = self._store, self._sender, self._line
-        assert store is not None, "on_batch before start"
-        if line is not None:
-            assert sender is not None, "on_batch before start"
-            for datagram in moldudp64.encode_data(
-                self._session, first, messages, self._settings.max_payload, framed
-            ):
-                sender.send(datagram, line)
-            assert self._loop is not None, "on_batch before start"
-            self._last_sent_s = self._loop.time()
-        store.append(messages, framed)
+        if (line := self._line) is not None:
+            limit = self._settings.max_payload
+            for datagram in moldudp64.encode_data(self._session, first, messages, limit, framed):
+                self._sender.send(datagram, line)
+            self._last_sent_s = time.monotonic()
+        self._store.append(messages, framed)
 
     def on_role(self, role: NodeRole) -> None:
         """Publish on the role's line, or stop publishing."""
-        lines = {
-            NodeRole.LEADER: self._settings.line_a,
-            NodeRole.STANDBY: self._settings.line_b,
-            NodeRole.FOLLOWER: None,
-        }
-        self._role = role
-        self._line = lines[role]
-        if self._line is not None and self._loop is not None:
+        lines = {NodeRole.LEADER: self._settings.line_a, NodeRole.STANDBY: self._settings.line_b}
+        self._role, self._line = role, lines.get(role)
+        if self._timer is not None:
             self._send_heartbeat()
 
     def query(self, request: Any, state: ExchangeState) -> Any:
@@ -182,7 +170,7 @@ class ItchPublisher:
 
     def day_files(self) -> tuple[Path, list[tuple[str, int]]]:
         """The message store's folder and files."""
-        return self._settings.store_dir, [] if self._store is None else self._store.files()
+        return self._settings.store_dir, [] if self._timer is None else self._store.files()
 
     def _check_session(self, session: str) -> None:
         if session != self._settings.session:
@@ -192,42 +180,32 @@ class ItchPublisher:
         self._check_session(session)
         if first < 1 or count < 1:
             raise ValueError(f"messages from {first}, {count} of them: both must be 1 or more")
-        assert self._store is not None, "query before start"
         return self._store.read(first, min(count, MAX_QUERY_MESSAGES), MAX_QUERY_BYTES)
 
     def _status(self) -> dict[str, Any]:
-        sender = self._sender
-        assert sender is not None, "query before start"
-        assert self._store is not None, "query before start"
         return {
             "session": self._settings.session,
             "first": self._store.first_sequence_number,
             "position": self.feed.next_sequence_number,
             "role": self._role.value,
-            "datagrams": sender.sent,
+            "datagrams": self._sender.sent,
             "heartbeats": self._heartbeats,
-            "dropped": dict(sender.dropped),
+            "dropped": dict(self._sender.dropped),
             "store_failed": self._store.failed,
         }
 
     def _on_timer(self) -> None:
         """Send a heartbeat if the line was idle for the interval, and schedule the next check."""
-        assert self._loop is not None
-        self._snapshots.forget_idle(time.monotonic())
-        now_s = self._loop.time()
-        if self._line is None:
-            due_s = now_s + self._interval_s
-        else:
-            if now_s - self._last_sent_s >= self._interval_s:
-                self._send_heartbeat()
-            due_s = self._last_sent_s + self._interval_s
-        self._timer = self._loop.call_at(due_s, self._on_timer)
+        now_s, interval_s = time.monotonic(), self._settings.heartbeat_ms / 1_000
+        self._snapshots.forget_idle(now_s)
+        if now_s - self._last_sent_s >= interval_s:
+            self._send_heartbeat()
+        delay_s = max(self._last_sent_s + interval_s - now_s, 0.001)  # the loop counts in ms
+        self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
 
     def _send_heartbeat(self) -> None:
-        assert self._loop is not None
-        assert self._sender is not None
-        assert self._line is not None
-        heartbeat = moldudp64.encode_heartbeat(self._session, self.feed.next_sequence_number)
-        self._sender.send(heartbeat, self._line)
-        self._heartbeats += 1
-        self._last_sent_s = self._loop.time()
+        self._last_sent_s = time.monotonic()
+        if self._line is not None:
+            heartbeat = moldudp64.encode_heartbeat(self._session, self.feed.next_sequence_number)
+            self._sender.send(heartbeat, self._line)
+            self._heartbeats += 1

@@ -17,7 +17,6 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import cast
 
 from cluster.settings import Address
 from marketdata.message_store import MessageStore
@@ -35,7 +34,6 @@ BUSY_SHARE = 0.1
 """Maximum share of the time spent on answers from the files."""
 BURST_S = 0.05
 """Time that such answers may take in one burst after an idle period."""
-_BURST_DEBT_S = BURST_S / BUSY_SHARE
 LARGEST_REQUEST = 64
 """Bytes read of a datagram; a request has 20, and a longer one is malformed."""
 
@@ -54,6 +52,21 @@ class ReRequestCounters:
     messages: int = 0  # sent in answers
 
 
+class TokenBucket:
+    """A budget that grows by `per_second`, up to `burst`. The caller spends from `left`."""
+
+    def __init__(self, per_second: float, burst: float) -> None:
+        self.left = self._burst = burst
+        self._per_second = per_second
+        self._counted_s = 0.0
+
+    def refill(self, now_s: float) -> float:
+        """Bring `left` up to date and return it."""
+        self.left = min(self._burst, self.left + (now_s - self._counted_s) * self._per_second)
+        self._counted_s = now_s
+        return self.left
+
+
 class RateLimiter:
     """Token buckets of source hosts: `per_second` requests on average, as many again in a burst.
 
@@ -63,38 +76,14 @@ class RateLimiter:
     """
 
     def __init__(self, per_second: int, buckets: int = BUCKETS) -> None:
-        self._per_second = per_second
-        self._tokens = [float(per_second)] * buckets
-        self._counted_s = [0.0] * buckets
+        self._buckets = [TokenBucket(per_second, per_second) for _ in range(buckets)]
 
     def allow(self, host: str, now_s: float) -> bool:
         """True when this request is within the rate; counts it."""
-        bucket = hash(host) % len(self._tokens)
-        passed_s = now_s - self._counted_s[bucket]
-        tokens = min(self._per_second, self._tokens[bucket] + passed_s * self._per_second)
-        allowed = tokens >= 1
-        self._tokens[bucket] = tokens - 1 if allowed else tokens
-        self._counted_s[bucket] = now_s
+        bucket = self._buckets[hash(host) % len(self._buckets)]
+        if allowed := bucket.refill(now_s) >= 1:
+            bucket.left -= 1
         return allowed
-
-
-class ByteRate:
-    """Limits the total bytes per second, with a burst of BYTES_BURST_S."""
-
-    def __init__(self, per_second: int) -> None:
-        self._per_second = per_second
-        self._left = self._most = per_second * BYTES_BURST_S
-        self._counted_s = 0.0
-
-    def has_room(self, now_s: float) -> bool:
-        """Whether anything may be sent now."""
-        self._left = min(self._most, self._left + (now_s - self._counted_s) * self._per_second)
-        self._counted_s = now_s
-        return self._left > 0
-
-    def spend(self, count: int) -> None:
-        """Count sent bytes. The last datagram may exceed the remaining budget."""
-        self._left -= count
 
 
 class ReRequestServer:
@@ -118,11 +107,11 @@ class ReRequestServer:
         self._on_older = on_older
         self._max_payload = settings.max_payload
         self._limiter = RateLimiter(settings.rerequests_per_s)
-        self._bytes = ByteRate(settings.rerequest_bytes_per_s)
+        bytes_per_s = settings.rerequest_bytes_per_s
+        self._bytes = TokenBucket(bytes_per_s, bytes_per_s * BYTES_BURST_S)
+        self._file_time = TokenBucket(BUSY_SHARE, BURST_S)
         self._networks = settings.rerequest_networks
         self._socket: socket.socket | None = None
-        self._made_up_s = 0.0
-        """When the answers from files will be back within their share of the time."""
 
     def start(self, bind: Address) -> None:
         """Listen on the running event loop. Raises OSError if the address is in use."""
@@ -176,14 +165,18 @@ class ReRequestServer:
         if self._networks and not any(ip_address(host) in each for each in self._networks):
             counters.not_allowed += 1
             return None
-        if not self._bytes.has_room(now_s) or not self._limiter.allow(host, now_s):
+        if self._bytes.refill(now_s) <= 0 or not self._limiter.allow(host, now_s):
             counters.rate_limited += 1
             return None
         first, count = request.sequence_number, request.message_count
         if self._store.is_in_memory(first):
             messages = self._store.read(first, count, self._max_payload)
-        elif self._made_up_s <= now_s + _BURST_DEBT_S:
-            messages = self._read_files(first, count, now_s)
+        elif self._file_time.refill(now_s) >= 0:
+            begun_s = time.perf_counter()
+            messages = self._store.read(first, count, self._max_payload)
+            # The debt is capped, so that a hung disk is not charged in full.
+            took_s = time.perf_counter() - begun_s
+            self._file_time.left = max(-BURST_S, self._file_time.left - took_s)
         else:
             counters.rate_limited += 1
             return None
@@ -193,26 +186,17 @@ class ReRequestServer:
             counters.not_published += 1
             return None
         answer = moldudp64.encode_data(self._session_field, first, messages, self._max_payload)[0]
-        self._bytes.spend(len(answer))
+        self._bytes.left -= len(answer)  # the last datagram may exceed the budget
         counters.answered += 1
         counters.messages += moldudp64.message_count(answer)
         return answer
-
-    def _read_files(self, first: int, count: int, now_s: float) -> list[bytes]:
-        """Read messages and charge the time taken, capped so that a hung disk is not charged in
-        full."""
-        begun_s = time.perf_counter()
-        messages = self._store.read(first, count, self._max_payload)
-        debt_s = max(self._made_up_s - now_s, 0) + (time.perf_counter() - begun_s) / BUSY_SHARE
-        self._made_up_s = now_s + min(debt_s, 2 * _BURST_DEBT_S)
-        return messages
 
 
 class ReRequestClient(asyncio.DatagramProtocol):
     """Sends re-requests and delivers the answers as (first number, messages).
 
-    `request` has the signature that FeedReceiver expects. An answer may be partial or lost; the
-    caller must repeat the request.
+    `request` has the signature that FeedReceiver expects. An answer may be partial or lost, also
+    to an unreachable port; the caller must repeat the request.
     """
 
     def __init__(self, session: str, on_messages: Callable[[int, list[bytes]], None]) -> None:
@@ -224,7 +208,7 @@ class ReRequestClient(asyncio.DatagramProtocol):
     async def start(self, server: Address) -> None:
         """Open a socket towards `server`; datagrams from elsewhere are dropped by the kernel."""
         loop = asyncio.get_running_loop()
-        await loop.create_datagram_endpoint(lambda: self, remote_addr=server)
+        self._transport, _ = await loop.create_datagram_endpoint(lambda: self, remote_addr=server)
 
     def close(self) -> None:
         if self._transport is not None:
@@ -236,10 +220,6 @@ class ReRequestClient(asyncio.DatagramProtocol):
         count = min(count, moldudp64.MAX_MESSAGES)
         self._transport.sendto(moldudp64.encode_request(self._session_field, first, count))
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are no subclasses of asyncio's
-        self._transport = cast(asyncio.DatagramTransport, transport)
-
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         """Deliver the messages of an answer; ignore anything else."""
         try:
@@ -248,6 +228,3 @@ class ReRequestClient(asyncio.DatagramProtocol):
             return
         if isinstance(packet, DataPacket) and packet.session == self._session:
             self._on_messages(packet.sequence_number, packet.messages)
-
-    def error_received(self, exc: Exception) -> None:
-        """Treat ICMP port unreachable as no answer."""

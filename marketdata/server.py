@@ -47,18 +47,19 @@ class MarketDataServer:
         """Open all sockets; the nodes may start later. Raises OSError if an address is in use."""
         settings, session = self._settings, self._settings.lines.session
         handle_failures(asyncio.get_running_loop(), self._stop_with)
+        self.glimpse = GlimpseServer(settings.glimpse, session, self._complete_books)
         self.books = books = LiveBooks(settings, self._cluster, self._stop_with)
         self.rerequests = ReRequestServer(session, books.store, settings, books.fetch_older)
-        self.glimpse = GlimpseServer(settings.glimpse, session, self._complete_books)
         self.ticks = TickStream(books)
         pages = Pages(books, self.ticks, self.rerequests.counters, self.glimpse.counters)
         self.http = HttpServer(pages.app(), settings.http_names, settings.http_max_connections)
-        for part in (books, self.http, self.ticks, self.glimpse):
+        for part in (books, self.http, self.ticks):
             self._parts.push_async_callback(part.close)
+        self._parts.callback(self.glimpse.close)
         self._parts.callback(self.rerequests.close)
         try:
             self.rerequests.start(settings.rerequest_bind)
-            await self.glimpse.start()
+            await self.glimpse.listener.start(settings.glimpse.bind)
             await self.http.start(settings.http_bind)
             await books.start()
         except OSError:

@@ -48,59 +48,45 @@ class Piece(NamedTuple):
 
     next_key: int
     next_sequence_number: int
-    messages: Sequence[bytes]
-    totals: Sequence[tuple[int, int, int]]
+    messages: list[bytes]
+    totals: list[tuple[int, int, int]]
 
 
 class SnapshotPieces:
     """The reads in progress on one node."""
 
     def __init__(self) -> None:
-        self._readers: dict[int, _Reader] = {}
+        self._reads: dict[int, tuple[Iterator[Event | None], ItchFeed, float]] = {}
+        """By the next key: the remaining events, their encoder, the time of the last request."""
         self._keys = count(1)
 
     def read(self, key: int, state: ExchangeState, next_number: int, now_s: float) -> Piece:
         """Return the piece for a key (0: the first piece); the feed is at `next_number`. Raises
         ValueError for an unknown key."""
-        reader = self._readers.pop(key, None) if key else _Reader(state)
-        if reader is None:
+        if key and key not in self._reads:
             raise ValueError(f"no snapshot is being read with key {key}: start again with key 0")
-        messages, totals, is_last = reader.read(state.last_time_ns)
-        if is_last:
-            return Piece(0, next_number, messages, totals)
-        next_key = next(self._keys)
-        reader.asked_s = now_s
-        self._readers[next_key] = reader
-        if len(self._readers) > READERS:
-            del self._readers[next(iter(self._readers))]
-        return Piece(next_key, next_number, messages, totals)
-
-    def forget_idle(self, now_s: float) -> None:
-        """Release the orders held for abandoned reads."""
-        for key, reader in list(self._readers.items()):
-            if now_s - reader.asked_s > IDLE_S:
-                del self._readers[key]
-
-
-class _Reader:
-    """The progress of one read."""
-
-    def __init__(self, state: ExchangeState) -> None:
-        self.asked_s = 0.0
-        self._rest = _describe(state)
-        self._encoder = ItchFeed()
-
-    def read(self, time_ns: int) -> tuple[list[bytes], list[tuple[int, int, int]], bool]:
-        """Messages, totals, and whether these are the last."""
-        looked_at = list(islice(self._rest, PIECE_ORDERS))
+        rest, encoder, _ = self._reads.pop(key) if key else (_describe(state), ItchFeed(), now_s)
+        looked_at = list(islice(rest, PIECE_ORDERS))
         events = [event for event in looked_at if event is not None]
+        messages = encoder.messages(AppliedBatch(0, 0, state.last_time_ns, 0, events))
         totals = [
             (ended.stock_locate, ended.last_price, ended.volume)
             for ended in events
             if isinstance(ended, e.InstrumentDayEnded)
         ]
-        messages = self._encoder.messages(AppliedBatch(0, 0, time_ns, 0, events))
-        return messages, totals, len(looked_at) < PIECE_ORDERS
+        if len(looked_at) < PIECE_ORDERS:
+            return Piece(0, next_number, messages, totals)
+        next_key = next(self._keys)
+        self._reads[next_key] = rest, encoder, now_s
+        if len(self._reads) > READERS:
+            del self._reads[next(iter(self._reads))]
+        return Piece(next_key, next_number, messages, totals)
+
+    def forget_idle(self, now_s: float) -> None:
+        """Release the orders held for abandoned reads."""
+        for key, (_, _, asked_s) in list(self._reads.items()):
+            if now_s - asked_s > IDLE_S:
+                del self._reads[key]
 
 
 def _describe(state: ExchangeState) -> Iterator[Event | None]:
@@ -150,19 +136,16 @@ class BooksFromPieces:
         """Add the content of a piece. Raises FeedError, ItchError."""
         depth = self.depth
         assert piece.next_sequence_number == depth.next_sequence_number, "messages are missing"
-        depth.apply(
-            [
-                message
-                for message in piece.messages
-                if message[:1] != b"A" or not depth.has_order(itch50.order_of(message))
-            ]
-        )
+        depth.apply([each for each in piece.messages if not self._is_added(each)])
         for stock_locate, last_price, volume in piece.totals:
-            depth.set_totals(stock_locate, last_price, volume)
+            depth.book_at(stock_locate).set_totals(last_price or None, volume)
         depth.continue_at(piece.next_sequence_number)
         if not piece.next_key:
             for reference in self._took_places:
                 depth.move_last(reference)
+
+    def _is_added(self, message: bytes) -> bool:
+        return message[:1] == b"A" and self.depth.has_order(itch50.order_of(message))
 
     def follow(self, messages: Sequence[bytes]) -> None:
         """Apply those of the next messages that concern known state. Raises as `take`."""

@@ -10,7 +10,6 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
-from types import TracebackType
 from typing import Any
 
 from cluster.settings import Address
@@ -27,26 +26,7 @@ MAX_WAITING = 100_000
 ATTEMPTS = 8
 """Requests for the same messages before a live tape skips them."""
 
-_PRICE_FIELDS = frozenset(
-    {
-        "price",
-        "execution_price",
-        "cross_price",
-        "ipo_price",
-        "reference_price",
-        "upper_price",
-        "lower_price",
-        "far_price",
-        "near_price",
-        "current_reference_price",
-        "minimum_allowable_price",
-        "maximum_allowable_price",
-        "near_execution_price",
-        "lower_price_range_collar",
-        "upper_price_range_collar",
-    }
-)
-_PRICE_8_FIELDS = frozenset({"level_1", "level_2", "level_3"})
+_IN_HEAD = frozenset({"sequence", "type", "name", "timestamp", "time", "stock_locate", "stock"})
 
 
 class Tape:
@@ -78,27 +58,13 @@ class Tape:
         if locate:
             described["stock"] = fields.get("stock") or self._stocks.get(locate)
         for name, value in fields.items():
-            if name in _PRICE_FIELDS:
+            if name.endswith(("price", "price_range_collar")):
                 described[name] = format_price(value)
-            elif name in _PRICE_8_FIELDS:
+            elif name.startswith("level_"):  # Price(8)
                 described[name] = f"{value // 10**8}.{value % 10**8:08d}"
             elif name != "stock":
                 described[name] = value
         return described
-
-    def line(self, sequence: int, message: bytes) -> str:
-        """A message as one line of text. Raises ItchError."""
-        return format_line(self.describe(sequence, message))
-
-
-def describe(sequence: int, message: bytes) -> dict[str, Any]:
-    """As Tape.describe, for a single message: "stock" is None if the message has none."""
-    return Tape().describe(sequence, message)
-
-
-def line(sequence: int, message: bytes) -> str:
-    """As Tape.line, for a single message."""
-    return format_line(describe(sequence, message))
 
 
 def format_line(described: dict[str, Any]) -> str:
@@ -111,9 +77,6 @@ def format_line(described: dict[str, Any]) -> str:
     ]
     head = f"{described['sequence']} {described['time']} {described['type']} {described['name']}"
     return " ".join([head, str(stock), *rest])
-
-
-_IN_HEAD = frozenset({"sequence", "type", "name", "timestamp", "time", "stock_locate", "stock"})
 
 
 def format_time(timestamp: int) -> str:
@@ -148,12 +111,7 @@ class CaptureWriter:
     def __enter__(self) -> CaptureWriter:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
 

@@ -7,7 +7,7 @@
 
 It needs only the messages, from the first one on. It continues after a finding, so one error may
 cause many findings. The rules are those of Nasdaq TotalView-ITCH 5.0 and of this feed
-(marketdata/feed.py); marketdata/findings.py lists them. The less obvious ones follow.
+(marketdata/feed.py); Check lists them. The less obvious ones follow.
 
 Crossed books. In this feed an incoming order trades first (D, E) and is added last (A), and only A,
 F and U can cross a book. So in state T the book must be uncrossed after each of these. The only
@@ -32,10 +32,10 @@ need not, because a cross also executes hidden orders.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Container
+from enum import StrEnum
+from typing import Any, NamedTuple
 
-from marketdata.findings import Check, Finding
 from marketdata.validator_book import NumberSet, OrderInBook, StockInBooks, Trades
 from protocols import itch50
 from protocols import itch50_messages as m
@@ -53,9 +53,38 @@ TRADING_STATES = frozenset(state.value for state in TradingStateCode)
 CROSS_TYPES = frozenset("OCHAI")
 IMBALANCE_DIRECTIONS = frozenset("BSNOP")
 PRICE_VARIATIONS = frozenset(["", *"L123456789ABC"])
-
-
 _EVENT_ORDER = {code.value: index for index, code in enumerate(EventCode)}
+
+
+class Check(StrEnum):
+    """The kinds of finding."""
+
+    FORMAT = "format"  # not an ITCH 5.0 message
+    SEQUENCE = "sequence"  # a number is skipped or repeated
+    TIME = "time"  # goes backwards, or beyond the end of a day
+    SYSTEM_EVENT = "system-event"  # out of order
+    AFTER_END = "after-end"  # a message after System Event C that is not a correction
+    NOT_NAMED = "not-named"  # an overnight order that the new day does not add again
+    DIRECTORY = "directory"  # a stock that no R has named
+    LOCATE = "locate"  # a locate that contradicts the stock, the order or the trade
+    UNKNOWN_ORDER = "unknown-order"  # E C X D U
+    DUPLICATE_REFERENCE = "duplicate-reference"  # A F U
+    OVER_EXECUTION = "over-execution"  # E C
+    OVER_CANCEL = "over-cancel"  # X
+    CROSSED = "crossed"  # or locked, in state T
+    PRIORITY = "priority"  # E of an order that is not the first
+    TRADING_STATE = "trading-state"  # an execution outside of state T
+    MATCH_NUMBER = "match-number"  # not above all earlier ones
+    BROKEN_TRADE = "broken-trade"  # B of an unknown or already broken trade
+    SHAPE = "shape"  # values that a field cannot have
+
+
+class Finding(NamedTuple):
+    """An error in the message with this number; `text` is a sentence."""
+
+    sequence_number: int
+    check: Check
+    text: str
 
 
 class StreamValidator:
@@ -108,12 +137,10 @@ class StreamValidator:
         self._messages += 1
         expected = self._last_number + 1
         self._number = expected if sequence_number is None else sequence_number
-        if self._number > expected:
-            self._find(Check.SEQUENCE, f"number {expected} was expected: messages are missing")
-        elif self._number < expected:
-            self._find(
-                Check.SEQUENCE, f"number {expected} was expected: the sequence goes backwards"
-            )
+        if self._number != expected:
+            is_ahead = self._number > expected
+            how = "messages are missing" if is_ahead else "the sequence goes backwards"
+            self._find(Check.SEQUENCE, f"number {expected} was expected: {how}")
         self._last_number = max(self._last_number, self._number)
         try:
             decoded = itch50.decode(message)
@@ -121,14 +148,12 @@ class StreamValidator:
             self._find(Check.FORMAT, f"{error}")
         else:
             self._check(decoded)
-        self._found += len(self._findings)
         return self._findings
 
     def finish(self) -> list[Finding]:
         """Run the checks that need the end of the stream."""
         self._findings = []
         self._check_opened_books()
-        self._found += len(self._findings)
         return self._findings
 
     def summary(self) -> dict[str, int]:
@@ -147,6 +172,12 @@ class StreamValidator:
 
     def _find(self, check: Check, text: str) -> None:
         self._findings.append(Finding(self._number, check, text + "."))
+        self._found += 1
+
+    def _is_known(self, what: str, code: str, codes: Container[str]) -> bool:
+        if code not in codes:
+            self._find(Check.SHAPE, f"the {what} {code!r} is unknown")
+        return code in codes
 
     def _check(self, message: Any) -> None:
         kind = type(message)
@@ -169,11 +200,9 @@ class StreamValidator:
     def _check_time(self, timestamp: int) -> None:
         if timestamp >= itch50.NS_PER_DAY:
             self._find(Check.TIME, f"the time stamp {timestamp} is beyond the end of a day")
-            return
-        if self._time - MIDNIGHT_STEP_NS <= timestamp < self._time:
+        elif self._time - MIDNIGHT_STEP_NS <= timestamp < self._time:
             self._find(Check.TIME, f"the time stamp {timestamp} is before {self._time}")
-            return
-        if timestamp != self._time:
+        elif timestamp != self._time:
             self._check_opened_books()
             self._time = timestamp
 
@@ -189,12 +218,10 @@ class StreamValidator:
 
     def _system_event(self, message: m.SystemEvent) -> None:
         code = message.event_code
-        place = _EVENT_ORDER.get(code)
-        if place is None:
-            self._find(Check.SHAPE, f"the event code {code!r} is unknown")
+        if not self._is_known("event code", code, _EVENT_ORDER):
             return
         begins_again = self._ended and code == EventCode.START_OF_MESSAGES
-        if self._last_event and not begins_again and place <= _EVENT_ORDER[self._last_event]:
+        if not begins_again and _EVENT_ORDER[code] <= _EVENT_ORDER.get(self._last_event, -1):
             self._find(Check.SYSTEM_EVENT, f"System Event {code} comes after {self._last_event}")
         if code != EventCode.START_OF_SYSTEM_HOURS:
             self._end_morning()
@@ -209,11 +236,8 @@ class StreamValidator:
         """Check that all carried-over orders were added again."""
         left = self._orders if self._stayed is None else self._stayed
         if self._is_morning and left and not (self._goes_on and self._stayed is None):
-            text = (
-                f"{len(left)} orders remain in the books and were not added again, {min(left)} "
-                "first"
-            )
-            self._find(Check.NOT_NAMED, text)
+            text = f"{len(left)} orders remain in the books and were not added again"
+            self._find(Check.NOT_NAMED, f"{text}, {min(left)} first")
         self._is_morning = False
         self._stayed = None
 
@@ -233,17 +257,15 @@ class StreamValidator:
             self._locates[symbol] = locate
 
     def _trading_action(self, message: m.StockTradingAction) -> None:
-        state = message.trading_state
-        if state not in TRADING_STATES:
-            self._find(Check.SHAPE, f"the trading state {state!r} is unknown")
-        elif (stock := self._stocks.get(message.stock_locate)) is not None:
+        state, stock = message.trading_state, self._stocks.get(message.stock_locate)
+        if self._is_known("trading state", state, TRADING_STATES) and stock is not None:
             if state != TradingStateCode.HALTED:
                 self._end_morning()
             stock.state = state
             if state == TradingStateCode.TRADING and stock.crossed():
                 self._may_be_crossed.append(stock)
-        if message.reason and message.reason not in m.HALT_REASONS:
-            self._find(Check.SHAPE, f"the reason {message.reason!r} is unknown")
+        if message.reason:
+            self._is_known("reason", message.reason, m.HALT_REASONS)
 
     # --- orders ----------------------------------------------------------------------------------
 
@@ -264,6 +286,7 @@ class StreamValidator:
     ) -> None:
         if shares == 0 or price == 0:
             self._find(Check.SHAPE, f"order {reference}: {shares} shares at the price {price}")
+        order = OrderInBook(stock, reference, side, shares, price)
         stayed = self._stayed.pop(reference, None) if self._stayed else None
         if stayed is None:
             self._orders_added += 1
@@ -271,12 +294,11 @@ class StreamValidator:
                 self._find(Check.DUPLICATE_REFERENCE, f"order {reference} was already added")
                 if reference in self._orders:
                     return
-        elif stayed.terms != (stock, side, shares, price):
+        elif stayed != order:
             text = f"order {reference} was carried overnight and its terms have changed"
             self._find(Check.DUPLICATE_REFERENCE, text)
         if shares == 0:
             return
-        order = OrderInBook(stock, reference, side, shares, price)
         self._orders[reference] = order
         stock.sides[side].add(order)
         if stock.state == TradingStateCode.TRADING:
@@ -312,9 +334,8 @@ class StreamValidator:
         if shares == 0:
             self._find(Check.SHAPE, f"0 shares are taken off order {order.reference}")
         if shares > order.shares:
-            self._find(
-                over, f"{shares} shares of order {order.reference}, which has {order.shares}"
-            )
+            text = f"{shares} shares of order {order.reference}, which has {order.shares}"
+            self._find(over, text)
         order.shares -= min(shares, order.shares)
         if order.shares == 0:
             self._remove(order)
@@ -326,18 +347,15 @@ class StreamValidator:
             order.book.crossed_reported = False
 
     def _cancel(self, message: m.OrderCancel) -> None:
-        order = self._order_of(message, message.order_reference_number)
-        if order is not None:
+        if order := self._order_of(message, message.order_reference_number):
             self._take_off(order, message.cancelled_shares, Check.OVER_CANCEL)
 
     def _delete(self, message: m.OrderDelete) -> None:
-        order = self._order_of(message, message.order_reference_number)
-        if order is not None:
+        if order := self._order_of(message, message.order_reference_number):
             self._remove(order)
 
     def _replace(self, message: m.OrderReplace) -> None:
-        order = self._order_of(message, message.original_order_reference_number)
-        if order is not None:
+        if order := self._order_of(message, message.original_order_reference_number):
             self._remove(order)
             new = message.new_order_reference_number
             self._enter(order.book, new, order.side, message.shares, message.price)
@@ -372,8 +390,8 @@ class StreamValidator:
             and order is not None
             and last is not None
             and last[0] == number == self._trades.last
-            and (last[1].book, last[1].side) != (order.book, order.side)
             and last[1].book is order.book
+            and last[1].side != order.side
         )
         if is_other_side:
             self._last_of_cross = None
@@ -410,8 +428,7 @@ class StreamValidator:
 
     def _cross(self, message: m.CrossTrade) -> None:
         shares, price = message.shares, message.cross_price
-        if message.cross_type not in CROSS_TYPES:
-            self._find(Check.SHAPE, f"the cross type {message.cross_type!r} is unknown")
+        self._is_known("cross type", message.cross_type, CROSS_TYPES)
         if shares:
             if price == 0:
                 self._find(Check.SHAPE, f"a cross of {shares} shares has the price 0")
@@ -432,13 +449,9 @@ class StreamValidator:
 
     def _imbalance(self, message: m.NetOrderImbalance) -> None:
         direction, imbalance = message.imbalance_direction, message.imbalance_shares
-        if direction not in IMBALANCE_DIRECTIONS:
-            self._find(Check.SHAPE, f"the imbalance direction {direction!r} is unknown")
-        elif (direction in SIDES) != (imbalance > 0):
+        is_known = self._is_known("imbalance direction", direction, IMBALANCE_DIRECTIONS)
+        if is_known and (direction in SIDES) != (imbalance > 0):
             text = f"an imbalance of {imbalance} shares has the direction {direction}"
             self._find(Check.SHAPE, text)
-        if message.cross_type not in CROSS_TYPES:
-            self._find(Check.SHAPE, f"the cross type {message.cross_type!r} is unknown")
-        if message.price_variation_indicator not in PRICE_VARIATIONS:
-            text = f"the price variation {message.price_variation_indicator!r} is unknown"
-            self._find(Check.SHAPE, text)
+        self._is_known("cross type", message.cross_type, CROSS_TYPES)
+        self._is_known("price variation", message.price_variation_indicator, PRICE_VARIATIONS)

@@ -8,34 +8,25 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left
+from dataclasses import dataclass
 from heapq import heappop, heappush
 
 _PAGE_BITS = 1024
 
 
+@dataclass(slots=True)
 class OrderInBook:
     """One displayed order with its remaining shares."""
 
-    __slots__ = ("book", "price", "reference", "shares", "side")
-
-    def __init__(
-        self, book: StockInBooks, reference: int, side: str, shares: int, price: int
-    ) -> None:
-        self.book = book
-        self.reference = reference
-        self.side = side
-        self.shares = shares
-        self.price = price
-
-    @property
-    def terms(self) -> tuple[StockInBooks, str, int, int]:
-        return self.book, self.side, self.shares, self.price
+    book: StockInBooks
+    reference: int
+    side: str
+    shares: int
+    price: int
 
 
 class _Side:
     """Orders of one side by price; a dictionary keeps each price's orders in time order."""
-
-    __slots__ = ("_levels", "_prices", "_sign")
 
     def __init__(self, sign: int) -> None:
         """`sign` is 1 when the lowest price is the best, -1 when the highest is."""
@@ -74,8 +65,6 @@ class _Side:
 class StockInBooks:
     """One stock: its name, its state, both sides of its book."""
 
-    __slots__ = ("crossed_reported", "locate", "sides", "state", "symbol")
-
     def __init__(self, locate: int, symbol: str) -> None:
         self.locate = locate
         self.symbol = symbol
@@ -101,18 +90,14 @@ class NumberSet:
     """A set of integers that is compact when they are dense: 0.3 bytes each."""
 
     def __init__(self) -> None:
-        self._pages: dict[int, bytearray] = {}
+        self._pages: dict[int, int] = {}
 
     def add(self, number: int) -> bool:
         """Add a number; True if it is new."""
         page_number, bit = divmod(number, _PAGE_BITS)
-        page = self._pages.get(page_number)
-        if page is None:
-            page = self._pages[page_number] = bytearray(_PAGE_BITS // 8)
-        index, mask = bit >> 3, 1 << (bit & 7)
-        was_there = page[index] & mask
-        page[index] |= mask
-        return not was_there
+        page = self._pages.get(page_number, 0)
+        self._pages[page_number] = page | 1 << bit
+        return not page >> bit & 1
 
 
 class Trades:

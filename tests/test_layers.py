@@ -53,6 +53,7 @@ HOMES = {
         "gateway.ouch.settings",
         "gateway.web",
         "gateway.operations",
+        "marketdata.nodes",
         "marketdata.settings",
         "exchange.config",
     },

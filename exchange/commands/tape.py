@@ -24,9 +24,8 @@ from exchange.config.file import Config
 from exchange.config.settings import line_settings
 from exchange.http_client import CONNECT_ERRORS, get_json, node_statuses
 from exchange.output import print_table
-from marketdata.findings import Finding
 from marketdata.tape import CaptureWriter, Tape, format_line, live, read_capture
-from marketdata.validator import StreamValidator
+from marketdata.validator import Finding, StreamValidator
 
 Show = Callable[[int, bytes], None]
 

@@ -26,7 +26,7 @@ from stories import Story, read_stories
 from cluster.interface import AppliedBatch
 from marketdata.depth import MarketDepth
 from marketdata.feed import ItchFeed
-from marketdata.tape import Tape
+from marketdata.tape import Tape, format_line
 from matching.types import OrderType, Side, TimeInForce
 from oms import events as e
 from oms.events import EventKind, Liquidity, OrdStatus, SystemEventCode, TradingState
@@ -150,7 +150,7 @@ def run(lines: list[str]) -> list[str]:
     output = []
     for batch in script.batches:
         for sequence, message in enumerate(feed.messages(batch), depth.next_sequence_number):
-            output.append(tape.line(sequence, message))
+            output.append(format_line(tape.describe(sequence, message)))
             depth.apply([message])
             depth.check_invariants()
     for symbol in depth.symbols:

@@ -9,7 +9,7 @@ from order_flow import OrderFlow, assert_same_books
 
 from cluster.interface import AppliedBatch
 from marketdata.depth import MarketDepth
-from marketdata.feed import EVENT_CODES, SIDES, TRADING_STATES, ItchFeed
+from marketdata.feed import _SIDES, TRADING_STATES, ItchFeed
 from matching.types import Side
 from oms.events import (
     AuctionCollarSet,
@@ -20,7 +20,7 @@ from oms.events import (
     SystemEventCode,
     TradingState,
 )
-from protocols import itch50
+from protocols import itch50, itch50_messages
 from protocols.itch50_messages import LuldAuctionCollar, NetOrderImbalance
 
 
@@ -73,9 +73,9 @@ def test_events_that_came_off_the_wire_as_plain_tuples_give_the_same_messages() 
 
 
 def test_every_member_of_our_enumerations_has_its_character() -> None:
-    assert set(EVENT_CODES) == set(SystemEventCode)
+    assert set(itch50_messages.EventCode.__members__) == set(SystemEventCode.__members__)
     assert set(TRADING_STATES) == set(TradingState)
-    assert set(SIDES) == set(Side)
+    assert set(_SIDES) == set(Side)
 
 
 def test_the_time_stamp_counts_from_midnight_utc() -> None:

@@ -55,7 +55,7 @@ class Client:
 
 @asynccontextmanager
 async def a_client(server: MarketDataServer) -> AsyncIterator[Client]:
-    reader, writer = await asyncio.open_connection(*server.glimpse.address)
+    reader, writer = await asyncio.open_connection(*server.glimpse.listener.address)
     try:
         yield Client(reader, writer)
     finally:
@@ -326,7 +326,7 @@ async def many_orders(lab: Lab, server: MarketDataServer, count: int) -> None:
 def slow_socket(server: MarketDataServer) -> socket.socket:
     slow = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
-    slow.connect(server.glimpse.address)
+    slow.connect(server.glimpse.listener.address)
     slow.setblocking(False)
     return slow
 

@@ -31,7 +31,7 @@ class Splice:
         self.messages: list[bytes] = []
         self.books = BooksFromSnapshot(
             lab.lines,
-            server.glimpse.address,
+            server.glimpse.listener.address,
             *USER,
             rerequest=server.rerequests.address if rerequest else None,
             on_messages=self._on_messages,
@@ -239,7 +239,7 @@ def test_a_refusal_is_an_error_with_the_reason(
     async def test() -> None:
         async with ready(tmp_path) as (_, server):
             with pytest.raises(GlimpseError, match=says):
-                await fetch_snapshot(server.glimpse.address, *user, session)
+                await fetch_snapshot(server.glimpse.listener.address, *user, session)
 
     run(test)
 

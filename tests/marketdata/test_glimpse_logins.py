@@ -24,7 +24,9 @@ REFUSED = [(b"J", b"A")]
 
 async def ask_from(server: MarketDataServer, host: str, data: bytes) -> list[Packet]:
     """What a client at another of this machine's addresses gets."""
-    reader, writer = await asyncio.open_connection(*server.glimpse.address, local_addr=(host, 0))
+    reader, writer = await asyncio.open_connection(
+        *server.glimpse.listener.address, local_addr=(host, 0)
+    )
     writer.write(data)
     found = PacketReader(Direction.SERVER_TO_CLIENT).feed(await reader.read())
     writer.close()
@@ -122,7 +124,7 @@ def test_a_snapshot_travels_over_tls(tmp_path: Path, lab: ClientCertificates) ->
         async with trading(tmp_path, tls=lab.tls) as (feed, server):
             await many_orders(feed, server, 50_000)
             names = {"tls": lab.client(), "server_hostname": NAME}
-            address = server.glimpse.address
+            address = server.glimpse.listener.address
             snapshot = await fetch_snapshot(address, "GLIMPS", "password", **names)
             assert len(snapshot.messages) > 50_000
             assert snapshot.next_sequence_number == feed.position

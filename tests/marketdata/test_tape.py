@@ -12,13 +12,17 @@ from order_flow import OrderFlow
 
 from marketdata.feed import ItchFeed
 from marketdata.message_store import MessageStore
-from marketdata.tape import CaptureWriter, Tape, describe, format_time, line, read_capture
+from marketdata.tape import CaptureWriter, Tape, format_line, format_time, read_capture
 from protocols import itch50
 from protocols import itch50_messages as m
 from protocols.binaryfile import BinaryFileError, frame
 from protocols.itch50 import ItchError
 
 ADD = itch50.encode(m.AddOrder(3, 0, 34_200_000_000_001, 17, "B", 100, "AAPL", 1_872_500))
+
+
+def describe(sequence, message):
+    return Tape().describe(sequence, message)
 
 
 def test_an_add_order_is_described_with_decimal_price_and_readable_time() -> None:
@@ -35,7 +39,7 @@ def test_an_add_order_is_described_with_decimal_price_and_readable_time() -> Non
         "shares": 100,
         "price": "187.25",
     }
-    assert line(12, ADD) == (
+    assert format_line(describe(12, ADD)) == (
         "12 09:30:00.000000001 A AddOrder AAPL order_reference_number=17 side=B shares=100"
         " price=187.25"
     )
@@ -45,7 +49,10 @@ def test_a_message_without_a_stock_gets_it_from_the_directory() -> None:
     tape = Tape()
     delete = itch50.encode(m.OrderDelete(1, 0, 0, 5))
     assert tape.describe(1, delete)["stock"] is None
-    assert tape.line(1, delete) == "1 00:00:00.000000000 D OrderDelete 1 order_reference_number=5"
+    assert (
+        format_line(tape.describe(1, delete))
+        == "1 00:00:00.000000000 D OrderDelete 1 order_reference_number=5"
+    )
     for number, message in enumerate(ItchFeed().messages(OrderFlow(1).opening()), 1):
         tape.describe(number, message)
     assert tape.describe(2, delete)["stock"] == "AAPL"

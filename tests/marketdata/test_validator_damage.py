@@ -12,8 +12,7 @@ from validation import findings_of
 
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.feed import ItchFeed
-from marketdata.findings import Check
-from marketdata.validator import StreamValidator
+from marketdata.validator import Check, StreamValidator
 from protocols import itch50
 from protocols import itch50_messages as m
 

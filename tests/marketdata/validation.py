@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from marketdata.findings import Finding
-from marketdata.validator import StreamValidator
+from marketdata.validator import Finding, StreamValidator
 from protocols import itch50
 from protocols.itch50_messages import Message
 
