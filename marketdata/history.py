@@ -65,14 +65,13 @@ class TradeHistory:
 
     async def start(self) -> None:
         """Open the file. File errors do not stop trading; `failed` reports them."""
-        self._store = await self._do(lambda: CandleStore(self._path, self._zone))
+        self._store = await self._in_thread(lambda: CandleStore(self._path, self._zone))
 
     async def close(self) -> None:
         """Write the dated trades and close the file."""
-        if self._store is not None:
-            await self._write_dated(self._store)
-            await self._do(self._store.close)
-            self._store = None
+        await self._write_dated()
+        await self._do(CandleStore.close)
+        self._store = None
         self._thread.shutdown()
 
     def follow(self, depth: MarketDepth) -> Coroutine[None, None, None]:
@@ -85,12 +84,12 @@ class TradeHistory:
     async def _run(self, first: int) -> None:
         if self._store is None:
             return
-        await self._find_place(self._store, first)
-        filling = asyncio.create_task(self._fill_gaps(self._store))
+        await self._find_place(first)
+        filling = asyncio.create_task(self._fill_gaps())
         try:
             while True:
                 await asyncio.sleep(INTERVAL_S)
-                await self._write(self._store)
+                await self._write()
         finally:
             filling.cancel()
 
@@ -98,14 +97,11 @@ class TradeHistory:
         self, symbol: str, interval: str, start_s: int | None, end_s: int | None, limit: int
     ) -> tuple[list[tuple[int, Candle]], int | None] | None:
         """See CandleStore.candles; None while the file cannot be read."""
-        store = self._store
-        if store is None:
-            return None
-        return await self._do(lambda: store.candles(symbol, interval, start_s, end_s, limit))
+        return await self._do(lambda store: store.candles(symbol, interval, start_s, end_s, limit))
 
-    async def _find_place(self, store: CandleStore, first: int) -> None:
+    async def _find_place(self, first: int) -> None:
         """Record the messages that the process missed as a gap."""
-        stored = await self._do(lambda: store.next_number) or 1
+        stored = await self._do(lambda store: store.next_number) or 1
         deadline_s = time.monotonic() + FEED_WAIT_S
         while True:
             answer = await self._nodes.dates(1)
@@ -117,18 +113,18 @@ class TradeHistory:
                     text = "%s has candles up to message %d but the feed is at %d: the feed is a "
                     text += "different one, so the candles are cleared"
                     log.warning(text, self._path, stored, answer.next_sequence_number)
-                    await self._do(store.clear)
+                    await self._do(CandleStore.clear)
                     break
             await asyncio.sleep(INTERVAL_S)
-        await self._do(lambda: store.skip(first))
+        await self._do(lambda store: store.skip(first))
 
-    async def _write(self, store: CandleStore) -> None:
+    async def _write(self) -> None:
         if len(self._waiting) > MAX_WAITING:
             end = self._depth.next_sequence_number
             self._waiting.clear()
             text = "%d trades are waiting for their date or the disk: they will be read again"
             log.error(text, MAX_WAITING)
-            await self._do(lambda: store.skip(end))
+            await self._do(lambda store: store.skip(end))
         if not self._waiting and time.monotonic() < self._written_s + QUIET_S:
             return
         first = self._waiting[0].number if self._waiting else self._depth.next_sequence_number
@@ -136,32 +132,32 @@ class TradeHistory:
         if answer is not None:
             self._dates.merge(answer.dates)
             self._dated = answer.next_sequence_number
-            await self._write_dated(store)
+            await self._write_dated()
 
-    async def _write_dated(self, store: CandleStore) -> None:
+    async def _write_dated(self) -> None:
         """Write the trades whose dates are known, and the position reached."""
         waiting, end = self._waiting, min(self._dated, self._depth.next_sequence_number)
         count = next((at for at, each in enumerate(waiting) if each.number >= end), len(waiting))
-        stored = await self._do(lambda: store.next_number)
+        stored = await self._do(lambda store: store.next_number)
         if stored is None or stored >= end:
             return
         # The node that supplied the books may have been behind the one at the previous start.
         fresh = [each for each in waiting[:count] if each.number >= stored]
-        await self._do(partial(store.add, *_dated(fresh, self._dates), end))
+        trades, breaks = _dated(fresh, self._dates)
+        await self._do(lambda store: store.add(trades, breaks, end))
         if self.failed is None:
             del waiting[:count]
             self._written_s = time.monotonic()
             self.version += 1
 
-    async def _fill_gaps(self, store: CandleStore) -> None:
+    async def _fill_gaps(self) -> None:
         """Fill the gaps one at a time, newest first."""
         while True:
-            gaps = await self._do(lambda: store.gaps)
-            if gaps:
-                await self._fill(store, gaps[-1])
+            if gaps := await self._do(lambda store: store.gaps):
+                await self._fill(gaps[-1])
             await asyncio.sleep(INTERVAL_S)
 
-    async def _fill(self, store: CandleStore, gap: tuple[int, int]) -> None:
+    async def _fill(self, gap: tuple[int, int]) -> None:
         first, end = gap
         for start in self._dates.starts(first):
             if start >= end:
@@ -169,14 +165,14 @@ class TradeHistory:
             if await self._nodes.messages(start, 1):
                 log.info("candles: messages %d to %d are read from %d on", first, end - 1, start)
                 try:
-                    await self._read(store, gap, start)
+                    await self._read(gap, start)
                 except (FeedError, ItchError) as error:
                     log.warning("candles: messages %d to %d are skipped: %s", first, end, error)
                     break
                 return
-        await self._do(lambda: store.fill((), (), gap, end))  # no node can date or send them
+        await self._store_part([], gap, end)  # no node can date or send them
 
-    async def _read(self, store: CandleStore, gap: tuple[int, int], start: int) -> None:
+    async def _read(self, gap: tuple[int, int], start: int) -> None:
         """Build the books from message `start` on, and keep the trades of a gap."""
         depth = MarketDepth(trades_kept=1)
         depth.continue_at(start)
@@ -194,14 +190,23 @@ class TradeHistory:
                 depth.tape.clear()
                 number += len(messages)
                 if noted or number >= end:
-                    await self._do(partial(store.fill, *_dated(noted, self._dates), gap, number))
-                    if self.failed is not None:
+                    if not await self._store_part(noted, gap, number):
                         return
                     gap = (number, end)
-                    self.version += 1
             await asyncio.sleep(max(0.001, (time.monotonic() - begun_s) / BUSY_SHARE))
 
-    async def _do(self, work: Callable[[], T]) -> T | None:
+    async def _store_part(self, tape: list[TapeEntry], gap: tuple[int, int], number: int) -> bool:
+        """Store the trades of a gap up to message `number`; False if that fails."""
+        trades, breaks = _dated(tape, self._dates)
+        await self._do(lambda store: store.fill(trades, breaks, gap, number))
+        self.version += 1
+        return self.failed is None
+
+    async def _do(self, work: Callable[[CandleStore], T]) -> T | None:
+        """Use the store; None if that fails or the store is not open."""
+        return await self._in_thread(partial(work, self._store)) if self._store else None
+
+    async def _in_thread(self, work: Callable[[], T]) -> T | None:
         """Run a file operation in the file's thread; None if it fails."""
         try:
             result = await asyncio.get_running_loop().run_in_executor(self._thread, work)

@@ -21,6 +21,9 @@ PIECE_TIMEOUT_S: Final = 5.0
 """A node may be busy with a long auction, and after a timeout all pieces are read again."""
 RETRY_S: Final = 0.1
 
+log = logging.getLogger(__name__)
+
+# The answers as they must arrive.
 _Positive = Annotated[int, msgspec.Meta(ge=1)]
 _Dates = tuple[_Positive, _Positive, list[tuple[_Positive, _Positive, bool]]]
 _Piece = tuple[int, _Positive, list[bytes], list[tuple[int, int, int]]]
@@ -38,17 +41,14 @@ class DatesAnswer(NamedTuple):
     dates: list[DatedMessage]
 
 
-log = logging.getLogger(__name__)
-
-
 class Nodes:
     """Queries go to the leader unless they name a node. A missing or invalid answer yields None and
     is counted in `failures`."""
 
     def __init__(self, cluster: ClusterClient, node_ids: list[int], session: str) -> None:
         self.failures = 0
-        self._cluster = cluster
         self.ids = node_ids
+        self._cluster = cluster
         self._session = session
 
     async def position(self) -> int | None:
