@@ -93,13 +93,13 @@ def stopped(folder: Path) -> Iterator[None]:
     if not wal.is_dir():
         raise RescueError(f"{folder}: not a node's folder: there is no {wal.name}/ in it")
     try:
-        lock = _DISK.lock(wal)
+        unlock = _DISK.lock(wal)
     except BlockingIOError as error:
         raise RescueError(f"{folder}: its node is running; stop it first") from error
     try:
         yield
     finally:
-        lock.release()
+        unlock()
 
 
 def inspect(service: type[Service], folder: Path) -> Survivor:

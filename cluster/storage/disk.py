@@ -25,6 +25,8 @@ import queue
 import struct
 import sys
 import threading
+from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -82,13 +84,6 @@ class DiskFile(Protocol):
         """Close the file. Does not sync."""
 
 
-class DirectoryLock(Protocol):
-    """A lock that is held until it is released, or until the process is gone."""
-
-    def release(self) -> None:
-        """Release the lock."""
-
-
 class Disk(Protocol):
     """A file system. Every method may raise OSError."""
 
@@ -126,8 +121,9 @@ class Disk(Protocol):
     def sync_directory(self, path: Path) -> None:
         """Return when every create, rename and remove so far would survive a power loss."""
 
-    def lock(self, path: Path) -> DirectoryLock:
-        """Lock the directory against other journals. Raises BlockingIOError if it is taken."""
+    def lock(self, path: Path) -> Callable[[], None]:
+        """Lock the directory against other journals, until the process ends or calls the result.
+        Raises BlockingIOError if it is taken."""
 
 
 def _born_ns(path: Path) -> int | None:
@@ -250,24 +246,6 @@ class RealDiskFile:
         os.close(self._descriptor)
 
 
-class RealDirectoryLock:
-    """flock on the directory itself: leaves no file behind, and goes with the process.
-
-    A forked child shares the lock until it ends or calls `release` (which frees it for the parent
-    too), so a child that outlives the node keeps the directory locked.
-    """
-
-    __slots__ = ("_descriptor",)
-
-    def __init__(self, descriptor: int) -> None:
-        self._descriptor = descriptor
-
-    def release(self) -> None:
-        """Unlock and close."""
-        fcntl.flock(self._descriptor, fcntl.LOCK_UN)
-        os.close(self._descriptor)
-
-
 class RealDisk:
     """The disk of this machine."""
 
@@ -331,12 +309,12 @@ class RealDisk:
         finally:
             os.close(descriptor)
 
-    def lock(self, path: Path) -> RealDirectoryLock:
-        """flock without waiting."""
-        descriptor = os.open(path, os.O_RDONLY)
-        try:
+    def lock(self, path: Path) -> Callable[[], None]:
+        """flock on the directory itself, which leaves no file behind. A forked child shares the
+        lock, so a child that outlives the node keeps the directory locked."""
+        with ExitStack() as undo:
+            descriptor = os.open(path, os.O_RDONLY)
+            undo.callback(os.close, descriptor)
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError:
-            os.close(descriptor)
-            raise
-        return RealDirectoryLock(descriptor)
+            undo.callback(fcntl.flock, descriptor, fcntl.LOCK_UN)
+            return undo.pop_all().close

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, overload
 
-from cluster.storage.disk import DirectoryLock, Disk, RealDisk, is_full
+from cluster.storage.disk import Disk, RealDisk, is_full
 from cluster.storage.replay import Entry, LogReplay, RecoveredLog, recover
 from cluster.storage.segment import (
     MAX_VOTED_FOR_BYTES,
@@ -111,12 +111,12 @@ class Journal:
         """Durations of flushes: write, fdatasync, and the creation of a file where needed."""
         self.bytes_written = 0
         """Bytes of all flushes since the journal was opened."""
-        self._lock = self._take_lock()
+        self._unlock = self._take_lock()
         try:
             replay = self._recover()
         except BaseException:
             self._writer.close()
-            self._lock.release()
+            self._unlock()
             raise
         self._entries: list[Entry] = replay.entries
         self._first_index = replay.first_index
@@ -132,7 +132,7 @@ class Journal:
         self.durable_term_vote: tuple[int, str | None] = (self._term, self._voted_for)
         """The (term, voted for) that is on disk."""
 
-    def _take_lock(self) -> DirectoryLock:
+    def _take_lock(self) -> Callable[[], None]:
         try:
             self._disk.make_directory(self._directory)
             return self._disk.lock(self._directory)
@@ -283,7 +283,7 @@ class Journal:
                     self._closed = True
                     self._failure = self._failure or f"{self._directory}: the journal is closed"
                     self._writer.close()
-                    self._lock.release()
+                    self._unlock()
 
     # --- reading ----------------------------------------------------------------------------------
 

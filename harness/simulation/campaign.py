@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import multiprocessing
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -31,7 +32,7 @@ def run_campaign(seeds: range, jobs: int, say: Say) -> dict[str, Any]:
     Progress goes to `say`, a line every ten seconds. A failing seed adds its trace and the command
     that repeats it."""
     started_s = told_s = time.monotonic()
-    totals: dict[str, int] = {}
+    totals: Counter[str] = Counter()
     violations: list[dict[str, Any]] = []
     done = steps = 0
     virtual_s = healing_s_max = 0.0
@@ -40,8 +41,7 @@ def run_campaign(seeds: range, jobs: int, say: Say) -> dict[str, Any]:
         steps += outcome.steps
         virtual_s += outcome.virtual_s
         healing_s_max = max(healing_s_max, outcome.healing_s)
-        for what, number in outcome.statistics.items():
-            totals[what] = totals.get(what, 0) + number
+        totals.update(outcome.statistics)
         if outcome.violation is not None:
             violations.append({"seed": outcome.seed, "violation": outcome.violation})
             if len(violations) <= _VIOLATIONS_SHOWN:
@@ -52,14 +52,9 @@ def run_campaign(seeds: range, jobs: int, say: Say) -> dict[str, Any]:
             rate = done / (now_s - started_s)
             say(f"{done} of {len(seeds)} seeds, {rate:.1f}/s, {len(violations)} violations")
     wall_s = time.monotonic() - started_s
-    faults = {
-        what.removeprefix("fault: "): number
-        for what, number in sorted(totals.items())
-        if what.startswith("fault: ")
-    }
-    work = {
-        what: number for what, number in sorted(totals.items()) if not what.startswith("fault: ")
-    }
+    work = dict(sorted(totals.items()))
+    kinds = [what for what in work if what.startswith("fault: ")]
+    faults = {what.removeprefix("fault: "): work.pop(what) for what in kinds}
     return {
         "seeds": done,
         "first_seed": seeds.start,
@@ -116,10 +111,6 @@ def _notice(number: int, seed: int) -> str | None:
 
 def describe(outcome: Outcome) -> str:
     """Return the violation and trace of a failing seed, and the command that repeats it."""
-    return "\n".join(
-        [
-            f"seed {outcome.seed}: {outcome.violation}",
-            *(f"    {line}" for line in outcome.trace[-80:]),
-            f"repeat it: exchange simulate --seed {outcome.seed} --seeds 1",
-        ]
-    )
+    trace = [f"    {line}" for line in outcome.trace[-80:]]
+    repeat = f"repeat it: exchange simulate --seed {outcome.seed} --seeds 1"
+    return "\n".join([f"seed {outcome.seed}: {outcome.violation}", *trace, repeat])

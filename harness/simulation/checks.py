@@ -64,12 +64,10 @@ class Checks(Watch):
         return max(self._leaders)
 
     def stamped(self, member: Member, time_ns: int) -> None:
-        """A leader gave a batch this time."""
         if self.clocks is not None:
             self.clocks.stamped(member, time_ns)
 
     def stands(self, member: Member) -> None:
-        """The member is going to ask for votes."""
         if self.clocks is not None:
             self.clocks.stands(member)
 
@@ -102,12 +100,9 @@ class Checks(Watch):
         raise Violation(f"node {node} had {before} on its disk and finds {found}")
 
     def flushed(self, member: Member, job: FlushJob) -> None:
-        """A flush is on the disk."""
-        node = member.node_id
-        self._disks[node] = self._disks[node].after(job.data)
+        *_, self._disks[member.node_id] = self._disks[member.node_id].on_the_way(job.data)
 
     def crashed(self, member: Member, unfinished: FlushJob | None) -> None:
-        """Any part of a flush may be on the disk."""
         if unfinished is not None:
             self._unfinished[member.node_id] = unfinished
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import itertools
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -21,8 +22,6 @@ class _File:
 
     A failed sync is final (cluster/storage/disk.py): none after it makes anything durable, and only
     a power loss shows it."""
-
-    __slots__ = ("birthmark", "ends", "seen", "sync_has_failed", "synced", "unsynced")
 
     def __init__(self) -> None:
         self.birthmark = next(_births).to_bytes(8, "little")
@@ -91,10 +90,9 @@ def _resize(content: bytearray, size: int) -> None:
 
 
 def _put(content: bytearray, offset: int, data: bytes) -> None:
-    end = offset + len(data)
-    if end > len(content):
-        content.extend(bytes(end - len(content)))
-    content[offset:end] = data
+    if offset > len(content):
+        _resize(content, offset)
+    content[offset : offset + len(data)] = data
 
 
 class _Handle:
@@ -105,11 +103,7 @@ class _Handle:
 
     def write_at(self, offset: int, data: bytes) -> None:
         assert self._open
-        failure = self._disk.begin("write")
-        if failure is None or isinstance(failure, PowerLoss):
-            self._file.write(offset, data)
-        if failure is not None:
-            raise failure
+        self._disk.step("write", lambda: self._file.write(offset, data))
 
     def sync_data(self) -> None:
         assert self._open
@@ -122,8 +116,7 @@ class _Handle:
     def write_back(self, offset: int, size: int) -> None:
         assert self._open
 
-    def begin_write_back(self, offset: int, size: int) -> None:
-        assert self._open
+    begin_write_back = write_back
 
     def allocate(self, size: int) -> None:
         assert self._open
@@ -140,14 +133,6 @@ class _Handle:
 
     def close(self) -> None:
         self._open = False
-
-
-class _Lock:
-    def __init__(self, disk: SimulatedDisk) -> None:
-        self._disk = disk
-
-    def release(self) -> None:
-        self._disk.locked = False
 
 
 _Change = tuple[str, "_File | None"]
@@ -170,10 +155,7 @@ class SimulatedDisk:
         self._rename_pairs: list[tuple[_Change, _Change]] = []
         self.locked = False
         self.calls: list[str] = []
-        self.fail_in: int | None = None
-        self.failing_call: str | None = None
-        self.fails_once = False
-        self.failure: Exception = PowerLoss()
+        self.heal()
 
     # --- the outside ------------------------------------------------------------------------------
 
@@ -194,47 +176,45 @@ class SimulatedDisk:
         self.heal()
 
     def content(self, name: str) -> bytes:
-        """Bytes of a file."""
         return bytes(self.names[name].seen)
 
     def set_content(self, name: str, content: bytes | bytearray) -> None:
         """Damage a file."""
         self.names[name].replace(content)
 
-    def copy(self) -> SimulatedDisk:
+    def copy(self, random: Random | None = None) -> SimulatedDisk:
         """The same bytes, all synced, unlocked."""
-        other = SimulatedDisk(Random(0))
+        other = SimulatedDisk(random or Random(0))
         for name, file in self.names.items():
-            other.names[name] = _File()
-            other.set_content(name, bytes(file.seen))
-        other.synced_names = dict(other.names)
+            other.names[name] = other.synced_names[name] = _File()
+            other.set_content(name, file.seen)
         return other
 
     def filled_before(self, name: str) -> int:
         """How far a file had been filled before the last sync that added something."""
         return self.names[name].ends[0]
 
-    def flip_bit(self, name: str, below: int) -> None:
+    def flip_bit(self, name: str, below: int, random: Random) -> None:
         """Flip one of the first `below` bytes' bits."""
         content = bytearray(self.names[name].seen)
-        content[self.random.randrange(below)] ^= 1 << self.random.randrange(8)
+        content[random.randrange(below)] ^= 1 << random.randrange(8)
         self.set_content(name, content)
 
     def heal(self) -> None:
         """Nothing fails any more."""
-        self.fail_in = self.failing_call = None
+        self.fail_in: int | None = None
+        self.failing_call: str | None = None
         self.fails_once = False
-        self.failure = PowerLoss()
+        self.failure: Exception = PowerLoss()
 
     def begin(self, call: str) -> Exception | None:
         """Record a call that is about to change something; return its failure, if one is due."""
         self.calls.append(call)
         if self.fail_in is None or self.failing_call not in (None, call):
             return None
-        self.fail_in -= 1
-        if self.fail_in >= 0:
+        if self.fail_in > 0:
+            self.fail_in -= 1
             return None
-        self.fail_in = 0
         failure = self.failure
         if self.fails_once:
             self.heal()
@@ -302,11 +282,11 @@ class SimulatedDisk:
 
         self.step("sync", sync)
 
-    def lock(self, path: Path) -> _Lock:
+    def lock(self, path: Path) -> Callable[[], None]:
         if self.locked:
             raise BlockingIOError(errno.EWOULDBLOCK, "locked")
         self.locked = True
-        return _Lock(self)
+        return partial(setattr, self, "locked", False)
 
     def _file(self, path: Path) -> _File:
         file = self.names.get(path.as_posix())

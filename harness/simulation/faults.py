@@ -1,10 +1,11 @@
-"""The faults of a run: single random ones, and plots, in which several follow each other."""
+"""The single faults of a run. In plots.py several follow each other."""
 
 from __future__ import annotations
 
 import contextlib
 import errno
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from harness.simulation.checks import Checks
 from harness.simulation.clocks import has_wrong_clocks
@@ -12,64 +13,27 @@ from harness.simulation.disk import PowerLoss
 from harness.simulation.gateway import Gateway
 from harness.simulation.member import Member
 from harness.simulation.network import Fabric
-from harness.simulation.options import FAULT_KINDS, Options
 from harness.simulation.world import World
 
 
+@dataclass
 class Nemesis:
     """Injects faults. Each ends by itself or in heal()."""
 
-    def __init__(
-        self,
-        world: World,
-        options: Options,
-        fabric: Fabric,
-        checks: Checks,
-        members: list[Member],
-        gateways: list[Gateway],
-    ) -> None:
-        self.world = world
-        self.fabric = fabric
-        self.checks = checks
-        self.members = members
-        self.gateways = gateways
-        self._options = options
-        self._kinds: dict[str, Callable[[Member], None]] = {
-            "kill": lambda member: self.crash(member, power_loss=world.rng.random() < 0.3),
-            "power loss": lambda member: self.crash(member, power_loss=True),
-            "kill leader": lambda member: self.crash(
-                self.leader or member, power_loss=world.rng.random() < 0.3
-            ),
-            "power loss of all": self._power_loss_of_all,
-            "power loss in a call": self._power_loss_in_a_call,
-            "crash twice": self._crash_twice,
-            "pause": self._pause,
-            "break link": lambda member: fabric.break_link(member.node_id, self._peer(member)),
-            "hold link": self._hold_link,
-            "isolate": lambda member: self._cut(member, both=True),
-            "one way": lambda member: self._cut(member, both=False),
-            "bridge": self._bridge,
-            "flapping": self._flap,
-            "slow disk": self._slow_disk,
-            "full disk": lambda member: self._fail_disk(member, errno.ENOSPC, None),
-            "failing disk": lambda member: self._fail_disk(member, errno.EIO, "sync"),
-            "hung disk": self._hang_disk,
-            "lost disk": self._lose_disk,
-            "flipped bit": self._flip_bit,
-            "clock jump": self._jump_clock,
-            "kill gateway": lambda _: world.rng.choice(gateways).crash(),
-            "transfer": self._hand_over,
-        }
-        assert tuple(self._kinds) == FAULT_KINDS
+    world: World
+    fabric: Fabric
+    checks: Checks
+    members: list[Member]
+    gateways: list[Gateway]
 
-    def by_chance(self) -> None:
-        """One fault, at one node."""
+    def by_chance(self, weights: list[int]) -> None:
+        """One of FAULT_KINDS, at one node."""
         rng = self.world.rng
-        kind = rng.choices(FAULT_KINDS, self._options.fault_weights)[0]
+        kind = rng.choices(list(FAULT_KINDS), weights)[0]
         member = rng.choice(self.members)
         self.world.count(f"fault: {kind}")
         self.world.note("fault: %s (node %d)", kind, member.node_id)
-        self._kinds[kind](member)
+        FAULT_KINDS[kind](self, member)
 
     def heal(self) -> None:
         """Start every node and repair every link and disk; one disk may continue to hang."""
@@ -78,11 +42,8 @@ class Nemesis:
             self.let_clients_reach(member)
             member.disk.heal()
             member.slow_disk_until_s = 0.0
-            self.restart(member)
-        if not all(
-            member.core is not None and member.core.raft.elections.may_vote
-            for member in self.members
-        ):
+            member.start()
+        if not all(member.is_up and member.is_voter for member in self.members):
             for member in self.members:  # a node that lost its disk needs all the others
                 member.disk_hangs = False
         self.fabric.heal()
@@ -110,11 +71,8 @@ class Nemesis:
             member.crash(power_loss=power_loss)
             member.start_after(self.world.rng.uniform(0.01, 0.5))
 
-    @staticmethod
-    def restart(member: Member) -> None:
-        """Start it, unless it runs."""
-        if not member.is_up:
-            member.start()
+    def _kill(self, member: Member) -> None:
+        self.crash(member, power_loss=self.world.rng.random() < 0.3)
 
     def _power_loss_of_all(self, _: Member) -> None:
         for member in self.members:
@@ -134,7 +92,7 @@ class Nemesis:
         if not member.is_up:
             return
         member.crash(power_loss=rng.random() < 0.5)
-        self.world.after(rng.uniform(0.001, 0.05), self.restart, member)
+        self.world.after(rng.uniform(0.001, 0.05), member.start)
         self.world.after(0.05 + 0.03 * rng.random(), lambda: self.crash(member, power_loss=True))
 
     def _pause(self, member: Member) -> None:
@@ -156,9 +114,6 @@ class Nemesis:
                 self.world.count("transfers")
                 return True
         return False
-
-    def _hand_over(self, _: Member) -> None:
-        self.transfer(None)
 
     # --- links ---
 
@@ -188,6 +143,9 @@ class Nemesis:
             del Gateway.unreachable[member.node_id]
             for gateway in self.gateways:
                 gateway.reset_stalled(member.node_id)
+
+    def _break_link(self, member: Member) -> None:
+        self.fabric.break_link(member.node_id, self._peer(member))
 
     def _hold_link(self, member: Member) -> None:
         rng, sender, receiver = self.world.rng, member.node_id, self._peer(member)
@@ -225,7 +183,7 @@ class Nemesis:
             if member.is_up:
                 member.disk.heal()
             else:
-                self.restart(member)
+                member.start()
 
         self.world.after(self.world.rng.uniform(0.1, 0.4), restart_when_down)
 
@@ -235,11 +193,7 @@ class Nemesis:
             return
         member.disk_hangs = True
         if self.world.rng.random() < 0.7:
-            self.world.after(self.world.rng.uniform(0.2, 2.0), self._free_disk, member)
-
-    @staticmethod
-    def _free_disk(member: Member) -> None:
-        member.disk_hangs = False
+            self.world.after(self.world.rng.uniform(0.2, 2.0), setattr, member, "disk_hangs", False)
 
     def may_lose_disk(self, member: Member) -> bool:
         """Whether a disk may be lost: only a minority may be without the right to vote. None may
@@ -260,10 +214,9 @@ class Nemesis:
 
     def wipe(self, member: Member) -> bool:
         """Remove a disk unless that could lose committed entries; return whether it was done."""
-        if not self.may_lose_disk(member):
-            return False
-        member.wipe()
-        return True
+        if may_lose := self.may_lose_disk(member):
+            member.wipe()
+        return may_lose
 
     def _lose_disk(self, member: Member) -> None:
         if self.wipe(member):
@@ -276,3 +229,30 @@ class Nemesis:
             member.crash(power_loss=self.world.rng.random() < 0.5)
         member.flip_bit()
         member.start_after(self.world.rng.uniform(0.01, 0.3))
+
+
+FAULT_KINDS: dict[str, Callable[[Nemesis, Member], object]] = {
+    "kill": Nemesis._kill,
+    "power loss": lambda nemesis, member: nemesis.crash(member, power_loss=True),
+    "kill leader": lambda nemesis, member: nemesis._kill(nemesis.leader or member),
+    "power loss of all": Nemesis._power_loss_of_all,
+    "power loss in a call": Nemesis._power_loss_in_a_call,
+    "crash twice": Nemesis._crash_twice,
+    "pause": Nemesis._pause,
+    "break link": Nemesis._break_link,
+    "hold link": Nemesis._hold_link,
+    "isolate": lambda nemesis, member: nemesis._cut(member, both=True),
+    "one way": lambda nemesis, member: nemesis._cut(member, both=False),
+    "bridge": Nemesis._bridge,
+    "flapping": Nemesis._flap,
+    "slow disk": Nemesis._slow_disk,
+    "full disk": lambda nemesis, member: nemesis._fail_disk(member, errno.ENOSPC, None),
+    "failing disk": lambda nemesis, member: nemesis._fail_disk(member, errno.EIO, "sync"),
+    "hung disk": Nemesis._hang_disk,
+    "lost disk": Nemesis._lose_disk,
+    "flipped bit": Nemesis._flip_bit,
+    "clock jump": Nemesis._jump_clock,
+    "kill gateway": lambda nemesis, _: nemesis.world.rng.choice(nemesis.gateways).crash(),
+    "transfer": lambda nemesis, _: nemesis.transfer(None),
+}
+"""The seeds depend on the order."""

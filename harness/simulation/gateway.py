@@ -7,12 +7,11 @@ forgets everything but its name, like a gateway whose orders came from nowhere d
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import Any, cast
+from typing import Any
 
 from cluster.client import ClusterClient, ConnectionState, EventBatch, NodeLink
-from cluster.settings import Address
 from harness.simulation.member import Member
+from harness.simulation.options import NOWHERE
 from harness.simulation.world import Life, Violation, World
 from oms.commands import CancelOrder, CommandKind, EnterOrder, OpenSession
 from oms.events import EventKind
@@ -22,42 +21,40 @@ _PENDING_MAX = 20
 _ANSWERS = (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REJECTED)
 
 
-class Pipe:
-    """One end of a simulated TCP connection; looks like an asyncio transport to its protocol."""
+class Pipe(asyncio.Transport):
+    """One end of a simulated TCP connection. Nothing is buffered: what was sent arrives."""
 
-    def __init__(self, world: World, life: Life, protocol: asyncio.Protocol) -> None:
+    other: Pipe
+
+    def __init__(self, world: World, life: Life, protocol: asyncio.Protocol, node_id: int) -> None:
+        super().__init__()
         self.world = world
         self.life = life
         self.protocol = protocol
-        self.other: Pipe | None = None
         self.open = True
-        self.stalled: Callable[[], bool] = lambda: False
+        self._node_id = node_id
         self._last_arrival_s = 0.0
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes | bytearray | memoryview) -> None:
         """Bytes to the other end, in order, unless the connection ends first."""
-        other = self.other
-        if not self.open or other is None or self.stalled():
-            return
-        rng = self.world.rng
-        arrival_s = max(self._last_arrival_s, self.world.time() + 0.0002 + 0.0005 * rng.random())
-        self._last_arrival_s = arrival_s
-        self.world.after(arrival_s - self.world.time(), other.arrive, data)
+        if self.open and self._node_id not in Gateway.unreachable:
+            now_s = self.world.time()
+            arrival_s = now_s + 0.0002 + 0.0005 * self.world.rng.random()
+            self._last_arrival_s = max(self._last_arrival_s, arrival_s)
+            self.world.after(self._last_arrival_s - now_s, self.other._arrive, data)
 
-    def arrive(self, data: bytes) -> None:
-        """Bytes from the other end, for the process at this one."""
+    def _arrive(self, data: bytes) -> None:
         if self.open:
-            self.life.run(self.receive, data)
+            self.life.run(self._receive, data)
 
-    def receive(self, data: bytes) -> None:
-        """Bytes from the other end."""
-        if self.open:
+    def _receive(self, data: bytes) -> None:
+        if self.open:  # still, after a pause of the process
             self.protocol.data_received(data)
 
     def abort(self) -> None:
         """End the connection; both protocols learn of it."""
         for end in (self, self.other):
-            if end is not None and end.open:
+            if end.open:
                 end.open = False
                 self.world.after(0.0002, end.protocol.connection_lost, None, life=end.life)
 
@@ -65,21 +62,17 @@ class Pipe:
         """End the connection once what was written has arrived."""
         self.world.after(max(0.0, self._last_arrival_s - self.world.time()) + 0.0001, self.abort)
 
-    def get_extra_info(self, name: str) -> None:
-        """No socket."""
+    def _not_modelled(self, *_: object, **__: object) -> None:
+        pass
 
-    def set_write_buffer_limits(self, high: int | None = None) -> None:
-        """Nothing is buffered."""
-
-    def pause_reading(self) -> None:
-        """Not modelled: what was sent arrives."""
-
-    def resume_reading(self) -> None:
-        """Not modelled."""
+    set_write_buffer_limits = pause_reading = resume_reading = _not_modelled
 
 
 class Gateway:
     """One client of the cluster with a session of its own."""
+
+    unreachable: dict[int, None] = {}
+    """Nodes that clients cannot reach at the moment; bytes to and from them are lost."""
 
     def __init__(
         self, world: World, members: list[Member], session: str, orders_max: int = 3
@@ -87,6 +80,7 @@ class Gateway:
         """Enters up to `orders_max` at a time."""
         self.world = world
         self.session = session
+        self._name = f"gateway-{session}"
         self.trading = True
         self.sent = 0
         self.answers: dict[str, int] = {}
@@ -94,7 +88,6 @@ class Gateway:
         """Mean time between two bursts of orders."""
         self._orders_max = orders_max
         self._members = members
-        self._open_orders: list[str] = []
         self._lives = 0
         self.start()
 
@@ -103,12 +96,14 @@ class Gateway:
     def start(self) -> None:
         """A new process: a new incarnation, the same name."""
         self._lives += 1
+        self._prefix = f"{self.session}-{self._lives}-"
+        """Of the names of its orders, which are unique across restarts."""
         self.life = Life(self.world)
         self._last_event_seq = 0
-        self._open_orders.clear()
+        self._open_orders: list[str] = []
         self.client = ClusterClient(
-            f"gateway-{self.session}",
-            {member.node_id: Address("simulated", 0) for member in self._members},
+            self._name,
+            {member.node_id: NOWHERE for member in self._members},
             on_batch=self._on_batch,
             on_state=self._on_state,
             owners=[self.session],
@@ -138,16 +133,12 @@ class Gateway:
         assert member.port is not None
         assert member.runtime is not None
         link = NodeLink(self.client, member.node_id, self.world.time)
-        near = Pipe(self.world, self.life, link)
-        far = Pipe(self.world, member.runtime, member.port.connection())
+        near = Pipe(self.world, self.life, link, member.node_id)
+        far = Pipe(self.world, member.runtime, member.port.connection(), member.node_id)
         near.other, far.other = far, near
-        near.stalled = far.stalled = lambda: member.node_id in self.unreachable
         self._pipes[member.node_id] = near
-        far.protocol.connection_made(cast(asyncio.BaseTransport, far))
-        link.connection_made(cast(asyncio.BaseTransport, near))
-
-    unreachable: dict[int, None] = {}
-    """Nodes that clients cannot reach at the moment; bytes to and from them are lost."""
+        far.protocol.connection_made(far)
+        link.connection_made(near)
 
     def reset_stalled(self, node_id: int) -> None:
         """Close stalled connections, as the ping of cluster/client.py does, and dial again."""
@@ -167,11 +158,8 @@ class Gateway:
             return
         rng = self.world.rng
         if not self.sent:
-            self.client.submit(
-                OpenSession(
-                    CommandKind.OPEN_SESSION, self.session, f"gateway-{self.session}", False, False
-                )
-            )
+            kind = CommandKind.OPEN_SESSION
+            self.client.submit(OpenSession(kind, self.session, self._name, False, False))
         for _ in range(rng.randint(1, self._orders_max)):
             if self._open_orders and rng.random() < 0.3:
                 self._cancel()
@@ -179,10 +167,10 @@ class Gateway:
                 self.enter()
 
     def enter(self) -> str:
-        """Enter one order; its name is unique across restarts."""
+        """Enter one order and return its name."""
         rng = self.world.rng
         self.sent += 1
-        cl_ord_id = f"{self.session}-{self._lives}-{self.sent}"
+        cl_ord_id = f"{self._prefix}{self.sent}"
         self.client.submit(
             EnterOrder(
                 CommandKind.ENTER_ORDER,
@@ -202,19 +190,9 @@ class Gateway:
 
     def _cancel(self) -> None:
         self.sent += 1
-        at = self.world.rng.randrange(len(self._open_orders))
-        order = self._open_orders.pop(at)
-        self.client.submit(
-            CancelOrder(
-                CommandKind.CANCEL_ORDER,
-                self.session,
-                self.sent,
-                f"{self.session}-{self._lives}-{self.sent}",
-                order,
-                "",
-                0,
-            )
-        )
+        order = self._open_orders.pop(self.world.rng.randrange(len(self._open_orders)))
+        kind, cl_ord_id = CommandKind.CANCEL_ORDER, f"{self._prefix}{self.sent}"
+        self.client.submit(CancelOrder(kind, self.session, self.sent, cl_ord_id, order, "", 0))
 
     def _on_batch(self, batch: EventBatch) -> None:
         for event_seq, event in batch.events:
@@ -231,7 +209,5 @@ class Gateway:
         if before != event_seq:
             raise Violation(f"{event[2]} was answered by event {before} and by {event_seq}")
         self.world.count("answers")
-        if event[0] == EventKind.ORDER_ACCEPTED and event[2].startswith(
-            f"{self.session}-{self._lives}-"
-        ):
+        if event[0] == EventKind.ORDER_ACCEPTED and event[2].startswith(self._prefix):
             self._open_orders.append(event[2])

@@ -3,28 +3,29 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 from typing import Any
 
 from cluster.clients.port import ClientPort
 from cluster.consensus.guard import SafetyViolation
 from cluster.core import NodeCore
+from cluster.identity import Membership
 from cluster.interface import AppliedBatch
 from cluster.settings import NodeSettings
 from cluster.snapshots.maker import SnapshotMade, make_snapshot
 from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.store import SnapshotStore, snapshot_name
+from cluster.snapshots.store import SnapshotStore
 from cluster.storage.event_store import EventStore, EventStoreError
-from cluster.storage.journal import FlushJob, Journal, JournalError
+from cluster.storage.journal import FlushDone, FlushJob, Journal, JournalError
 from cluster.storage.marker import counts_as_voter, find_marker
 from cluster.storage.segment import MARK_BYTES, SUFFIX
 from exchange.service import ExchangeService
 from harness.simulation.disk import PowerLoss, SimulatedDisk
 from harness.simulation.disk_log import DiskLog
-from harness.simulation.member_runtime import MemberRuntime
-from harness.simulation.member_settings import FOLDERS, NOWHERE, MemberOptions, settings_of
-from harness.simulation.network import Fabric
-from harness.simulation.world import EPOCH_NS, Violation, World
+from harness.simulation.network import Fabric, SimulatedNetwork
+from harness.simulation.options import FOLDERS, NOWHERE, Options, with_members
+from harness.simulation.world import EPOCH_NS, Life, Violation, World
 
 
 class Watch:
@@ -62,21 +63,15 @@ class Member:
     """A node that can be crashed and started again."""
 
     def __init__(
-        self,
-        node_id: int,
-        members: tuple[int, ...],
-        world: World,
-        fabric: Fabric,
-        watch: Watch,
-        options: MemberOptions,
+        self, node_id: int, world: World, fabric: Fabric, watch: Watch, options: Options
     ) -> None:
         self.node_id = node_id
         self.world = world
         self.fabric = fabric
-        self.watch = watch
+        self.watch = self._own_watch = watch
         self.disk = SimulatedDisk(random.Random(world.rng.random()))
         self.slow_disk_until_s = 0.0
-        self.slow_for_good_s = 0.0
+        self.slow_for_good_s = options.slow_disks_s
         self.disk_hangs = False
         self.clock_offset_ns = 0
         self.long_entries: dict[int, float] = {}
@@ -90,7 +85,7 @@ class Member:
         """Whether it is replaying committed entries, before it connects to the others."""
         self.flipped = ""
         """A file in which a bit flipped while the node was down."""
-        self.settings = settings_of(node_id, members, options)
+        self.settings = with_members(replace(options.nodes, node_id=node_id), options.members)
         self._was_interrupted = False
         self.keeps_backups = False
         self.backup: tuple[SimulatedDisk, DiskLog] | None = None
@@ -99,11 +94,9 @@ class Member:
         """Its own disk, while another exchange's folder is in its place."""
         self.own_settings: NodeSettings | None = None
         """Its own settings, while it runs with others."""
-        self._own_watch = watch
 
     @property
     def is_up(self) -> bool:
-        """Whether the process runs."""
         return self.core is not None
 
     @property
@@ -130,8 +123,9 @@ class Member:
     # --- life and death ---
 
     def start(self) -> None:
-        """Start the process on what its disk holds."""
-        assert self.core is None
+        """Start the process on what its disk holds, unless it runs."""
+        if self.is_up:
+            return
         self.lives += 1
         runtime = self.runtime = MemberRuntime(self)
         may_fail = self.disk.fail_in is not None  # a disk that fails once is well again after it
@@ -140,35 +134,32 @@ class Member:
         except PowerLoss:
             self.power_lost()
         except (JournalError, EventStoreError, OSError) as error:
-            if self.flipped:
-                self._damage_noticed(error)
-                return
-            if self.is_mistaken and "belongs to" in str(error):
-                self.world.count("mistaken starts refused")
-                self.world.note("node %d refuses to start: %s", self.node_id, error)
+            if self.flipped:  # the file is named, and the operator does what the text says
+                if self.flipped not in str(error):
+                    text = f"node {self.node_id}: a bit flipped in {self.flipped}: {error}"
+                    raise Violation(text) from error
+                self.world.count("flipped bits noticed")
                 self._end()
-                self.disk.locked = False
-                return
-            if not may_fail:
+                self.wipe()
+                self.start_after(0.01)
+            elif self.is_mistaken and "belongs to" in str(error):
+                self._report("mistaken starts refused", f" refuses to start: {error}")
+                self._end()
+            elif may_fail:
+                self._report("starts on a bad disk", f" cannot start: {error}")
+                self._end()
+                self.start_after(0.2)
+            else:
                 raise
-            self.world.note("node %d cannot start: %s", self.node_id, error)
-            self.world.count("starts on a bad disk")
-            self._end()
-            self.disk.locked = False
-            self.start_after(0.2)
 
-    def _damage_noticed(self, error: Exception) -> None:
-        """A file with a flipped bit is named, and the operator does what the text says."""
-        if self.flipped not in str(error):
-            raise Violation(f"node {self.node_id}: a bit flipped in {self.flipped}: {error}")
-        self.world.count("flipped bits noticed")
-        self._end()
-        self.wipe()
-        self.start_after(0.01)
+    def _report(self, statistic: str, note: str) -> None:
+        """Count an event, and add it to the trace."""
+        self.world.count(statistic)
+        self.world.note("node %d%s", self.node_id, note)
 
     def start_after(self, delay_s: float) -> None:
         """Start later, unless the node runs by then."""
-        self.world.after(delay_s, lambda: None if self.is_up else self.start())
+        self.world.after(delay_s, self.start)
 
     def _open(self, runtime: MemberRuntime) -> None:
         """As cluster/node.py does it."""
@@ -210,7 +201,8 @@ class Member:
         self.port = ClientPort(core, storage.events, _no_answer, NOWHERE, runtime)
         self.core = core
         self.is_starting = True
-        _run(core.start(self.port))
+        for _ in core.start(self.port).__await__():
+            pass  # it waits for nothing but the next turn of a loop
         self.is_starting = False
         self.world.note(
             "node %d started on the snapshot after %d, log %d to %d",
@@ -266,44 +258,34 @@ class Member:
 
     def _make_snapshot(self, index: int) -> SnapshotMade:
         made = make_snapshot(
-            ExchangeService,
-            self.disk,
-            FOLDERS.wal,
-            FOLDERS.snapshots,
-            index,
-            {},
-            [FOLDERS.events],
+            ExchangeService, self.disk, FOLDERS.wal, FOLDERS.snapshots, index, {}, [FOLDERS.events]
         )
-        self.world.count("snapshots taken")
-        self.world.note("node %d took the snapshot after %d", self.node_id, index)
+        self._report("snapshots taken", f" took the snapshot after {index}")
         return made
 
     def _snapshot_received(self, index: int) -> None:
         """Close and start again, as the process around a live node does."""
         self.world.note("node %d received the snapshot after %d", self.node_id, index)
         self._end()
-        self.disk.locked = False
         self.start_after(0.001)
 
     def crash(self, *, power_loss: bool) -> None:
         """Kill the process. With a power loss, unsynced writes may be lost, torn or reordered."""
         if self.core is None or self.journal is None or self.runtime is None:
             return
-        job = None if self.runtime.disk_thread is None else self.runtime.disk_thread.running
-        jobs = self.runtime.jobs
+        journal, thread = self.journal, self.runtime.disk_thread
+        job = None if thread is None else thread.running
         self._end()
-        if job is not None:
-            journal = self.journal
-            if self._interrupt(lambda: journal.flush_run(job), calls=4):
-                self.world.count("torn writes")
-        for each in jobs:
-            if self._interrupt(each.work, calls=24):
+        if job is not None and self._interrupt(lambda: journal.flush_run(job), calls=4):
+            self.world.count("torn writes")
+        for work in self.runtime.jobs:
+            if self._interrupt(work, calls=24):
                 self.world.count("snapshots interrupted")
         if power_loss:
             self.disk.lose_power()
-        self.disk.locked = False
-        self.world.count("power losses" if power_loss else "kills")
-        self.world.note("node %d crashed%s", self.node_id, " (power)" if power_loss else "")
+            self._report("power losses", " crashed (power)")
+        else:
+            self._report("kills", " crashed")
 
     def wipe(self) -> None:
         """The disk is lost, and replaced by an empty one."""
@@ -311,8 +293,7 @@ class Member:
         self.watch.wiped(self)
         self.flipped = ""
         self.disk = SimulatedDisk(random.Random(self.world.rng.random()))
-        self.world.count("disks lost")
-        self.world.note("node %d lost its disk", self.node_id)
+        self._report("disks lost", " lost its disk")
 
     @property
     def is_mistaken(self) -> bool:
@@ -343,21 +324,16 @@ class Member:
         }
         if synced_bytes:
             self.flipped = name = self.world.rng.choice(list(synced_bytes))
-            self.disk.flip_bit(name, synced_bytes[name])
-            self.world.count("flipped bits")
-            self.world.note("node %d: a bit flipped in %s", self.node_id, name)
+            self.disk.flip_bit(name, synced_bytes[name], self.disk.random)
+            self._report("flipped bits", f": a bit flipped in {name}")
 
     def damage_snapshot(self) -> None:
         """Flip one bit of the newer of two snapshots."""
-        indexes = SnapshotStore(self.disk, FOLDERS.snapshots).indexes()
-        if len(indexes) < 2:
-            return
-        name = (FOLDERS.snapshots / snapshot_name(indexes[-1])).as_posix()
-        content = bytearray(self.disk.content(name))
-        content[self.world.rng.randrange(len(content))] ^= 1 << self.world.rng.randrange(8)
-        self.disk.set_content(name, bytes(content))
-        self.world.count("snapshots damaged")
-        self.world.note("node %d: a bit flipped in %s", self.node_id, name)
+        store = SnapshotStore(self.disk, FOLDERS.snapshots)
+        if len(indexes := store.indexes()) >= 2:
+            path = store.path(indexes[-1])
+            self.disk.flip_bit(path.as_posix(), self.disk.file_size(path), self.world.rng)
+            self._report("snapshots damaged", f": a bit flipped in {path}")
 
     def _interrupt(self, work: Callable[[], object], calls: int) -> bool:
         """Run any part of some disk work that was under way; return whether it was cut short."""
@@ -393,16 +369,8 @@ class Member:
         if self.port is not None:
             for connection in self.port.connections:
                 connection.abort()
-        self.core = None
-        self.port = None
-
-    def flushed(self, job: FlushJob) -> None:
-        """A flush is on the disk."""
-        self.watch.flushed(self, job)
-
-    def sent(self, peer_id: int, message: dict[str, Any]) -> None:
-        """A raft message left."""
-        self.watch.sent(self, peer_id, message)
+        self.core = self.port = None
+        self.disk.locked = False
 
     def fatal(self, error: BaseException) -> None:
         """The node stopped itself. Only a broken disk may cause that."""
@@ -412,35 +380,124 @@ class Member:
         if not isinstance(error, OSError) and not isinstance(error.__cause__, OSError):
             kind = "safety rule" if isinstance(error, SafetyViolation) else "bug"
             raise Violation(f"node {self.node_id} stopped, {kind}: {error!r}") from error
-        self.world.note("node %d stopped: %s", self.node_id, error)
-        self.world.count("disk failures")
+        self._report("disk failures", f" stopped: {error}")
         self._end()
         if self.world.rng.random() < 0.5:
             self.disk.lose_power()
         else:  # only the process restarts, so unsynced data is still readable
             self.world.count("starts after a failed sync")
             self.disk.heal()
-            self.disk.locked = False
         # The operator restarts it, even if a long pause delayed the failure until after healing.
         self.start_after(0.5)
 
     def power_lost(self) -> None:
         """In the middle of a call to the disk."""
-        self.world.note("node %d lost its power in a call to the disk", self.node_id)
-        self.world.count("power losses in a call")
+        self._report("power losses in a call", " lost its power in a call to the disk")
         self._end()
         self.disk.lose_power()
         self.start_after(0.05)
 
 
+class MemberRuntime(Life):
+    """cluster.runtime.Runtime of one life of one member."""
+
+    def __init__(self, member: Member) -> None:
+        super().__init__(member.world)
+        self._member = member
+        self.disk_thread: _DiskThread | None = None
+        self.end_of_wire: SimulatedNetwork | None = None
+        self.jobs: list[Callable[[], object]] = []
+        """Work beside the loop that is not done yet; a crash may come in the middle of it."""
+
+    def flusher(self, journal: Journal, done: FlushDone) -> _DiskThread:
+        self.disk_thread = _DiskThread(self._member, self, journal, done)
+        return self.disk_thread
+
+    def background(
+        self, work: Callable[[], Any], done: Callable[[Any, BaseException | None], None]
+    ) -> None:
+        def run() -> None:
+            if not self.alive:
+                return
+            self.jobs.remove(work)
+            try:
+                self._world.after(0.0, tell, work(), None, life=self)
+            except PowerLoss:
+                self._member.power_lost()
+            except Exception as error:
+                self._world.after(0.0, tell, None, error, life=self)
+
+        def tell(result: object, error: BaseException | None) -> None:
+            try:
+                done(result, error)
+            except Exception as raised:  # as the loop of a live node does
+                self._member.fatal(raised)
+
+        self.jobs.append(work)
+        longest_s = 0.2 if self._world.rng.random() < 0.05 else 0.002
+        self._world.after(longest_s * self._world.rng.random(), run)
+
+    def network(
+        self, settings: NodeSettings, members: Membership, **callbacks: Callable[..., None]
+    ) -> SimulatedNetwork:
+        member = self._member
+        self.end_of_wire = SimulatedNetwork(
+            member.fabric,
+            settings.node_id,
+            self,
+            members,
+            on_send=lambda peer_id, message: member.watch.sent(member, peer_id, message),
+            **callbacks,
+        )
+        return self.end_of_wire
+
+
+@dataclass
+class _DiskThread:
+    """cluster.runtime.Flusher: a flush takes a drawn time; its effects happen at the end of it."""
+
+    member: Member
+    life: Life
+    journal: Journal
+    done: FlushDone
+    running: FlushJob | None = None
+    unfinished: FlushJob | None = None
+    """A job of which any part may be on the disk: the running one, or one that failed."""
+
+    def submit(self, job: FlushJob) -> None:
+        self.running = self.unfinished = job
+        self.member.world.after(self.member.flush_latency_s(), self._finish)
+
+    def run(self, job: FlushJob) -> None:
+        """Write, sync and report now. Pauses model a node that a slow disk blocks."""
+        if self.member.disk_hangs:
+            self.submit(job)
+        else:
+            self.done(job, self._write(job))
+
+    def close(self) -> None:
+        self.running = None
+
+    def _finish(self) -> None:
+        # The disk continues while the process is paused, and stops when it ends.
+        job, world = self.running, self.member.world
+        if not self.life.alive or job is None:
+            return
+        if self.member.disk_hangs:
+            world.after(0.05, self._finish)
+        else:
+            world.after(0.0, self.done, job, self._write(job), life=self.life)
+
+    def _write(self, job: FlushJob) -> Exception | None:
+        self.running, self.unfinished = None, job
+        try:
+            self.journal.flush_run(job)
+        except Exception as error:
+            return error
+        self.unfinished = None
+        self.member.watch.flushed(self.member, job)  # before the process knows
+        return None
+
+
 def _no_answer(sink: str, request: Any) -> Any:
     raise ValueError("a simulated node answers no queries")
-
-
-def _run(coroutine: Coroutine[Any, Any, None]) -> None:
-    """Drive a coroutine that waits for nothing but the next turn of a loop."""
-    while True:
-        try:
-            coroutine.send(None)
-        except StopIteration:
-            return

@@ -6,8 +6,6 @@ node must take no part, or regain its right to vote first.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import replace
 from random import Random
 from typing import Final
 
@@ -18,12 +16,11 @@ from cluster.storage.marker import write_marker
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.faults import Nemesis
 from harness.simulation.member import Member
-from harness.simulation.member_settings import FOLDERS, REFERENCE_DATA
+from harness.simulation.options import FOLDERS, REFERENCE_DATA, with_members
 from harness.simulation.world import EPOCH_NS, Violation
 from oms.commands import ClockTick, Command, CommandKind, LoadReferenceData
 from oms.version import RULES_VERSION
 
-MISTAKES: Final = ("wrong folder", "old folder", "copied folder", "other members")
 FEWER_MEMBERS: Final = (1, 2, 3)
 
 
@@ -39,13 +36,6 @@ class Operator:
         self._random = random
         self._is_over = False
         self._keeps_logs = keeps_logs
-        self._kinds: dict[str, Callable[[Member], None]] = {
-            "wrong folder": self._put_foreign_folder,
-            "old folder": self._put_old_folder,
-            "copied folder": self._copy_folders,
-            "other members": self._set_other_members,
-        }
-        assert tuple(self._kinds) == MISTAKES
         for member in nemesis.members:
             member.keeps_backups = True
         self._wait()
@@ -56,9 +46,12 @@ class Operator:
     def _make_mistake(self) -> None:
         if self._is_over:
             return
-        kind, member = self._random.choice(MISTAKES), self._random.choice(self._nemesis.members)
+        kind, member = (
+            self._random.choice(list(MISTAKES)),
+            self._random.choice(self._nemesis.members),
+        )
         if not (member.flipped or member.is_mistaken):
-            self._kinds[kind](member)
+            MISTAKES[kind](self, member)
         self._wait()
 
     def end(self) -> None:
@@ -136,8 +129,7 @@ class Operator:
         disk, log = member.backup
         member.crash(power_loss=False)
         self._nemesis.checks.put_back(member, log)
-        member.disk = disk.copy()
-        member.disk.random = Random(self._random.random())
+        member.disk = disk.copy(Random(self._random.random()))
         self._note("old folder", member)
         self._start_soon(member)
 
@@ -148,8 +140,7 @@ class Operator:
             if each.is_mistaken or each.flipped:
                 continue
             each.crash(power_loss=False)
-            each.disk = each.disk.copy()
-            each.disk.random = Random(self._random.random())
+            each.disk = each.disk.copy(Random(self._random.random()))
             self._note("copied folder", each)
             self._start_soon(each)
 
@@ -162,12 +153,9 @@ class Operator:
         if len(nemesis.members) < 5 or member.node_id not in FEWER_MEMBERS or len(wrong) > 1:
             return
         member.crash(power_loss=False)
-        addresses = {node: member.settings.raft_addresses[node] for node in FEWER_MEMBERS}
         knows_members = member.is_voter
         member.own_settings = member.settings
-        member.settings = replace(
-            member.settings, raft_addresses=addresses, client_addresses=addresses
-        )
+        member.settings = with_members(member.settings, FEWER_MEMBERS)
         self._note("other members", member)
         member.start()
         if member.is_up and knows_members:
@@ -175,6 +163,14 @@ class Operator:
                 f"node {member.node_id} of {len(nemesis.members)} starts with {FEWER_MEMBERS}"
             )
         self._put_right_later(member)
+
+
+MISTAKES: Final = {
+    "wrong folder": Operator._put_foreign_folder,
+    "old folder": Operator._put_old_folder,
+    "copied folder": Operator._copy_folders,
+    "other members": Operator._set_other_members,
+}
 
 
 def _knows_its_own(member: Member) -> bool:

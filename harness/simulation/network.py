@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import combinations, permutations
 from typing import Any
 
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
@@ -42,63 +43,48 @@ class Faults:
         self.dropped = self.doubled = ""
 
 
+@dataclass
 class SimulatedNetwork:
-    """One node's end: implements cluster.runtime.Network."""
+    """One node's end: implements cluster.runtime.Network. `on_send` sees what the node sends."""
 
-    def __init__(
-        self,
-        fabric: Fabric,
-        node_id: int,
-        life: Life,
-        members: Membership,
-        on_message: Callable[[int, int, dict[str, Any]], None],
-        on_connected: Callable[[int, int], None],
-        on_disconnected: Callable[[int, int], None],
-    ) -> None:
-        self.node_id = node_id
-        self.life = life
-        self.members = members
-        self.on_message = on_message
-        self.on_connected = on_connected
-        self.on_disconnected = on_disconnected
+    fabric: Fabric
+    node_id: int
+    life: Life
+    members: Membership
+    on_send: Callable[[int, dict[str, Any]], None]
+    on_message: Callable[[int, int, dict[str, Any]], None]
+    on_connected: Callable[[int, int], None]
+    on_disconnected: Callable[[int, int], None]
+
+    def __post_init__(self) -> None:
         self.epochs: dict[int, int] = {}
-        self._fabric = fabric
+        self.refusals: dict[int, str] = {}
 
     async def start(self) -> None:
-        """Join: connections to the others follow."""
-        self._fabric.join(self)
+        self.fabric.join(self)
 
     async def close(self) -> None:
-        """Leave."""
-        self._fabric.leave(self.node_id)
+        self.fabric.leave(self.node_id)
 
     @property
     def connected(self) -> list[int]:
-        """Peers, ascending."""
         return sorted(self.epochs)
 
-    @property
-    def refusals(self) -> dict[int, str]:
-        """Always empty."""
-        return {}
-
     def epoch(self, peer_id: int) -> int | None:
-        """Epoch of the connection to a peer."""
         return self.epochs.get(peer_id)
 
     def backlog(self, peer_id: int) -> int:
-        """Bytes that wait at this end of a connection that is held."""
-        return self._fabric.held_bytes(self.node_id, peer_id)
+        return self.fabric.held_bytes(self.node_id, peer_id)
 
     def send(self, peer_id: int, message: dict[str, Any]) -> None:
-        """Send if connected."""
-        self._fabric.send(self, peer_id, message)
+        self.on_send(peer_id, message)
+        self.fabric.send(self, peer_id, message)
 
     # Called by the fabric, each within the node's life.
 
     def opened(self, peer_id: int, epoch: int) -> None:
         """The connection stands at this end, unless it broke before this end knew of it."""
-        if self._fabric.epoch_of(self.node_id, peer_id) != epoch:
+        if self.fabric.epoch_of(self.node_id, peer_id) != epoch:
             return
         if peer_id in self.epochs:
             self.closed(peer_id, self.epochs[peer_id])
@@ -119,8 +105,12 @@ class SimulatedNetwork:
 
 @dataclass(slots=True)
 class _Way:
-    """One direction of a connection."""
+    """One direction of the connection between two nodes."""
 
+    sender: int
+    receiver: int
+    epoch: int = 0
+    """0 once the connection is broken. The next connection has new ways."""
     last_arrival_s: float = 0.0
     lossy: bool = False
     """Something was lost here: nothing later may arrive on this connection."""
@@ -128,15 +118,6 @@ class _Way:
     """Messages that wait for the end of a hold; None when there is none."""
     held_clocks: list[bytes] = field(default_factory=list)
     """The same for clock messages."""
-
-
-@dataclass(slots=True)
-class _Pair:
-    """The connection between two nodes; its epoch is 0 when there is none."""
-
-    epoch: int = 0
-    ways: dict[int, _Way] = field(default_factory=dict)
-    """By sender."""
 
 
 class Fabric:
@@ -147,11 +128,7 @@ class Fabric:
         self._world = world
         self._members = members
         self._ends: dict[int, SimulatedNetwork] = {}
-        self._pairs: dict[tuple[int, int], _Pair] = {}
-        for a in members:
-            for b in members:
-                if a < b:
-                    self._pairs[a, b] = self._pairs[b, a] = _Pair(0, {a: _Way(), b: _Way()})
+        self._ways = {(a, b): _Way(a, b) for a, b in permutations(members, 2)}
         self._epoch = 0
         self.blocked: dict[tuple[int, int], None] = {}
         """Directions (sender, receiver) in which nothing passes."""
@@ -166,7 +143,6 @@ class Fabric:
     # --- connections ---
 
     def join(self, end: SimulatedNetwork) -> None:
-        """A node came up."""
         self._ends[end.node_id] = end
         for peer in self._members:
             if peer != end.node_id:
@@ -182,7 +158,7 @@ class Fabric:
 
     def epoch_of(self, a: int, b: int) -> int:
         """Epoch of the connection that stands, 0 when there is none."""
-        return self._pairs[a, b].epoch
+        return self._ways[a, b].epoch
 
     def known_epochs(self, node_id: int) -> dict[int, int]:
         """For each other node that is up: the epoch of the connection to `node_id` that it
@@ -194,26 +170,24 @@ class Fabric:
     def _dial(self, a: int, b: int) -> None:
         self._world.after(self._world.rng.uniform(0.001, 0.06), self._connect, a, b)
 
+    def _is_blocked(self, a: int, b: int) -> bool:
+        return (a, b) in self.blocked or (b, a) in self.blocked
+
     def _connect(self, a: int, b: int) -> None:
-        pair = self._pairs[a, b]
-        if pair.epoch or a not in self._ends or b not in self._ends:
+        if self.epoch_of(a, b) or a not in self._ends or b not in self._ends:
             return
-        if (a, b) in self.blocked or (b, a) in self.blocked:
-            self._dial(a, b)
-            return
-        if not self._introduce(self._ends[a], self._ends[b]):
+        if self._is_blocked(a, b) or not self._introduce(self._ends[a], self._ends[b]):
             self._dial(a, b)
             return
         if a in self.strangers or b in self.strangers:
             raise Violation(f"nodes {a} and {b} meet; one has the folder of another exchange")
         self._epoch += 1
-        pair.epoch = self._epoch
-        pair.ways = {a: _Way(), b: _Way()}
         self._world.count("connections")
         for node, peer in ((a, b), (b, a)):
+            self._ways[node, peer] = _Way(node, peer, self._epoch)
             end = self._ends[node]
             delay_s = self._world.rng.uniform(0.0, self.faults.jitter_s)
-            self._world.after(delay_s, end.opened, peer, pair.epoch, life=end.life)
+            self._world.after(delay_s, end.opened, peer, self._epoch, life=end.life)
 
     def _introduce(self, one: SimulatedNetwork, other: SimulatedNetwork) -> bool:
         """Whether both nodes accept each other (cluster/transport.py)."""
@@ -228,12 +202,11 @@ class Fabric:
 
     def break_link(self, a: int, b: int, delay_s: float = 0.0) -> None:
         """Reset the connection: both ends notice, and messages in transit are lost."""
-        pair = self._pairs[a, b]
-        epoch = pair.epoch
+        epoch = self.epoch_of(a, b)
         if not epoch:
             return
-        pair.epoch = 0
         for node, peer in ((a, b), (b, a)):
+            self._ways[node, peer].epoch = 0
             end = self._ends.get(node)
             if end is not None:
                 late_s = delay_s + self._world.rng.uniform(0.0, self.faults.jitter_s)
@@ -245,7 +218,7 @@ class Fabric:
     def block(self, sender: int, receiver: int) -> None:
         """Nothing passes in one direction from now on; after a second of it, both ends give up."""
         self.blocked[sender, receiver] = None
-        epoch = self._pairs[sender, receiver].epoch
+        epoch = self.epoch_of(sender, receiver)
 
         def give_up() -> None:
             if (sender, receiver) in self.blocked and self.epoch_of(sender, receiver) == epoch:
@@ -255,32 +228,30 @@ class Fabric:
 
     def hold(self, sender: int, receiver: int) -> None:
         """Let everything that is sent in one direction from now on wait until `release`."""
-        pair = self._pairs[sender, receiver]
-        way, epoch = pair.ways[sender], pair.epoch
-        if way.held is not None or not epoch:
+        way = self._ways[sender, receiver]
+        if way.held is not None or not way.epoch:
             return
         way.held = []
 
         def give_up() -> None:
-            if pair.ways[sender] is way and way.held is not None:
+            if self._ways[sender, receiver] is way and way.held is not None:
                 self.break_link(sender, receiver)
 
         self._world.after(SILENCE_S, give_up)
 
     def release(self, sender: int, receiver: int) -> None:
         """Deliver the held messages in order, unless the connection broke meanwhile."""
-        pair = self._pairs[sender, receiver]
-        way = pair.ways[sender]
+        way = self._ways[sender, receiver]
         held, way.held = way.held, None
         for body in way.held_clocks:
-            self._send_clock(sender, receiver, pair, body)
+            self._send_clock(way, body)
         way.held_clocks.clear()
         for body in held or ():
-            self._forward(sender, receiver, pair, body)
+            self._forward(way, body)
 
     def held_bytes(self, sender: int, receiver: int) -> int:
         """How much waits for the end of a hold."""
-        return sum(map(len, self._pairs[sender, receiver].ways[sender].held or ()))
+        return sum(map(len, self._ways[sender, receiver].held or ()))
 
     def pass_again(self, node_id: int) -> None:
         """Everything from and to a node passes again."""
@@ -296,74 +267,64 @@ class Fabric:
 
     def _reset_what_lost(self) -> None:
         """Connections that lost something are reset, as TCP's would be after a while."""
-        for (a, b), pair in self._pairs.items():
-            if a > b or (a, b) in self.blocked or (b, a) in self.blocked:
+        for a, b in combinations(self._members, 2):
+            if self._is_blocked(a, b):
                 continue
-            if any(way.lossy for way in pair.ways.values()):
+            if self._ways[a, b].lossy or self._ways[b, a].lossy:
                 self.break_link(a, b)
-            elif not pair.epoch:
+            elif not self.epoch_of(a, b):
                 self._dial(a, b)
-            for sender, receiver in ((a, b), (b, a)):
-                if pair.ways[sender].held is not None:
-                    self.release(sender, receiver)
+            self.release(a, b)
+            self.release(b, a)
 
     def send(self, end: SimulatedNetwork, receiver: int, message: dict[str, Any]) -> None:
         """Put a message on its way."""
         sender = end.node_id
-        pair = self._pairs[sender, receiver]
-        if not pair.epoch or end.epochs.get(receiver) != pair.epoch:
+        way = self._ways[sender, receiver]
+        if not way.epoch or end.epochs.get(receiver) != way.epoch:
             return
-        way = pair.ways[sender]
-        if message["type"] in CLOCK_MESSAGES:
-            self._send_clock(sender, receiver, pair, pack(message))
-            return
-        if way.lossy or (sender, receiver) in self.blocked:
+        kind, body = message["type"], pack(message)
+        if kind in CLOCK_MESSAGES:
+            self._send_clock(way, body)
+        elif way.lossy or (sender, receiver) in self.blocked:
             way.lossy = True
-            return
-        if self.muted.get(sender) == message["type"]:
-            return
-        body = pack(message)
-        if way.held is not None:
+        elif self.muted.get(sender) == kind:
+            pass
+        elif way.held is not None:
             way.held.append(body)
-            return
-        if self.echoed.get(sender) == message["type"]:
-            self._forward(sender, receiver, pair, body)
-        faults = self.faults
-        if faults.unruly and self._is_unruly(sender, receiver, pair, message["type"], body):
-            return
-        self._forward(sender, receiver, pair, body)
+        else:
+            if self.echoed.get(sender) == kind:
+                self._forward(way, body)
+            if not (self.faults.unruly and self._is_unruly(way, kind, body)):
+                self._forward(way, body)
 
-    def _send_clock(self, sender: int, receiver: int, pair: _Pair, body: bytes) -> None:
+    def _send_clock(self, way: _Way, body: bytes) -> None:
         """Clock messages take the shortest time and draw no random numbers, so they do not change
         the rest of the run. No later message overtakes them."""
-        way = pair.ways[sender]
-        if way.lossy or (sender, receiver) in self.blocked:
+        if way.lossy or (way.sender, way.receiver) in self.blocked:
             return
         if way.held is not None:
             way.held_clocks.append(body)
-            return
-        delay_s = self.faults.delay_s
-        self._world.after(delay_s, self._arrive_clock, sender, receiver, pair.epoch, body)
-
-    def _arrive_clock(self, sender: int, receiver: int, epoch: int, body: bytes) -> None:
-        """A message sent at once waits until the other end knows of the connection."""
-        end = self._ends.get(receiver)
-        stands = self._pairs[sender, receiver].epoch == epoch
-        if end is not None and stands and end.epochs.get(sender) != epoch:
-            delay_s = self.faults.delay_s
-            self._world.after(delay_s, self._arrive_clock, sender, receiver, epoch, body)
         else:
-            self._arrive(sender, receiver, epoch, body)
+            self._world.after(self.faults.delay_s, self._arrive_clock, way, way.epoch, body)
 
-    def _forward(self, sender: int, receiver: int, pair: _Pair, body: bytes) -> None:
+    def _arrive_clock(self, way: _Way, epoch: int, body: bytes) -> None:
+        """A message sent at once waits until the other end knows of the connection."""
+        end = self._ends.get(way.receiver)
+        stands = self.epoch_of(way.sender, way.receiver) == epoch
+        if end is not None and stands and end.epochs.get(way.sender) != epoch:
+            self._world.after(self.faults.delay_s, self._arrive_clock, way, epoch, body)
+        else:
+            self._arrive(way, epoch, body)
+
+    def _forward(self, way: _Way, body: bytes) -> None:
         """Deliver a message after those before it."""
-        faults, way = self.faults, pair.ways[sender]
         now_s = self._world.time()
-        arrival_s = now_s + faults.delay_s + self._world.rng.random() * faults.jitter_s
-        arrival_s = way.last_arrival_s = max(arrival_s, way.last_arrival_s)
-        self._world.after(arrival_s - now_s, self._arrive, sender, receiver, pair.epoch, body)
+        arrival_s = now_s + self.faults.delay_s + self._world.rng.random() * self.faults.jitter_s
+        way.last_arrival_s = max(arrival_s, way.last_arrival_s)
+        self._world.after(way.last_arrival_s - now_s, self._arrive, way, way.epoch, body)
 
-    def _is_unruly(self, sender: int, receiver: int, pair: _Pair, kind: str, body: bytes) -> bool:
+    def _is_unruly(self, way: _Way, kind: str, body: bytes) -> bool:
         """Drop, double or reorder a message; return False if it also takes its ordinary way."""
         rng, faults = self._world.rng, self.faults
         drawn = rng.random()
@@ -377,10 +338,10 @@ class Fabric:
         if drawn < faults.unruly / 3:
             return True
         late_s = faults.delay_s + faults.echo_s * rng.random()
-        self._world.after(late_s, self._arrive, sender, receiver, pair.epoch, body)
+        self._world.after(late_s, self._arrive, way, way.epoch, body)
         return drawn >= 2 * faults.unruly / 3
 
-    def _arrive(self, sender: int, receiver: int, epoch: int, body: bytes) -> None:
-        end = self._ends.get(receiver)
-        if end is not None and self._pairs[sender, receiver].epoch == epoch:
-            end.life.run(end.arrived, sender, epoch, body)
+    def _arrive(self, way: _Way, epoch: int, body: bytes) -> None:
+        end = self._ends.get(way.receiver)
+        if end is not None and self._ways[way.sender, way.receiver].epoch == epoch:
+            end.life.run(end.arrived, way.sender, epoch, body)

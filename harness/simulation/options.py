@@ -2,35 +2,43 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 from random import Random
 
-from harness.simulation.member_settings import SESSIONS, MemberOptions
-from harness.simulation.network import Faults
+from cluster.settings import Address, NodeSettings
+from cluster.snapshots.node_storage import NodeFolders
 
-FAULT_KINDS = (
-    "kill",
-    "power loss",
-    "kill leader",
-    "power loss of all",
-    "power loss in a call",
-    "crash twice",
-    "pause",
-    "break link",
-    "hold link",
-    "isolate",
-    "one way",
-    "bridge",
-    "flapping",
-    "slow disk",
-    "full disk",
-    "failing disk",
-    "hung disk",
-    "lost disk",
-    "flipped bit",
-    "clock jump",
-    "kill gateway",
-    "transfer",
+from harness.simulation.network import Faults
+from oms.state.reference_data import Account, Instrument, SessionDefinition
+
+SESSIONS = ("CLIENT1", "CLIENT2", "CLIENT3")
+REFERENCE_DATA = (
+    tuple(
+        tuple(Instrument(symbol, locate, 100, 1, 1_000_000, 1000, 1_000_000))
+        for locate, symbol in enumerate(("AAPL", "MSFT"), start=1)
+    ),
+    tuple(tuple(Account(f"ACC{i}", "FIRM", 1_000_000, 10**15)) for i in (1, 2, 3)),
+    tuple(tuple(SessionDefinition(name, f"ACC{i}")) for i, name in enumerate(SESSIONS, start=1)),
+)
+FOLDERS = NodeFolders(Path("node"), {})
+NOWHERE = Address("simulated", 0)
+_NODES = NodeSettings(
+    node_id=0,
+    raft_addresses={},
+    client_addresses={},
+    raft_bind=NOWHERE,
+    client_bind=NOWHERE,
+    http_bind=NOWHERE,
+    data_dir=FOLDERS.wal.parent,
+    clock_tick_ms=0,
+    suspect_after_ms=60,
+    segment_bytes=32 << 10,
+    snapshot_after_bytes=1 << 30,
+    snapshot_chunk_bytes=4 << 10,
+    gateway_grace_ms=2_000,
+    max_clock_difference_ms=1 << 40,
+    first_commands=first_commands(REFERENCE_DATA),
 )
 SAME_LEADER_AGAIN = "same leader again"
 """It needs five members."""
@@ -47,29 +55,37 @@ _NO_LIMIT = 1 << 40
 
 @dataclass(slots=True)
 class Options:
-    """One draw. Times are virtual seconds."""
+    """One draw; by default three nodes and one gateway without faults, with the limits of live
+    ones. Times are virtual seconds."""
 
-    members: tuple[int, ...]
-    links: Faults
-    nodes: MemberOptions
-    fault_weights: list[int]
-    """How often each of FAULT_KINDS happens."""
-    plot_weights: list[int]
+    members: tuple[int, ...] = (1, 2, 3)
+    links: Faults = field(default_factory=Faults)
+    nodes: NodeSettings = _NODES
+    """The settings that all nodes share."""
+    fault_weights: list[int] = field(default_factory=list)
+    """How often each kind of fault happens."""
+    plot_weights: list[int] = field(default_factory=list)
     """How often each of PLOT_NAMES is tried; none at all in some runs."""
-    pause_s: float
+    pause_s: float = 0.1
     """Mean time between two faults."""
-    safety_s: float
+    safety_s: float = 1.0
     """How long faults are injected."""
-    slow_disks_s: float
-    send_bytes: int
-    apply_entries: int
-    backlog_bytes: int
-    sessions: tuple[str, ...]
-    orders_max: int
+    slow_disks_s: float = 0.0
+    send_bytes: int = 1 << 20
+    apply_entries: int = 512
+    backlog_bytes: int = 4 << 20
+    sessions: tuple[str, ...] = SESSIONS[:1]
+    orders_max: int = 3
 
 
-def draw_options(rng: Random) -> Options:
-    """The options of a run."""
+def with_members(settings: NodeSettings, members: tuple[int, ...]) -> NodeSettings:
+    """The settings with these members, whose addresses are never used."""
+    addresses = dict.fromkeys(members, NOWHERE)
+    return replace(settings, raft_addresses=addresses, client_addresses=addresses)
+
+
+def draw_options(rng: Random, fault_kinds: int) -> Options:
+    """The options of a run with so many kinds of faults."""
     members = (1, 2, 3) if rng.random() < 0.6 else (1, 2, 3, 4, 5)
     links = Faults(
         delay_s=rng.choice((0.0001, 0.0005, 0.005)),
@@ -84,14 +100,15 @@ def draw_options(rng: Random) -> Options:
     return Options(
         members=members,
         links=links,
-        nodes=MemberOptions(
+        nodes=replace(
+            _NODES,
             heartbeat_ms=heartbeat_ms,
             suspect_after_ms=suspect_after_ms,
             segment_bytes=rng.choice((1 << 10, 4 << 10, 32 << 10)),
             snapshot_after_bytes=rng.choice((1_000, 4_000, 1 << 30, 1 << 30)),
             snapshot_chunk_bytes=rng.choice((512, 4 << 10)),
         ),
-        fault_weights=_some(rng, len(FAULT_KINDS)),
+        fault_weights=_some(rng, fault_kinds),
         plot_weights=_some(rng, len(PLOT_NAMES)) if rng.random() < 0.6 else [],
         pause_s=rng.choice((0.02, 0.05, 0.1, 0.2)),
         safety_s=rng.choice((0.5, 1.0, 1.0, 2.0)),
@@ -101,25 +118,6 @@ def draw_options(rng: Random) -> Options:
         backlog_bytes=rng.choice((_NO_LIMIT, _NO_LIMIT, 0, 500)),
         sessions=SESSIONS[: rng.choice((1, 1, 2, 3))],
         orders_max=rng.choice((1, 1, 2, 4)),
-    )
-
-
-def calm_options() -> Options:
-    """Three nodes and one gateway without faults, with the limits of live ones."""
-    return Options(
-        members=(1, 2, 3),
-        links=Faults(),
-        nodes=MemberOptions(),
-        fault_weights=[1] * len(FAULT_KINDS),
-        plot_weights=[],
-        pause_s=0.1,
-        safety_s=1.0,
-        slow_disks_s=0.0,
-        send_bytes=1 << 20,
-        apply_entries=512,
-        backlog_bytes=4 << 20,
-        sessions=SESSIONS[:1],
-        orders_max=3,
     )
 
 

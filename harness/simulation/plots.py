@@ -259,13 +259,13 @@ def _a_sync_that_fails(nemesis: Nemesis) -> Steps:
     member.disk.failing_call, member.disk.fail_in, member.disk.fails_once = "sync", 0, True
     yield lambda: member.disk.fail_in is None
     yield 0.005
-    nemesis.restart(member)
+    member.start()
     last = _last_index(member)
     yield lambda: _last_index(member) > last
     member.take_snapshot()
     yield 0.01
     member.crash(power_loss=True)
-    nemesis.restart(member)
+    member.start()
     return True
 
 
@@ -309,11 +309,11 @@ def _two_clocks_are_left(nemesis: Nemesis) -> Steps:
         member.crash(power_loss=False)
     nemesis.fabric.blocked.clear()
     for member in (wrong, other):
-        nemesis.restart(member)
+        member.start()
     known = checks.newest_committed
     yield lambda: nemesis.leader is not None
     yield lambda: checks.newest_committed > known + 1
-    nemesis.restart(leader)
+    leader.start()
     return True
 
 
@@ -329,9 +329,9 @@ def _two_clocks_and_no_time(nemesis: Nemesis) -> Steps:
         member.crash(power_loss=False)
     other, late = nemesis.others(clocks.member)
     for member in (clocks.member, other):
-        nemesis.restart(member)
+        member.start()
     yield 0.4
-    nemesis.restart(late)
+    late.start()
     return True
 
 
@@ -385,12 +385,12 @@ def _a_vote_lost_with_its_disk(nemesis: Nemesis) -> Steps:
     yield 0.02
     if not nemesis.wipe(loser):
         return False
-    nemesis.restart(loser)
+    loser.start()
     fabric.blocked.clear()
     nemesis.cut([candidate, late], [leader, other])
     yield lambda: loser.is_voter
     leader.crash(power_loss=False)
-    nemesis.restart(leader)
+    leader.start()
     yield lambda: checks.leader_term > term
     fabric.release(late.node_id, candidate.node_id)
     yield 0.05

@@ -13,25 +13,15 @@ from random import Random
 from cluster.consensus import disk_gate, guard, raft
 from cluster.consensus.raft import RaftCore, use_clock
 from cluster.snapshots import keeper
+from harness.simulation import plots
 from harness.simulation.checks import Checks
 from harness.simulation.clocks import WrongClock, has_wrong_clocks, with_limit
-from harness.simulation.faults import Nemesis
+from harness.simulation.faults import FAULT_KINDS, Nemesis
 from harness.simulation.gateway import Gateway
 from harness.simulation.member import Member
 from harness.simulation.mistakes import Operator
 from harness.simulation.network import Fabric
 from harness.simulation.options import SAME_LEADER_AGAIN, Options, draw_options
-from harness.simulation.plots import (
-    BETWEEN_TWO_LEADERS,
-    FAILED_SYNC,
-    LEFT_BEHIND,
-    LONG_ENTRY,
-    LOST_VOTE,
-    NO_TIME,
-    OLD_ENTRY,
-    TWO_CLOCKS,
-    PlotRunner,
-)
 from harness.simulation.world import Violation, World
 
 LIVENESS_S = 20.0
@@ -47,12 +37,11 @@ _SNAPSHOT_RETRY_AFTER_S = 0.1
 _WATCHED_S = 2.0
 """How long the speed of log time is measured in runs with wrong clocks."""
 _PLOT_SHARE = 0.5
-_LEFT_BEHIND_SHARE = 0.25
-_BETWEEN_TWO_LEADERS_SHARE = 0.35  # of chances from that one up
-_FAILED_SYNC_SHARE = 0.45  # likewise
-_SAME_LEADER_SHARE = 0.75  # likewise
-_LOST_VOTE_SHARE = 0.9  # likewise
-"""Shares of the plots in a run that has plots."""
+"""Share of the plots among the faults of a run that has plots."""
+_FIRST_PLOTS = {plots.LEFT_BEHIND: 0.25, plots.BETWEEN_TWO_LEADERS: 0.35, plots.FAILED_SYNC: 0.45}
+"""A run starts with the first of these whose number exceeds a random one."""
+_SAME_LEADER_BELOW = 0.75
+_LOST_VOTE_BELOW = 0.9
 _NO_SNAPSHOTS_BYTES = 1 << 30
 _MISTAKES_SHARE = 0.25
 """Share of the runs with an operator who makes mistakes."""
@@ -78,23 +67,19 @@ class Run:
     """One seed from start to end. With `options` of its own a run begins no faults by itself."""
 
     def __init__(self, seed: int, options: Options | None = None) -> None:
-        self.world = World(seed)
-        rng = self.world.rng
+        self.world = world = World(seed)
         self._faults_on = options is None
         if options is None:
-            options = draw_options(rng)
+            options = draw_options(world.rng, len(FAULT_KINDS))
             options = with_limit(options) if has_wrong_clocks(seed) else options
+            if Random(seed * 5 + 3).random() < _NAMED_SHARE:
+                options.nodes = replace(options.nodes, cluster_id="simulated")
         self.options = options
-        if self._faults_on and Random(seed * 5 + 3).random() < _NAMED_SHARE:
-            options.nodes = replace(options.nodes, cluster_id="simulated")
-        self.checks = Checks(self.world, options.members)
-        self.fabric = Fabric(self.world, options.members, options.links)
+        self.checks = Checks(world, options.members)
+        self.fabric = Fabric(world, options.members, options.links)
         self.members = [
-            Member(node, options.members, self.world, self.fabric, self.checks, options.nodes)
-            for node in options.members
+            Member(node, world, self.fabric, self.checks, options) for node in options.members
         ]
-        for member in self.members:
-            member.slow_for_good_s = options.slow_disks_s
         use_clock(self.world.time)
         RaftCore.send_bytes = options.send_bytes
         raft._BACKLOG_BYTES_MAX = options.backlog_bytes  # type: ignore[misc]
@@ -104,43 +89,39 @@ class Run:
             member.start()
         Gateway.unreachable = {}
         self.gateways = [
-            Gateway(self.world, self.members, session, options.orders_max)
-            for session in options.sessions
+            Gateway(world, self.members, name, options.orders_max) for name in options.sessions
         ]
-        self.nemesis = Nemesis(
-            self.world, options, self.fabric, self.checks, self.members, self.gateways
-        )
-        self._plots = PlotRunner(self.nemesis, options.plot_weights)
+        self.nemesis = Nemesis(world, self.fabric, self.checks, self.members, self.gateways)
+        self._plots = plots.PlotRunner(self.nemesis, options.plot_weights)
         self.checks.on_elected = self._plots.look_now
         self._healed_s = 0.0
-        self.world.after(rng.uniform(0.1, 0.4), self._next_fault)
-        self._wrong_clock: WrongClock | None = None
-        if self._faults_on and has_wrong_clocks(seed):
-            self.checks.clocks = self._wrong_clock = WrongClock(self.world, self.members)
-            start_s, plot = (0.0, NO_TIME) if seed % 8 == 7 else (0.12, TWO_CLOCKS)
-            self.world.after(start_s, self._plots.begin_with, plot)
-        # Drawn separately, so that it does not change the other random choices.
-        apart = Random(seed * 2 + 1)
-        chance = apart.random()
-        if self._faults_on and apart.random() < _LITTLE_ROOM_SHARE:
-            disk_gate._WAITING_BYTES_MAX = _LITTLE_ROOM_BYTES  # type: ignore[misc]
-        if self._faults_on and chance < _LEFT_BEHIND_SHARE:
-            self.world.after(0.15, self._plots.begin_with, LEFT_BEHIND)
-        elif self._faults_on and chance < _BETWEEN_TWO_LEADERS_SHARE:
-            self.world.after(0.15, self._plots.begin_with, BETWEEN_TWO_LEADERS)
-        elif self._faults_on and chance < _FAILED_SYNC_SHARE:
-            self.world.after(0.15, self._plots.begin_with, FAILED_SYNC)
-        elif self._faults_on and not options.plot_weights:
-            plot = LONG_ENTRY
-            if len(options.members) == 5 and chance < _LOST_VOTE_SHARE:
-                plot = SAME_LEADER_AGAIN if chance < _SAME_LEADER_SHARE else LOST_VOTE
-            elif len(options.members) == 3 and options.send_bytes == 1:  # one entry a message
-                plot = OLD_ENTRY
-            self.world.after(0.15, self._plots.begin_with, plot)
         self._operator: Operator | None = None
-        if self._faults_on and apart.random() < _MISTAKES_SHARE:
-            takes_snapshots = options.nodes.snapshot_after_bytes < _NO_SNAPSHOTS_BYTES
-            keeps_logs = chance >= _FAILED_SYNC_SHARE and not takes_snapshots
+        world.after(world.rng.uniform(0.1, 0.4), self._next_fault)
+        if self._faults_on:
+            self._plan(seed)
+
+    def _plan(self, seed: int) -> None:
+        """Choose the wrong clock, the first plot and the operator. They are drawn separately, so
+        that they do not change the other random choices."""
+        options, apart = self.options, Random(seed * 2 + 1)
+        if has_wrong_clocks(seed):
+            self.checks.clocks = WrongClock(self.world, self.members)
+            start_s, name = (0.0, plots.NO_TIME) if seed % 8 == 7 else (0.12, plots.TWO_CLOCKS)
+            self.world.after(start_s, self._plots.begin_with, name)
+        chance = apart.random()
+        if apart.random() < _LITTLE_ROOM_SHARE:
+            disk_gate._WAITING_BYTES_MAX = _LITTLE_ROOM_BYTES  # type: ignore[misc]
+        plot = next((name for name, below in _FIRST_PLOTS.items() if chance < below), None)
+        keeps_logs = plot is None and options.nodes.snapshot_after_bytes >= _NO_SNAPSHOTS_BYTES
+        if plot is None and not options.plot_weights:
+            plot = plots.LONG_ENTRY
+            if len(options.members) == 5 and chance < _LOST_VOTE_BELOW:
+                plot = SAME_LEADER_AGAIN if chance < _SAME_LEADER_BELOW else plots.LOST_VOTE
+            elif len(options.members) == 3 and options.send_bytes == 1:  # one entry a message
+                plot = plots.OLD_ENTRY
+        if plot is not None:
+            self.world.after(0.15, self._plots.begin_with, plot)
+        if apart.random() < _MISTAKES_SHARE:
             self._operator = Operator(self.nemesis, Random(seed * 3 + 1), keeps_logs=keeps_logs)
 
     def _next_fault(self) -> None:
@@ -148,7 +129,7 @@ class Run:
             return
         rng = self.world.rng
         if not self._plots.is_running and not (rng.random() < _PLOT_SHARE and self._plots.begin()):
-            self.nemesis.by_chance()
+            self.nemesis.by_chance(self.options.fault_weights)
         self.world.after(rng.expovariate(1 / self.options.pause_s), self._next_fault)
 
     # --- phases ---
@@ -190,13 +171,14 @@ class Run:
         _bound_apply(_APPLY_ENTRIES)
         RaftCore.send_bytes = _SEND_BYTES
         disk_gate._WAITING_BYTES_MAX = _WAITING_BYTES_MAX  # type: ignore[misc]
-        if self._wrong_clock is not None:
-            self._wrong_clock.end()
+        if self.checks.clocks is not None:
+            self.checks.clocks.end()
         self.world.note("healed")
         self.nemesis.heal()
 
     def _new_orders_are_answered(self) -> None:
         """Within a bounded time a new order of every gateway is answered, and all are level."""
+        clock = self.checks.clocks
         wanted: dict[str, Gateway] = {}
         for gateway in self.gateways:
             gateway.trading = False
@@ -204,18 +186,14 @@ class Run:
         while self.world.now_s < self._healed_s + LIVENESS_S:
             self.world.run_until(self.world.now_s + 0.01)
             answered = all(name in g.answers for name, g in wanted.items())
-            if answered and self._level() and self._leader_is_on_time():
+            # A leader with a wrong clock must hand over.
+            if answered and self._level() and (not clock or clock.is_right(self.nemesis.leader)):
                 return
         raise Violation(f"not live {LIVENESS_S} s after everything was healed: {self._where()}")
 
-    def _leader_is_on_time(self) -> bool:
-        """Check that a leader with a wrong clock hands over."""
-        clock = self._wrong_clock
-        return clock is None or clock.is_right(self.nemesis.leader)
-
     def _time_goes_on(self) -> None:
         """Check that log time advances at nearly its usual speed."""
-        clock = self._wrong_clock
+        clock = self.checks.clocks
         if clock is None:
             return
         before = clock.last_stamp
@@ -248,7 +226,7 @@ def _bound_apply(entries: int) -> None:
 
 def run_seed(seed: int) -> Outcome:
     """Run one seed. The same seed gives the same run, in any process."""
-    with as_it_was(), _quiet(), _little_garbage_collection():
+    with as_it_was(), _quiet_and_quick():
         return Run(seed).go()
 
 
@@ -263,35 +241,21 @@ def as_it_was() -> Iterator[None]:
         (guard, "MAX_APPLY_AHEAD"),
         (keeper, "_RETRY_AFTER_S"),
     )
-    before = [(owner, name, getattr(owner, name)) for owner, name in places]
-    try:
+    with contextlib.ExitStack() as undo:
+        undo.callback(use_clock, time.monotonic)
+        for owner, name in places:
+            undo.callback(setattr, owner, name, getattr(owner, name))
         yield
-    finally:
-        use_clock(time.monotonic)
-        for owner, name, value in before:
-            setattr(owner, name, value)
 
 
 @contextlib.contextmanager
-def _quiet() -> Iterator[None]:
-    """Silence the nodes' logs; the trace records the faults."""
-    loggers = [logging.getLogger(name) for name in ("cluster", "pysyncobj")]
-    levels = [each.level for each in loggers]
-    for each in loggers:
-        each.setLevel(logging.CRITICAL + 1)
-    try:
+def _quiet_and_quick() -> Iterator[None]:
+    """Silence the nodes' logs, because the trace records the faults. Collect garbage rarely: a run
+    is short, and most of its objects live until its end."""
+    with contextlib.ExitStack() as undo:
+        for logger in map(logging.getLogger, ("cluster", "pysyncobj")):
+            undo.callback(logger.setLevel, logger.level)
+            logger.setLevel(logging.CRITICAL + 1)
+        undo.callback(gc.set_threshold, *gc.get_threshold())
+        gc.set_threshold(100_000, 20, 20)
         yield
-    finally:
-        for each, level in zip(loggers, levels, strict=True):
-            each.setLevel(level)
-
-
-@contextlib.contextmanager
-def _little_garbage_collection() -> Iterator[None]:
-    """Collect rarely: a run is short, and most of its objects live until its end."""
-    before = gc.get_threshold()
-    gc.set_threshold(100_000, 20, 20)
-    try:
-        yield
-    finally:
-        gc.set_threshold(*before)

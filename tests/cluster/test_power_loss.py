@@ -102,7 +102,7 @@ class JournalRun:
         as well."""
         self.disk.kill_in = None
         self.journal._writer.close()
-        self.journal._lock.release()
+        self.journal._unlock()
         self.kills += 1
         if power_loss:
             self.power_losses += 1

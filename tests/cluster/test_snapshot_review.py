@@ -33,8 +33,7 @@ from cluster.storage.segment import JournalError
 from cluster.verify import verify
 from exchange.service import ExchangeService
 from harness.simulation.disk import PowerLoss
-from harness.simulation.member_settings import MemberOptions
-from harness.simulation.options import calm_options
+from harness.simulation.options import Options
 from harness.simulation.run import Run, as_it_was
 
 FOLDERS = NodeFolders(NODE, {})
@@ -477,9 +476,11 @@ def test_a_leader_keeps_leading_while_its_only_peer_fetches():
     """Two of three are up; one of them is far behind. It answers nothing but snapshot requests, and
     pysyncobj steps down when it hears no next_node_idx: five elections a second, and the transfer
     takes four times as long."""
-    nodes = MemberOptions(snapshot_after_bytes=2_000, snapshot_chunk_bytes=512)
+    nodes = dataclasses.replace(
+        Options().nodes, snapshot_after_bytes=2_000, snapshot_chunk_bytes=512
+    )
     with as_it_was():
-        run = Run(7, dataclasses.replace(calm_options(), nodes=nodes))
+        run = Run(7, Options(nodes=nodes))
         world = run.world
         world.run_until(2.0)
         leader = next(member for member in run.members if member.core and member.core.is_ready)

@@ -10,8 +10,7 @@ from cluster.interface import AppliedBatch, NodeRole
 from harness.simulation.clocks import with_limit
 from harness.simulation.gateway import Gateway
 from harness.simulation.member import Member
-from harness.simulation.member_settings import SESSIONS
-from harness.simulation.options import calm_options
+from harness.simulation.options import SESSIONS, Options
 from harness.simulation.run import Run, as_it_was
 from harness.simulation.world import EPOCH_NS
 
@@ -20,7 +19,7 @@ from harness.simulation.world import EPOCH_NS
 def quiet() -> Iterator[Run]:
     """Three nodes and one gateway; nothing fails by itself. A second has passed."""
     with as_it_was():
-        run = Run(1, calm_options())
+        run = Run(1, Options())
         run.world.run_until(1.0)
         yield run
 
@@ -251,7 +250,7 @@ def test_a_leader_that_has_lost_its_connections_does_not_wait_for_those_who_may_
 def test_a_follower_whose_clock_is_wrong_is_not_elected_and_delays_nobody(place: int, ahead_s: int):
     for seed in range(1, 7):
         with as_it_was():
-            run = Run(seed, with_limit(calm_options()))
+            run = Run(seed, with_limit(Options()))
             run.world.run_until(1.0)
             leader = leader_of(run)
             followers = run.nemesis.others(leader)
@@ -277,7 +276,7 @@ def log_behind_s(run: Run) -> float:
 
 def test_a_new_exchange_with_two_clocks_that_differ_waits_for_the_third():
     with as_it_was():
-        run = Run(1, with_limit(calm_options()))
+        run = Run(1, with_limit(Options()))
         while not all(member.is_voter for member in run.members):
             run.world.run_until(run.world.now_s + 0.001)
         assert run.checks.log == []
@@ -294,7 +293,7 @@ def test_a_new_exchange_with_two_clocks_that_differ_waits_for_the_third():
 
 def test_time_continues_from_a_snapshot_that_no_entry_follows():
     with as_it_was():
-        run = Run(1, with_limit(calm_options()))
+        run = Run(1, with_limit(Options()))
         run.world.run_until(1.0)
         run.gateways[0].trading = False
         run.world.run_until(1.2)

@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 from harness.simulation.campaign import run_campaign
+from harness.simulation.faults import FAULT_KINDS
 from harness.simulation.mistakes import MISTAKES
 from harness.simulation.mutations import MUTATIONS, Mutation, notice
-from harness.simulation.options import FAULT_KINDS, PLOT_NAMES
+from harness.simulation.options import PLOT_NAMES
 from harness.simulation.plots import PLOTS, TWO_CLOCKS
 from harness.simulation.run import run_seed
 
