@@ -39,9 +39,9 @@ from cluster.snapshots.store import SnapshotStore
 from cluster.storage import marker
 from cluster.storage.copying import copy_file
 from cluster.storage.disk import RealDisk
-from cluster.storage.journal import DEFAULT_SEGMENT_BYTES, JournalError
+from cluster.storage.journal import DEFAULT_SEGMENT_BYTES
 from cluster.storage.replay import Entry, recover
-from cluster.storage.segment import TEMPORARY_SUFFIX
+from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 from cluster.verify import verify
 
 TERM_STEP: Final = 1_000_000

@@ -8,6 +8,7 @@ A crash at any moment leaves either the old files or all the new ones.
 from __future__ import annotations
 
 import re
+from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -91,12 +92,9 @@ def _decode_marker(data: bytes, path: Path) -> tuple[int, list[OfferedFile]]:
 def write_synced(disk: Disk, path: Path, data: bytes) -> None:
     """Write a small file atomically and durably."""
     temporary = path.with_name(f"{path.name}{PART}")
-    file = disk.create(temporary)
-    try:
+    with closing(disk.create(temporary)) as file:
         file.write_at(0, data)
         file.sync_data()
-    finally:
-        file.close()
     disk.rename(temporary, path)
     disk.sync_directory(path.parent)
 

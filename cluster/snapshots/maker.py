@@ -5,17 +5,15 @@ longer than matching may pause) and shares nothing but files. The snapshot resul
 and the state hashes of all marks are compared. So a node that differs from its own journal is
 detected while that journal still exists.
 
-    python -m cluster.snapshots.maker WAL SNAPSHOTS INDEX --service MODULE:CLASS
-        --derivations MODULE:FUNCTION --sync FOLDER
+    python -m cluster.snapshots.maker INDEX MODULE:CLASS MODULE:FUNCTION WAL SNAPSHOTS [FOLDER ...]
 
-prints a SnapshotMade as JSON. FUNCTION returns the derivations by name; each FOLDER of day files is
-synced before the snapshot counts, because those files cannot be rebuilt once the journal is
-trimmed.
+prints a SnapshotMade as JSON. CLASS is the service. FUNCTION returns the derivations by name; the
+argument may be empty. Each FOLDER of day files is synced before the snapshot counts, because those
+files cannot be rebuilt once the journal is trimmed.
 """
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import gc
 import importlib
@@ -29,6 +27,8 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
+
+import msgspec
 
 from cluster.build import run_module
 from cluster.interface import Derivation
@@ -91,15 +91,8 @@ def make_snapshot(
         (mark_id, mark.event_seq, mark.log_index, mark.state_hash)
         for mark_id, mark in replica.marks.items()
     ]
-    return SnapshotMade(
-        index,
-        size,
-        header.next_event_seq - 1,
-        header.state_hash,
-        round(time.monotonic() - started_s, 3),
-        marks,
-        snapshots.kept,
-    )
+    event_seq, seconds = header.next_event_seq - 1, round(time.monotonic() - started_s, 3)
+    return SnapshotMade(index, size, event_seq, header.state_hash, seconds, marks, snapshots.kept)
 
 
 class MakerProcess:
@@ -109,19 +102,14 @@ class MakerProcess:
     def __init__(self, service: type[Service], folders: NodeFolders, derivations: str) -> None:
         """`derivations` is MODULE:FUNCTION, or "" for none. The process imports it, and `service`
         from its module."""
-        self._command = run_module("cluster.snapshots.maker")
-        self._arguments = [str(folders.wal), str(folders.snapshots)]
-        self._options = ["--service", f"{service.__module__}:{service.__qualname__}"]
-        if derivations:
-            self._options += ["--derivations", derivations]
-        for folder in folders.day.values():
-            self._options += ["--sync", str(folder)]
+        paths = map(str, (folders.wal, folders.snapshots, *folders.day.values()))
+        self._arguments = [f"{service.__module__}:{service.__qualname__}", derivations, *paths]
         self._process: subprocess.Popen[str] | None = None
         self._stopped = False
 
     def make(self, index: int) -> SnapshotMade:
         """Make a snapshot and return when it is durable. Raises SnapshotError, UnsyncedDayFiles."""
-        command = [*self._command, *self._arguments, str(index), *self._options]
+        command = [*run_module("cluster.snapshots.maker"), str(index), *self._arguments]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         with subprocess.Popen(command, text=True, **pipes) as process:  # type: ignore[call-overload]
             self._process = process
@@ -135,9 +123,7 @@ class MakerProcess:
                 f"the snapshot after entry {index} was not made: {lines[-1]} "
                 f"(exit code {process.returncode})"
             )
-        facts = json.loads(lines[-1])
-        facts["marks"] = [tuple(mark) for mark in facts["marks"]]
-        return SnapshotMade(**facts)
+        return msgspec.json.decode(lines[-1], type=SnapshotMade)
 
     def stop(self) -> None:
         """End the process; a snapshot that is not yet durable is discarded."""
@@ -172,32 +158,17 @@ def _named(text: str) -> Any:
     return getattr(importlib.import_module(module), name)
 
 
-def _main(arguments: Sequence[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(prog="cluster.snapshots.maker")
-    parser.add_argument("wal", type=Path)
-    parser.add_argument("snapshots", type=Path)
-    parser.add_argument("index", type=int)
-    parser.add_argument("--service", required=True)
-    parser.add_argument("--derivations", default="")
-    parser.add_argument("--sync", type=Path, action="append", default=[])
-    options = parser.parse_args(arguments)
+def _main(index: str, service: str, function: str, *folders: str) -> int:
     _give_way()
     gc.disable()  # a replay leaves no garbage, and collecting would take a quarter of the time
     with contextlib.suppress(OSError):  # out of memory: let it be this process, not the node
         Path("/proc/self/oom_score_adj").write_text("1000")
     _end_with_parent()
-    derivations: dict[str, Derivation] = {}
-    if options.derivations:
-        derivations = _named(options.derivations)()
+    derivations = _named(function)() if function else {}
+    wal, snapshots, *day = map(Path, folders)
     try:
         made = make_snapshot(
-            _named(options.service),
-            RealDisk(),
-            options.wal,
-            options.snapshots,
-            options.index,
-            derivations,
-            options.sync,
+            _named(service), RealDisk(), wal, snapshots, int(index), derivations, day
         )
     except (OSError, JournalError) as error:
         print(error, file=sys.stderr)
@@ -207,4 +178,4 @@ def _main(arguments: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(_main())
+    sys.exit(_main(*sys.argv[1:]))

@@ -20,7 +20,7 @@ from cluster.storage.event_store import EventStore
 from cluster.storage.journal import Journal
 from cluster.storage.marker import read_marker
 from cluster.storage.replay import rebuild_advice
-from cluster.storage.segment import JournalError
+from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 
 EVENTS = "events"
 
@@ -67,8 +67,8 @@ def log_fits_snapshot(log: Journal, *, index: int, term: int, commit_index: int)
 
 
 class NodeStorage:
-    """The opened storage. `base` is the header of the snapshot from which the state comes, or None;
-    `replica` is the state after it, and the journal continues from there."""
+    """The opened storage. `base` is the header of the snapshot from which the state comes, or None,
+    and `base_index` its log index, or 0. `replica` is that state; the journal continues it."""
 
     def __init__(
         self,
@@ -94,30 +94,24 @@ class NodeStorage:
                 if marker is not None:
                     self._check_identity(marker.identity, configured)
             disk.make_directory(folders.snapshots)
-            self.snapshots.remove_unfinished()
+            self.snapshots.remove_all(TEMPORARY_SUFFIX)
             self.installed = install_received(disk, folders.incoming, self.snapshots, folders.day)
             # An unsynced name might vanish in a power loss, while the journal that restarts on that
             # snapshot would not.
             disk.sync_directory(folders.snapshots)
             snapshot = self.snapshots.newest()
             self.base = None if snapshot is None else snapshot.header
+            self.base_index = 0 if self.base is None else self.base.log_index
             self.replica = Replica(service()) if snapshot is None else restore(service, snapshot)
             self._check_identity(self.replica.identity, configured)
             self._join_journal()
+            next_seq = self.replica.next_event_seq
             self.events = EventStore(
-                folders.events,
-                resume_at=self.replica.next_event_seq,
-                disk=disk,
-                max_bytes=day_files_bytes,
+                folders.events, resume_at=next_seq, disk=disk, max_bytes=day_files_bytes
             )
         except BaseException:
             self.journal._destroy()
             raise
-
-    @property
-    def base_index(self) -> int:
-        """Log index of the state; 0 for an empty start."""
-        return 0 if self.base is None else self.base.log_index
 
     def _check_identity(self, known: Identity, configured: Identity) -> None:
         problem = check_identity(known, configured, self.folders.wal.parent)
@@ -127,23 +121,20 @@ class NodeStorage:
     def _join_journal(self) -> None:
         """A9 - A11: the journal must continue the snapshot."""
         journal, base = self.journal, self.base
+        advice = rebuild_advice(self.folders.wal.parent)
         if base is None:
             if journal.first_index > 1:
                 raise JournalError(
                     f"{self.folders.wal}: begins with entry {journal.first_index}, and "
-                    f"{self.folders.snapshots} holds no snapshot. "
-                    f"{rebuild_advice(self.folders.wal.parent)}"
+                    f"{self.folders.snapshots} holds no snapshot. {advice}"
                 )
             return
+        known = journal.recovered_commit_index
         try:
             fits = log_fits_snapshot(
-                journal,
-                index=base.log_index,
-                term=base.term,
-                commit_index=journal.recovered_commit_index,
+                journal, index=base.log_index, term=base.term, commit_index=known
             )
         except ValueError as violation:
-            advice = rebuild_advice(self.folders.wal.parent)
             raise JournalError(f"{self.folders.wal}: {violation}. {advice}") from violation
         if not fits:
             logger.info("the journal restarts at entry %d", base.log_index)

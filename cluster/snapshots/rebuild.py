@@ -3,6 +3,7 @@ replay`. Changes nothing; the node may be running."""
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -11,7 +12,7 @@ from cluster.codec import batch_payload
 from cluster.interface import Derivation
 from cluster.replica import Replica
 from cluster.service import Service
-from cluster.snapshots.store import Snapshot, SnapshotStore, restore
+from cluster.snapshots.store import SnapshotStore, restore
 from cluster.storage.disk import Disk
 from cluster.storage.replay import Entry, recover
 from cluster.storage.segment import JournalError
@@ -49,7 +50,17 @@ def rebuild(
     wanted = committed if upto_index is None else upto_index
     # Entries without events may follow the one that is wanted: not a snapshot of those.
     snapshot = snapshots.newest(None if upto_event_seq is None else upto_event_seq - 1)
-    replica, base = _restore(service, snapshot, derivations)
+    if snapshot is None:
+        replica, base = Replica(service()), (b"", 0, 0)
+    else:
+        header = snapshot.header
+        for name, derivation in derivations.items():
+            if name not in header.derived:
+                raise JournalError(
+                    f"{snapshot.path}: has no data for {name!r}: it was made without that sink"
+                )
+            derivation.restore(header.derived[name])
+        replica, base = restore(service, snapshot), (header.entry, header.log_index, header.term)
     rebuilt = Rebuilt(replica, base, base[1], 0)
     if entries and entries[0][1] > base[1] + 1:
         raise JournalError(
@@ -57,16 +68,21 @@ def rebuild(
             "Ask for a later event, or take the folder of another node"
         )
     for entry in entries[max(0, base[1] + 1 - entries[0][1]) if entries else 0 :]:
-        if entry[1] > wanted or _has_event(replica, upto_event_seq):
+        command, index, term = entry
+        has_event = upto_event_seq is not None and replica.next_event_seq > upto_event_seq
+        if index > wanted or has_event:
             break
-        _apply(replica, derivations, entry)
+        if (payload := batch_payload(command)) is not None:
+            batch = replica.apply(index, term, payload)
+            for derivation in derivations.values():
+                derivation.on_batch(batch)
         rebuilt.entry = entry
         rebuilt.replayed += 1
     if upto_index is not None and rebuilt.entry[1] != upto_index:
         raise JournalError(
             f"{wal_dir}: ends with entry {rebuilt.entry[1]}, {upto_index} was asked for"
         )
-    if upto_event_seq is not None and not _has_event(replica, upto_event_seq):
+    if upto_event_seq is not None and replica.next_event_seq <= upto_event_seq:
         raise JournalError(
             f"{wal_dir}: the last event that is known to be committed is "
             f"{replica.next_event_seq - 1}, {upto_event_seq} was asked for"
@@ -77,41 +93,10 @@ def rebuild(
 def read_journal(disk: Disk, wal_dir: Path) -> tuple[list[Entry], int]:
     """Return (entries, commit index). While a node is writing, the end of a flush may be visible
     before its start, or a listed file may be gone: then read again."""
-    for attempt in range(1, _READ_ATTEMPTS + 1):
-        try:
+    for _ in range(_READ_ATTEMPTS - 1):
+        with contextlib.suppress(JournalError, FileNotFoundError):
             replay = recover(disk, wal_dir).replay
-        except (JournalError, FileNotFoundError):
-            if attempt == _READ_ATTEMPTS:
-                raise
-        else:
-            return replay.entries, replay.commit_index
-    raise AssertionError("unreachable")
-
-
-def _restore(
-    service: type[Service], snapshot: Snapshot | None, derivations: dict[str, Derivation]
-) -> tuple[Replica, Entry]:
-    if snapshot is None:
-        return Replica(service()), (b"", 0, 0)
-    header = snapshot.header
-    for name, derivation in derivations.items():
-        if name not in header.derived:
-            raise JournalError(
-                f"{snapshot.path}: has no data for {name!r}: it was made without that sink"
-            )
-        derivation.restore(header.derived[name])
-    return restore(service, snapshot), (header.entry, header.log_index, header.term)
-
-
-def _apply(replica: Replica, derivations: dict[str, Derivation], entry: Entry) -> None:
-    command, index, term = entry
-    payload = batch_payload(command)
-    if payload is None:
-        return
-    batch = replica.apply(index, term, payload)
-    for derivation in derivations.values():
-        derivation.on_batch(batch)
-
-
-def _has_event(replica: Replica, event_seq: int | None) -> bool:
-    return event_seq is not None and replica.next_event_seq > event_seq
+            break
+    else:
+        replay = recover(disk, wal_dir).replay
+    return replay.entries, replay.commit_index

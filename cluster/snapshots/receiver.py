@@ -2,28 +2,18 @@
 
 from __future__ import annotations
 
-import functools
 import logging
 from collections.abc import Callable
+from contextlib import closing
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from crc32c import crc32c
 
 from cluster.codec import pack
-from cluster.snapshots.install import (
-    MARKER,
-    NOTE,
-    PART,
-    SNAPSHOTS,
-    OfferedFile,
-    check_list,
-    check_received,
-    checked,
-    encode_marker,
-    received_names,
-    write_synced,
-)
+from cluster.snapshots import install
+from cluster.snapshots.install import MARKER, NOTE, PART, SNAPSHOTS, OfferedFile, check_received
 from cluster.snapshots.store import SnapshotError
 from cluster.snapshots.transfer import FETCHING_S, LIST, Background, Message, Send
 from cluster.storage.disk import Disk, DiskFile
@@ -34,30 +24,22 @@ _REPEAT_AFTER_S: Final = 0.25
 logger = logging.getLogger(__name__)
 
 
+@dataclass
 class SnapshotReceiver:
     """The follower's side. Disk work runs beside the loop, and nothing is requested meanwhile."""
 
-    def __init__(
-        self,
-        disk: Disk,
-        directory: Path,
-        folders: frozenset[str],
-        send: Send,
-        background: Background,
-        on_complete: Callable[[int], None],
-        *,
-        is_needed: Callable[[int], bool] = lambda _: True,
-    ) -> None:
-        """`directory` is where files arrive; `folders` are the names of those that may be sent.
-        `on_complete(index)` is called when a snapshot is ready to be put in place; not when it is
-        no longer needed by then."""
-        self._disk = disk
-        self._directory = directory
-        self._folders = folders
-        self._send = send
-        self._background = background
-        self._on_complete = on_complete
-        self._is_needed = is_needed
+    disk: Disk
+    directory: Path
+    """Where files arrive."""
+    folders: frozenset[str]
+    """The names of the folders that may be sent."""
+    send: Send
+    background: Background
+    on_complete: Callable[[int], None]
+    """Gets the index of a snapshot that is ready to be put in place, if that still `is_needed`."""
+    is_needed: Callable[[int], bool] = lambda _: True
+
+    def __post_init__(self) -> None:
         self._source: int | None = None
         self._index = 0
         self._files: list[OfferedFile] = []
@@ -98,29 +80,22 @@ class SnapshotReceiver:
         if self._busy or (message["source"], message["index"]) != (self._source, self._index):
             return
         files = [OfferedFile(*file) for file in message["files"]]
-        check_list(self._index, files, self._folders)
+        install.check_list(self._index, files, self.folders)
         self._files = files
-        logger.info(
-            "fetching the snapshot after entry %d: %d files, %d bytes",
-            self._index,
-            len(files),
-            sum(file.size for file in files),
-        )
+        text = "fetching the snapshot after entry %d: %d files, %d bytes"
+        logger.info(text, self._index, len(files), sum(file.size for file in files))
         wanted = {file.arrives_as: file.size for file in files}
         if self._part is not None and self._offset > wanted.get(self._part_name, 0):
             self._drop_part()
-        part_name = self._part_name
+        part = self._part_name + PART
         stale = [name for name, size in self._whole.items() if size > wanted.get(name, 0)]
         for name in stale:
             del self._whole[name]
 
-        def tidy() -> None:
-            for name in received_names(self._disk, self._directory):
-                is_old_part = name.endswith(PART) and name != part_name + PART
-                if name in stale or is_old_part:
-                    self._disk.remove(self._directory / name)
+        def is_useless(name: str) -> bool:
+            return name in stale or (name.endswith(PART) and name != part)
 
-        self._run(tidy, lambda: self._next_file(peer_id))
+        self._run(lambda: self._remove(is_useless), lambda _: self._next_file(peer_id))
 
     def received(self, peer_id: int, message: Message, now_s: float) -> None:
         """Take a piece and ask for the next one. Raises OSError."""
@@ -149,12 +124,7 @@ class SnapshotReceiver:
             return
         self._drop_part()
         self._source, self._files, self._whole = None, [], {}
-
-        def clear() -> None:
-            for name in received_names(self._disk, self._directory):
-                self._disk.remove(self._directory / name)
-
-        self._run(clear, lambda: None)
+        self._run(lambda: self._remove(lambda _: True), lambda _: None)
 
     def abandon_if_idle(self, now_s: float) -> None:
         """Abandon the transfer unless it was active a moment ago."""
@@ -170,44 +140,42 @@ class SnapshotReceiver:
 
     # --- inside ---
 
-    def _run(self, work: Callable[[], None], then: Callable[[], None]) -> None:
-        """Run disk work beside the loop, then continue. An exception stops the node."""
+    def _run(self, work: Callable[[], Any], then: Callable[[Any], None]) -> None:
+        """Run disk work beside the loop; continue with its result. An exception stops the node."""
         self._busy = True
 
-        def done(_: None, error: BaseException | None) -> None:
+        def done(result: Any, error: BaseException | None) -> None:
             if self._closed:
                 return
             self._busy = False
             if error is not None:
                 raise error
-            then()
+            then(result)
 
-        self._background(work, done)
+        self.background(work, done)
+
+    def _remove(self, is_useless: Callable[[str], bool]) -> None:
+        for name in filter(is_useless, install.received_names(self.disk, self.directory)):
+            self.disk.remove(self.directory / name)
 
     def _begin(self, peer_id: int, source: int, index: int) -> None:
         """Switch to a new source. Complete files from that source, received before a restart,
         stay."""
         self._drop_part()
-        self._source, self._index, self._files = source, index, []
-        self._whole = {}
-        note = checked(pack(source))
-        arrived: dict[str, int] = {}
+        self._source, self._index, self._files, self._whole = source, index, [], {}
+        disk, directory, note = self.disk, self.directory, install.checked(pack(source))
 
-        def work() -> None:
-            self._disk.make_directory(self._directory)
-            names = received_names(self._disk, self._directory)
-            known = NOTE in names and self._disk.read(self._directory / NOTE) == note
-            for name in names:
-                if not known or name.endswith(PART):
-                    self._disk.remove(self._directory / name)
-                elif "@" in name:
-                    arrived[name] = self._disk.file_size(self._directory / name)
-            # before the note attributes the files to this source
-            self._disk.sync_directory(self._directory)
+        def work() -> dict[str, int]:
+            disk.make_directory(directory)
+            known = NOTE in disk.list_directory(directory) and disk.read(directory / NOTE) == note
+            self._remove(lambda name: not known or name.endswith(PART))
+            disk.sync_directory(directory)  # before the note attributes the files to this source
             if not known:
-                write_synced(self._disk, self._directory / NOTE, note)
+                install.write_synced(disk, directory / NOTE, note)
+            names = install.received_names(disk, directory)
+            return {name: disk.file_size(directory / name) for name in names if "@" in name}
 
-        def then() -> None:
+        def then(arrived: dict[str, int]) -> None:
             self._whole = arrived
             self._ask(peer_id, self._seen_s)
 
@@ -223,32 +191,28 @@ class SnapshotReceiver:
         number = self._number if self._files else LIST
         offset = self._offset if self._files else 0
         place = {"source": self._source, "index": self._index, "file": number, "offset": offset}
-        self._send(peer_id, {"type": "snapshot_request", "term": self._term} | place)
+        self.send(peer_id, {"type": "snapshot_request", "term": self._term} | place)
 
     def _next_file(self, peer_id: int) -> None:
         """Continue with the first incomplete file; when all are complete, write the marker."""
-        for number, file in enumerate(self._files):
-            if self._whole.get(file.arrives_as) != file.size:
-                self._number = number
-                self._run(
-                    functools.partial(self._open_part, file),
-                    functools.partial(self._ask, peer_id, self._seen_s),
-                )
-                return
-        if not self._is_needed(self._index):
-            logger.info("the snapshot after entry %d is no longer needed", self._index)
-            self.abandon()
-            return
         index, files = self._index, self._files
+        missing = [file for file in files if self._whole.get(file.arrives_as) != file.size]
 
-        def complete() -> None:
-            write_synced(self._disk, self._directory / MARKER, encode_marker(index, files))
-
-        def then() -> None:
+        def complete(_: None) -> None:
             self._busy = True
-            self._on_complete(index)
+            self.on_complete(index)
 
-        self._run(complete, then)
+        if missing:
+            self._number = files.index(missing[0])
+            self._run(
+                lambda: self._open_part(missing[0]), lambda _: self._ask(peer_id, self._seen_s)
+            )
+        elif self.is_needed(index):
+            path, marker = self.directory / MARKER, install.encode_marker(index, files)
+            self._run(lambda: install.write_synced(self.disk, path, marker), complete)
+        else:
+            logger.info("the snapshot after entry %d is no longer needed", index)
+            self.abandon()
 
     def _open_part(self, file: OfferedFile) -> None:
         """A complete file that has grown at the source continues where it ended. It is renamed
@@ -256,49 +220,46 @@ class SnapshotReceiver:
         if self._part is not None and self._part_name == file.arrives_as:
             return
         self._drop_part()
-        path = self._directory / file.arrives_as
-        part = self._directory / f"{file.arrives_as}{PART}"
+        path = self.directory / file.arrives_as
+        part = self.directory / f"{file.arrives_as}{PART}"
         begun = self._whole.pop(file.arrives_as, 0)
         if begun:
-            self._disk.rename(path, part)
-            self._disk.sync_directory(self._directory)
-            self._part = self._disk.open(part)
+            self.disk.rename(path, part)
+            self.disk.sync_directory(self.directory)
+            self._part = self.disk.open(part)
         else:
-            self._part = self._disk.create(part)
+            self._part = self.disk.create(part)
         self._part_name, self._offset = file.arrives_as, begun
 
     def _end_of_file(self, peer_id: int, file: OfferedFile) -> None:
         """Sync the file, check it if it is the snapshot, and mark it complete."""
         part, self._part = self._part, None
         index = self._index
-        refusal: list[SnapshotError] = []
         assert part is not None
-        path = self._directory / file.arrives_as
-        part_path = self._directory / f"{file.arrives_as}{PART}"
+        path = self.directory / file.arrives_as
+        part_path = self.directory / f"{file.arrives_as}{PART}"
 
-        def work() -> None:
-            try:
+        def work() -> SnapshotError | None:
+            with closing(part):
                 part.sync_data()
-            finally:
-                part.close()
             if file.folder == SNAPSHOTS:
                 try:
-                    check_received(self._disk.read(part_path), part_path, index)
+                    check_received(self.disk.read(part_path), part_path, index)
                 except SnapshotError as error:
-                    self._disk.remove(part_path)
-                    refusal.append(error)
-                    return
-            self._disk.rename(part_path, path)
-            self._disk.sync_directory(self._directory)
+                    self.disk.remove(part_path)
+                    return error
+            self.disk.rename(part_path, path)
+            self.disk.sync_directory(self.directory)
+            return None
 
-        def then() -> None:
+        def then(refusal: SnapshotError | None) -> None:
             self._drop_part()
-            if refusal:  # A3: it never counts
-                logger.error("the snapshot that was fetched is not used: %s", refusal[0])
-                self._send(peer_id, {"type": "snapshot_damaged", "index": index})
+            if refusal is None:
+                self._whole[file.arrives_as] = file.size
+                self._next_file(peer_id)
+            else:  # A3: it never counts
+                logger.error("the snapshot that was fetched is not used: %s", refusal)
+                self.send(peer_id, {"type": "snapshot_damaged", "index": index})
                 self._files = []
-                return
-            self._whole[file.arrives_as] = file.size
-            self._next_file(peer_id)
 
         self._run(work, then)

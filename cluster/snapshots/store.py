@@ -26,7 +26,7 @@ from crc32c import crc32c
 from cluster.codec import CodecError, pack, unpack
 from cluster.replica import Replica
 from cluster.service import Service
-from cluster.storage.disk import Disk
+from cluster.storage.disk import Disk, number_in
 from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 
 MAGIC: Final = b"EXCHSNP\n"
@@ -52,6 +52,9 @@ class SnapshotError(JournalError):
 
 class DamagedSnapshot(SnapshotError):
     """The file's bytes differ from those that were written."""
+
+    def __init__(self, path: Path, what: str) -> None:
+        super().__init__(f"{path}: damaged: {what}")
 
 
 class SnapshotHeader(NamedTuple):
@@ -86,10 +89,7 @@ def snapshot_name(index: int) -> str:
 
 def snapshot_index(name: str) -> int | None:
     """Log index in a snapshot's file name; None if it is no snapshot."""
-    stem = name.removesuffix(SUFFIX)
-    if name == stem or len(stem) != 20 or not (stem.isascii() and stem.isdigit()):
-        return None
-    return int(stem)
+    return number_in(name, 20, SUFFIX)
 
 
 def _frame(value: Any) -> bytes:
@@ -116,13 +116,13 @@ def encode_snapshot(header: SnapshotHeader, parts: Iterable[Any]) -> Iterator[by
 def decode_snapshot(data: bytes, path: Path) -> Snapshot:
     """Check a snapshot file's bytes and open it. Raises SnapshotError."""
     if len(data) < _PREFIX.size + len(_END) + _HASH_BYTES:
-        raise _damaged(path, f"{len(data)} bytes are too few for a snapshot")
+        raise DamagedSnapshot(path, f"{len(data)} bytes are too few for a snapshot")
     magic, version = _PREFIX.unpack_from(data)
     if magic != MAGIC:
-        raise _damaged(path, f"begins with {magic!r} instead of {MAGIC!r}")
+        raise DamagedSnapshot(path, f"begins with {magic!r} instead of {MAGIC!r}")
     body = memoryview(data)[:-_HASH_BYTES]
     if hashlib.sha256(body).digest() != data[-_HASH_BYTES:]:
-        raise _damaged(path, "sha256 does not match")
+        raise DamagedSnapshot(path, "sha256 does not match")
     if version != FORMAT_VERSION:
         raise SnapshotError(
             f"{path}: format version {version}, this program reads {FORMAT_VERSION}: "
@@ -131,9 +131,8 @@ def decode_snapshot(data: bytes, path: Path) -> Snapshot:
     frames = _frames(data, path)
     fields = next(frames, ())
     if len(fields) != len(SnapshotHeader._fields):
-        raise _damaged(path, f"the header has {len(fields)} fields")
-    header = SnapshotHeader(*fields)
-    return Snapshot(header, frames, path, len(data))
+        raise DamagedSnapshot(path, f"the header has {len(fields)} fields")
+    return Snapshot(SnapshotHeader(*fields), frames, path, len(data))
 
 
 def _frames(data: bytes, path: Path) -> Iterator[Any]:
@@ -145,16 +144,12 @@ def _frames(data: bytes, path: Path) -> Iterator[Any]:
             return
         body = view[at + _FRAME.size : at + _FRAME.size + length]
         if crc32c(body) != crc:
-            raise _damaged(path, f"checksum error at byte {at}")
+            raise DamagedSnapshot(path, f"checksum error at byte {at}")
         try:
             yield unpack(body)
         except CodecError as error:
-            raise _damaged(path, f"at byte {at}: {error}") from error
+            raise DamagedSnapshot(path, f"at byte {at}: {error}") from error
         at += _FRAME.size + length
-
-
-def _damaged(path: Path, what: str) -> DamagedSnapshot:
-    return DamagedSnapshot(f"{path}: damaged: {what}")
 
 
 def restore(service: type[Service], snapshot: Snapshot) -> Replica:
@@ -219,7 +214,7 @@ class SnapshotStore:
     def prune(self) -> list[int]:
         """Keep the two newest good snapshots and return their log indexes, older first. Remove
         older and unfinished ones. Reads whole files, so do not call it on the event loop."""
-        self.remove_unfinished()
+        self.remove_all(TEMPORARY_SUFFIX)
         good: list[int] = []
         for index in reversed(self.indexes()):
             if len(good) == KEPT:
@@ -228,10 +223,10 @@ class SnapshotStore:
                 good.insert(0, index)
         return good
 
-    def remove_unfinished(self) -> None:
-        """Remove unfinished files."""
+    def remove_all(self, suffix: str) -> None:
+        """Remove the files whose names end like this."""
         for name in self._disk.list_directory(self.directory):
-            if name.endswith(TEMPORARY_SUFFIX):
+            if name.endswith(suffix):
                 self._disk.remove(self.directory / name)
 
     def is_good(self, index: int) -> bool:
@@ -240,8 +235,7 @@ class SnapshotStore:
         try:
             self.load(index)
         except DamagedSnapshot as error:
-            logger.error("%s; the file is set aside", error)
-            self.put_aside(index)
+            self.put_aside(index, error)
         except FileNotFoundError:  # pruned meanwhile
             pass
         except (SnapshotError, OSError) as error:
@@ -250,12 +244,11 @@ class SnapshotStore:
             return True
         return False
 
-    def put_aside(self, index: int) -> None:
+    def put_aside(self, index: int, damage: DamagedSnapshot) -> None:
         """Set a damaged snapshot aside. The latest one is kept for analysis."""
+        logger.error("%s; the file is set aside", damage)
         path = self.path(index)
-        for name in self._disk.list_directory(self.directory):
-            if name.endswith(DAMAGED_SUFFIX):
-                self._disk.remove(self.directory / name)
+        self.remove_all(DAMAGED_SUFFIX)
         self._disk.rename(path, path.with_suffix(DAMAGED_SUFFIX))
         self._disk.sync_directory(self.directory)
 
@@ -264,22 +257,19 @@ class SnapshotStore:
         path = self.path(index)
         snapshot = decode_snapshot(self._disk.read(path), path)
         if snapshot.header.log_index != index:
-            raise _damaged(path, f"it belongs to log entry {snapshot.header.log_index}")
+            raise DamagedSnapshot(path, f"it belongs to log entry {snapshot.header.log_index}")
         return snapshot
 
     def header(self, index: int) -> SnapshotHeader:
         """Header of the snapshot after a log entry; the rest of the file is not looked at. Raises
         SnapshotError."""
         path = self.path(index)
-        file = self._disk.open(path)
-        try:
+        with contextlib.closing(self._disk.open(path)) as file:
             start = file.read_at(0, _START.size)
             _, _, length, crc = _START.unpack(start.ljust(_START.size, b"\0"))
             body = file.read_at(_START.size, min(length, _HEADER_BYTES_MAX))
-        finally:
-            file.close()
         if not body or crc32c(body) != crc:
-            raise _damaged(path, "checksum error in its header")
+            raise DamagedSnapshot(path, "checksum error in its header")
         return SnapshotHeader(*unpack(body))
 
     def newest(self, upto_event_seq: int | None = None) -> Snapshot | None:

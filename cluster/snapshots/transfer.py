@@ -25,8 +25,10 @@ from __future__ import annotations
 import logging
 import secrets
 from collections.abc import Callable
+from contextlib import closing
+from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final
 
 from crc32c import crc32c
 
@@ -34,7 +36,6 @@ from cluster.snapshots.install import SNAPSHOTS, OfferedFile
 from cluster.snapshots.store import DamagedSnapshot, SnapshotStore
 from cluster.storage.disk import Disk
 
-DEFAULT_CHUNK_BYTES: Final = 256 << 10
 LIST: Final = -1
 """File number in a request for the list."""
 FETCHING_S: Final = 5.0
@@ -42,68 +43,37 @@ FETCHING_S: Final = 5.0
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 Message = dict[str, Any]
 Send = Callable[[int, Message], None]
 DayFiles = Callable[[], dict[str, tuple[Path, list[tuple[str, int]]]]]
+Background = Callable[[Callable[[], Any], Callable[[Any, BaseException | None], None]], None]
+"""(work, done): runs work beside the loop; `done(result, error)` follows on the loop."""
+_Offer = list[tuple[OfferedFile, Path]]
+"""The files that go with a snapshot, as they were when it was first asked for."""
 
 
-class Background(Protocol):
-    """Runs work beside the loop; `done(result, error)` follows on the loop."""
-
-    def __call__(
-        self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None], /
-    ) -> None: ...
-
-
-def _at_once(work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-    """Run the work at once: for disks that never block."""
-    try:
-        result = work()
-    except Exception as error:
-        done(None, error)
-    else:
-        done(result, None)
-
-
-class _Offer(NamedTuple):
-    """The files that go with a snapshot, as they were when it was first asked for."""
-
-    files: list[OfferedFile]
-    paths: list[Path]
-
-
+@dataclass
 class SnapshotSender:
     """The leader's side."""
 
-    def __init__(
-        self,
-        disk: Disk,
-        snapshots: SnapshotStore,
-        day_files: DayFiles,
-        send: Send,
-        *,
-        chunk_bytes: int = DEFAULT_CHUNK_BYTES,
-        source: int | None = None,
-        background: Background = _at_once,
-        first_index: Callable[[], int] = lambda: 0,
-        on_missing: Callable[[], None] = lambda: None,
-    ) -> None:
-        """`day_files()` lists the day files as they are now, by folder name. `source` names this
-        run of the node; None picks a random name. `background(work, done)` runs disk work beside
-        the loop. `first_index()` is the first entry that the journal still has: an older snapshot
-        is of no use. `on_missing()`: there is no snapshot to offer."""
-        self._disk = disk
-        self._snapshots = snapshots
-        self._day_files = day_files
-        self._send = send
-        self._chunk_bytes = chunk_bytes
-        self._source = secrets.randbits(63) if source is None else source
-        self._background = background
+    disk: Disk
+    snapshots: SnapshotStore
+    day_files: DayFiles
+    """Lists the day files as they are now, by folder name."""
+    send: Send
+    _: KW_ONLY
+    chunk_bytes: int
+    background: Background
+    source: int = field(default_factory=lambda: secrets.randbits(63))
+    """Names this run of the node."""
+    first_index: Callable[[], int] = lambda: 0
+    """The first entry that the journal still has: an older snapshot is of no use."""
+    on_missing: Callable[[], None] = lambda: None
+    """There is no snapshot to offer."""
+
+    def __post_init__(self) -> None:
         self._reading: set[int] = set()
         """Peers for which a piece is being read."""
-        self._first_index = first_index
-        self._on_missing = on_missing
         self._complaint = ""
         self._newest: tuple[int, int] | None = None
         self._lists: dict[int, _Offer] = {}
@@ -120,23 +90,14 @@ class SnapshotSender:
             return
         if newest is None:
             self._complain(
-                f"node {peer_id} needs a snapshot and {self._snapshots.directory} has none that "
+                f"node {peer_id} needs a snapshot and {self.snapshots.directory} has none that "
                 "the journal continues; taking one now"
             )
-            self._on_missing()
+            self.on_missing()
             return
         self._complaint = ""
-        index, snapshot_term = newest
-        self._send(
-            peer_id,
-            {
-                "type": "snapshot_offer",
-                "term": term,
-                "source": self._source,
-                "index": index,
-                "snapshot_term": snapshot_term,
-            },
-        )
+        snapshot = {"source": self.source, "index": newest[0], "snapshot_term": newest[1]}
+        self.send(peer_id, {"type": "snapshot_offer", "term": term} | snapshot)
 
     def _complain(self, text: str) -> None:
         """Log a problem only once: an offer is due with every heartbeat."""
@@ -146,24 +107,23 @@ class SnapshotSender:
 
     def _newest_good(self) -> tuple[int, int] | None:
         """(index, term) of the newest snapshot whose header can be read; None if there is none."""
-        indexes = self._snapshots.indexes()
+        indexes = self.snapshots.indexes()
         if self._newest is not None and indexes and self._newest[0] == indexes[-1]:
             return self._newest
         for index in reversed(indexes):
-            if index < self._first_index():
+            if index < self.first_index():
                 break
             try:
-                self._newest = (index, self._snapshots.header(index).term)
+                self._newest = (index, self.snapshots.header(index).term)
             except DamagedSnapshot as error:
-                logger.error("%s; the file is set aside", error)
-                self._snapshots.put_aside(index)
+                self.snapshots.put_aside(index, error)
             else:
                 return self._newest
         return None
 
     def requested(self, peer_id: int, message: Message, now_s: float) -> None:
         """Send the list, or a piece. What cannot be read is offered again."""
-        if message["source"] != self._source:
+        if message["source"] != self.source:
             return
         self._requested_s = now_s
         if message["file"] != LIST:
@@ -175,36 +135,28 @@ class SnapshotSender:
         """Each snapshot has one fixed list. Files grow and messages come late, so with two lists
         the peer might use one and the leader the other."""
         try:
-            kept = self._snapshots.indexes()
+            kept = self.snapshots.indexes()
             self._lists = {at: files for at, files in self._lists.items() if at in kept}
             if index not in kept:
                 return
-            offer = self._lists.get(index)
-            if offer is None:
-                offer = self._lists[index] = self._list(index)
+            if index not in self._lists:
+                self._lists[index] = self._list(index)
         except OSError as error:
             self._complain(f"no snapshot for node {peer_id}: {error}")
             return
-        self._send(
-            peer_id,
-            {
-                "type": "snapshot_files",
-                "source": self._source,
-                "index": index,
-                "files": tuple(offer.files),
-            },
-        )
+        files = tuple(file for file, _ in self._lists[index])
+        place = {"source": self.source, "index": index}
+        self.send(peer_id, {"type": "snapshot_files", **place, "files": files})
 
     def _list(self, index: int) -> _Offer:
-        path = self._snapshots.path(index)
-        files: list[OfferedFile] = []
-        paths: list[Path] = []
-        for folder, (directory, names) in self._day_files().items():
-            files += [OfferedFile(folder, name, size) for name, size in names if size]
-            paths += [directory / name for name, size in names if size]
-        files.append(OfferedFile(SNAPSHOTS, path.name, self._disk.file_size(path)))
-        paths.append(path)
-        return _Offer(files, paths)
+        offer = [
+            (OfferedFile(folder, name, size), directory / name)
+            for folder, (directory, names) in self.day_files().items()
+            for name, size in names
+            if size
+        ]
+        path = self.snapshots.path(index)
+        return [*offer, (OfferedFile(SNAPSHOTS, path.name, self.disk.file_size(path)), path)]
 
     def _send_piece(self, peer_id: int, message: Message) -> None:
         """Read beside the loop: older files may not be cached."""
@@ -216,38 +168,29 @@ class SnapshotSender:
             self._send_list(peer_id, message["index"])
             return
         number, offset = message["file"], message["offset"]
-        if not (0 <= number < len(offer.files) and 0 <= offset < offer.files[number].size):
+        if not (0 <= number < len(offer) and 0 <= offset < offer[number][0].size):
             return
-        size = min(self._chunk_bytes, offer.files[number].size - offset)
-        path = offer.paths[number]
+        offered, path = offer[number]
 
         def read() -> bytes:
-            file = self._disk.open(path)
-            try:
-                return file.read_at(offset, size)
-            finally:
-                file.close()
+            with closing(self.disk.open(path)) as file:
+                return file.read_at(offset, min(self.chunk_bytes, offered.size - offset))
 
         def done(data: bytes | None, error: BaseException | None) -> None:
             self._reading.discard(peer_id)
-            if data is None:
-                if self._lists.get(message["index"]) is offer:
-                    self._become_another_source(peer_id, error)
-                return
-            place = {key: message[key] for key in ("source", "index", "file", "offset")}
-            self._send(
-                peer_id, {"type": "snapshot_chunk", "crc": crc32c(data), "data": data} | place
-            )
+            if data is not None:
+                place = {key: message[key] for key in ("source", "index", "file", "offset")}
+                chunk = {"type": "snapshot_chunk", "crc": crc32c(data), "data": data}
+                self.send(peer_id, chunk | place)
+            elif self._lists.get(message["index"]) is offer:
+                # The oldest day file may be removed at any time, which renumbers the list. With a
+                # new source name, peers start the transfer again.
+                logger.warning("the snapshot for node %d is offered again: %s", peer_id, error)
+                self._lists.clear()
+                self.source = secrets.randbits(63)
 
         self._reading.add(peer_id)
-        self._background(read, done)
-
-    def _become_another_source(self, peer_id: int, error: BaseException | None) -> None:
-        """The oldest day file may be removed at any time, which renumbers the list. With a new
-        source name, peers start the transfer again."""
-        logger.warning("the snapshot for node %d is offered again: %s", peer_id, error)
-        self._lists.clear()
-        self._source = secrets.randbits(63)
+        self.background(read, done)
 
     def is_busy(self, now_s: float) -> bool:
         """Whether a peer is fetching a snapshot, which a new one would remove."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -30,8 +31,7 @@ def copy_file(
     with source.open("rb") as reader:
         left = reader.seek(0, 2) if size is None else size
         reader.seek(0)
-        file = disk.create(target)
-        try:
+        with closing(disk.create(target)) as file:
             written = 0
             while left > 0 and (piece := reader.read(min(left, _PIECE_BYTES))):
                 left -= len(piece)
@@ -42,8 +42,6 @@ def copy_file(
                 file.write_back(written, len(piece))
                 written += len(piece)
             file.sync_data()
-        finally:
-            file.close()
     if left > 0:
         raise OSError(f"{source}: {left} bytes are missing at its end")
     return Copied(written, digest.hexdigest())

@@ -35,14 +35,17 @@ import struct
 from array import array
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from dataclasses import KW_ONLY, dataclass, field
+from functools import partial
+from itertools import pairwise
 from pathlib import Path
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
-from cluster.storage.disk import Disk, DiskFile, NoSpace, is_full
+from cluster.storage.disk import Disk, DiskFile, NoSpace, is_full, number_in
 from cluster.storage.segment import JournalError
 
 FORMAT_VERSION: Final = 2
@@ -98,9 +101,11 @@ class FileKind(NamedTuple):
 
     def first(self, name: str) -> int | None:
         """Number of the first item of a file; None if the name is not of this kind."""
-        digits = name.removeprefix(self.prefix).removesuffix(self.suffix)
-        is_number = len(digits) == _DIGITS and digits.isascii() and digits.isdigit()
-        return int(digits) if is_number and name == self.name(int(digits)) else None
+        return number_in(name, _DIGITS, self.suffix, self.prefix)
+
+    def firsts(self, names: list[str]) -> list[int]:
+        """Numbers of the first items of those files that are of this kind."""
+        return [first for first in map(self.first, names) if first is not None]
 
 
 class Block(NamedTuple):
@@ -111,10 +116,8 @@ class Block(NamedTuple):
     payload: bytes
 
 
-class Readable(Protocol):
-    """The part of cluster.storage.disk.DiskFile that reading needs."""
-
-    def read_at(self, offset: int, size: int) -> bytes: ...
+_ReadAt = Callable[[int, int], bytes]
+"""As DiskFile.read_at."""
 
 
 @dataclass(slots=True)
@@ -122,19 +125,21 @@ class _Segment:
     """One file: which items it is needed for, how long it is, where its blocks begin."""
 
     first: int
-    name: str
+    path: Path
     end: int
     size: int = _HEADER.size
     # 16 bytes of memory for some 64 KiB of file
     block_firsts: array[int] = field(default_factory=lambda: array("Q"))
     block_offsets: array[int] = field(default_factory=lambda: array("Q"))
 
-    def add(self, first: int, end: int, offset: int, next_offset: int) -> None:
+    def add(self, first: int, end: int, size: int) -> None:
+        """Record a block, with which the file has this size."""
         self.block_firsts.append(first)
-        self.block_offsets.append(offset)
-        self.end, self.size = end, next_offset
+        self.block_offsets.append(self.size)
+        self.end, self.size = end, size
 
 
+@dataclass
 class DayFiles:
     """The files of one kind in one folder. One thread only; every method may raise OSError.
 
@@ -144,40 +149,37 @@ class DayFiles:
     bytes). Beyond `max_bytes` in all, the oldest files are removed.
     """
 
-    def __init__(
-        self,
-        kind: FileKind,
-        directory: Path,
-        *,
-        label: bytes = b"",
-        resume_at: int,
-        disk: Disk,
-        segment_bytes: int = SEGMENT_BYTES,
-        max_bytes: int = MAX_BYTES,
-    ) -> None:
-        assert resume_at >= 1, f"resume_at is {resume_at}: items are numbered from 1"
-        self._kind = kind
-        self._directory = directory
-        self._label = label
-        self._disk = disk
-        self._segment_bytes = segment_bytes
-        self._max_bytes = max_bytes
+    kind: FileKind
+    directory: Path
+    _: KW_ONLY
+    resume_at: int
+    disk: Disk
+    label: bytes = b""
+    segment_bytes: int = SEGMENT_BYTES
+    max_bytes: int = MAX_BYTES
+
+    def __post_init__(self) -> None:
+        assert self.resume_at >= 1, f"resume_at is {self.resume_at}: items are numbered from 1"
         self._writing: DiskFile | None = None
         self._handed_over = 0
         """Offset up to which the current file was handed to the disk."""
         self._waiting: deque[Block] = deque()
         """Blocks that found the disk full, in order."""
         self._reading: tuple[_Segment, DiskFile] | None = None
-        self.next_number = resume_at
+        self.next_number = self.resume_at
         """Number of the next item to be appended."""
-        disk.make_directory(directory)
-        self._segments = self._resume() if resume_at > 1 else []
-        self.total_bytes = sum(segment.size for segment in self._segments)
+        self.disk.make_directory(self.directory)
+        firsts = self.kind.firsts(self.disk.list_directory(self.directory))
+        self._segments = self._resume(firsts) if self.resume_at > 1 else []
+        kept = {segment.first for segment in self._segments}
+        for first in firsts:
+            if first not in kept:
+                self.disk.remove(self.directory / self.kind.name(first))
+
+    @property
+    def total_bytes(self) -> int:
         """Length of all files."""
-        kept = {segment.name for segment in self._segments}
-        for name in self._names():
-            if name not in kept:
-                disk.remove(directory / name)
+        return sum(segment.size for segment in self._segments)
 
     @property
     def first_number(self) -> int:
@@ -195,95 +197,87 @@ class DayFiles:
         """Write the next `count` items as one block. If the disk is full the block waits; raises
         NoSpace when too much waits."""
         assert first == self.next_number, f"item {first} was appended, {self.next_number} is next"
-        if not self._waiting or self._catch_up():
-            try:
-                self._write(first, count, payload)
-            except OSError as error:
-                if not is_full(error):
-                    raise
-                logger.error("%s: %s; trading continues", self._directory, error)
-                self._waiting.append(Block(first, first + count, payload))
-        else:
-            size = len(payload) + sum(len(block.payload) for block in self._waiting)
-            if size > WAITING_BYTES_MAX:
+        block = Block(first, first + count, payload)
+        if self._waiting and not self._catch_up():
+            if self._waiting_bytes() + len(payload) > WAITING_BYTES_MAX:
                 raise self._no_space()
-            self._waiting.append(Block(first, first + count, payload))
-        self.next_number = first + count
+            self._waiting.append(block)
+        elif (full := self._write_unless_full(block)) is not None:
+            logger.error("%s: %s; trading continues", self.directory, full)
+            self._waiting.append(block)
+        self.next_number = block.end
 
     def _catch_up(self) -> bool:
         """Write the waiting blocks; return whether none is left."""
         while self._waiting:
-            first, end, payload = self._waiting[0]
-            try:
-                self._write(first, end - first, payload)
-            except OSError as error:
-                if not is_full(error):
-                    raise
+            if self._write_unless_full(self._waiting[0]) is not None:
                 return False
             self._waiting.popleft()
-        logger.info("%s: the disk has room again; all waiting data is written", self._directory)
+        logger.info("%s: the disk has room again; all waiting data is written", self.directory)
         return True
 
-    def _no_space(self) -> NoSpace:
-        size = sum(len(block.payload) for block in self._waiting)
-        text = f"{os.strerror(errno.ENOSPC)}, and {size:,} bytes wait to be written"
-        return NoSpace(errno.ENOSPC, text, str(self._directory))
+    def _waiting_bytes(self) -> int:
+        return sum(len(block.payload) for block in self._waiting)
 
-    def _write(self, first: int, count: int, payload: bytes) -> None:
-        block = _encode_block(first, count, payload)
-        if self._writing is None or self._segments[-1].size + len(block) > self._segment_bytes:
-            self._begin_segment(first)
-        assert self._writing is not None
-        segment = self._segments[-1]
-        self._writing.write_at(segment.size, block)
-        written = (segment.size + len(block)) // _PAGE_BYTES * _PAGE_BYTES
-        if written - self._handed_over >= WRITE_BACK_BYTES:
-            self._writing.begin_write_back(self._handed_over, written - self._handed_over)
-            self._handed_over = written
-        self.total_bytes += len(block)
-        segment.add(first, first + count, segment.size, segment.size + len(block))
+    def _no_space(self) -> NoSpace:
+        size = self._waiting_bytes()
+        text = f"{os.strerror(errno.ENOSPC)}, and {size:,} bytes wait to be written"
+        return NoSpace(errno.ENOSPC, text, str(self.directory))
+
+    def _write_unless_full(self, block: Block) -> OSError | None:
+        """Write a block, or return the error of a full disk."""
+        data = _encode_block(block)
+        try:
+            if self._writing is None or self._segments[-1].size + len(data) > self.segment_bytes:
+                self._begin_segment(block.first)
+            assert self._writing is not None
+            segment = self._segments[-1]
+            self._writing.write_at(segment.size, data)
+            written = (segment.size + len(data)) // _PAGE_BYTES * _PAGE_BYTES
+            if written - self._handed_over >= WRITE_BACK_BYTES:
+                self._writing.begin_write_back(self._handed_over, written - self._handed_over)
+                self._handed_over = written
+        except OSError as error:
+            if is_full(error):
+                return error
+            raise
+        segment.add(block.first, block.end, segment.size + len(data))
+        return None
 
     def read(self, number: int) -> Block:
         """The block with item `number`, which is here. Raises DayFileError when it is damaged."""
         if self._waiting and number >= self._waiting[0].first:
             return next(block for block in self._waiting if number < block.end)
-        segment = self._segment_of(number)
+        assert self.first_number <= number < self.next_number, (
+            f"item {number}: {self.first_number} to {self.next_number - 1} are here"
+        )
+        segment = self._segments[bisect_right(self._segments, number, key=lambda s: s.first) - 1]
         at = bisect_right(segment.block_firsts, number) - 1
-        file = self._file_of(segment)
-        path = self._directory / segment.name
-        block, _ = _read_block(file, path, segment.block_offsets[at], segment.size)
+        read_at = self._file_of(segment).read_at
+        block, _ = _read_block(read_at, segment.path, segment.block_offsets[at], segment.size)
         if block.first != segment.block_firsts[at]:
-            raise DayFileError(f"{path}: item {number} is not where it should be")
+            raise DayFileError(f"{segment.path}: item {number} is not where it should be")
         return block._replace(end=min(block.end, segment.end))
 
     def files(self) -> list[tuple[str, int]]:
         """Name and length of each file, oldest first. Raises NoSpace while they are not whole."""
         if self._waiting and not self._catch_up():
             raise self._no_space()
-        return [(segment.name, segment.size) for segment in self._segments]
+        return [(segment.path.name, segment.size) for segment in self._segments]
 
     def close(self) -> None:
         """Close what is open. Nothing can be appended or read after it."""
-        for file in (self._writing, self._reading and self._reading[1]):
-            if file is not None:
-                file.close()
-        self._writing = self._reading = None
+        self._stop_writing()
+        self._stop_reading()
 
     # --- inside -----------------------------------------------------------------------------------
-
-    def _segment_of(self, number: int) -> _Segment:
-        assert self.first_number <= number < self.next_number, (
-            f"item {number}: {self.first_number} to {self.next_number - 1} are here"
-        )
-        at = bisect_right(self._segments, number, key=lambda segment: segment.first) - 1
-        return self._segments[at]
 
     def _file_of(self, segment: _Segment) -> DiskFile:
         if self._writing is not None and segment is self._segments[-1]:
             return self._writing
         if self._reading is None or self._reading[0] is not segment:
             self._stop_reading()
-            self._reading = (segment, self._disk.open(self._directory / segment.name))
+            self._reading = (segment, self.disk.open(segment.path))
         return self._reading[1]
 
     def _stop_reading(self) -> None:
@@ -291,45 +285,44 @@ class DayFiles:
             self._reading[1].close()
             self._reading = None
 
-    def _begin_segment(self, first: int) -> None:
-        """Continue in a new file, and remove the oldest files beyond the limit."""
+    def _stop_writing(self) -> None:
         if self._writing is not None:
             self._writing.close()
             self._writing = None
-        name = self._kind.name(first)
-        file = self._disk.create(self._directory / name)
+
+    def _begin_segment(self, first: int) -> None:
+        """Continue in a new file, and remove the oldest files beyond the limit."""
+        self._stop_writing()
+        path = self.directory / self.kind.name(first)
+        file = self.disk.create(path)
         try:
-            file.write_at(0, _encode_header(self._kind, first, self._label))
+            file.write_at(0, _encode_header(self.kind.magic, FORMAT_VERSION, first, self.label))
         except OSError:
             file.close()
             raise
         self._writing = file
         self._handed_over = 0
-        self._segments.append(_Segment(first, name, first))
-        self.total_bytes += _HEADER.size
-        while self.total_bytes > self._max_bytes and len(self._segments) > 1:
+        self._segments.append(_Segment(first, path, first))
+        while self.total_bytes > self.max_bytes and len(self._segments) > 1:
             self._stop_reading()
-            self._disk.remove(self._directory / self._segments[0].name)
-            self.total_bytes -= self._segments.pop(0).size
+            self.disk.remove(self._segments[0].path)
+            del self._segments[0]
 
-    # --- opening ----------------------------------------------------------------------------------
-
-    def _names(self) -> list[str]:
-        names = self._disk.list_directory(self._directory)
-        return [name for name in names if self._kind.first(name) is not None]
-
-    def _resume(self) -> list[_Segment]:
+    def _resume(self, firsts: list[int]) -> list[_Segment]:
         """From the newest file to the oldest: those that lead up to `next_number` without a gap."""
         end = self.next_number
         found: list[_Segment] = []
         problems: list[str] = []
-        for name in reversed(self._names()):
-            first = self._kind.first(name)
-            assert first is not None
+        for first in reversed(firsts):
             if first >= end:
                 continue
+            path = self.directory / self.kind.name(first)
+            size = self.disk.file_size(path)
             try:
-                segment = self._scan(name, first, end)
+                with closing(self.disk.open(path)) as file:
+                    segment = _scan(self.kind, file, path, size, range(first, end), self.label)
+                    if segment.size < size:
+                        file.truncate(segment.size)
             except ForeignDayFile:
                 raise
             except DayFileError as error:
@@ -341,34 +334,23 @@ class DayFiles:
             why = "; ".join(problems[:_PROBLEMS_TOLD]) or "there are no files"
             if len(problems) > _PROBLEMS_TOLD:
                 why += f"; and {len(problems) - _PROBLEMS_TOLD} more"
-            logger.warning(
-                "%s: the oldest item is now %d; unusable files are removed: %s",
-                self._directory,
-                end,
-                why,
-            )
+            text = "%s: the oldest item is now %d; unusable files are removed: %s"
+            logger.warning(text, self.directory, end, why)
         return found[::-1]
 
-    def _scan(self, name: str, first: int, end: int) -> _Segment:
-        """Check a file up to item `end`, cut it off behind the block that brings it there, and
-        return its index. Raises DayFileError if it does not reach that far."""
-        path = self._directory / name
-        segment = _Segment(first, name, first)
-        size = self._disk.file_size(path)
-        file = self._disk.open(path)
-        try:
-            _check_header(file, path, self._kind, first=first, label=self._label)
-            for offset, next_offset, block in _blocks(file, path, first, size):
-                segment.add(block.first, min(block.end, end), offset, next_offset)
-                if block.end >= end:
-                    break
-            if segment.end < end:
-                raise DayFileError(f"{path}: ends with item {segment.end - 1}, not {end - 1}")
-            if segment.size < size:
-                file.truncate(segment.size)
-        finally:
-            file.close()
-        return segment
+
+def _scan(
+    kind: FileKind, file: DiskFile, path: Path, size: int, items: range, label: bytes | None = None
+) -> _Segment:
+    """Check a file of `size` bytes up to the block with the last of its needed `items`, and return
+    the index of that part. Raises DayFileError if it does not reach that far."""
+    _check_header(file.read_at(0, _HEADER.size), path, kind, first=items.start, label=label)
+    segment = _Segment(items.start, path, items.start)
+    for block, behind in _blocks(file.read_at, path, items.start, size):
+        segment.add(block.first, min(block.end, items.stop), behind)
+        if block.end >= items.stop:
+            return segment
+    raise DayFileError(f"{path}: ends with item {segment.end - 1}, not {items.stop - 1}")
 
 
 def is_day_file(name: str) -> bool:
@@ -403,12 +385,10 @@ def _sync_file(disk: Disk, path: Path) -> None:
         size, file = disk.file_size(path), disk.open(path)
     except FileNotFoundError:
         return
-    try:
+    with closing(file):
         for offset in range(0, size, WRITE_BACK_BYTES):
             file.write_back(offset, WRITE_BACK_BYTES)
         file.sync_data()
-    finally:
-        file.close()
 
 
 def stored_label(kind: FileKind, directory: Path) -> bytes | None:
@@ -421,7 +401,7 @@ def stored_label(kind: FileKind, directory: Path) -> bytes | None:
     with newest.open("rb") as file:
         header = file.read(_HEADER.size)
     try:
-        _check_header(_InMemory(header), newest, kind, first=None)
+        _check_header(header, newest, kind, first=None)
     except DayFileError:
         return None
     return bytes(_HEADER.unpack(header)[3]).rstrip(b"\0")
@@ -432,33 +412,24 @@ def files_before(kind: FileKind, disk: Disk, directory: Path, number: int) -> li
     much as these items take. Their writer may continue meanwhile.
 
     Raises DayFileError when one is damaged or does not reach that far, OSError."""
-    firsts = [kind.first(name) for name in disk.list_directory(directory)]
-    needed = [first for first in firsts if first is not None and first < number]
+    needed = [first for first in kind.firsts(disk.list_directory(directory)) if first < number]
     found: list[tuple[str, int]] = []
-    for first, end in zip(needed, [*needed[1:], number], strict=True):
+    for first, end in pairwise([*needed, number]):
         path = directory / kind.name(first)
         try:
             size, file = disk.file_size(path), disk.open(path)
         except FileNotFoundError:  # the oldest one goes when there are too many
             found.clear()
             continue
-        try:
-            _check_header(file, path, kind, first=first)
-            for _, length, block in _blocks(file, path, first, size):
-                if block.end >= end:
-                    found.append((path.name, length))
-                    break
-            else:
-                raise DayFileError(f"{path}: does not reach item {end - 1}")
-        finally:
-            file.close()
+        with closing(file):
+            found.append((path.name, _scan(kind, file, path, size, range(first, end)).size))
     return found
 
 
 def with_label(header: bytes, label: bytes) -> bytes:
     """The header of a day file, from its first HEADER_BYTES bytes, under another label."""
     magic, version, first, _, _ = _HEADER.unpack(header)
-    return _signed(_HEADER.pack(magic, version, first, label, 0))
+    return _encode_header(magic, version, first, label)
 
 
 def read_files(kind: FileKind, disk: Disk, paths: list[Path]) -> Iterator[Block]:
@@ -470,9 +441,8 @@ def read_files(kind: FileKind, disk: Disk, paths: list[Path]) -> Iterator[Block]
     firsts = [kind.first(path.name) for path in paths]
     for path, first, end in zip(paths, firsts, [*firsts[1:], None], strict=True):
         content = disk.read(path)
-        file = _InMemory(content)
-        reached = _check_header(file, path, kind, first=first)
-        for _, _, block in _blocks(file, path, reached, len(content)):
+        reached = _check_header(content[: _HEADER.size], path, kind, first=first)
+        for block, _ in _blocks(partial(_read_at, content), path, reached, len(content)):
             reached = block.end if end is None else min(block.end, end)
             yield block._replace(end=reached)
             if reached == end:
@@ -481,35 +451,23 @@ def read_files(kind: FileKind, disk: Disk, paths: list[Path]) -> Iterator[Block]
             raise DayFileError(f"{path}: ends with item {reached - 1}, the next file has {end}")
 
 
-class _InMemory:
-    """A file that was read as a whole."""
-
-    def __init__(self, content: bytes) -> None:
-        self._content = content
-
-    def read_at(self, offset: int, size: int) -> bytes:
-        return self._content[offset : offset + size]
+def _read_at(content: bytes, offset: int, size: int) -> bytes:
+    return content[offset : offset + size]
 
 
 # --- bytes ----------------------------------------------------------------------------------------
 
 
-def _encode_header(kind: FileKind, first: int, label: bytes) -> bytes:
+def _encode_header(magic: bytes, version: int, first: int, label: bytes) -> bytes:
     assert len(label) <= _LABEL_BYTES, f"label {label!r} is longer than {_LABEL_BYTES} bytes"
-    return _signed(_HEADER.pack(kind.magic, FORMAT_VERSION, first, label, 0))
-
-
-def _signed(header: bytes) -> bytes:
-    """The same with its checksum."""
-    content = header[: -_CRC.size]
+    content = _HEADER.pack(magic, version, first, label, 0)[: -_CRC.size]
     return content + _CRC.pack(crc32c(content))
 
 
 def _check_header(
-    file: Readable, path: Path, kind: FileKind, *, first: int | None, label: bytes | None = None
+    header: bytes, path: Path, kind: FileKind, *, first: int | None, label: bytes | None = None
 ) -> int:
     """Number of the first item. Raises DayFileError; None: it may be any."""
-    header = file.read_at(0, _HEADER.size)
     if len(header) < _HEADER.size or header[: len(kind.magic)] != kind.magic:
         raise DayFileError(f"{path}: does not begin with {kind.magic!r} and a header")
     _, version, found_first, found_label, crc = _HEADER.unpack(header)
@@ -531,34 +489,34 @@ def _check_header(
     return int(found_first)
 
 
-def _encode_block(first: int, count: int, payload: bytes) -> bytes:
-    assert count > 0, "a block without items"
-    head = _BLOCK.pack(0, len(payload), first, count)[_CRC.size :]
+def _encode_block(block: Block) -> bytes:
+    first, end, payload = block
+    assert end > first, "a block without items"
+    head = _BLOCK.pack(0, len(payload), first, end - first)[_CRC.size :]
     return b"".join((_CRC.pack(crc32c(payload, crc32c(head))), head, payload))
 
 
-def _blocks(file: Readable, path: Path, first: int, size: int) -> Iterator[tuple[int, int, Block]]:
-    """(offset, offset behind it, block) of each block. Raises DayFileError at the first bytes that
-    are not the next block."""
+def _blocks(read_at: _ReadAt, path: Path, first: int, size: int) -> Iterator[tuple[Block, int]]:
+    """Each block, and the offset behind it. Raises DayFileError at the first other bytes."""
     offset = _HEADER.size
     while offset < size:
-        block, next_offset = _read_block(file, path, offset, size)
+        block, next_offset = _read_block(read_at, path, offset, size)
         if block.first != first:
             raise DayFileError(f"{path} at byte {offset}: item {block.first} follows {first - 1}")
-        yield offset, next_offset, block
+        yield block, next_offset
         first, offset = block.end, next_offset
 
 
-def _read_block(file: Readable, path: Path, offset: int, size: int) -> tuple[Block, int]:
+def _read_block(read_at: _ReadAt, path: Path, offset: int, size: int) -> tuple[Block, int]:
     """The block at `offset` of a file of `size` bytes, and where the next one begins."""
-    head = file.read_at(offset, _BLOCK.size)
+    head = read_at(offset, _BLOCK.size)
     if len(head) < _BLOCK.size:
         raise DayFileError(f"{path} at byte {offset}: a block is cut short")
     crc, length, first, count = _BLOCK.unpack(head)
     begin = offset + _BLOCK.size
     if length > size - begin:
         raise DayFileError(f"{path} at byte {offset}: {length} bytes of payload, or cut short")
-    payload = file.read_at(begin, length)
+    payload = read_at(begin, length)
     if crc32c(payload, crc32c(head[_CRC.size :])) != crc or count == 0:
         raise DayFileError(f"{path} at byte {offset}: the checksum of the block is wrong")
     return Block(first, first + count, payload), begin + length

@@ -22,6 +22,7 @@ import errno
 import fcntl
 import os
 import queue
+import re
 import struct
 import sys
 import threading
@@ -52,6 +53,12 @@ class NoSpace(OSError):
 def is_full(error: OSError) -> bool:
     """Whether an error means that the disk is full, which may be temporary."""
     return error.errno in (errno.ENOSPC, errno.EDQUOT)
+
+
+def number_in(name: str, digits: int, suffix: str, prefix: str = "") -> int | None:
+    """The number in the name of a numbered file; None for a name of another form."""
+    found = re.fullmatch(f"{re.escape(prefix)}([0-9]{{{digits}}}){re.escape(suffix)}", name)
+    return None if found is None else int(found[1])
 
 
 class DiskFile(Protocol):
@@ -129,10 +136,10 @@ class Disk(Protocol):
 def _born_ns(path: Path) -> int | None:
     """Return a file's birth time in ns since the epoch, or None if unknown. Python's os module
     lacks statx."""
-    if not hasattr(_libc, "statx"):
-        return None
     found = ctypes.create_string_buffer(_STATX_BYTES)
-    if _libc.statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, found):
+    if not hasattr(_libc, "statx") or _libc.statx(
+        _AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, found
+    ):
         return None
     (mask,) = struct.unpack_from("<I", found)
     seconds, nanoseconds = struct.unpack_from("<qI", found, _STATX_BTIME_AT)
@@ -206,7 +213,6 @@ class RealDiskFile:
         return data
 
     def truncate(self, size: int) -> None:
-        """ftruncate."""
         os.ftruncate(self._descriptor, size)
 
     def sync_data(self) -> None:
@@ -218,18 +224,14 @@ class RealDiskFile:
 
     def write_back(self, offset: int, size: int) -> None:
         """sync_file_range. An error is reported only once, so it must not be lost here."""
-        self._sync_file_range(offset, size, _WRITE_AND_WAIT)
+        code = _sync_file_range(self._descriptor, offset, size, _WRITE_AND_WAIT)
+        if code and code not in _CANNOT:
+            raise OSError(code, os.strerror(code))
 
     def begin_write_back(self, offset: int, size: int) -> None:
         """sync_file_range in a thread: while the disk is busy even a call that does not wait for
         the writes blocks, until its queue has room."""
         _write_backs.add(self._descriptor, offset, size)
-
-    def _sync_file_range(self, offset: int, size: int, flags: int) -> None:
-        """Raises OSError, except when the file system does not support the call."""
-        code = _sync_file_range(self._descriptor, offset, size, flags)
-        if code and code not in _CANNOT:
-            raise OSError(code, os.strerror(code))
 
     def allocate(self, size: int) -> None:
         """posix_fallocate where the file system has it; else a sparse file of that size."""
@@ -242,14 +244,11 @@ class RealDiskFile:
         os.ftruncate(self._descriptor, size)
 
     def close(self) -> None:
-        """Close the descriptor."""
         os.close(self._descriptor)
 
 
 class RealDisk:
     """The disk of this machine."""
-
-    __slots__ = ()
 
     def make_directory(self, path: Path) -> None:
         """mkdir -p, with an fsync of the parent even if the directory exists: its creator may have
@@ -260,16 +259,13 @@ class RealDisk:
         self.sync_directory(path.parent)
 
     def list_directory(self, path: Path) -> list[str]:
-        """Sorted names of regular files, and of links to such."""
         with os.scandir(path) as entries:
             return sorted(entry.name for entry in entries if entry.is_file())
 
     def read(self, path: Path) -> bytes:
-        """All bytes of the file."""
         return path.read_bytes()
 
     def file_size(self, path: Path) -> int:
-        """st_size."""
         return path.stat().st_size
 
     def free_bytes(self, path: Path) -> int:
@@ -280,29 +276,24 @@ class RealDisk:
     def birthmark(self, path: Path) -> bytes:
         """When the file was made, in ns, where the file system knows it: some give other inode
         numbers after a restart, or to another host. Else the inode number."""
-        found = path.stat()
+        found = path.stat()  # always: then Linux gives the next file a later time, even in one tick
         born_ns = _born_ns(path) or found.st_ino
         return (born_ns & (1 << 64) - 1).to_bytes(8, "little")
 
     def create(self, path: Path) -> RealDiskFile:
-        """O_CREAT | O_TRUNC; only the owner may read orders."""
-        flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC
-        return RealDiskFile(os.open(path, flags, 0o600))
+        """Only the owner may read orders."""
+        return RealDiskFile(os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600))
 
     def open(self, path: Path) -> RealDiskFile:
-        """O_RDWR."""
         return RealDiskFile(os.open(path, os.O_RDWR))
 
     def rename(self, source: Path, target: Path) -> None:
-        """rename(2)."""
         os.rename(source, target)
 
     def remove(self, path: Path) -> None:
-        """unlink(2)."""
         os.unlink(path)
 
     def sync_directory(self, path: Path) -> None:
-        """fsync of the directory."""
         descriptor = os.open(path, os.O_RDONLY)
         try:
             os.fsync(descriptor)

@@ -20,14 +20,8 @@ from typing import Final
 
 from cluster.codec import pack, unpack
 from cluster.interface import AppliedBatch
-from cluster.storage.day_files import (
-    BLOCK_BYTES,
-    MAX_BYTES,
-    SEGMENT_BYTES,
-    DayFileError,
-    DayFiles,
-    FileKind,
-)
+from cluster.storage import day_files
+from cluster.storage.day_files import DayFileError, DayFiles, FileKind
 from cluster.storage.disk import Disk, RealDisk
 from native.events import PackedEvents
 
@@ -48,49 +42,6 @@ class EventStoreError(Exception):
     """A file could not be written or read. The text names the file, the position and the remedy."""
 
 
-class RecentRecords:
-    """The latest records, at most `max_records`, `max_events` and `max_bytes` (but always the last
-    one).
-
-    Records stay packed, as in the files. Only clients that catch up read them, and as objects they
-    would fragment the heap and scatter new objects.
-    """
-
-    def __init__(self, max_records: int, max_events: int, max_bytes: int) -> None:
-        assert max_records > 0, f"max_records is {max_records}"
-        self._max_records = max_records
-        self._max_events = max_events
-        self._max_bytes = max_bytes
-        self._bytes = 0
-        self._records: deque[tuple[int, bytes]] = deque()
-        """Each with the number of its first event."""
-
-    def __len__(self) -> int:
-        return len(self._records)
-
-    def append(self, first_event_seq: int, record: bytes, next_event_seq: int) -> None:
-        """Append a record that ends before `next_event_seq`, and drop records beyond the limits."""
-        records = self._records
-        records.append((first_event_seq, record))
-        self._bytes += len(record)
-        oldest = next_event_seq - self._max_events
-        while len(records) > 1 and (
-            len(records) > self._max_records
-            or records[0][0] < oldest
-            or self._bytes > self._max_bytes
-        ):
-            self._bytes -= len(records.popleft()[1])
-
-    def some_from(self, event_seq: int) -> list[bytes]:
-        """Return some records in order, starting with the one that holds this event, which must not
-        be a future one. Returns none if it was dropped."""
-        firsts = [first_event_seq for first_event_seq, _ in self._records]
-        at = bisect_right(firsts, event_seq) - 1
-        if at < 0:
-            return []
-        return [record for _, record in islice(self._records, at, at + _CHUNK_RECORDS)]
-
-
 class EventStore:
     """Batches of events, appended in order and read from any event number.
 
@@ -107,9 +58,9 @@ class EventStore:
         *,
         resume_at: int = 1,
         disk: Disk = _REAL_DISK,
-        segment_bytes: int = SEGMENT_BYTES,
-        max_bytes: int = MAX_BYTES,
-        block_bytes: int = BLOCK_BYTES,
+        segment_bytes: int = day_files.SEGMENT_BYTES,
+        max_bytes: int = day_files.MAX_BYTES,
+        block_bytes: int = day_files.BLOCK_BYTES,
         recent_records: int = 4096,
         recent_events: int = 100_000,
         recent_bytes: int = 32 << 20,
@@ -118,7 +69,12 @@ class EventStore:
         self._block_bytes = block_bytes
         self.next_event_seq = resume_at
         """Number that the next event will have."""
-        self._recent = RecentRecords(recent_records, recent_events, recent_bytes)
+        assert recent_records > 0, f"recent_records is {recent_records}"
+        self._recent_limits = recent_records, recent_events, recent_bytes
+        self._recent: deque[tuple[int, bytes]] = deque()
+        """The latest records, at least one, each with the number of its first event. They stay
+        packed: only clients that catch up read them, and objects would fragment the heap."""
+        self._recent_bytes = 0
         self._buffer: list[bytes] = []
         self._buffered_bytes = 0
         try:
@@ -140,11 +96,6 @@ class EventStore:
     def first_event_seq(self) -> int:
         """Number of the oldest event that can be read."""
         return self._files.first_number
-
-    @property
-    def file_bytes(self) -> int:
-        """Size of all files."""
-        return self._files.total_bytes
 
     def append(self, batch: AppliedBatch) -> None:
         """Take the next batch; one without events is skipped. Raises EventStoreError if the disk is
@@ -170,7 +121,15 @@ class EventStore:
         length = _HEADER.size - _LENGTH.size + len(packed)
         header = _HEADER.pack(length, batch.log_index, batch.term, batch.time_ns, seq, count)
         record = header + packed
-        self._recent.append(seq, record, self.next_event_seq)
+        recent = self._recent
+        recent.append((seq, record))
+        self._recent_bytes += len(record)
+        max_records, max_events, max_bytes = self._recent_limits
+        oldest = self.next_event_seq - max_events
+        while len(recent) > 1 and (
+            len(recent) > max_records or recent[0][0] < oldest or self._recent_bytes > max_bytes
+        ):
+            self._recent_bytes -= len(recent.popleft()[1])
         self._buffer.append(record)
         self._buffered_bytes += len(record)
         if self._buffered_bytes >= self._block_bytes:
@@ -230,7 +189,9 @@ class EventStore:
 
     def _read(self, seq: int, end: int, limit: int) -> Iterator[AppliedBatch]:
         while seq < end and limit > 0:
-            recent = self._recent.some_from(seq)
+            at = bisect_right([first for first, _ in self._recent], seq) - 1
+            held = islice(self._recent, at, at + _CHUNK_RECORDS) if at >= 0 else ()
+            recent = [record for _, record in held]
             for batch in map(_batch_of, recent) if recent else self._read_block(seq):
                 count = len(batch.events)
                 seq = batch.first_event_seq + count

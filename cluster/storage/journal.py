@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Final, overload
 
 from cluster.storage.disk import Disk, RealDisk, is_full
-from cluster.storage.replay import Entry, LogReplay, RecoveredLog, recover
+from cluster.storage.replay import Entry, LogReplay, recover
 from cluster.storage.segment import (
     MAX_VOTED_FOR_BYTES,
     RECORD_BYTES,
@@ -38,17 +38,6 @@ from cluster.storage.segment import (
 )
 from cluster.timings import Timings
 
-__all__ = [
-    "Disk",
-    "Entry",
-    "FlushDone",
-    "FlushJob",
-    "FlushThread",
-    "Journal",
-    "JournalError",
-    "RealDisk",
-]
-
 logger = logging.getLogger(__name__)
 
 _CLOSE_TIMEOUT_S: Final = 5.0
@@ -56,6 +45,10 @@ _TRIM_ENTRIES: Final = 512
 _FEW_BYTES: Final = 4 << 10
 DEFAULT_SEGMENT_BYTES: Final = 64 << 20
 _REAL_DISK: Final = RealDisk()
+_TORN: Final = (
+    "%s: the last write before the crash was torn; bytes %d to %d are cut off (no fdatasync "
+    "covered them, so they were never acknowledged)"
+)
 
 
 @dataclass(slots=True)
@@ -111,7 +104,16 @@ class Journal:
         """Durations of flushes: write, fdatasync, and the creation of a file where needed."""
         self.bytes_written = 0
         """Bytes of all flushes since the journal was opened."""
-        self._unlock = self._take_lock()
+        try:
+            disk.make_directory(directory)
+            self._unlock = disk.lock(directory)
+        except BlockingIOError as error:
+            raise JournalError(
+                f"{directory}: another process uses this journal; stop it first, or give this node "
+                "its own data folder"
+            ) from error
+        except OSError as error:
+            raise JournalError(f"{directory}: cannot be opened: {error}") from error
         try:
             replay = self._recover()
         except BaseException:
@@ -119,7 +121,8 @@ class Journal:
             self._unlock()
             raise
         self._entries: list[Entry] = replay.entries
-        self._first_index = replay.first_index
+        self.first_index = replay.first_index
+        """Index of the first entry; for an empty log, the next index."""
         self._term = replay.term
         self._voted_for = replay.voted_for
         self._submitted = replay.state
@@ -132,18 +135,6 @@ class Journal:
         self.durable_term_vote: tuple[int, str | None] = (self._term, self._voted_for)
         """The (term, voted for) that is on disk."""
 
-    def _take_lock(self) -> Callable[[], None]:
-        try:
-            self._disk.make_directory(self._directory)
-            return self._disk.lock(self._directory)
-        except BlockingIOError as error:
-            raise JournalError(
-                f"{self._directory}: another process uses this journal; stop it first, or give "
-                "this node its own data folder"
-            ) from error
-        except OSError as error:
-            raise JournalError(f"{self._directory}: cannot be opened: {error}") from error
-
     def _recover(self) -> LogReplay:
         try:
             recovered = recover(self._disk, self._directory)
@@ -154,22 +145,13 @@ class Journal:
                 if name.endswith(TEMPORARY_SUFFIX):
                     self._disk.remove(self._directory / name)
             if recovered.segments:
-                self._tell_torn_tail(recovered)
+                last = recovered.segments[-1]
+                if recovered.dirty_end > last.used_bytes:
+                    logger.warning(_TORN, last.path, last.used_bytes, recovered.dirty_end)
                 self._writer.resume(recovered.segments, recovered.last_content)
         except OSError as error:
             raise JournalError(self._describe(error)) from error
         return recovered.replay
-
-    def _tell_torn_tail(self, recovered: RecoveredLog) -> None:
-        last = recovered.segments[-1]
-        if recovered.dirty_end > last.used_bytes:
-            logger.warning(
-                "%s: the last write before the crash was torn; bytes %d to %d are cut off (no "
-                "fdatasync covered them, so they were never acknowledged)",
-                last.path,
-                last.used_bytes,
-                recovered.dirty_end,
-            )
 
     # --- the contract of pysyncobj, under its names -----------------------------------------------
 
@@ -178,11 +160,11 @@ class Journal:
         self._refuse_after_failure()
         entries = self._entries
         if entries:
-            expected = self._first_index + len(entries)
+            expected = self.first_index + len(entries)
             assert idx == expected, f"entry {idx} was added where {expected} comes next"
         else:
             self._note_truncation(idx - 1)
-            self._first_index = idx
+            self.first_index = idx
         entries.append((command, idx, term))
         self._buffer += *encode_record(RecordKind.ENTRY, idx, term, command), command
         self._buffered_bytes += RECORD_BYTES + len(command)
@@ -192,7 +174,7 @@ class Journal:
         self._note(RecordKind.CLEAR, 0, 0)
         self._note_truncation(0)
         self._entries = []
-        self._first_index = 1
+        self.first_index = 1
 
     def rebase(self, command: bytes, index: int, term: int) -> None:
         """Durably restart the log with one entry that a snapshot includes. The vote stays."""
@@ -205,7 +187,7 @@ class Journal:
         """Forget some of the entries below `first_index`, which a durable snapshot includes;
         returns whether there are more. Freeing a million of them at once takes a fifth of a second,
         in which no thread of Python runs."""
-        count = min(first_index, self.last_index) - self._first_index
+        count = min(first_index, self.last_index) - self.first_index
         self.deleteEntriesTo(min(count, _TRIM_ENTRIES))
         return count > _TRIM_ENTRIES
 
@@ -214,7 +196,7 @@ class Journal:
         if entryFrom >= len(self._entries):
             return
         assert entryFrom >= 0, f"list position {entryFrom}"
-        index = self._first_index + entryFrom
+        index = self.first_index + entryFrom
         self._note(RecordKind.TRUNCATE, index, 0)
         self._note_truncation(index - 1)
         del self._entries[entryFrom:]
@@ -225,9 +207,9 @@ class Journal:
         if entryTo <= 0 or not self._entries:
             return
         count = min(entryTo, len(self._entries))
-        self._note(RecordKind.HEAD, self._first_index + count, 0)
+        self._note(RecordKind.HEAD, self.first_index + count, 0)
         del self._entries[:count]
-        self._first_index += count
+        self.first_index += count
 
     @overload
     def __getitem__(self, item: int) -> Entry: ...
@@ -259,11 +241,9 @@ class Journal:
         self._term, self._voted_for = term, votedForNodeId
 
     def getCurrentTerm(self) -> int:
-        """Last term that was set, 0 at first."""
         return self._term
 
     def getVotedForNodeId(self) -> str | None:
-        """The node that got this node's vote in the current term."""
         return self._voted_for
 
     def onOneSecondTimer(self) -> None:
@@ -288,14 +268,9 @@ class Journal:
     # --- reading ----------------------------------------------------------------------------------
 
     @property
-    def first_index(self) -> int:
-        """Index of the first entry; for an empty log, the next index."""
-        return self._first_index
-
-    @property
     def last_index(self) -> int:
         """Index of the last entry; first_index - 1 for an empty log."""
-        return self._first_index + len(self._entries) - 1
+        return self.first_index + len(self._entries) - 1
 
     @property
     def last_term(self) -> int:
@@ -309,15 +284,15 @@ class Journal:
 
     def term_at(self, index: int) -> int | None:
         """Term of the entry at `index`; None if the log does not hold it."""
-        position = index - self._first_index
+        position = index - self.first_index
         return self._entries[position][2] if 0 <= position < len(self._entries) else None
 
     def entry(self, index: int) -> Entry:
         """The entry at `index`. Raises IndexError if the log does not hold it."""
-        position = index - self._first_index
+        position = index - self.first_index
         if not 0 <= position < len(self._entries):
             raise IndexError(
-                f"entry {index}: the journal holds {self._first_index} to {self.last_index}"
+                f"entry {index}: the journal holds {self.first_index} to {self.last_index}"
             )
         return self._entries[position]
 
@@ -345,17 +320,13 @@ class Journal:
             return None
         self._note_commit_index()
         state = LogState(
-            self._first_index,
-            self.last_index + 1,
-            self._commit_index,
-            self._term,
-            self._voted_for,
+            self.first_index, self.last_index + 1, self._commit_index, self._term, self._voted_for
         )
         job = FlushJob(
             data=b"".join(self._buffer),
             before=self._submitted,
             highest_index=self.last_index,
-            first_index=self._first_index,
+            first_index=self.first_index,
             durable_index=self.last_index,
             durable_term_vote=(self._term, self._voted_for),
         )
@@ -426,12 +397,6 @@ class Journal:
         if self._failure is not None:
             raise JournalError(self._failure) from self._failed_by
 
-    def _free(self) -> str:
-        with contextlib.suppress(OSError):
-            free = self._disk.free_bytes(self._directory) / (1 << 20)
-            return f", and {free:.1f} MiB are free"
-        return ""
-
     def _describe(self, error: OSError) -> str:
         advice = (
             "the last writes may not be on the disk. The other nodes continue. Check the disk "
@@ -439,10 +404,13 @@ class Journal:
             "journal before it relies on it"
         )
         if is_full(error):
-            needed = self._writer.segment_bytes >> 20
+            needed, free = self._writer.segment_bytes >> 20, ""
+            with contextlib.suppress(OSError):
+                free_mib = self._disk.free_bytes(self._directory) / (1 << 20)
+                free = f", and {free_mib:.1f} MiB are free"
             advice = (
                 f"the disk is full. This node needs {needed} MiB for the next file of its log"
-                f"{self._free()}. Free space, and start it again"
+                f"{free}. Free space, and start it again"
             )
         return f"{self._directory}: write or sync failed ({error}); {advice}"
 

@@ -37,16 +37,6 @@ class LogReplay:
     files. That is correct if a later record drops them; otherwise `missing` lists them.
     """
 
-    __slots__ = (
-        "_first_held",
-        "commit_index",
-        "entries",
-        "first_index",
-        "next_index",
-        "term",
-        "voted_for",
-    )
-
     def __init__(self, before: LogState) -> None:
         self.first_index, self.next_index, self.commit_index, self.term, self.voted_for = before
         self.entries: list[Entry] = []
@@ -167,21 +157,15 @@ def recover(disk: Disk, directory: Path) -> RecoveredLog:
             raise _damaged(path, error.offset, error.what) from error
         except ReplayError as error:
             raise _damaged(path, offset, str(error)) from error
-        segments.append(_segment_file(path, scan))
+        indexes = (each.log_index for each in scan.records if each.kind == RecordKind.ENTRY)
+        reserved = scan.header.reserved_bytes
+        segments.append(SegmentFile(number, path, scan.end, reserved, max(indexes, default=0)))
     if replay.missing:
         gone = f"entries {replay.missing[0]} to {replay.missing[-1]} are in none of the files"
         raise _damaged(segments[0].path, 0, gone)
     if scan is None:
         return RecoveredLog(replay, segments, b"", 0)
     return RecoveredLog(replay, segments, data[: scan.end], scan.dirty_end)
-
-
-def _segment_file(path: Path, scan: SegmentScan) -> SegmentFile:
-    highest_index = max(
-        (record.log_index for record in scan.records if record.kind == RecordKind.ENTRY), default=0
-    )
-    header = scan.header
-    return SegmentFile(header.number, path, scan.end, header.reserved_bytes, highest_index)
 
 
 def _damaged(path: Path, offset: int, what: str) -> JournalError:

@@ -38,7 +38,7 @@ from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
-from cluster.storage.disk import Disk, DiskFile, is_full
+from cluster.storage.disk import Disk, DiskFile, is_full, number_in
 
 MAGIC: Final = b"EXCHWAL\n"
 FORMAT_VERSION: Final = 1
@@ -47,8 +47,8 @@ TEMPORARY_SUFFIX: Final = ".tmp"
 MARK_PAYLOAD: Final = b"SYNCMARK"
 MAX_VOTED_FOR_BYTES: Final = 1024
 
-_MAGIC_VERSION = struct.Struct("<8sI")
 _HEADER = struct.Struct("<8sIIQQQQQQH")
+_HEADER_CRC_AT: Final = 12
 _NO_VOTE: Final = 0xFFFF
 _CRC = struct.Struct("<I")
 _BODY = struct.Struct("<IBQQ")
@@ -150,17 +150,9 @@ class SegmentFile:
     highest_index: int
 
 
-def segment_name(number: int) -> str:
-    """File name of a segment."""
-    return f"{number:012d}{SUFFIX}"
-
-
 def segment_number(name: str) -> int | None:
     """Number in a segment's file name; None if it is no segment."""
-    stem = name.removesuffix(SUFFIX)
-    if name == stem or len(stem) != 12 or not (stem.isascii() and stem.isdigit()):
-        return None
-    return int(stem)
+    return number_in(name, 12, SUFFIX)
 
 
 def encode_header(header: SegmentHeader) -> bytes:
@@ -170,11 +162,13 @@ def encode_header(header: SegmentHeader) -> bytes:
     assert len(vote) <= MAX_VOTED_FOR_BYTES, f"a node id of {len(vote)} bytes"
     vote_length = _NO_VOTE if voted_for is None else len(vote)
     fixed = (header.number, header.reserved_bytes, *header.before[:4], vote_length)
-    packed = bytearray(_HEADER.pack(MAGIC, FORMAT_VERSION, 0, *fixed))
-    packed += vote
-    crc = crc32c(packed[_MAGIC_VERSION.size + _CRC_BYTES :], crc32c(packed[: _MAGIC_VERSION.size]))
-    _CRC.pack_into(packed, _MAGIC_VERSION.size, crc)
+    packed = bytearray(_HEADER.pack(MAGIC, FORMAT_VERSION, 0, *fixed) + vote)
+    _CRC.pack_into(packed, _HEADER_CRC_AT, _header_crc(bytes(packed)))
     return bytes(packed)
+
+
+def _header_crc(header: bytes) -> int:
+    return int(crc32c(header[:_HEADER_CRC_AT] + header[_HEADER_CRC_AT + _CRC_BYTES :]))
 
 
 def decode_header(data: bytes) -> tuple[SegmentHeader, int]:
@@ -193,9 +187,7 @@ def decode_header(data: bytes) -> tuple[SegmentHeader, int]:
         )
     has_vote = vote_length != _NO_VOTE
     end = _HEADER.size + (vote_length if has_vote else 0)
-    computed = crc32c(
-        data[_MAGIC_VERSION.size + _CRC_BYTES : end], crc32c(data[: _MAGIC_VERSION.size])
-    )
+    computed = _header_crc(data[:end])
     if computed != crc or end > len(data):
         raise SegmentError(0, f"header checksum is {computed:08x}, the file has {crc:08x}")
     voted_for = data[_HEADER.size : end].decode() if has_vote else None
@@ -287,12 +279,11 @@ class SegmentWriter:
         number = 1
         if self._file is not None:
             self._file.sync_data()
-            self._file.close()
-            self._file = None
+            self.close()
             number = self._segments[-1].number + 1
         header_length = len(encode_header(SegmentHeader(number, 0, before)))
         reserved = max(self.segment_bytes, header_length + needed)
-        path = self._directory / segment_name(number)
+        path = self._directory / f"{number:012d}{SUFFIX}"
         self._create(path, reserved, encode_header(SegmentHeader(number, reserved, before)))
         self._segments.append(SegmentFile(number, path, header_length, reserved, 0))
 
@@ -398,11 +389,5 @@ def scan_segment(data: bytes, number: int) -> SegmentScan:
             raise SegmentError(record.offset, "a sync mark for another position")
     if content_end <= end:
         return SegmentScan(header, records, end, end, None, None)
-    return SegmentScan(
-        header,
-        records,
-        end,
-        content_end,
-        _record_problem(data, end),
-        _mark_behind(data, end, number),
-    )
+    damage, mark_behind = _record_problem(data, end), _mark_behind(data, end, number)
+    return SegmentScan(header, records, end, content_end, damage, mark_behind)

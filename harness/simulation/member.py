@@ -17,9 +17,9 @@ from cluster.snapshots.maker import SnapshotMade, make_snapshot
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage.event_store import EventStore, EventStoreError
-from cluster.storage.journal import FlushDone, FlushJob, Journal, JournalError
+from cluster.storage.journal import FlushDone, FlushJob, Journal
 from cluster.storage.marker import counts_as_voter, find_marker
-from cluster.storage.segment import MARK_BYTES, SUFFIX
+from cluster.storage.segment import MARK_BYTES, SUFFIX, JournalError
 from exchange.service import ExchangeService
 from harness.simulation.disk import PowerLoss, SimulatedDisk
 from harness.simulation.disk_log import DiskLog

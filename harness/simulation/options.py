@@ -8,8 +8,9 @@ from random import Random
 
 from cluster.settings import Address, NodeSettings
 from cluster.snapshots.node_storage import NodeFolders
-
 from harness.simulation.network import Faults
+from oms.commands import CommandKind, LoadReferenceData, SetTradingState
+from oms.events import TradingState
 from oms.state.reference_data import Account, Instrument, SessionDefinition
 
 SESSIONS = ("CLIENT1", "CLIENT2", "CLIENT3")
@@ -38,7 +39,10 @@ _NODES = NodeSettings(
     snapshot_chunk_bytes=4 << 10,
     gateway_grace_ms=2_000,
     max_clock_difference_ms=1 << 40,
-    first_commands=first_commands(REFERENCE_DATA),
+    first_commands=(
+        LoadReferenceData(CommandKind.LOAD_REFERENCE_DATA, *REFERENCE_DATA),
+        SetTradingState(CommandKind.SET_TRADING_STATE, "", int(TradingState.TRADING), ""),
+    ),
 )
 SAME_LEADER_AGAIN = "same leader again"
 """It needs five members."""

@@ -261,8 +261,8 @@ def test_the_oldest_file_goes_when_all_are_too_large(tmp_path: Path) -> None:
     reader = store.read_from(1)
     assert next(reader) == batches[0]
     batches += filled(store, [3] * 400)
-    assert sum(path.stat().st_size for path in tmp_path.iterdir()) == store.file_bytes
-    assert 16_000 < store.file_bytes <= 24_000
+    assert sum(path.stat().st_size for path in tmp_path.iterdir()) == store._files.total_bytes
+    assert 16_000 < store._files.total_bytes <= 24_000
     first = store.first_event_seq
     assert first > 1
     assert list(store.read_from(first)) == expected(batches, first, None)
@@ -501,3 +501,8 @@ def test_events_wait_for_a_full_disk_and_can_be_read_meanwhile(tmp_path: Path) -
     again = EventStore(tmp_path, resume_at=101, **options)
     assert [each.first_event_seq for each in again.read_from(1)] == list(range(1, 101))
     again.close()
+
+
+def test_a_backup_needs_no_files_of_a_folder_that_has_none(tmp_path: Path) -> None:
+    for next_event_seq in (1, 500):  # a new exchange; a node whose files were damaged
+        assert day_files.files_before(EVENT_FILES, RealDisk(), tmp_path, next_event_seq) == []

@@ -123,6 +123,16 @@ def test_a_client_that_asks_for_events_that_are_gone_is_refused_and_does_not_sto
 # --- a snapshot that is received ------------------------------------------------------------------
 
 
+def at_once(work: Any, done: Any) -> None:
+    """Runs work without a thread."""
+    try:
+        result = work()
+    except Exception as error:
+        done(None, error)
+    else:
+        done(result, None)
+
+
 class Wire:
     """Messages that wait to be delivered."""
 
@@ -158,6 +168,7 @@ class Leader:
             lambda: {"events": (FOLDERS.events, list(self.day_files))},
             self.wire.send,
             chunk_bytes=256,
+            background=at_once,
         )
 
     def take(self, story: Story, index: int) -> None:
@@ -617,7 +628,7 @@ def test_a_maker_that_fails_is_not_started_again_with_every_heartbeat(story: Sto
     storage = NodeStorage(ExchangeService, disk, FOLDERS, segment_bytes=1 << 16)
     story.write(storage.journal, 1, 20)
     keeper = keeper_of(storage, runtime, fatal)
-    keeper._make = lambda index: make_snapshot(
+    keeper.make = lambda index: make_snapshot(
         ExchangeService, disk, NODE / "nowhere", SNAPSHOTS, index, {}, []
     )
     for _ in range(100):

@@ -98,7 +98,7 @@ def test_a_list_that_was_sent_stays_though_files_grow_and_requests_come_late():
     lab = Lab()
     lab.beat()
     lab.settle_until_listed()
-    asked = {"type": "snapshot_request", "source": lab.leader.sender._source, "file": LIST}
+    asked = {"type": "snapshot_request", "source": lab.leader.sender.source, "file": LIST}
     late = asked | {"term": 3, "index": 100, "offset": 0}
     lab.leader.take_snapshot(150)
     for index in (100, 150, 100):

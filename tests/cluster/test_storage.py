@@ -638,15 +638,8 @@ def test_a_process_that_fails_says_why_in_one_sentence(tmp_path: Path):
 
 def test_a_process_whose_node_is_gone_ends(tmp_path: Path):
     folders = real_folders(tmp_path)
-    arguments = [
-        str(folders.wal),
-        str(folders.snapshots),
-        "15",
-        "--service",
-        "exchange.service:ExchangeService",
-        "--derivations",
-        "waits:derivations",
-    ]
+    arguments = ["15", "exchange.service:ExchangeService", "waits:derivations"]
+    arguments += [str(folders.wal), str(folders.snapshots)]
     (tmp_path / "waits.py").write_text(
         "import time\ndef derivations():\n    time.sleep(600)\n    return {}\n"
     )

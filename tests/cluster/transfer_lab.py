@@ -194,14 +194,14 @@ class Lab:
 
         def run() -> None:
             work, done = self.jobs.pop(0)
-            error: BaseException | None = None
+            result, error = None, None
             try:
-                work()
+                result = work()
             except Exception as raised:
                 if isinstance(raised, PowerLoss):
                     raise
                 error = raised
-            done(None, error)
+            done(result, error)
 
         self._survive(run)
 
