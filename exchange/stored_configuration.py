@@ -24,7 +24,7 @@ from exchange.processes import running_pid
 from exchange.service import ExchangeService
 from oms.commands import CONFIGURATION_COMMANDS
 from oms.state.replicated_configuration import ReplicatedConfiguration, replicated_configuration
-from oms.state.restore import restore_without_orders
+from oms.state.snapshot import restore_without_orders
 from oms.state_machine import ExchangeStateMachine
 
 

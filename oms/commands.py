@@ -41,6 +41,11 @@ Command: TypeAlias = tuple[Any, ...]
 """Any of the tuples below, or the equivalent plain tuple from the log."""
 
 
+def as_tuples(value: Any) -> Any:
+    """Convert the lists that a codec has produced back to tuples, at any depth."""
+    return tuple(map(as_tuples, value)) if isinstance(value, list | tuple) else value
+
+
 class CommandKind(IntEnum):
     """First field of a command; the numbers are part of the log format."""
 

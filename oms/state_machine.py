@@ -47,8 +47,8 @@ from oms.handlers.approvals import (
 )
 from oms.state import sessions
 from oms.state.exchange_state import ExchangeState
-from oms.state.restore import restore_parts
-from oms.state.snapshot import Part, hash_state, snapshot_parts
+from oms.state.invariants import check_invariants
+from oms.state.snapshot import Part, hash_state, restore_parts, snapshot_parts
 from oms.trading import safeguards
 from oms.trading.stops import watch_limits
 
@@ -256,4 +256,4 @@ class ExchangeStateMachine:
 
     def check_invariants(self) -> None:
         """Assert the invariants that hold between two commands. O(state)."""
-        self.state.check_invariants()
+        check_invariants(self.state)

@@ -17,6 +17,7 @@ from harness.simulation.member import Member, Watch
 from harness.simulation.reference_book import check_trades
 from harness.simulation.world import Violation, World
 from oms.events import EventKind
+from oms.state.invariants import check_invariants
 
 _RECORDS_BYTES = 1_000
 """Journal bytes of one message besides its entries, plus some votes."""
@@ -305,7 +306,7 @@ class Checks(Watch):
         for member in members:
             assert member.core is not None
             replica = member.core.replica
-            replica.service.state.check_invariants()
+            check_invariants(replica.service.state)
             states.add((replica.next_event_seq, replica.service.state_hash()))
         if len(states) != 1:
             raise Violation(f"replicas differ: {states}")

@@ -14,7 +14,8 @@ A mark is the price at which positions are valued: the last price as of the late
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping
+from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Final
 
 from oms.accounts.limits import HIGHEST_VALUE, NO_LIMITS, AccountType, Limits, Scope, lowest
@@ -30,50 +31,35 @@ _FALL: Final = 5
 GROSS_VALUE: Final = "gross value"
 NET_VALUE: Final = "net value"
 ORDERS: Final = "orders"
-_WIDEST: Final = 2**63
-"""A snapshot carries integers below it, larger ones as text."""
 
 
+@dataclass(slots=True, eq=False)
 class Security:
-    """The risk data of an instrument. `mark` is the valuation price, `volume` the average daily
-    volume (0: unknown), and `is_hard_to_borrow` means that short sales need a locate. `positions`
-    is keyed by account. `splits` holds (last match number before the split, new shares, old
-    shares), because a trade can be busted after a later split."""
+    """The risk data of an instrument."""
 
-    __slots__ = (
-        "is_hard_to_borrow",
-        "mark",
-        "marked_ns",
-        "positions",
-        "rate_bps",
-        "sector",
-        "splits",
-        "symbol",
-        "volume",
-    )
-
-    def __init__(self, symbol: str, mark: int) -> None:
-        self.symbol = symbol
-        self.mark = mark
-        self.marked_ns = 0
-        self.rate_bps = DEFAULT_RATE_BPS
-        self.sector = ""
-        self.volume = 0
-        self.is_hard_to_borrow = False
-        self.positions: dict[str, Position] = {}
-        self.splits: list[tuple[int, int, int]] = []
+    symbol: str
+    mark: int
+    marked_ns: int = 0
+    sector: str = ""
+    rate_bps: int = DEFAULT_RATE_BPS
+    volume: int = 0  # the daily average; 0: unknown
+    is_hard_to_borrow: bool = False  # short sales need a locate
+    splits: list[tuple[int, ...]] = field(default_factory=list)
+    """(last match number before the split, new shares, old shares), because a trade can be busted
+    after a later split."""
+    positions: dict[str, Position] = field(default_factory=dict)  # by account
 
     def set_terms(self, sector: str, rate_bps: int, volume: int, is_hard_to_borrow: bool) -> None:
         """Change the risk parameters. O(positions)."""
         for position in self.positions.values():
-            position.leave_sector()
+            if self.sector and position.exposure:
+                position.account.sectors[self.sector] -= position.exposure
+            position.exposure = 0
         self.sector = sector
         self.rate_bps = rate_bps
         self.volume = volume
         self.is_hard_to_borrow = is_hard_to_borrow
-        for position in self.positions.values():
-            if position.account.weighs:
-                position.weigh()
+        self._weigh()
 
     def split(self, new_shares: int, old_shares: int, price: int, last_match_number: int) -> None:
         """Replace `old_shares` by `new_shares`, marked at `price`. Fractions are paid in cash.
@@ -83,9 +69,7 @@ class Security:
             position.split(new_shares, old_shares, price)
         self.volume = self.volume * new_shares // old_shares
         self.mark = price
-        for position in self.positions.values():
-            if position.account.weighs:
-                position.weigh()
+        self._weigh()
 
     def shares_now(self, quantity: int, match_number: int) -> int:
         """The shares of a trade, adjusted for later splits and rounded down."""
@@ -100,9 +84,12 @@ class Security:
         self.mark = price
         self.marked_ns = now_ns
         for position in self.positions.values():
-            account = position.account
-            account.equity += position.quantity * change
-            if account.weighs:
+            position.account.equity += position.quantity * change
+        self._weigh()
+
+    def _weigh(self) -> None:
+        for position in self.positions.values():
+            if position.account.weighs:
                 position.weigh()
 
 
@@ -140,74 +127,42 @@ class Meter:
         return self.level
 
 
+@dataclass(slots=True, eq=False)
 class DaySums:
-    """Today's totals and limits of an account, or of all accounts of a firm. `scope` is a Scope.
-    `session` is the first session, which receives the events about the whole.
+    """Today's totals and limits of an account, or of all accounts of a firm."""
 
-    `gross_value` is bought plus sold plus the value of open orders. The `most_...` fields are the
-    limits in comparable form. Between the `quiet_...` values no meter has anything to report.
-    """
-
-    __slots__ = (
-        "bought_value",
-        "gross_value",
-        "limits",
-        "meters",
-        "most_gross_value",
-        "most_orders",
-        "name",
-        "order_count",
-        "quiet_from",
-        "quiet_net",
-        "quiet_orders",
-        "quiet_until",
-        "scope",
-        "session",
-        "sold_value",
-    )
-
-    def __init__(self, scope: int, name: str) -> None:
-        self.scope = scope
-        self.name = name
-        self.session = ""
-        self.bought_value = 0
-        self.sold_value = 0
-        self.gross_value = 0
-        self.order_count = 0
-        self.limits = NO_LIMITS
-        self.most_gross_value = HIGHEST_VALUE
-        self.most_orders = HIGHEST_VALUE
-        self.meters: tuple[Meter, ...] = ()
-        self.quiet_from = 0
-        self.quiet_until = self.quiet_net = self.quiet_orders = _NEVER
+    scope: int
+    name: str
+    session: str = ""  # the first session, which receives the events about the whole
+    bought_value: int = 0
+    sold_value: int = 0
+    gross_value: int = 0  # bought plus sold plus the value of open orders
+    order_count: int = 0
+    limits: Limits = NO_LIMITS
+    most_gross_value: int = HIGHEST_VALUE  # the `most_...` fields are the limits in comparable form
+    most_orders: int = HIGHEST_VALUE
+    meters: tuple[Meter, ...] = ()
+    quiet_from: int = 0  # between the `quiet_...` values no meter has anything to report
+    quiet_until: int = _NEVER
+    quiet_orders: int = _NEVER
 
     def set_limits(self, limits: Limits) -> None:
-        """Replace the limits."""
         self.limits = limits
         self.most_gross_value = limits.max_gross_value or HIGHEST_VALUE
         self.most_orders = limits.max_orders or HIGHEST_VALUE
-        self.meters = tuple(
-            Meter(control, most)
-            for control, most in (
-                (GROSS_VALUE, limits.max_gross_value),
-                (NET_VALUE, limits.max_net_value),
-                (ORDERS, limits.max_orders),
-            )
-            if most
-        )
+        highest = limits.max_gross_value, limits.max_net_value, limits.max_orders
+        controls = zip((GROSS_VALUE, NET_VALUE, ORDERS), highest, strict=True)
+        self.meters = tuple(Meter(control, most) for control, most in controls if most)
         self.set_quiet_range()
 
     def set_quiet_range(self) -> None:
-        """Compute the range outside which a meter must be read again. Once the net value meter has
-        reported, it is read after each trade, because the net value can fall."""
+        """Compute the range outside which a meter must be read again. Every trade reads them."""
         self.quiet_from = 0
-        self.quiet_until = self.quiet_net = self.quiet_orders = _NEVER
+        self.quiet_until = self.quiet_orders = _NEVER
         for meter in self.meters:
             if meter.control == GROSS_VALUE:
                 self.quiet_from, self.quiet_until = meter.down, meter.up
-            elif meter.control == NET_VALUE:
-                self.quiet_net = 0 if meter.level else meter.up
-            else:
+            elif meter.control == ORDERS:
                 self.quiet_orders = meter.up
 
     def used(self, control: str) -> int:
@@ -218,23 +173,6 @@ class DaySums:
             return abs(self.bought_value - self.sold_value)
         return self.order_count
 
-    def restore_day(
-        self,
-        bought_value: int | str,
-        sold_value: int | str,
-        order_count: int,
-        levels: Sequence[int],
-    ) -> None:
-        """Restore the day's totals. `levels` are the meter levels."""
-        self.bought_value = int(bought_value)
-        self.sold_value = int(sold_value)
-        self.gross_value = self.bought_value + self.sold_value
-        self.order_count = order_count
-        for meter, level in zip(self.meters, levels, strict=True):
-            meter.set_level(level)
-            meter.used = self.used(meter.control)
-        self.set_quiet_range()
-
     def start_day(self) -> None:
         """Reset the day's totals. Open orders still count."""
         self.gross_value -= self.bought_value + self.sold_value
@@ -244,74 +182,37 @@ class DaySums:
         self.set_quiet_range()
 
 
+@dataclass(slots=True, eq=False)
 class AccountState(DaySums):
-    """One account.
+    """One account."""
 
-    * `held_buys`: the value of open buy orders.
-    * `weighs`: margin and exposure are kept current; otherwise they are unused.
-    * `is_paced`: a limit on the order rate applies.
-    * `is_measured`: `weighs` is set, or a limit on the share of the volume applies.
-    * `equity_before`: the equity at the previous close, plus deposits and withdrawals since.
-    * `quotes`: market maker protection by symbol ("": all).
-    * `touched`: the Ledger list to which the account adds itself when its meters must be read.
-    """
-
-    __slots__ = (
-        "account_type",
-        "cash",
-        "equity",
-        "equity_before",
-        "firm",
-        "held_buys",
-        "is_measured",
-        "is_paced",
-        "most_long",
-        "most_short",
-        "need",
-        "positions",
-        "quotes",
-        "sectors",
-        "touched",
-        "weighs",
-    )
-
-    def __init__(
-        self,
-        name: str,
-        firm: DaySums,
-        account_type: int,
-        cash: int,
-        touched: list[AccountState],
-    ) -> None:
-        super().__init__(int(Scope.ACCOUNT), name)
-        self.firm = firm
-        self.touched = touched
-        self.account_type = account_type
-        self.cash = cash
-        self.equity = cash
-        self.equity_before = cash
-        self.need = 0
-        self.held_buys = 0
-        self.positions: dict[str, Position] = {}
-        self.quotes: dict[str, QuoteGuard] = {}
-        self.sectors: dict[str, int] = {}
-        self.is_measured = False
-        self.is_paced = False
-        self.most_long = HIGHEST_VALUE
-        self.most_short = HIGHEST_VALUE
-        self.weighs = False
-        self._decide_whether_it_weighs()
+    _: KW_ONLY
+    firm: DaySums
+    touched: list[AccountState]  # Ledger.touched, which it joins when its meters must be read
+    account_type: int = int(AccountType.HOUSE)
+    cash: int = 0
+    equity: int = 0
+    equity_before: int = 0  # at the previous close, plus deposits and withdrawals since
+    need: int = 0
+    held_buys: int = 0  # the value of open buy orders
+    positions: dict[str, Position] = field(default_factory=dict)
+    quotes: dict[str, QuoteGuard] = field(default_factory=dict)  # by symbol ("": all)
+    sectors: dict[str, int] = field(default_factory=dict)
+    weighs: bool = False  # margin and exposure are kept current; otherwise they are unused
+    is_measured: bool = False  # it weighs, or a limit on the share of the volume applies
+    is_paced: bool = False  # a limit on the order rate applies
+    most_long: int = HIGHEST_VALUE
+    most_short: int = HIGHEST_VALUE
 
     def set_limits(self, limits: Limits) -> None:
         """Replace the limits. O(positions) if they are the first to need margin or exposure."""
-        super().set_limits(limits)
+        DaySums.set_limits(self, limits)  # a dataclass with slots cannot call super()
         self.most_long = limits.max_long or HIGHEST_VALUE
         self.most_short = limits.max_short or HIGHEST_VALUE
         self.is_paced = limits.max_orders_per_s > 0 or limits.max_repeats > 0
         self._decide_whether_it_weighs()
 
     def set_type(self, account_type: int) -> None:
-        """Change the account type."""
         self.account_type = account_type
         self._decide_whether_it_weighs()
 
@@ -337,8 +238,7 @@ class AccountState(DaySums):
         position = self.positions.get(security.symbol)
         if position is None:
             position = Position(self, security)
-            self.positions[security.symbol] = position
-            security.positions[self.name] = position
+            self.positions[security.symbol] = security.positions[self.name] = position
         return position
 
     def count_order(self) -> None:
@@ -349,14 +249,6 @@ class AccountState(DaySums):
         if self.order_count >= self.quiet_orders or firm.order_count >= firm.quiet_orders:
             self.touched.append(self)
 
-    def count_for_quotes(self, symbol: str, quantity: int, value: int) -> None:
-        """Count a trade in the quote protection of its instrument and in that of all
-        instruments."""
-        for where in (symbol, ""):
-            guard = self.quotes.get(where)
-            if guard is not None:
-                guard.count(quantity, value)
-
     def pay(self, amount: int) -> None:
         """Book a deposit, or a withdrawal if negative. It does not count as a trading result."""
         self.cash += amount
@@ -364,41 +256,22 @@ class AccountState(DaySums):
         self.equity_before += amount
 
 
+@dataclass(slots=True, eq=False)
 class Position:
-    """An account's shares of one instrument. `quantity` is negative for a short position.
+    """An account's shares of one instrument. quantity * mark - paid is the total profit since the
+    position was first opened, and cost - paid is the realized part."""
 
-    `paid` is the cost of all purchases minus the proceeds of all sales. `cost` is the part of it
-    that belongs to the current shares, at average cost. So quantity * mark - paid is the total
-    profit since the position was first opened, and cost - paid is the realized part. `located` is
-    the quantity that may be sold short, and `traded_qty` the quantity traded today.
-    """
-
-    __slots__ = (
-        "account",
-        "cost",
-        "exposure",
-        "located",
-        "need",
-        "open_buy",
-        "open_sell",
-        "paid",
-        "quantity",
-        "security",
-        "traded_qty",
-    )
-
-    def __init__(self, account: AccountState, security: Security) -> None:
-        self.account = account
-        self.security = security
-        self.quantity = 0
-        self.paid = 0
-        self.cost = 0
-        self.open_buy = 0
-        self.open_sell = 0
-        self.located = 0
-        self.traded_qty = 0
-        self.need = 0
-        self.exposure = 0
+    account: AccountState
+    security: Security
+    quantity: int = 0  # negative for a short position
+    paid: int = 0  # the cost of all purchases minus the proceeds of all sales
+    cost: int = 0  # the part of `paid` that belongs to the current shares, at average cost
+    open_buy: int = 0
+    open_sell: int = 0
+    located: int = 0  # the quantity that may be sold short
+    traded_qty: int = 0  # today
+    need: int = 0
+    exposure: int = 0
 
     def hold(self, is_buy: bool, quantity: int, value: int) -> None:
         """Change the shares and value that open orders hold by these amounts."""
@@ -437,7 +310,9 @@ class Position:
         if account.meters or firm.meters or account.quotes:
             account.touched.append(account)
             if account.quotes:
-                account.count_for_quotes(self.security.symbol, quantity, value)
+                for where in (self.security.symbol, ""):
+                    if where in account.quotes:
+                        account.quotes[where].count(quantity, value)
         self.book(quantity if is_buy else -quantity, value if is_buy else -value)
 
     def bust(self, is_buy: bool, quantity: int, value: int, is_of_today: bool) -> None:
@@ -523,13 +398,6 @@ class Position:
             sectors[sector] = sectors.get(sector, 0) + exposure - self.exposure
         self.exposure = exposure
 
-    def leave_sector(self) -> None:
-        """Remove the position from its sector's sums before the instrument's sector changes."""
-        sector = self.security.sector
-        if sector and self.exposure:
-            self.account.sectors[sector] -= self.exposure
-        self.exposure = 0
-
     @property
     def is_empty(self) -> bool:
         """Whether the position is equivalent to a new one."""
@@ -537,78 +405,60 @@ class Position:
         return not (any(numbers) or self.open_buy or self.open_sell)
 
 
+@dataclass(slots=True, eq=False)
 class SessionGuard:
     """The rate limit state of one session, and its account."""
 
-    __slots__ = ("account", "free_ns", "last_order", "ledger", "repeated_ns", "repeats")
-
-    def __init__(self, ledger: Ledger, account: AccountState) -> None:
-        self.ledger = ledger
-        self.account = account
-        self.free_ns = 0
-        """The time at which the session's full rate allowance is available again."""
-        self.last_order: tuple[Any, ...] = ()
-        self.repeats = 0
-        self.repeated_ns = 0
-
-    def values(self) -> tuple[Any, ...]:
-        """The argument of `restore`."""
-        return self.free_ns, self.last_order, self.repeats, self.repeated_ns
-
-    def restore(self, values: Sequence[Any]) -> None:
-        """Restore from the result of `values`."""
-        self.free_ns, last_order, self.repeats, self.repeated_ns = values
-        self.last_order = tuple(last_order)
+    ledger: Ledger
+    account: AccountState
+    free_ns: int = 0  # the time at which the session's full rate allowance is available again
+    last_order: tuple[Any, ...] = ()
+    repeats: int = 0
+    repeated_ns: int = 0
 
 
+@dataclass(slots=True, eq=False)
 class Ledger:
     """All accounts of an exchange that has risk control."""
 
-    __slots__ = ("accounts", "firms", "frozen", "limits", "revalue_ns", "securities", "touched")
+    revalue_ns: int
+    securities: dict[str, Security] = field(default_factory=dict)
+    firms: dict[str, DaySums] = field(default_factory=dict)
+    accounts: dict[str, AccountState] = field(default_factory=dict)
+    frozen: dict[tuple[str, str], tuple[int, int]] = field(default_factory=dict)
+    """By account and symbol: the end of a market maker's block, and the Status that follows it."""
+    touched: list[AccountState] = field(default_factory=list)
+    """Accounts with limits that the current command has changed."""
+    limits: dict[tuple[int, str], dict[int, Limits]] = field(default_factory=dict)
+    """The limits as set: by scope and name, then by setter."""
 
-    def __init__(self, revalue_ns: int) -> None:
-        self.revalue_ns = revalue_ns
-        self.securities: dict[str, Security] = {}
-        self.firms: dict[str, DaySums] = {}
-        self.accounts: dict[str, AccountState] = {}
-        self.frozen: dict[tuple[str, str], tuple[int, int]] = {}
-        """By account and symbol: the end of a market maker's block, and the Status that follows
-        it."""
-        self.touched: list[AccountState] = []
-        """Accounts with limits that the current command has changed."""
-        self.limits: dict[tuple[int, str], dict[int, Limits]] = {}
-        """The limits as set: by scope and name, then by setter."""
-
-    def add_account(self, name: str, firm_name: str, account_type: int, cash: int) -> AccountState:
-        """Open an account."""
-        firm = self.firms.get(firm_name)
-        if firm is None:
-            firm = self.firms[firm_name] = DaySums(int(Scope.FIRM), firm_name)
-        account = AccountState(name, firm, account_type, cash, self.touched)
+    def add_account(self, name: str, firm_name: str, account_type: int, cash: int) -> None:
+        firm = self.firms.setdefault(firm_name, DaySums(int(Scope.FIRM), firm_name))
+        account = AccountState(int(Scope.ACCOUNT), name, firm=firm, touched=self.touched)
+        account.set_type(account_type)
+        account.pay(cash)
         self.accounts[name] = account
-        return account
+
+    def sums_of(self, scope: int) -> Mapping[str, DaySums]:
+        """The firms or the accounts, by name."""
+        return self.firms if scope == Scope.FIRM else self.accounts
 
     def set_limits(self, scope: int, name: str, setter: int, limits: Limits) -> None:
         """Set the limits of an existing firm or account. The lowest of all setters apply."""
         by_setter = self.limits.setdefault((scope, name), {})
         by_setter[setter] = limits
-        holding = lowest(by_setter.values())
-        if scope == Scope.FIRM:
-            self.firms[name].set_limits(holding)
-        else:
-            self.accounts[name].set_limits(holding)
+        self.sums_of(scope)[name].set_limits(lowest(by_setter.values()))
 
     def start_day(self) -> None:
         """Reset the day's totals. Open orders may already use much of a limit."""
         for account in self.accounts.values():
             account.start_day()
+            for position in account.positions.values():
+                position.traded_qty = 0
             if account.meters or account.firm.meters:
                 self.touched.append(account)
         for firm in self.firms.values():
             firm.start_day()
-        for security in self.securities.values():
-            for position in security.positions.values():
-                position.traded_qty = 0
 
     def end_day(self) -> None:
         """Record each account's equity as the base of the next day, and clear today's locates.
@@ -630,8 +480,3 @@ class Ledger:
 def share(value: int, part: int, whole: int) -> int:
     """Return value * part / whole, rounded towards 0. `part` and `whole` are not negative."""
     return value * part // whole if value >= 0 else -(-value * part // whole)
-
-
-def as_number(value: int) -> int | str:
-    """A sum in its snapshot representation."""
-    return value if -_WIDEST < value < _WIDEST else str(value)

@@ -6,7 +6,7 @@ Trades are counted in tenths of the window: the current tenth and the nine befor
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 _PARTS: Final = 10
@@ -28,10 +28,10 @@ class QuoteGuard:
 
     __slots__ = ("_parts", "_quantity", "_value", "rules")
 
-    def __init__(self, rules: QuoteRules) -> None:
-        self.rules = rules
+    def __init__(self, rules: Sequence[int], parts: Iterable[Sequence[int]] = ()) -> None:
+        self.rules = QuoteRules(*rules)
         self._quantity = self._value = 0
-        self._parts: deque[tuple[int, int, int]] = deque()
+        self._parts = deque((number, quantity, value) for number, quantity, value in parts)
 
     def count(self, quantity: int, value: int) -> None:
         """Count a trade. `is_exceeded` must follow within the same command."""
@@ -61,18 +61,8 @@ class QuoteGuard:
         return exceeds
 
     def values(self) -> tuple[Any, ...]:
-        """The argument of `restore`."""
+        """The arguments of __init__."""
         return tuple(self.rules), tuple(self._parts)
-
-    @classmethod
-    def restore(cls, values: Sequence[Any]) -> QuoteGuard:
-        """Restore from the result of `values`. Lists are accepted for tuples."""
-        rules, parts = values
-        guard = cls(QuoteRules(*rules))
-        guard._parts.extend(
-            (number, part_qty, part_value) for number, part_qty, part_value in parts
-        )
-        return guard
 
 
 def quote_problems(values: Sequence[int]) -> str:

@@ -10,10 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from oms.accounts.limits import Scope, Status
 
-_EVERYBODY: Final = int(Scope.EVERYBODY)
-_FIRM: Final = int(Scope.FIRM)
-_ACCOUNT: Final = int(Scope.ACCOUNT)
-_SESSION: Final = int(Scope.SESSION)
+_SCOPES: Final = tuple(map(int, Scope))
 _ACTIVE: Final = int(Status.ACTIVE)
 
 
@@ -66,7 +63,7 @@ class Statuses:
     def strictest(self, firm: str, account: str, session: str, symbol: str) -> tuple[int, Party]:
         """The strictest status that applies to this session's orders in this instrument, and its
         party. Of equally strict ones, the first that was set."""
-        found = _ACTIVE, Party(_EVERYBODY, "", "")
+        found = _ACTIVE, Party(0, "", "")
         for whose in _parties(firm, account, session):
             by_symbol = self._by_party.get(whose)
             if by_symbol is not None:
@@ -82,7 +79,4 @@ class Statuses:
 
 
 def _parties(firm: str, account: str, session: str) -> Iterator[tuple[int, str]]:
-    yield _EVERYBODY, ""
-    yield _FIRM, firm
-    yield _ACCOUNT, account
-    yield _SESSION, session
+    return zip(_SCOPES, ("", firm, account, session), strict=True)

@@ -72,7 +72,7 @@ def _drop_outdated(state: ExchangeState, command: Command) -> None:
         subject = tuple(command[:length])
         for number, proposal in list(state.proposals.waiting.items()):
             if proposal.command[:length] == subject:
-                state.proposals.drop(number)
+                del state.proposals.waiting[number]
 
 
 def always(state: ExchangeState, command: Command) -> bool:
@@ -168,7 +168,7 @@ def approve_change(state: ExchangeState, command: Command, carry_out: Handler) -
     if is_approved and proposal.operator == state.operator:
         problem = f"{state.operator} has proposed it: another operator must approve change {number}"
         return [(_COMMAND_REFUSED, "", problem)]
-    proposals.drop(number)
+    del proposals.waiting[number]
     if not is_approved:
         return []
     proposals.is_approved = True

@@ -8,22 +8,18 @@ bounded, and the remainder of each mass cancel is part of the replicated state.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from matching.types import LASTING, Side
-from oms.commands import ALL_GROUPS
+from matching.types import BUY, LASTING, SALES, SELL
+from oms.commands import ALL_GROUPS, as_tuples
 from oms.events import Event
 from oms.state.order_state import Order
 
 CANCELED_TOGETHER = 200
 """Most orders that mass cancels remove per timestamp, that is, per log entry."""
 
-SIDES_OF: Final = {
-    0: (),
-    int(Side.BUY): (int(Side.BUY),),
-    int(Side.SELL): tuple(int(side) for side in Side if side != Side.BUY),
-}
+SIDES_OF: Final = {0: (), BUY: (BUY,), SELL: SALES}
 """Maps the side in a request (0: all) to `Cancel.sides`."""
 
 
@@ -53,7 +49,6 @@ class Cancel(NamedTuple):
     answer: Event = ()
 
     def fits(self, order: Order) -> bool:
-        """Whether the order matches the filters."""
         return (
             self.symbol in ("", order.symbol)
             and (not self.sides or order.side in self.sides)
@@ -76,27 +71,20 @@ class Cancels:
 
     __slots__ = ("_taken", "_time_ns", "waiting")
 
-    def __init__(self, values: Sequence[Any] = (0, 0, ())) -> None:
-        """Start empty, or restore from `values`. Lists are accepted for tuples."""
-        self._time_ns, self._taken, waiting = values
-        self.waiting: deque[Cancel] = deque()
-        for fields in waiting:
-            cancel = Cancel(*fields)
-            self.waiting.append(
-                cancel._replace(sides=tuple(cancel.sides), answer=tuple(cancel.answer))
-            )
+    def __init__(self, time_ns: int = 0, taken: int = 0, waiting: Iterable[Any] = ()) -> None:
+        self._time_ns, self._taken = time_ns, taken
+        self.waiting = deque(Cancel(*as_tuples(fields)) for fields in waiting)
 
     def values(self) -> tuple[Any, ...]:
-        """The argument of __init__; () before the first cancel, as in states of rules 3."""
+        """The arguments of __init__; () before the first cancel, as in states of rules 3."""
         if not self._time_ns:
             return ()
-        return self._time_ns, self._taken, tuple(tuple(cancel) for cancel in self.waiting)
+        return self._time_ns, self._taken, tuple(map(tuple, self.waiting))
 
     def room(self, now_ns: int) -> int:
         """How many more orders may be canceled at this timestamp."""
         return CANCELED_TOGETHER - (self._taken if now_ns == self._time_ns else 0)
 
     def count(self, now_ns: int, orders: int) -> None:
-        """Count canceled orders."""
         self._taken = orders + (self._taken if now_ns == self._time_ns else 0)
         self._time_ns = now_ns

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import islice
 from typing import Final, TypeAlias
 
@@ -35,7 +36,6 @@ _NOT_USED: Final = -1
 
 SHARDS: Final = 256
 """A power of two. With 10,000,000 texts each dict has 39,000, so a resize is short."""
-
 LAST_SHARD: Final = SHARDS - 1
 
 _BLOCK_BITS: Final = 6
@@ -81,16 +81,14 @@ def _as_bytes(meanings: Iterable[Order | int]) -> bytes:
     return bytes([value if type(value) is int else AN_ORDER for value in meanings])
 
 
+@dataclass(slots=True)
 class NumberRun:
     """Numbers `first` to `last` of one channel, used with no other name in between. Some may have
     been skipped."""
 
-    __slots__ = ("channel", "first", "last")
-
-    def __init__(self, channel: int, first: int) -> None:
-        self.channel = channel
-        self.first = first
-        self.last = first
+    channel: int
+    first: int
+    last: int
 
 
 class Names:
@@ -188,7 +186,7 @@ class Names:
             return 0
         run = self._run
         if run is None or run.channel != channel or number - run.last - 1 > _PASSED_OVER_MAX:
-            self._run = run = NumberRun(channel, number)
+            self._run = run = NumberRun(channel, number, number)
             self._in_order.append(run)
         run.last = number
         key = number | channel << _CHANNEL_BITS if channel else number

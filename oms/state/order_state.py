@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, Final
 
 from matching.stop_orders import Trail
-from matching.types import BUY, FOR_AUCTIONS, BookOrder, OrderType, TimeInForce
+from matching.types import BUY, FOR_AUCTIONS, PEGGED, STOPS, BookOrder, TimeInForce
 from oms.accounts.ledger import Position
 from oms.events import CancelReason, OrdStatus
 from oms.terms import NO_TERMS, Instruction, Terms, as_terms
@@ -39,20 +39,10 @@ NEXT_STATUS: Final[dict[tuple[int, int, bool], OrdStatus]] = {
 """The transitions of an order accepted as NEW. A missing key is a bug: FILLED, CANCELED, EXPIRED
 and REJECTED are final, and a cancel leaves no shares."""
 
-# The same table in plain integers, so that events do not depend on the origin of a status.
-_NEXT_STATUS: Final[dict[tuple[int, int, bool], int]] = {
-    (int(before), int(exec_type), is_done): int(after)
-    for (before, exec_type, is_done), after in NEXT_STATUS.items()
-}
 _NEW: Final = int(OrdStatus.NEW)
-_PARTIALLY_FILLED: Final = int(OrdStatus.PARTIALLY_FILLED)
-_FILLED: Final = int(OrdStatus.FILLED)
-_WAS_CANCELED: Final = int(OrdStatus.CANCELED)
-_TRADE: Final = int(ExecType.TRADE)
-_CANCELED: Final = int(ExecType.CANCELED)
-_EXPIRY: Final = int(ExecType.EXPIRED)
 _EXPIRED: Final = int(CancelReason.EXPIRED)
 _AUCTION_OVER: Final = int(CancelReason.AUCTION_OVER)
+_TRADE: Final = int(ExecType.TRADE)
 _REPLACED: Final = int(ExecType.REPLACED)
 _HIDDEN: Final = int(Instruction.HIDDEN)
 _ALL_OR_NONE: Final = int(Instruction.ALL_OR_NONE)
@@ -60,28 +50,25 @@ _ALL_THERE_ARE: Final = 2**62
 """More shares than any order has."""
 
 
-def _steps(exec_type: int, is_done: bool) -> dict[int, int]:
+def _steps(exec_type: ExecType, is_done: bool) -> dict[int, int]:
     """A slice of the table, keyed by the old status."""
-    return {
-        before: after
-        for (before, *step), after in _NEXT_STATUS.items()
-        if step == [exec_type, is_done]
-    }
+    steps = NEXT_STATUS.items()
+    return {int(key[0]): int(after) for key, after in steps if key[1:] == (exec_type, is_done)}
 
 
-_AFTER_TRADE: Final = _steps(_TRADE, False)
-_AFTER_LAST_TRADE: Final = _steps(_TRADE, True)
-_AFTER_CANCEL: Final = _steps(_CANCELED, True)
+_AFTER_TRADE: Final = _steps(ExecType.TRADE, False)
+_AFTER_LAST_TRADE: Final = _steps(ExecType.TRADE, True)
+_AFTER_CANCEL: Final = _steps(ExecType.CANCELED, True)
 
 
 def next_status(order_id: int, status: int, exec_type: int, is_done: bool) -> int:
     """Return the OrdStatus after `exec_type`. Asserts that the transition exists."""
-    after = _NEXT_STATUS.get((status, exec_type, is_done))
+    after = NEXT_STATUS.get((status, exec_type, is_done))
     assert after is not None, (
         f"order {order_id}: no step from {OrdStatus(status).name} by {ExecType(exec_type).name}"
         f" with {'nothing' if is_done else 'something'} left"
     )
-    return after
+    return int(after)  # events must not depend on the origin of a status
 
 
 class Order(BookOrder):
@@ -158,17 +145,13 @@ class Order(BookOrder):
         """The extra snapshot values of a SpecialOrder."""
         return ()
 
-    def restore_special_values(self, values: Sequence[Any]) -> None:
-        """Restore from the result of `special_values`."""
-        assert not values, f"a plain order with {values!r}"
-
     def record_execution(self, quantity: int, price: int, leaves_qty: int) -> None:
         """Record a trade. `leaves_qty` is the order's open quantity right after it."""
         self.cum_qty += quantity
         self.cum_value += quantity * price
         status = self.ord_status
         after = (_AFTER_TRADE if leaves_qty else _AFTER_LAST_TRADE).get(status)
-        self.ord_status = after or next_status(self.order_id, status, _TRADE, leaves_qty == 0)
+        self.ord_status = after or next_status(self.order_id, status, _TRADE, not leaves_qty)
         position = self.position
         if position is not None:
             if self.held_qty:
@@ -194,9 +177,9 @@ class Order(BookOrder):
         self.cum_value -= quantity * price
         if self.leaves_qty:
             self.quantity -= quantity
-            self.ord_status = _PARTIALLY_FILLED if self.cum_qty else _NEW
-        elif self.ord_status == _FILLED:
-            self.ord_status = _WAS_CANCELED
+            self.ord_status = int(OrdStatus.PARTIALLY_FILLED) if self.cum_qty else _NEW
+        elif self.ord_status == OrdStatus.FILLED:
+            self.ord_status = int(OrdStatus.CANCELED)
 
     def record_cancel(self, reason: int = 0) -> None:
         """Close the order, which must already be out of its book. The status is EXPIRED if the
@@ -207,10 +190,10 @@ class Order(BookOrder):
             self.hold(0, self.held_price)
         status = self.ord_status
         if reason == _EXPIRED or (reason == _AUCTION_OVER and self.time_in_force in FOR_AUCTIONS):
-            self.ord_status = next_status(self.order_id, status, _EXPIRY, True)
+            self.ord_status = next_status(self.order_id, status, ExecType.EXPIRED, True)
             return
         after = _AFTER_CANCEL.get(status)
-        self.ord_status = after or next_status(self.order_id, status, _CANCELED, True)
+        self.ord_status = after or next_status(self.order_id, status, ExecType.CANCELED, True)
 
     def record_replace(self, quantity: int) -> None:
         """Set the total quantity after an accepted replace or a reduction. The book updates the
@@ -249,15 +232,8 @@ class SpecialOrder(Order):
 
     terms: Terms
     trail: Trail | None
-
-    def take_terms(self, terms: Terms, firm: str) -> None:
-        """Set the terms of a new order or of an accepted replace. `price` is the limit."""
-        self.limit = self.price
-        self.is_triggered = False
-        self.shown_qty = 0
-        self.trail = None
-        self.stop_price = terms.stop_price
-        self.set_terms(terms, firm)
+    limit: int
+    is_triggered: bool
 
     def set_terms(self, terms: Terms, firm: str) -> None:
         """Set the fields that depend only on the terms."""
@@ -287,12 +263,11 @@ class SpecialOrder(Order):
     @property
     def is_pegged(self) -> bool:
         """Whether the price follows the best displayed prices."""
-        return self.order_type == OrderType.PEGGED
+        return self.order_type == PEGGED
 
     @property
     def is_waiting_stop(self) -> bool:
-        """Whether the order is an untriggered stop order."""
-        return self.order_type in (OrderType.STOP, OrderType.STOP_LIMIT) and not self.is_triggered
+        return self.order_type in STOPS and not self.is_triggered
 
     @property
     def is_plain_at_rest(self) -> bool:
@@ -302,25 +277,22 @@ class SpecialOrder(Order):
 
     @property
     def trail_amount(self) -> int:
-        """Distance of the stop price from the best trade; 0 for a fixed stop price."""
         return self.terms.trail_amount
 
     @property
     def least_qty(self) -> int:
-        """The minimum quantity that the order trades at once."""
         wanted_qty, leaves_qty = self._wanted_qty, self.leaves_qty
         return wanted_qty if wanted_qty < leaves_qty else leaves_qty
 
     def special_values(self) -> tuple[Any, ...]:
         """(terms, limit, shown_qty, stop_price, is_triggered)."""
-        is_triggered = bool(self.is_triggered)
-        return tuple(self.terms), self.limit, self.shown_qty, self.stop_price, is_triggered
+        return tuple(self.terms), self.limit, self.shown_qty, self.stop_price, self.is_triggered
 
-    def restore_special_values(self, values: Sequence[Any]) -> None:
-        """Restore from the result of `special_values`. The group is set once the owner is known."""
+    def set_special_values(self, values: Sequence[Any], firm: str) -> None:
+        """The inverse of `special_values`."""
         self.trail = None
         terms, self.limit, self.shown_qty, self.stop_price, self.is_triggered = values
-        self.set_terms(Terms(*terms), "")
+        self.set_terms(terms, firm)
 
     def current_terms(self) -> Terms:
         """The terms with the current stop price."""
@@ -333,28 +305,21 @@ def limit_of(order: Order) -> int:
 
 
 def make_special(order: Order, fields: Sequence[Any], firm: str) -> SpecialOrder:
-    """Create an order with the terms of its command, in the form that `as_terms` accepts."""
+    """Copy a plain order into one with terms, given in the form that `as_terms` accepts. Its
+    `price` is the limit."""
+    identity = order.order_id, order.owner, order.cl_ord_id, order.account, order.symbol
     special = SpecialOrder(
-        order.order_reference_number,
-        order.owner,
-        order.cl_ord_id,
-        order.account,
-        order.symbol,
-        order.side,
-        order.order_type,
-        order.time_in_force,
-        order.quantity,
-        order.price,
+        *identity, order.side, order.order_type, order.time_in_force, order.quantity, order.price
     )
-    special.group_id = order.group_id
-    special.take_terms(as_terms(fields), firm)
+    special.order_reference_number, special.group_id = order.order_reference_number, order.group_id
+    terms = as_terms(fields)
+    special.set_special_values((terms, order.price, 0, terms.stop_price, False), firm)
     return special
 
 
 def with_first_terms(order: Order, terms: Terms) -> SpecialOrder:
     """Convert a live plain order into one with terms, which replaces it everywhere."""
     special = make_special(order, terms, "")
-    special.order_id = order.order_id
     special.cum_qty = order.cum_qty
     special.cum_value = order.cum_value
     special.ord_status = order.ord_status
@@ -366,88 +331,4 @@ def with_first_terms(order: Order, terms: Terms) -> SpecialOrder:
 
 
 def terms_of(order: Order) -> Terms:
-    """The current terms of any order."""
     return order.current_terms() if isinstance(order, SpecialOrder) else NO_TERMS
-
-
-ORDER_COLUMNS: Final = (
-    "order_id",
-    "order_reference_number",
-    "symbol",
-    "side",
-    "order_type",
-    "time_in_force",
-    "quantity",
-    "price",
-    "leaves_qty",
-    "cum_qty",
-    "cum_value",
-    "ord_status",
-    "group_id",
-    "special",
-)
-"""The fields of an order other than its owner, name and location. `special` holds the extra values
-of a SpecialOrder, and () for other orders."""
-
-
-def order_columns(orders: Sequence[Order]) -> list[list[Any]]:
-    """Return one list per field of ORDER_COLUMNS.
-
-    The fields are written out because attrgetter is slower. Enumeration members that came with a
-    command are converted to integers.
-    """
-    return [
-        [order.order_id for order in orders],
-        [order.order_reference_number for order in orders],
-        [order.symbol for order in orders],
-        [int(order.side) for order in orders],
-        [int(order.order_type) for order in orders],
-        [int(order.time_in_force) for order in orders],
-        [order.quantity for order in orders],
-        [order.price for order in orders],
-        [order.leaves_qty for order in orders],
-        [order.cum_qty for order in orders],
-        [order.cum_value for order in orders],
-        [order.ord_status for order in orders],
-        [order.group_id for order in orders],
-        [order.special_values() for order in orders],
-    ]
-
-
-def restore_orders(columns: Iterable[Iterable[Any]]) -> list[Order]:
-    """Create orders from their columns. None rests, and the caller must set `owner`, `account` and
-    `cl_ord_id`, which are "".
-
-    Raises ValueError if the columns differ in length.
-    """
-    orders: list[Order] = []
-    for (
-        order_id,
-        number,
-        symbol,
-        side,
-        order_type,
-        time_in_force,
-        quantity,
-        price,
-        leaves_qty,
-        cum_qty,
-        cum_value,
-        ord_status,
-        group_id,
-        special,
-    ) in zip(*columns, strict=True):
-        order_class = SpecialOrder if special else Order
-        order = order_class(
-            number, "", "", "", symbol, side, order_type, time_in_force, quantity, price
-        )
-        order.order_id = order_id
-        order.leaves_qty = leaves_qty
-        order.cum_qty = cum_qty
-        order.cum_value = cum_value
-        order.ord_status = ord_status
-        order.group_id = group_id
-        if special:
-            order.restore_special_values(special)
-        orders.append(order)
-    return orders

@@ -8,7 +8,7 @@ therefore counts for the length of the window minus at most one row.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from oms.price import BASIS_POINTS, HIGHEST_PRICE
@@ -32,78 +32,36 @@ def luld_band(price: int, band_bps: int, tick_size: int) -> tuple[int, int]:
     return max(lowest, tick_size), min(highest, HIGHEST_PRICE // tick_size * tick_size)
 
 
+@dataclass(slots=True, eq=False)
 class PriceProtection:
-    """The protection settings and price history of one instrument.
+    """The protection settings and price history of one instrument."""
 
-    `reference_price` has been the center of the limit-up-limit-down band since
-    `reference_since_ns`. `limit_since_ns` is when the best bid reached the upper edge or the best
-    offer the lower edge; 0 if neither is there. `anchor_price` is the last trade price, or 0 before
-    the first trade of a trading period, which may be at any price. `rows` are (row number, lowest
-    price, highest price, sum of prices, trades), oldest first.
-    """
+    luld_bps: int
+    volatility_bps: int
+    row_ns: int
+    reference_price: int  # the center of the limit-up-limit-down band
+    reference_since_ns: int = 0
+    limit_since_ns: int = 0
+    """When the best bid reached the upper edge or the best offer the lower; 0: neither is there."""
+    anchor_price: int = 0
+    """The last trade price; 0 before the first trade of a period, which may be at any price."""
+    rows: deque[tuple[int, ...]] = field(default_factory=deque)
+    """(row number, lowest price, highest price, sum of prices, trades), oldest first."""
+    _total: int = field(init=False)  # of all rows
+    _count: int = field(init=False)
 
-    __slots__ = (
-        "_count",
-        "_total",
-        "anchor_price",
-        "limit_since_ns",
-        "luld_bps",
-        "reference_price",
-        "reference_since_ns",
-        "row_ns",
-        "rows",
-        "volatility_bps",
-    )
-
-    def __init__(self, luld_bps: int, volatility_bps: int, window_ns: int, price: int) -> None:
-        """`price` is the first reference price."""
-        self.luld_bps = luld_bps
-        self.volatility_bps = volatility_bps
-        self.row_ns = max(window_ns // WINDOW_ROWS, 1)
-        self.reference_price = price
-        self.reference_since_ns = 0
-        self.limit_since_ns = 0
-        self.anchor_price = 0
-        self.rows: deque[tuple[int, int, int, int, int]] = deque()
-        self._total = self._count = 0  # of all rows
+    def __post_init__(self) -> None:
+        self.rows = deque(map(tuple, self.rows))  # a snapshot has tuples or lists
+        self._total = sum(row[3] for row in self.rows)
+        self._count = sum(row[4] for row in self.rows)
 
     def values(self) -> tuple[Any, ...]:
-        """(band, range, row duration, reference price, its start time, start of the limit state,
-        anchor price, rows)."""
-        return (
-            self.luld_bps,
-            self.volatility_bps,
-            self.row_ns,
-            self.reference_price,
-            self.reference_since_ns,
-            self.limit_since_ns,
-            self.anchor_price,
-            tuple(self.rows),
-        )
-
-    @classmethod
-    def restore(cls, values: Sequence[Any]) -> PriceProtection:
-        """Create an instance from the result of `values`."""
-        luld_bps, volatility_bps, row_ns, *history = values
-        protection = cls(luld_bps, volatility_bps, row_ns * WINDOW_ROWS, 0)
-        protection.restore_history(history)
-        return protection
-
-    def restore_history(self, history: Sequence[Any]) -> None:
-        """Restore from the result of `values`, starting at the reference price."""
-        (
-            self.reference_price,
-            self.reference_since_ns,
-            self.limit_since_ns,
-            self.anchor_price,
-            rows,
-        ) = history
-        self.rows = deque((*row,) for row in rows)
-        self._total = sum(row[3] for row in rows)
-        self._count = sum(row[4] for row in rows)
+        """The arguments of __init__."""
+        settings = self.luld_bps, self.volatility_bps, self.row_ns
+        reference = self.reference_price, self.reference_since_ns
+        return *settings, *reference, self.limit_since_ns, self.anchor_price, tuple(self.rows)
 
     def record_trade(self, now_ns: int, price: int) -> None:
-        """Count a trade."""
         self.anchor_price = price
         self._total += price
         self._count += 1
@@ -148,8 +106,7 @@ class PriceProtection:
         """The range of trade prices that stay within `volatility_bps` of `price` (None: ignored),
         of the last trade however old, and of all trades in the window."""
         self.forget_old(now_ns)
-        prices = [row[1] for row in self.rows]
-        prices += [row[2] for row in self.rows]
+        prices = [row[1] for row in self.rows] + [row[2] for row in self.rows]
         if self.anchor_price:
             prices.append(self.anchor_price)
         if price is not None:

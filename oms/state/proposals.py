@@ -2,41 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from oms.commands import Command
+from oms.commands import Command, as_tuples
 
 PROPOSALS_MAX: Final = 1_000
 LIFETIME_NS: Final = 86_400 * 1_000_000_000
 
 
 class Proposal(NamedTuple):
-    """A command, its operator and its time."""
-
     operator: str
     time_ns: int
     command: Command
 
 
 class Proposals:
-    """`approvals` is the number of operators required for a command that adds risk. `is_approved`
-    means that the current command has them; it is not replicated."""
+    """`approvals` is the number of operators required for a command that adds risk."""
 
     __slots__ = ("_last", "approvals", "is_approved", "waiting")
 
-    def __init__(self, values: Sequence[Any] = (1, 0, ())) -> None:
-        """Start empty, or restore from `values`. Lists are accepted for tuples."""
-        self.approvals: int = values[0]
-        self._last: int = values[1]
+    def __init__(self, approvals: int = 1, last: int = 0, waiting: Iterable[Any] = ()) -> None:
+        self.approvals, self._last = approvals, last
         self.is_approved = False
-        self.waiting: dict[int, Proposal] = {
-            number: Proposal(operator, time_ns, _as_tuple(command))
-            for number, operator, time_ns, command in values[2]
-        }
+        self.waiting = {number: Proposal(*fields) for number, *fields in map(as_tuples, waiting)}
 
     def values(self) -> tuple[Any, ...]:
-        """The argument of __init__; () if one operator suffices and nothing is pending."""
+        """The arguments of __init__; () if one operator suffices and nothing is pending."""
         if self.approvals == 1 and not self._last:
             return ()
         waiting = tuple((number, *proposal) for number, proposal in self.waiting.items())
@@ -56,12 +48,3 @@ class Proposals:
         """Return a pending command that is at most a day old."""
         proposal = self.waiting.get(number)
         return proposal if proposal and now_ns - proposal.time_ns < LIFETIME_NS else None
-
-    def drop(self, number: int) -> None:
-        """Remove a proposal."""
-        del self.waiting[number]
-
-
-def _as_tuple(value: Any) -> Any:
-    """Convert the lists that a codec has produced back to tuples."""
-    return tuple(map(_as_tuple, value)) if isinstance(value, (list, tuple)) else value

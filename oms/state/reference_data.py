@@ -93,21 +93,17 @@ def is_symbol(text: str) -> bool:
 def account_problems(account: Account) -> list[str]:
     """Return one sentence per error in an account."""
     problems = [] if account.account else ["an account has no name"]
-    if not 1 <= account.max_order_quantity <= HIGHEST_QUANTITY:
-        problems.append(
-            f"account {account.account}: max_order_quantity {account.max_order_quantity}"
-            f" is not in 1..{HIGHEST_QUANTITY}"
-        )
-    if not 1 <= account.max_order_value <= _HIGHEST_ORDER_VALUE:
-        problems.append(
-            f"account {account.account}: max_order_value {account.max_order_value}"
-            f" is not in 1..{_HIGHEST_ORDER_VALUE}"
-        )
-    return problems
+    highest = {"max_order_quantity": HIGHEST_QUANTITY, "max_order_value": _HIGHEST_ORDER_VALUE}
+    return problems + [
+        f"account {account.account}: {name} {getattr(account, name)} is not in 1..{most}"
+        for name, most in highest.items()
+        if not 1 <= getattr(account, name) <= most
+    ]
 
 
 def instrument_problems(instrument: Instrument, position: int) -> list[str]:
     """Return one sentence per error in the instrument at this position, counted from 1."""
+    symbol, stock_locate = instrument.symbol, instrument.stock_locate
     ranges = (
         ("tick_size", instrument.tick_size, 1, HIGHEST_PRICE),
         ("lot_size", instrument.lot_size, 1, HIGHEST_QUANTITY),
@@ -121,12 +117,10 @@ def instrument_problems(instrument: Instrument, position: int) -> list[str]:
         for name, value, lowest, highest in ranges
         if not lowest <= value <= highest
     ]
-    if instrument.stock_locate != position:
+    if stock_locate != position:
         problems.append(
-            f"instrument {instrument.symbol}: stock_locate {instrument.stock_locate} is not its"
-            f" position {position}"
+            f"instrument {symbol}: stock_locate {stock_locate} is not its position {position}"
         )
-    symbol = instrument.symbol
     if not is_symbol(symbol):
         problems.append(
             f"instrument {symbol!r}: a symbol is 1 to {LONGEST_SYMBOL} printable ASCII"

@@ -39,21 +39,13 @@ def replicated_configuration(state: ExchangeState) -> ReplicatedConfiguration | 
     if not state.is_loaded:
         return None
     listings = state.listings.values()
-    return ReplicatedConfiguration(
-        tuple(listing.instrument for listing in listings),
-        tuple(state.accounts.values()),
-        tuple(
-            SessionDefinition(session.name, session.account.account)
-            for session in state.sessions.values()
-        ),
-        state.protection,
-        tuple(
-            InstrumentProtection(
-                listing.symbol,
-                0 if listing.protection is None else listing.protection.luld_bps,
-                0 if listing.protection is None else listing.protection.volatility_bps,
-                listing.index_weight,
-            )
-            for listing in listings
-        ),
+    sessions = [(name, session.account.account) for name, session in state.sessions.items()]
+    protections = []
+    for each in listings:
+        band = each.protection
+        widths = (0, 0) if band is None else (band.luld_bps, band.volatility_bps)
+        protections.append((each.symbol, *widths, each.index_weight))
+    instruments = [listing.instrument for listing in listings]
+    return ReplicatedConfiguration.of_values(
+        (instruments, state.accounts.values(), sessions, state.protection, protections)
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, MutableMapping
+from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from matching.types import BUY, SELL
@@ -29,48 +30,26 @@ class ClosedOrders(Protocol):
     def __len__(self) -> int: ...
 
 
+@dataclass(slots=True, eq=False)
 class Session:
-    """One trading session.
+    """One trading session."""
 
-    `names` has every ClOrdID used today. `open_orders` is keyed by order_id, in entry order.
-    `gateway_id` is the gateway that last opened the session. `last_numbers` has today's last used
-    number of each channel, in order of first use. `takes_orders` is cached by
-    `decide_whether_it_takes_orders`, so that order entry needs one test. `is_watched` means that a
-    status may apply (oms.accounts.statuses). `guard` is None without a ledger.
-    """
-
-    __slots__ = (
-        "account",
-        "cancel_on_disconnect",
-        "closed_orders",
-        "gateway_id",
-        "guard",
-        "is_open",
-        "is_watched",
-        "last_msg_seq_num",
-        "last_numbers",
-        "name",
-        "names",
-        "open_orders",
-        "order_entry_enabled",
-        "takes_orders",
-    )
-
-    def __init__(self, name: str, account: Account) -> None:
-        self.name = name
-        self.account = account
-        self.gateway_id = ""
-        self.is_open = False
-        self.cancel_on_disconnect = False
-        self.last_msg_seq_num = 0
-        self.order_entry_enabled = True
-        self.is_watched = False
-        self.takes_orders = True
-        self.guard: SessionGuard | None = None
-        self.last_numbers: dict[int, int] = {}
-        self.names = Names()
-        self.open_orders: MutableMapping[int, Order] = {}
-        self.closed_orders: ClosedOrders = deque()
+    name: str
+    account: Account
+    gateway_id: str = ""  # the gateway that opened it last
+    is_open: bool = False
+    cancel_on_disconnect: bool = False
+    last_msg_seq_num: int = 0
+    order_entry_enabled: bool = True
+    is_watched: bool = False  # a status may apply (oms.accounts.statuses)
+    takes_orders: bool = True  # cached, so that order entry needs one test
+    guard: SessionGuard | None = None  # None without a ledger
+    last_numbers: dict[int, int] = field(default_factory=dict)
+    """Today's last used number of each channel, in order of first use."""
+    names: Names = field(default_factory=Names)
+    open_orders: MutableMapping[int, Order] = field(default_factory=dict)
+    """By order_id, in entry order."""
+    closed_orders: ClosedOrders = field(default_factory=deque[Order])
 
     @property
     def is_locked(self) -> bool:

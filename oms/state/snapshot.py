@@ -1,4 +1,4 @@
-"""The state of the exchange as a stream of plain values, and its hash. restore.py is the inverse.
+"""The state of the exchange as a stream of plain values, its hash, and the way back.
 
 A snapshot consists of parts, so that neither writer nor reader holds all of it beside the state. A
 part contains only tuples, int, str, bool and bytes, so any codec can carry it (tuples may come back
@@ -13,91 +13,193 @@ as lists):
     columns of orders                                   per session: closed orders, oldest first,
     (names, meanings, order_ids)                        and all names in order of first use
     commands that traded                                oms.state.trades.Trades.rows
-    positions                                           oms.accounts.stored.position_rows
+    positions                                           without the sums over open orders
     (order_id, price)                                   of orders held at a different price
 
 The first part gives the numbers of orders and names; each later part has at most ROWS_PER_PART of
-them. Orders are stored as one list per field (ORDER_COLUMNS), which decodes faster than one row per
-order. A symbol is stored as the index of its listing. Orders appear in the sequence in which they
+them. Orders are stored as one list per field, which decodes faster than one row per order.
+A symbol is stored as the index of its listing. Orders appear in the sequence in which they
 came to rest or will trade, which restores their priority. The meaning of a name is one byte:
 NAMES_NO_ORDER, the final OrdStatus of a forgotten order, or AN_ORDER, which consumes the next entry
 of `order_ids`.
 
 Every iteration order is determined by the log (loading order, order of first use), so equal states
-have equal parts.
+have equal parts. Fields that rules 3 lack are left out while they have their initial values.
 """
 
 from __future__ import annotations
 
+import gc
 import hashlib
 import sys
 from array import array
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
-from typing import Any, Final, Protocol, TypeAlias
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain, compress, islice
+from operator import attrgetter
+from typing import Any, Final, TypeAlias, TypeVar
 
-from oms.accounts.stored import ledger_values, position_rows
+from oms.accounts.ledger import DaySums, Ledger, Security
+from oms.accounts.limits import NO_LIMITS, Limits
+from oms.accounts.quote_guard import QuoteGuard
+from oms.accounts.statuses import Statuses
+from oms.state.cancels import Cancels
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import ORDER_COLUMNS, Order, order_columns
+from oms.state.names import AN_ORDER
+from oms.state.order_state import Order, SpecialOrder
+from oms.state.price_protection import PriceProtection
+from oms.state.proposals import Proposals
+from oms.state.protection_rules import ProtectionRules
+from oms.state.reference_data import Account, Instrument
 from oms.state.sessions import Session
-from oms.state.trading_state import Listing
+from oms.state.trades import Bust, Trades
+from oms.state.trading_day import TradingDay
+from oms.state.trading_state import DayStatistics, Listing
+from oms.state.users import Users
+from oms.terms import Terms
 
 SNAPSHOT_VERSION: Final = 4
 ROWS_PER_PART = 2_000
 """Orders or names per part. This many orders fit in the CPU cache while their columns are built."""
 
-Part: TypeAlias = Sequence[Any]
-"""One part of a snapshot: a tuple, or the list that a codec returns for it. The functions below
-define the format."""
-
-
-class Orders(Protocol):
-    """A collection of orders in a sequence that the log determines."""
-
-    def __iter__(self) -> Iterator[Order]: ...
-
-    def __len__(self) -> int: ...
-
-
 _HASHED_TOGETHER: Final = 2_000
 """Orders hashed as one group of columns. Changing this number changes the hash."""
 
-_SYMBOL: Final = ORDER_COLUMNS.index("symbol")
+Part: TypeAlias = Sequence[Any]
+"""One part of a snapshot: a tuple, or the list that a codec returns for it."""
+
+T = TypeVar("T")
+
+
+class _Fields:
+    """Attributes that a snapshot stores as they are, in this order."""
+
+    def __init__(self, *names: str) -> None:
+        self._names = names
+        self.of: Callable[[Any], tuple[Any, ...]] = attrgetter(*names)
+
+    def restore(self, target: object, values: Iterable[Any]) -> None:
+        for name, value in zip(self._names, values, strict=True):
+            setattr(target, name, value)
+
+
+_HOURS: Final = _Fields("is_loaded", "market_hours_started", "random_state", "system_hours_ended")
+_SESSION: Final = _Fields(
+    "gateway_id", "is_open", "cancel_on_disconnect", "last_msg_seq_num", "order_entry_enabled"
+)
+_BAND: Final = _Fields("phase_ends_ns", "previous_close", "index_weight", "band_low", "band_high")
+_SECURITY: Final = _Fields("mark", "marked_ns", "sector", "rate_bps", "volume", "is_hard_to_borrow")
+_GUARD: Final = _Fields("free_ns", "last_order", "repeats", "repeated_ns")
 
 
 def snapshot_parts(state: ExchangeState) -> Iterator[Part]:
     """Yield the whole state in parts. The state must not change until the last one is consumed."""
+    listings, sessions = state.listings.values(), state.sessions.values()
+    risk, users = _risk(state), state.users.rows()
     yield (
         SNAPSHOT_VERSION,
         _counters(state),
-        _account_rows(state),
+        tuple(map(tuple, state.accounts.values())),
+        tuple((*_listing_head(each), tuple(map(len, each.places()))) for each in listings),
         tuple(
-            (*_listing_head(each), tuple(len(place) for place in _places_of(each)))
-            for each in state.listings.values()
-        ),
-        tuple(
-            (*_session_head(each), len(each.closed_orders), len(each.names))
-            for each in state.sessions.values()
+            (*_session_head(each), len(each.closed_orders), len(each.names)) for each in sessions
         ),
         _protection(state),
         _trades_head(state),
         state.cancels.values(),
-        *_risk_and_users(state),
+        *((risk,) if any(risk) or users else ()),
+        *((users,) if users else ()),
     )
-    symbols = _places(state.listings)
-    for listing in state.listings.values():
-        for place in _places_of(listing):
-            yield from _orders_parts(place, symbols)
-    for session in state.sessions.values():
-        yield from _orders_parts(session.closed_orders, symbols)
+    symbols = _indexes(state.listings)
+    for listing in listings:
+        for place in listing.places():
+            yield from _order_parts(place, symbols)
+    for session in sessions:
+        yield from _order_parts(session.closed_orders, symbols)
         yield from session.names.pieces(ROWS_PER_PART)
-    rows = state.trades.rows()
-    while piece := tuple(islice(rows, ROWS_PER_PART)):
-        yield piece
+    yield from _batches(state.trades.rows(), ROWS_PER_PART)
     if state.ledger is not None:
-        for of_ledger in (position_rows(state.ledger), iter(_held_prices(state))):
-            while piece := tuple(islice(of_ledger, ROWS_PER_PART)):
-                yield piece
+        yield from _batches(_position_rows(state.ledger), ROWS_PER_PART)
+        yield from _batches(_held_prices(state), ROWS_PER_PART)
+
+
+def restore_parts(parts: Iterable[Part]) -> ExchangeState:
+    """Return the state that the parts describe. Consumes only the parts of this snapshot.
+
+    Raises ValueError with an explanation for another version or for invalid data. The garbage
+    collector is paused meanwhile, because restoring creates no garbage.
+    """
+
+    def all_parts() -> Iterator[Part]:
+        yield from parts
+        raise EOFError  # unlike StopIteration it passes through generators
+
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        state = _restore(all_parts())
+        if state.store is not None:
+            state.store.compact()
+        return state
+    except EOFError as error:
+        raise ValueError("the snapshot ends too early") from error
+    except (ArithmeticError, AssertionError, LookupError, TypeError, ValueError) as error:
+        raise ValueError(f"the snapshot cannot be restored: {error}") from error
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+def _restore(parts: Iterator[Part]) -> ExchangeState:
+    head = next(parts)
+    state = restore_without_orders(head)
+    _, _, _, listings, sessions, _, trades, *later = head
+    cancels, risk, users, *_ = *later, (), (), ()
+    state.cancels = Cancels(*cancels)
+    state.users = Users(users)
+    symbols = list(state.listings)
+    unnamed: dict[int, Order] = {}
+
+    def orders_of(count: int) -> Iterator[Order]:
+        for columns in _take(parts, count, in_columns=True):
+            orders = _restore_orders(columns, symbols)
+            unnamed.update(zip(columns[0], orders, strict=True))
+            yield from orders
+
+    for listing, (*_, counts) in zip(state.listings.values(), listings, strict=True):
+        _restore_places(listing, *map(orders_of, counts))
+    for session, (*_, closed, names) in zip(state.sessions.values(), sessions, strict=True):
+        for order in orders_of(closed):
+            session.closed_orders.append(order)
+        _restore_names(session, _take(parts, names, in_columns=True), unnamed)
+        for order in session.open_orders.values():
+            state.remember_expiry(order)
+    assert not unnamed, f"{len(unnamed)} orders have no name"
+    _restore_trades(state.trades, parts, *trades)
+    if risk:
+        _restore_risk(state, parts, *risk)
+    state.note_leaving()
+    return state
+
+
+def restore_without_orders(first_part: Part) -> ExchangeState:
+    """Return the state that the first part of a snapshot holds: no orders, names or trades.
+    Raises ValueError as `restore_parts`."""
+    version, *head = first_part
+    if version != SNAPSHOT_VERSION:
+        raise ValueError(f"it has version {version}; this program reads {SNAPSHOT_VERSION}")
+    counters, accounts, listings, sessions, protection, *_ = head
+    state = ExchangeState()
+    _restore_counters(state, counters)
+    state.accounts = {fields[0]: Account(*fields) for fields in accounts}
+    for instrument, *fields, _ in listings:
+        _restore_listing_head(state.add_listing(Instrument(*instrument)), fields)
+    _restore_protection(state, *protection)
+    for name, account, *fields, last_numbers, _, _ in sessions:
+        session = state.add_session(name, account)
+        _SESSION.restore(session, fields)
+        session.last_numbers.update(last_numbers)
+        session.decide_whether_it_takes_orders()
+    return state
 
 
 def hash_state(state: ExchangeState) -> str:
@@ -112,20 +214,21 @@ def hash_state(state: ExchangeState) -> str:
     def add(*values: Any) -> None:
         digest.update(ascii(values).encode("ascii"))
 
-    add(SNAPSHOT_VERSION, _counters(state), _account_rows(state), _protection(state))
+    accounts = tuple(map(tuple, state.accounts.values()))
+    add(SNAPSHOT_VERSION, _counters(state), accounts, _protection(state))
     add(_trades_head(state), state.trades.heads())
     if cancels := state.cancels.values():
         add(cancels)
-    if risk := _risk(state):
-        add(risk)
+    if any(risk := _risk(state)):
+        add((risk,))
     if state.ledger is not None:
-        add(*position_rows(state.ledger))
+        add(*_position_rows(state.ledger))
         add(*_held_prices(state))
     if users := state.users.rows():
         add(users)
-    symbols, owners = _places(state.listings), _places(state.sessions)
+    symbols, owners = _indexes(state.listings), _indexes(state.sessions)
     for listing in state.listings.values():
-        places = _places_of(listing)
+        places = listing.places()
         add(*_listing_head(listing), *map(len, places))
         for place in places:
             _digest_orders(digest, place, symbols, owners)
@@ -141,10 +244,9 @@ def hash_state(state: ExchangeState) -> str:
 def _digest_orders(
     digest: hashlib._Hash, orders: Iterable[Order], symbols: dict[str, int], owners: dict[str, int]
 ) -> None:
-    orders = iter(orders)
-    while piece := list(islice(orders, _HASHED_TOGETHER)):
+    for piece in _batches(orders, _HASHED_TOGETHER):
         names = [order.cl_ord_id for order in piece]
-        columns = _columns(piece, symbols)
+        columns = _order_columns(piece, symbols)
         special = columns.pop()
         if any(special):
             digest.update(ascii(special).encode("ascii"))
@@ -159,160 +261,326 @@ def _digest_orders(
         digest.update("".join(names).encode("utf-8", "surrogatepass"))
 
 
-def _places_of(listing: Listing) -> tuple[Orders, ...]:
-    """The containers of an instrument's open orders."""
-    return (
-        listing.book,
-        (*listing.books.hidden, *listing.books.demanding),
-        listing.stops,
-        tuple(listing.triggered.values()),
-        tuple(listing.parked_pegs()),
-        listing.collected,
-        tuple(listing.for_close.values()),
-    )
-
-
-def _places(names: Iterable[str]) -> dict[str, int]:
+def _indexes(names: Iterable[str]) -> dict[str, int]:
     return {name: place for place, name in enumerate(names)}
 
 
+def _batches(rows: Iterable[T], size: int) -> Iterator[tuple[T, ...]]:
+    rows = iter(rows)
+    while piece := tuple(islice(rows, size)):
+        yield piece
+
+
+def _take(parts: Iterator[Part], count: int, in_columns: bool = False) -> Iterator[Part]:
+    """Yield the next parts, which hold `count` rows together."""
+    while count > 0:
+        part = next(parts)
+        count -= len(part[0] if in_columns else part)
+        yield part
+    assert count == 0, f"{-count} more rows than declared"
+
+
+# --- the first part; each function is followed by its inverse -------------------------------------
+
+
 def _counters(state: ExchangeState) -> tuple[Any, ...]:
-    return (
-        state.last_time_ns,
-        state.last_order_reference_number,
-        state.match_numbers.last,
-        state.is_loaded,
-        state.market_hours_started,
-        state.random_state,
-        state.system_hours_ended,
-        state.trading_day.values(),
-        state.days_before,
-    )
+    numbers = state.last_time_ns, state.last_order_reference_number, state.match_numbers.last
+    return *numbers, *_HOURS.of(state), state.trading_day.values(), state.days_before
 
 
-def _account_rows(state: ExchangeState) -> tuple[tuple[Any, ...], ...]:
-    return tuple(tuple(account) for account in state.accounts.values())
+def _restore_counters(state: ExchangeState, values: Part) -> None:
+    state.last_time_ns, state.last_order_reference_number, state.match_numbers.last = values[:3]
+    *hours, trading_day, state.days_before = values[3:]
+    _HOURS.restore(state, hours)
+    state.trading_day = TradingDay(*trading_day)
 
 
 def _listing_head(listing: Listing) -> tuple[Any, ...]:
-    """(instrument, trading state, reason, last price, time of the last auction indication,
-    statistics of the day, () or the held state and reason, last price at the start of market hours,
-    number of call extensions)."""
-    return (
-        tuple(listing.instrument),
-        int(listing.trading_state),
-        listing.trading_reason,
-        listing.last_price,
-        listing.indicated_ns,
-        listing.day.values(),
-        listing.held or (),
-        listing.price_before,
-        listing.extensions,
-    )
+    trading = int(listing.trading_state), listing.trading_reason, listing.last_price
+    day = listing.day.values(), listing.held or (), listing.price_before, listing.extensions
+    return tuple(listing.instrument), *trading, listing.indicated_ns, *day
 
 
-def _protection(state: ExchangeState) -> tuple[Any, ...]:
-    """(rules, start of market hours, circuit breaker level, one row per listing). A row is (end of
-    its phase, previous close, weight, band, () or its PriceProtection values). Short sale
-    restrictions with their duration, and splits, follow if there are any. Protection that rules 3
-    can express has the format of rules 3."""
-    rules = tuple(state.protection)
-    if not state.protection.short_sale_decline:
-        rules = rules[:-1]
-    restricted = tuple(
-        (symbol, listing.short_sale_days)
-        for symbol, listing in state.listings.items()
-        if listing.short_sale_days
-    )
-    splits = tuple(
-        (symbol, *listing.split)
-        for symbol, listing in state.listings.items()
-        if listing.split != (1, 1)
-    )
-    return (
-        rules,
-        state.market_hours_since_ns,
-        state.breaker_level,
-        tuple(
-            (
-                listing.phase_ends_ns,
-                listing.previous_close,
-                listing.index_weight,
-                listing.band_low,
-                listing.band_high,
-                () if listing.protection is None else listing.protection.values(),
-            )
-            for listing in state.listings.values()
-        ),
-        *((restricted,) if restricted or splits else ()),
-        *((splits,) if splits else ()),
-    )
-
-
-def _risk(state: ExchangeState) -> tuple[Any, ...]:
-    """() or ((statuses, proposals, () or (ledger, number of positions, number of held prices, one
-    row per session)),)."""
-    statuses = state.statuses.rows()
-    proposals = state.proposals.values()
-    ledger = state.ledger
-    if ledger is None:
-        return ((statuses, proposals, ()),) if statuses or proposals else ()
-    guards = tuple(
-        session.guard.values() for session in state.sessions.values() if session.guard is not None
-    )
-    counts = sum(1 for _ in ledger.positions()), len(_held_prices(state))
-    return ((statuses, proposals, (ledger_values(ledger), *counts, guards)),)
-
-
-def _risk_and_users(state: ExchangeState) -> tuple[Any, ...]:
-    """The result of _risk, followed by the rows of the users if there are any."""
-    risk, users = _risk(state), state.users.rows()
-    return (*(risk or (((), (), ()),)), users) if users else risk
-
-
-def _held_prices(state: ExchangeState) -> list[tuple[int, int]]:
-    """(order_id, held price per share) of the open orders whose held price differs from their
-    working price."""
-    return [
-        (order.order_id, order.held_price)
-        for session in state.sessions.values()
-        for order in session.open_orders.values()
-        if order.held_price != order.price
-    ]
-
-
-def _trades_head(state: ExchangeState) -> tuple[Any, ...]:
-    """(number of remembered commands that traded, busted trades, first match numbers unless they
-    are those of rules 3)."""
-    trades = state.trades
-    busted = tuple((number, *bust) for number, bust in trades.busted.items())
-    firsts = (trades.last_numbers,) if any(trades.last_numbers) else ()
-    return len(trades.heads()), busted, *firsts
+def _restore_listing_head(listing: Listing, values: Part) -> None:
+    listing.trading_state, listing.trading_reason, last_price, listing.indicated_ns = values[:4]
+    day, held, listing.price_before, listing.extensions = values[4:]
+    listing.record_last_price(last_price)
+    listing.day = DayStatistics(day)
+    listing.held = tuple(held) or None
 
 
 def _session_head(session: Session) -> tuple[Any, ...]:
-    """(name, account, gateway, is open, cancel on disconnect, last message number, is order entry
-    enabled, (channel, last number used) of each channel)."""
-    return (
-        session.name,
-        session.account.account,
-        session.gateway_id,
-        session.is_open,
-        session.cancel_on_disconnect,
-        session.last_msg_seq_num,
-        session.order_entry_enabled,
-        tuple(session.last_numbers.items()),
+    last_numbers = tuple(session.last_numbers.items())
+    return session.name, session.account.account, *_SESSION.of(session), last_numbers
+
+
+def _protection(state: ExchangeState) -> tuple[Any, ...]:
+    rules = tuple(state.protection)
+    if not state.protection.short_sale_decline:
+        rules = rules[:-1]
+    listed = state.listings.values()
+    rows = tuple(
+        (*_BAND.of(each), each.protection.values() if each.protection else ()) for each in listed
     )
+    restricted = tuple(
+        (each.symbol, each.short_sale_days) for each in listed if each.short_sale_days
+    )
+    splits = tuple((each.symbol, *each.split) for each in listed if each.split != (1, 1))
+    later = (restricted, splits) if splits else (restricted,) if restricted else ()
+    return rules, state.market_hours_since_ns, state.breaker_level, rows, *later
 
 
-def _columns(orders: list[Order], symbols: dict[str, int]) -> list[list[Any]]:
-    """Columns of orders, with symbols as indexes into `symbols`."""
-    columns = order_columns(orders)
-    columns[_SYMBOL] = [symbols[symbol] for symbol in columns[_SYMBOL]]
-    return columns
+def _restore_protection(
+    state: ExchangeState, rules: Part, since_ns: int, breaker_level: int, rows: Part, *later: Part
+) -> None:
+    state.protection = ProtectionRules(*rules)
+    state.market_hours_since_ns, state.breaker_level = since_ns, breaker_level
+    restricted, splits = (*later, (), ())[:2]
+    for listing, (*band, protection) in zip(state.listings.values(), rows, strict=True):
+        _BAND.restore(listing, band)
+        listing.protection = PriceProtection(*protection) if protection else None
+    for symbol, days in restricted:
+        state.listings[symbol].short_sale_days = days
+    for symbol, new_shares, old_shares in splits:
+        state.listings[symbol].split = (new_shares, old_shares)
 
 
-def _orders_parts(orders: Iterable[Order], symbols: dict[str, int]) -> Iterator[Part]:
-    orders = iter(orders)
-    while piece := list(islice(orders, ROWS_PER_PART)):
-        yield tuple(map(tuple, _columns(piece, symbols)))
+def _trades_head(state: ExchangeState) -> tuple[Any, ...]:
+    trades = state.trades
+    busted = tuple((number, *bust) for number, bust in trades.busted.items())
+    last_numbers = (trades.last_numbers,) if any(trades.last_numbers) else ()
+    return len(trades.heads()), busted, *last_numbers
+
+
+def _restore_trades(
+    trades: Trades, parts: Iterator[Part], count: int, busted: Part, last_numbers: Part = (0, 0, 0)
+) -> None:
+    before, today, counted = last_numbers
+    trades.last_numbers = before, today, counted
+    for number, last_match_number, quantity, price, order_ids in busted:
+        trades.busted[number] = Bust(last_match_number, quantity, price, tuple(order_ids))
+    for row in chain.from_iterable(_take(parts, count)):
+        trades.restore_row(*row)
+
+
+# --- accounts -------------------------------------------------------------------------------------
+
+
+def _risk(state: ExchangeState) -> tuple[Any, ...]:
+    """(statuses, proposals, () or the ledger), without the sums over open orders."""
+    of_ledger: tuple[Any, ...] = ()
+    if state.ledger is not None:
+        guards = tuple(_GUARD.of(session.guard) for session in state.sessions.values())
+        counts = sum(1 for _ in state.ledger.positions()), len(_held_prices(state))
+        of_ledger = _ledger_values(state.ledger), *counts, guards
+    return state.statuses.rows(), state.proposals.values(), of_ledger
+
+
+def _restore_risk(
+    state: ExchangeState, parts: Iterator[Part], statuses: Part, proposals: Part, of_ledger: Part
+) -> None:
+    state.statuses = Statuses(statuses)
+    state.proposals = Proposals(*proposals)
+    state.ledger = _restore_ledger(*of_ledger[0]) if of_ledger else None
+    for session in state.sessions.values():
+        state.guard_session(session)
+    if state.ledger is None:
+        return
+    _, position_count, price_count, guards = of_ledger
+    _restore_positions(state.ledger, chain.from_iterable(_take(parts, position_count)))
+    held_prices = dict(chain.from_iterable(_take(parts, price_count)))
+    for session, (free_ns, last_order, *rest) in zip(state.sessions.values(), guards, strict=True):
+        _GUARD.restore(session.guard, (free_ns, tuple(last_order), *rest))
+        for order in session.open_orders.values():
+            state.tie_to_position(order, held_prices.get(order.order_id, order.price))
+
+
+def _held_prices(state: ExchangeState) -> list[tuple[int, int]]:
+    """(order_id, held price) of the open orders that are not held at their working price."""
+    orders = chain.from_iterable(each.open_orders.values() for each in state.sessions.values())
+    return [(each.order_id, each.held_price) for each in orders if each.held_price != each.price]
+
+
+def _ledger_values(ledger: Ledger) -> tuple[Any, ...]:
+    securities = tuple(
+        (each.symbol, *_SECURITY.of(each), tuple(each.splits))
+        for each in ledger.securities.values()
+    )
+    accounts = []
+    for name, account in ledger.accounts.items():
+        money = _sum(account.cash), _sum(account.equity_before), *_day_sums(account)
+        quotes = tuple((symbol, guard.values()) for symbol, guard in account.quotes.items())
+        accounts.append((name, account.firm.name, int(account.account_type), *money, quotes))
+    firms = tuple((name, *_day_sums(firm)) for name, firm in ledger.firms.items())
+    limits = tuple(
+        (*whose, setter, tuple(limits))
+        for whose, by_setter in ledger.limits.items()
+        for setter, limits in by_setter.items()
+        if limits != NO_LIMITS
+    )
+    frozen = tuple((*whose, *pause) for whose, pause in ledger.frozen.items())
+    return ledger.revalue_ns, securities, tuple(accounts), firms, limits, frozen
+
+
+def _restore_ledger(
+    revalue_ns: int, securities: Part, accounts: Part, firms: Part, limits: Part, frozen: Part
+) -> Ledger:
+    ledger = Ledger(revalue_ns)
+    for symbol, *fields, splits in securities:
+        ledger.securities[symbol] = security = Security(symbol, 0, splits=list(map(tuple, splits)))
+        _SECURITY.restore(security, fields)
+    for name, firm_name, account_type, cash, *_ in accounts:
+        ledger.add_account(name, firm_name, account_type, int(cash))
+    for scope, name, setter, fields in limits:
+        ledger.set_limits(scope, name, setter, Limits(*fields))
+    for name, _, _, _, equity_before, *sums, quotes in accounts:
+        account = ledger.accounts[name]
+        account.equity_before = int(equity_before)
+        account.quotes = {symbol: QuoteGuard(*values) for symbol, values in quotes}
+        _restore_day_sums(account, sums)
+    for name, *sums in firms:
+        _restore_day_sums(ledger.firms[name], sums)
+    ledger.frozen = {(name, symbol): (end_ns, status) for name, symbol, end_ns, status in frozen}
+    return ledger
+
+
+def _sum(value: int) -> int | str:
+    """A snapshot carries a sum beyond 63 bits as text."""
+    return value if abs(value) < 2**63 else str(value)
+
+
+def _day_sums(sums: DaySums) -> tuple[Any, ...]:
+    levels = tuple(meter.level for meter in sums.meters)
+    return _sum(sums.bought_value), _sum(sums.sold_value), sums.order_count, levels
+
+
+def _restore_day_sums(sums: DaySums, values: Part) -> None:
+    bought_value, sold_value, sums.order_count, levels = values
+    sums.bought_value, sums.sold_value = int(bought_value), int(sold_value)
+    sums.gross_value = sums.bought_value + sums.sold_value
+    for meter, level in zip(sums.meters, levels, strict=True):
+        meter.set_level(level)
+        meter.used = sums.used(meter.control)
+    sums.set_quiet_range()
+
+
+def _position_rows(ledger: Ledger) -> Iterator[tuple[Any, ...]]:
+    for each in ledger.positions():
+        shares = each.quantity, _sum(each.paid), _sum(each.cost), each.located, each.traded_qty
+        yield each.account.name, each.security.symbol, *shares
+
+
+def _restore_positions(ledger: Ledger, rows: Iterable[Part]) -> None:
+    for name, symbol, quantity, paid, cost, located, traded_qty in rows:
+        account = ledger.accounts[name]
+        position = account.position_in(ledger.securities[symbol])
+        position.quantity, position.paid, position.cost = quantity, int(paid), int(cost)
+        position.located, position.traded_qty = located, traded_qty
+        account.equity += quantity * position.security.mark
+        if account.weighs:
+            position.weigh()
+
+
+# --- orders and names -----------------------------------------------------------------------------
+
+
+def _order_parts(orders: Iterable[Order], symbols: dict[str, int]) -> Iterator[Part]:
+    for piece in _batches(orders, ROWS_PER_PART):
+        yield tuple(map(tuple, _order_columns(piece, symbols)))
+
+
+def _order_columns(orders: Sequence[Order], symbols: dict[str, int]) -> list[list[Any]]:
+    """The fields of orders other than owner, name and place. They are written out because
+    attrgetter is slower. Enumeration members that came with a command become integers."""
+    return [
+        [order.order_id for order in orders],
+        [order.order_reference_number for order in orders],
+        [symbols[order.symbol] for order in orders],
+        [int(order.side) for order in orders],
+        [int(order.order_type) for order in orders],
+        [int(order.time_in_force) for order in orders],
+        [order.quantity for order in orders],
+        [order.price for order in orders],
+        [order.leaves_qty for order in orders],
+        [order.cum_qty for order in orders],
+        [order.cum_value for order in orders],
+        [order.ord_status for order in orders],
+        [order.group_id for order in orders],
+        [order.special_values() for order in orders],
+    ]
+
+
+def _restore_orders(columns: Part, symbols: list[str]) -> list[Order]:
+    """Create orders that do not rest. `_restore_names` adds owner, account, firm and name."""
+    orders: list[Order] = []
+    for row in zip(*columns, strict=True):
+        order_id, number, symbol, side, order_type, tif, quantity, price = row[:8]
+        special = row[-1]
+        order = (SpecialOrder if special else Order)(
+            number, "", "", "", symbols[symbol], side, order_type, tif, quantity, price
+        )
+        order.order_id = order_id
+        order.leaves_qty, order.cum_qty, order.cum_value, order.ord_status, order.group_id = row[
+            8:-1
+        ]
+        if isinstance(order, SpecialOrder):
+            order.set_special_values((Terms(*special[0]), *special[1:]), "")
+        orders.append(order)
+    return orders
+
+
+def _restore_places(listing: Listing, *places: Iterator[Order]) -> None:
+    """Put the orders of an instrument into the places that Listing.places lists."""
+    displayed, hidden, stops, triggered, parked, collected, for_close = places
+    pegs: list[SpecialOrder] = []
+
+    def remembered(orders: Iterable[Order]) -> Iterator[Order]:
+        for order in orders:
+            if isinstance(order, SpecialOrder):
+                listing.remember(order)
+            yield order
+
+    def special(orders: Iterable[Order]) -> Iterator[SpecialOrder]:
+        for order in remembered(orders):
+            assert isinstance(order, SpecialOrder), f"order {order.order_id} has no terms"
+            if order.is_pegged:
+                pegs.append(order)
+            yield order
+
+    listing.book.add_resting(remembered(displayed))
+    for order in special(hidden):
+        listing.books.pool_of(order).add(order)
+    for order in special(stops):
+        listing.stops.add(order)
+    for order in special(triggered):
+        listing.trigger(order)
+    for order in special(parked):
+        order.level = listing.pegs
+    for each in remembered(collected):
+        listing.collected.add(each)
+    for order in special(for_close):
+        listing.keep_for_close(order)
+    for order in sorted(pegs, key=attrgetter("order_reference_number")):
+        listing.pegs[order.order_id] = order
+    listing.decide_whether_it_is_plain()
+
+
+def _restore_names(session: Session, parts: Iterable[Part], unnamed: dict[int, Order]) -> None:
+    """Restore a session's names and assign them to its orders, which leave `unnamed`."""
+    account = session.account
+    entered: dict[int, Order] = {}
+    for names, meanings, order_ids in parts:
+        orders = list(map(unnamed.pop, order_ids))
+        order_names = compress(names, map(AN_ORDER.__eq__, meanings))
+        for order, name in zip(orders, order_names, strict=True):
+            order.cl_ord_id, order.owner, order.account = name, session.name, account.account
+            if isinstance(order, SpecialOrder):
+                order.set_terms(order.terms, account.firm)
+        named = iter(orders)
+        values = [next(named) if each == AN_ORDER else each for each in meanings]
+        session.names.restore(names, values, session.last_numbers)
+        entered.update(zip(order_ids, orders, strict=True))
+    for order in session.closed_orders:
+        del entered[order.order_id]
+    # A replaced order has a later name, but keeps its position in entry order.
+    session.open_orders.update({order_id: entered[order_id] for order_id in sorted(entered)})

@@ -40,9 +40,9 @@ class Bust(NamedTuple):
     """A voided trade, and the last trade at the time of the bust."""
 
     last_match_number: int
-    quantity: int = 0
-    price: int = 0
-    order_ids: tuple[int, ...] = ()
+    quantity: int
+    price: int
+    order_ids: tuple[int, ...]
 
 
 _event_count: Final = itemgetter(1)
@@ -83,9 +83,7 @@ class Trades:
     def remember(self, first_event_seq: int, events: list[Event], last_match_number: int) -> None:
         """Store the executions of one command, given its first event number and last match
         number."""
-        executed = tuple(
-            [(place, event) for place, event in enumerate(events) if event[0] == _EXECUTED]
-        )
+        executed = tuple([each for each in enumerate(events) if each[1][0] == _EXECUTED])
         self.remember_all([(first_event_seq, len(events), last_match_number, _packed(executed))])
 
     def remember_all(self, commands: Sequence[Made]) -> None:
@@ -111,13 +109,15 @@ class Trades:
         self._forget_executions()
         _, last_number, last_uncounted = self.last_numbers
         self.last_numbers = (last_number, last_match_number, last_uncounted)
-        for number in [number for number in self.busted if number <= last_number]:
-            del self.busted[number]
+        self.busted = {number: bust for number, bust in self.busted.items() if number > last_number}
 
     def begin_market_hours(self, last_match_number: int) -> None:
         """Start the statistics of the day."""
         self._forget_executions()
         self.last_numbers = (*self.last_numbers[:2], last_match_number)
+
+    def _executions(self) -> Iterator[Event]:
+        return (event for made in self._made for _, event in _unpacked(made))
 
     def find(self, match_number: int) -> list[tuple[int, Event]]:
         """(event number, OrderExecuted) of both sides, in order; empty for a forgotten or unknown
@@ -135,12 +135,7 @@ class Trades:
 
     def of_order(self, order_id: int) -> list[OrderExecuted]:
         """The remembered executions of an order, in order. O(events kept)."""
-        return [
-            OrderExecuted(*event)
-            for made in self._made
-            for _, event in _unpacked(made)
-            if event[_ORDER_ID] == order_id
-        ]
+        return [OrderExecuted(*each) for each in self._executions() if each[_ORDER_ID] == order_id]
 
     def taken_off(self, order_id: int, match_number: int) -> tuple[int, int]:
         """(shares, value) that busts have removed from an order since this trade. O(busts)."""
@@ -154,17 +149,9 @@ class Trades:
     def prices_of(self, symbol: str, after: int = 0) -> list[int]:
         """The prices of an instrument's unbusted trades after match number `after`, in trade order.
         O(events kept)."""
-        price_of = {
-            event[_MATCH_NUMBER]: event[_LAST_PRICE]
-            for made in self._made
-            for _, event in _unpacked(made)
-            if event[_SYMBOL] == symbol
-        }
-        return [
-            price
-            for number, price in price_of.items()
-            if number > after and number not in self.busted
-        ]
+        of_symbol = (each for each in self._executions() if each[_SYMBOL] == symbol)
+        prices = {each[_MATCH_NUMBER]: each[_LAST_PRICE] for each in of_symbol}
+        return [prices[number] for number in prices if number > after and number not in self.busted]
 
     def rows(self) -> Iterator[tuple[int, int, Executions]]:
         """Snapshot rows, one per command: (first event number, event count, (index, OrderExecuted)

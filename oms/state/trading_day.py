@@ -32,15 +32,7 @@ class TradingDay:
     It is () if the schedule has no market hours.
     """
 
-    __slots__ = (
-        "awaited",
-        "begins_ns",
-        "begun",
-        "date",
-        "date_before",
-        "market_hours",
-        "phases",
-    )
+    __slots__ = ("awaited", "begins_ns", "begun", "date", "date_before", "market_hours", "phases")
 
     def __init__(
         self,
@@ -59,11 +51,8 @@ class TradingDay:
         self.date_before = date_before
         self.market_hours = tuple(market_hours)
         times = [time_ns for time_ns, _ in self.phases]
-        self.begins_ns = tuple(times)
-        self.awaited = 0
-        if postponed:
-            self.awaited, begins_ns = postponed
-            self.begins_ns = tuple(begins_ns)
+        self.awaited: int = postponed[0] if postponed else 0
+        self.begins_ns: tuple[int, ...] = tuple(postponed[1] if postponed else times)
         states = [trading_state for _, trading_state in self.phases]
         assert times == sorted(times), f"phases of {date} are out of order: {times}"
         assert states.count(_END) == bool(states), f"day {date} ends {states.count(_END)} times"

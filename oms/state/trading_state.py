@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import InitVar, dataclass, field
 from functools import lru_cache
-from typing import Final
+from itertools import chain
+from typing import Final, Protocol
 
 from matching.instrument_books import FreeRange, InstrumentBooks
-from matching.order_book import MatchNumbers, OrderBook
+from matching.order_book import OrderBook
 from matching.order_pool import OrderPool
 from matching.stop_orders import StopOrders
-from matching.types import BUY, BookOrder, Side
+from matching.types import BUY, Side
 from oms.events import RejectReason, TradingState
 from oms.price import BASIS_POINTS, HIGHEST_PRICE
 from oms.state.order_state import Order, SpecialOrder
@@ -57,6 +59,13 @@ def price_band(price: int, band_bps: int) -> tuple[int, int]:
     return max(lowest, 1), min(highest, HIGHEST_PRICE)
 
 
+class Orders(Protocol):
+    """A collection of orders in a sequence that the log determines."""
+
+    def __iter__(self) -> Iterator[Order]: ...
+    def __len__(self) -> int: ...
+
+
 class DayStatistics:
     """An instrument's trading since market hours started: prices in 1/10,000 (0 before the first
     trade), volume in shares, value (shares times price, capped at HIGHEST_VALUE), and the number of
@@ -66,14 +75,8 @@ class DayStatistics:
 
     def __init__(self, values: Sequence[int] = (0, 0, 0, 0, 0, 0)) -> None:
         """Start empty, or restore from `values`."""
-        (
-            self.open_price,
-            self.high_price,
-            self.low_price,
-            self.volume,
-            self.value,
-            self.trade_count,
-        ) = values
+        self.open_price, self.high_price, self.low_price = values[:3]
+        self.volume, self.value, self.trade_count = values[3:]
 
     def values(self) -> tuple[int, int, int, int, int, int]:
         """(open, high, low, volume, value, number of trades)."""
@@ -94,126 +97,60 @@ class DayStatistics:
         self.trade_count += trade_count
 
 
+@dataclass(slots=True, eq=False)
 class Listing:
-    """One instrument: its rules, trading state, last trade and orders.
+    """One instrument: its rules, trading state, last trade and orders."""
 
-    Prices and state:
+    instrument: Instrument
+    new_books: InitVar[Callable[[Listing], InstrumentBooks[Order]]]
+    symbol: str = ""  # the one str that all its orders share
+    stock_locate: int = 0
+    tick_size: int = 0
+    lot_size: int = 0
+    max_quantity: int = 0
 
-    * `last_price`: 0 before the first trade.
-    * `band_low`, `band_high`: inclusive bounds of limit prices, derived from the last price or the
-      reference price.
-    * `indicated_ns`: the time of the last auction indication.
-    * `day`: the statistics of the day.
-    * `held`: the trading state and reason that override the schedule, or None.
+    trading_state: int = TradingState.CLOSED
+    trading_reason: str = ""
+    held: tuple[int, str] | None = None  # the trading state and reason that override the schedule
+    last_price: int = 0  # 0 before the first trade
+    band_low: int = 0  # inclusive bounds of limit prices, around the last or the reference price
+    band_high: int = 0
+    indicated_ns: int = 0  # the time of the last auction indication
+    day: DayStatistics = field(default_factory=DayStatistics)
 
-    Orders:
+    protection: PriceProtection | None = None
+    """None without a limit-up-limit-down band or a volatility range."""
+    phase_ends_ns: int = 0  # when the clock ends the state that a protection imposed, or 0
+    previous_close: int = 0  # the last price of the previous day, or the reference price
+    index_weight: int = 0  # in the circuit breaker index
+    price_before: int = 0  # the last price at the start of market hours, or 0
+    extensions: int = 0  # how often the current call was extended
+    short_sale_days: int = 0  # trading days, with this one, without short sales at the best bid
+    split: tuple[int, int] = (1, 1)  # (new, old) shares of splits since the market hours of `day`
 
-    * `book`: the displayed orders. `books` adds the hidden ones.
-    * `stops`: untriggered stop orders. `triggered`, by order_id, await their turn.
-    * `pegs`: all pegged orders by order_id, in reference number order. They are priced for the best
-      prices `pegged_to` (None: possibly stale).
-    * `collected`: auction orders not yet displayed. `for_close` wait for the closing auction.
-    * `special`: open orders that do not trade like plain ones. `demanding` are those of them with a
-      minimum quantity.
-    * `is_plain`: there are no special orders and no auction, so `book` alone decides.
-    * `leaving`: the sessions whose orders are being canceled because they are halted, each with the
-      last affected order_id. These orders no longer trade.
+    book: OrderBook[Order] = field(init=False)  # the displayed orders
+    books: InstrumentBooks[Order] = field(init=False)  # the same, with the hidden ones
+    stops: StopOrders[SpecialOrder] = field(default_factory=StopOrders)  # not yet triggered
+    triggered: OrderedDict[int, SpecialOrder] = field(default_factory=OrderedDict)
+    """Stop orders that await their turn. This and the dicts below are keyed by order_id."""
+    pegs: dict[int, SpecialOrder] = field(default_factory=dict)  # in reference number order
+    pegged_to: tuple[int | None, int | None] | None = None
+    """The best prices for which `pegs` are priced; None: they may be stale."""
+    collected: OrderPool[Order] = field(default_factory=OrderPool)  # for an auction; not displayed
+    for_close: dict[int, SpecialOrder] = field(default_factory=dict)  # await the closing auction
+    special: dict[int, SpecialOrder] = field(default_factory=dict)  # do not trade like plain orders
+    demanding: dict[int, SpecialOrder] = field(default_factory=dict)  # have a minimum quantity
+    leaving: dict[str, int] = field(default_factory=dict)
+    """The sessions whose orders are being canceled because they are halted, each with the last
+    affected order_id. These orders no longer trade."""
+    is_plain: bool = True  # no special orders, auction or protection, so `book` alone decides
 
-    Protection:
-
-    * `protection`: None without a limit-up-limit-down band or a volatility range. A protected
-      instrument is never plain.
-    * `phase_ends_ns`: when the clock ends the state that a protection imposed, or 0.
-    * `previous_close`: the last price of the previous day, or the reference price.
-    * `index_weight`: the instrument's weight in the circuit breaker index.
-    * `price_before`: the last price at the start of market hours, or 0.
-    * `extensions`: how often the current call was extended.
-    * `short_sale_days`: the trading days, including this one, on which short sales cannot trade at
-      the best bid.
-    * `split`: the (new, old) share ratio of splits since the market hours that `day` covers.
-    """
-
-    __slots__ = (
-        "band_high",
-        "band_low",
-        "book",
-        "books",
-        "collected",
-        "day",
-        "demanding",
-        "extensions",
-        "for_close",
-        "held",
-        "index_weight",
-        "indicated_ns",
-        "instrument",
-        "is_plain",
-        "last_price",
-        "leaving",
-        "lot_size",
-        "max_quantity",
-        "pegged_to",
-        "pegs",
-        "phase_ends_ns",
-        "previous_close",
-        "price_before",
-        "protection",
-        "short_sale_days",
-        "special",
-        "split",
-        "stock_locate",
-        "stops",
-        "symbol",
-        "tick_size",
-        "trading_reason",
-        "trading_state",
-        "triggered",
-    )
-
-    def __init__(
-        self,
-        instrument: Instrument,
-        match_numbers: MatchNumbers,
-        next_number: Callable[[], int],
-        next_display: Callable[[BookOrder], int],
-        new_book: Callable[[Listing], OrderBook[Order]] | None = None,
-    ) -> None:
-        """`new_book` creates the book of displayed orders instead of an OrderBook."""
-        self.instrument = instrument
-        self.symbol = instrument.symbol  # the one str that all its orders share
-        self.stock_locate = instrument.stock_locate
-        self.tick_size = instrument.tick_size
-        self.lot_size = instrument.lot_size
-        self.max_quantity = instrument.max_quantity
-        self.trading_state: int = TradingState.CLOSED
-        self.trading_reason = ""
-        self.held: tuple[int, str] | None = None
-        self.last_price = 0
-        self.band_low, self.band_high = price_band(
-            instrument.reference_price, instrument.price_band_bps
-        )
-        self.book: OrderBook[Order] = new_book(self) if new_book else OrderBook(match_numbers)
-        self.books = InstrumentBooks(self.book, match_numbers, next_number, next_display)
-        self.stops: StopOrders[SpecialOrder] = StopOrders()
-        self.triggered: OrderedDict[int, SpecialOrder] = OrderedDict()
-        self.pegs: dict[int, SpecialOrder] = {}
-        self.pegged_to: tuple[int | None, int | None] | None = None
-        self.collected: OrderPool[Order] = OrderPool()
-        self.for_close: dict[int, SpecialOrder] = {}
-        self.indicated_ns = 0
-        self.day = DayStatistics()
-        self.special: dict[int, SpecialOrder] = {}
-        self.demanding: dict[int, SpecialOrder] = {}
-        self.protection: PriceProtection | None = None
-        self.phase_ends_ns = 0
-        self.index_weight = 0
-        self.previous_close = instrument.reference_price
-        self.price_before = 0
-        self.extensions = 0
-        self.short_sale_days = 0
-        self.split = (1, 1)
-        self.leaving: dict[str, int] = {}
-        self.is_plain = True
+    def __post_init__(self, new_books: Callable[[Listing], InstrumentBooks[Order]]) -> None:
+        self.symbol, self.stock_locate = self.instrument.symbol, self.instrument.stock_locate
+        self.previous_close = self.instrument.reference_price
+        self.change_rules(self.instrument)
+        self.books = new_books(self)
+        self.book = self.books.displayed
 
     def change_rules(self, instrument: Instrument) -> None:
         """Change the price and quantity rules. The instrument must be closed."""
@@ -221,8 +158,7 @@ class Listing:
         self.tick_size = instrument.tick_size
         self.lot_size = instrument.lot_size
         self.max_quantity = instrument.max_quantity
-        if not self.has_luld:
-            self.set_collar()
+        self.set_collar()
 
     def decide_whether_it_is_plain(self) -> None:
         """Recompute `is_plain`. Call this after any of its inputs changes."""
@@ -252,29 +188,22 @@ class Listing:
         depth = self.book.depth(side, levels)
         if self.is_plain:
             return depth
-        undisplayed: dict[int, int] = {}
-        buys = side == BUY
+        reserves: Counter[int] = Counter()
         for order in self.special.values():
-            if not order.display_qty or (order.side == BUY) != buys:
-                continue
-            if order in self.book:
-                reserve = order.leaves_qty - order.shown_qty
-                undisplayed[order.price] = undisplayed.get(order.price, 0) + reserve
-        return [
-            (price, quantity - undisplayed.get(price, 0), order_count)
-            for price, quantity, order_count in depth
-        ]
+            if order.display_qty and (order.side == BUY) == (side == BUY) and order in self.book:
+                reserves[order.price] += order.leaves_qty - order.shown_qty
+        return [(price, quantity - reserves[price], count) for price, quantity, count in depth]
+
+    def places(self) -> tuple[Orders, ...]:
+        """The open orders: displayed, hidden, waiting stops, triggered stops, pegged without a
+        price to follow, collected, and for the close."""
+        hidden = (*self.books.hidden, *self.books.demanding)
+        parked = [order for order in self.pegs.values() if order.level is self.pegs]
+        triggered, for_close = self.triggered.values(), self.for_close.values()
+        return self.book, hidden, self.stops, triggered, parked, self.collected, for_close
 
     def open_orders(self) -> Iterator[Order]:
-        """All live orders of the instrument, in any container."""
-        yield from self.book
-        yield from self.books.hidden
-        yield from self.books.demanding
-        yield from self.stops
-        yield from self.triggered.values()
-        yield from self.parked_pegs()
-        yield from self.collected
-        yield from self.for_close.values()
+        return chain(*self.places())
 
     def remember(self, order: SpecialOrder) -> None:
         """Register an open order if it does not trade like a plain one."""
@@ -293,13 +222,17 @@ class Listing:
         return order.order_id <= self.leaving.get(order.owner, 0)
 
     def is_displayed(self, order: Order) -> bool:
-        """Whether an order rests in the displayed book."""
         return order in self.book
 
     def trigger(self, order: SpecialOrder) -> None:
         """Queue a stop order for its turn. It must not be in any container."""
         order.level = self.triggered
         self.triggered[order.order_id] = order
+
+    def keep_for_close(self, order: SpecialOrder) -> None:
+        """Let an order wait for the closing auction. It must not be in any container."""
+        order.level = self.for_close
+        self.for_close[order.order_id] = order
 
     def take_out(self, order: Order) -> None:
         """Remove a live order from its container."""
@@ -329,12 +262,6 @@ class Listing:
             return 0
         return self.books.reduce(order, quantity)
 
-    def parked_pegs(self) -> Iterator[SpecialOrder]:
-        """The pegged orders without a price to follow, in reference number order."""
-        for order in self.pegs.values():
-            if order.level is self.pegs:
-                yield order
-
     @property
     def is_held(self) -> bool:
         """Whether an operator has halted or closed the instrument. A timed pause does not count."""
@@ -348,7 +275,9 @@ class Listing:
         return lambda price: protection.free_range(now_ns, price)
 
     def check_invariants(self) -> None:
-        """Assert the invariants of the instrument's orders between two commands."""
+        """Assert the invariants of the instrument between two commands."""
+        band = price_band(self.auction_reference, self.instrument.price_band_bps)
+        assert self.has_luld or band == (self.band_low, self.band_high), f"the band is not {band}"
         if self.trading_state == TradingState.TRADING:
             self.books.check_invariants(is_bounded=self.has_range)
             assert not self.triggered, "triggered orders have not had their turn"
@@ -362,9 +291,7 @@ class Listing:
         }
         assert special == set(self.special), f"special are {special}, known {list(self.special)}"
         demanding = {n for n, order in self.special.items() if order.is_demanding}
-        assert demanding == set(self.demanding), (
-            f"minimum-quantity orders {demanding}, indexed {self.demanding}"
-        )
+        assert demanding == set(self.demanding), f"{demanding} have a minimum, not {self.demanding}"
         is_auction = self.trading_state in COLLECTING or len(self.collected)
         is_protected = self.protection is not None or self.short_sale_days > 0
         is_plain = not (special or is_auction or is_protected or self.leaving)
@@ -380,22 +307,24 @@ class Listing:
             assert order_id == order.order_id
             assert order.level is not None, f"pegged order {order_id} is gone"
 
-    def best_displayed(self) -> tuple[int | None, int | None]:
-        """The best displayed (bid, ask)."""
-        return self.book.best_bid, self.book.best_ask
-
     def record_last_price(self, price: int) -> None:
         """Move the collar to the price of the last trade; 0 means that there was none."""
         if price != self.last_price:
             self.last_price = price
-            if not self.has_luld:
-                self.set_collar()
+            self.set_collar()
 
     def set_collar(self) -> None:
-        """Set the band to the collar around the last trade."""
-        self.band_low, self.band_high = price_band(
-            self.last_price or self.instrument.reference_price, self.instrument.price_band_bps
-        )
+        """Set the band to the collar around the last trade, unless it is a limit-up-limit-down
+        band."""
+        if not self.has_luld:
+            price = self.last_price or self.instrument.reference_price
+            self.band_low, self.band_high = price_band(price, self.instrument.price_band_bps)
+
+    def set_previous_close(self, price: int) -> None:
+        """Set the base of the next day's bands and circuit breakers."""
+        self.previous_close = price
+        if self.protection is not None:
+            self.protection.reference_price = price
 
     @property
     def auction_reference(self) -> int:

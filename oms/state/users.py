@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
+from oms.commands import as_tuples
 from oms.events.users import UserRole
 
 USERS_MAX: Final = 100_000
@@ -40,9 +41,8 @@ class Users:
         """Start empty, or restore from `rows`. Lists are accepted for tuples."""
         self._by_name: dict[str, User] = {}
         self._owners: dict[str, str] = {}
-        for name, account, role, generation, password, keys in rows:
-            pairs = tuple((key_id, digest) for key_id, digest in keys)
-            self.put(User(name, account, role, generation, password, pairs))
+        for row in rows:
+            self.put(User(*as_tuples(row)))
 
     def __len__(self) -> int:
         return len(self._by_name)
@@ -67,7 +67,7 @@ class Users:
 
     def rows(self) -> tuple[tuple[Any, ...], ...]:
         """Plain values of all users."""
-        return tuple(tuple(user) for user in self._by_name.values())
+        return tuple(map(tuple, self._by_name.values()))
 
 
 def user_problem(user: User) -> str:

@@ -139,8 +139,7 @@ def leave_the_close(listing: Listing) -> None:
         if order.time_in_force == TimeInForce.AT_THE_CLOSE:
             assert isinstance(order, SpecialOrder), f"order {order.order_id} has no terms"
             listing.collected.remove(order)
-            order.level = listing.for_close
-            listing.for_close[order.order_id] = order
+            listing.keep_for_close(order)
 
 
 def cancel_for_close(trading: SpecialTrading) -> None:
@@ -252,7 +251,7 @@ def _trade(
     displayed_next: list[SpecialOrder] = []
     for order, quantity in chain(buyers, sellers):
         left[order.order_id] = order.leaves_qty
-        is_displayed = trading.listing.is_displayed(order)
+        is_displayed = order in trading.listing.book
         shown[order.order_id] = (order.shown_qty or order.leaves_qty) if is_displayed else 0
         if _lower(trading, order, quantity, is_displayed):
             assert isinstance(order, SpecialOrder)

@@ -6,15 +6,16 @@ far needs an immediate reaction, so the trade itself detects it (oms/trading/spe
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
 from matching.types import Side
 from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind, TradingState
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
-from oms.state.price_protection import PriceProtection
+from oms.state.price_protection import WINDOW_ROWS, PriceProtection
 from oms.state.protection_rules import InstrumentProtection, ProtectionRules, protection_problems
 from oms.state.trading_state import TRADING, Listing
 from oms.trading.auctions import collar
@@ -87,13 +88,13 @@ def _protect(state: ExchangeState, listing: Listing, values: InstrumentProtectio
     listing.index_weight = values.index_weight
     listing.protection = None
     if values.luld_bps or values.volatility_bps:
-        price = listing.last_price or listing.instrument.reference_price
-        listing.protection = PriceProtection(
-            values.luld_bps, values.volatility_bps, state.protection.window_ns, price
-        )
-        if before is not None and before.row_ns == listing.protection.row_ns:
+        row_ns = max(state.protection.window_ns // WINDOW_ROWS, 1)
+        history: Sequence[Any] = (listing.auction_reference,)
+        if before is not None and before.row_ns == row_ns:
             _, _, _, *history = before.values()
-            listing.protection.restore_history(history)
+        listing.protection = PriceProtection(
+            values.luld_bps, values.volatility_bps, row_ns, *history
+        )
     if listing.has_luld:
         if not had_luld:
             listing.band_low = listing.band_high = 0  # report the band even if it equals the collar

@@ -110,7 +110,7 @@ class SpecialTrading(TradeReporting):
         only_reduces = only_reduces and kind is None
         canceled_qty = order.quantity - quantity
         unshown_qty = 0
-        was_displayed = self.listing.is_displayed(order)
+        was_displayed = order in self.listing.book
         if only_reduces:
             unshown_qty = self._reduce(order, canceled_qty)
         else:
@@ -172,7 +172,7 @@ class SpecialTrading(TradeReporting):
 
     def cancel(self, order: Order, cl_ord_id: str, orig_cl_ord_id: str, reason: int) -> None:
         """Cancel a live order. The names are for the OrderCanceled event. `settle` must follow."""
-        number = order.order_reference_number if self.listing.is_displayed(order) else None
+        number = order.order_reference_number if order in self.listing.book else None
         self.listing.take_out(order)
         canceled_qty = order.leaves_qty
         order.record_cancel(reason)
@@ -186,7 +186,7 @@ class SpecialTrading(TradeReporting):
         """Reduce a live order's total to its executed shares, which fills it. `settle` must
         follow."""
         orig_cl_ord_id, number = order.cl_ord_id, order.order_reference_number
-        was_displayed = self.listing.is_displayed(order)
+        was_displayed = order in self.listing.book
         self.listing.take_out(order)
         order.leaves_qty = 0
         order.record_replace(order.cum_qty)
@@ -243,15 +243,14 @@ class SpecialTrading(TradeReporting):
                 self._wait_for_trigger(order)
                 return
             if order.time_in_force == TimeInForce.AT_THE_CLOSE and not self._is_closing():
-                order.level = self.listing.for_close
-                self.listing.for_close[order.order_id] = order
+                self.listing.keep_for_close(order)
                 return
         if self.listing.trading_state in COLLECTING:
             self._collect(order, replaced_number)
             return
         if isinstance(order, SpecialOrder) and order.is_pegged:
             self.listing.pegs[order.order_id] = order
-            best = self.listing.best_displayed()
+            best = self.listing.book.best_bid, self.listing.book.best_ask
             if best != self.listing.pegged_to:
                 self.listing.pegged_to = None  # the pegged orders now follow different best prices
             self._price_peg(order, best)
@@ -435,7 +434,7 @@ class SpecialTrading(TradeReporting):
         """Reprice the pegged orders if the best displayed prices have changed. Return whether any
         order moved."""
         listing = self.listing
-        best = listing.best_displayed()
+        best = listing.book.best_bid, listing.book.best_ask
         if not listing.pegs or best == listing.pegged_to:
             return False
         listing.pegged_to = best

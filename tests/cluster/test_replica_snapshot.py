@@ -29,6 +29,7 @@ from exchange.service import ExchangeService
 from oms.commands import CommandKind, LoadReferenceData, SetTradingState
 from oms.events import EventKind, OperatorActed
 from oms.state import sessions, snapshot
+from oms.state.invariants import check_invariants
 from oms.state.reference_data import Account, Instrument, SessionDefinition
 from oms.version import RULES_VERSION
 
@@ -141,7 +142,7 @@ def test_a_replica_restored_anywhere_goes_on_like_one_that_was_never_stopped(see
     for index, payload in enumerate(payloads[:place], start=1):
         original.apply(index, 1, payload)
     copy = restored(original)
-    copy.service.state.check_invariants()
+    check_invariants(copy.service.state)
     assert everything(copy) == everything(original)
     for index, payload in enumerate(payloads[place:], start=place + 1):
         assert copy.apply(index, 1, payload) == original.apply(index, 1, payload)

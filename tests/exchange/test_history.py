@@ -20,6 +20,7 @@ from harness.bench.history import OrderFlow, write_history
 from harness.bench.recovery import measure_load
 from harness.local import new_local_exchange
 from oms.events import EventKind
+from oms.state.invariants import check_invariants
 
 OPEN_ORDERS, COMMANDS = 700, 1_200
 
@@ -61,7 +62,7 @@ def test_every_node_has_the_snapshot_and_the_journal_after_it(storage, history):
     sessions = storage.replica.service.state.sessions.values()
     assert sum(len(session.open_orders) for session in sessions) == OPEN_ORDERS
     assert not len(list(sessions)[-1].names)
-    storage.replica.service.state.check_invariants()
+    check_invariants(storage.replica.service.state)
 
 
 def test_the_folders_pass_for_those_of_a_cluster(exchange, history):
@@ -78,7 +79,7 @@ def test_the_journal_brings_every_kind_of_order_event(storage, history):
         assert payload is not None
         batch = storage.replica.apply(entry[1], entry[2], payload)
         kinds.update(event[0] for event in batch.events)
-    storage.replica.service.state.check_invariants()
+    check_invariants(storage.replica.service.state)
     accepted = kinds[EventKind.ORDER_ACCEPTED]
     assert 0.75 * COMMANDS < accepted < 0.85 * COMMANDS
     assert 0.2 * accepted < kinds[EventKind.ORDER_EXECUTED] / 2 < 0.7 * accepted

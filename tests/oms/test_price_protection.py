@@ -72,11 +72,11 @@ def test_a_band_is_rounded_outwards_to_prices_that_an_order_may_have():
 
 
 def test_memory_of_prices_is_bounded_and_passes_with_the_window():
-    protection = PriceProtection(500, 1_000, 300 * SECOND_NS, 100_0000)
+    protection = PriceProtection(500, 1_000, 300 * SECOND_NS // WINDOW_ROWS, 100_0000)
     for second in range(5_000):
         protection.record_trade(second * SECOND_NS, 100_0000 + second)
         assert len(protection.rows) <= WINDOW_ROWS
-    again = PriceProtection.restore(protection.values())
+    again = PriceProtection(*protection.values())
     assert again.values() == protection.values()
     now_ns = 5_289 * SECOND_NS
     assert protection.is_due(now_ns)

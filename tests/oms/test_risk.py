@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from matching.order_book import MatchNumbers
 from oms.events import RejectReason, TradingState
 from oms.price import HIGHEST_PRICE
+from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.reference_data import Account, Instrument
 from oms.state.trading_state import ENTRY_REFUSED, HIGHEST_VALUE, DayStatistics, Listing, price_band
@@ -26,7 +26,7 @@ HUGE = 2**80
 
 
 def listing_with(trading_state: int = TradingState.TRADING, **changes: int) -> Listing:
-    listing = Listing(INSTRUMENT._replace(**changes), MatchNumbers(), lambda: 1, lambda order: 1)
+    listing = ExchangeState().add_listing(INSTRUMENT._replace(**changes))
     listing.trading_state = trading_state
     return listing
 

@@ -1,0 +1,140 @@
+"""The invariants that hold between two commands: sums and indexes, recomputed from their parts."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import Final
+
+from matching.types import LASTING, OrderType, Side
+from oms.accounts.ledger import Ledger, Position
+from oms.events import OrdStatus
+from oms.state.exchange_state import ExchangeState
+from oms.state.names import NAMES_NO_ORDER
+from oms.state.order_state import Order
+from oms.state.sessions import Session
+from oms.state.trading_state import Listing
+
+_FILLED: Final = (OrdStatus.FILLED,)
+_NOT_FILLED: Final = (OrdStatus.CANCELED, OrdStatus.EXPIRED)
+_MEANINGS_WITHOUT_ORDER: Final = (*_FILLED, *_NOT_FILLED, NAMES_NO_ORDER)
+
+
+def check_invariants(state: ExchangeState) -> None:
+    for symbol, listing in state.listings.items():
+        assert listing.instrument.symbol == symbol, f"{listing.instrument} is listed as {symbol}"
+        listing.check_invariants()
+        for order in listing.open_orders():
+            _check_open_order(state, order, listing)
+    for session in state.sessions.values():
+        _check_session(state, session)
+    resting = sum(len(list(listing.open_orders())) for listing in state.listings.values())
+    open_orders = sum(len(session.open_orders) for session in state.sessions.values())
+    assert resting == open_orders, f"{resting} orders rest, sessions know {open_orders}"
+    if state.store is not None:
+        known = open_orders + sum(len(each.closed_orders) for each in state.sessions.values())
+        stored, _ = state.store.record_counts()
+        assert stored == known, f"the store has {stored} orders, sessions know {known}"
+    if state.ledger is not None:
+        _check_ledger(state.ledger, state.sessions.values())
+
+
+def _check_open_order(state: ExchangeState, order: Order, listing: Listing) -> None:
+    what = f"order {order.order_id} of {order.owner} in {listing.symbol}"
+    number = order.order_reference_number
+    session = state.sessions[order.owner]
+    assert session.open_orders.get(order.order_id) is order, f"{what} is not open"
+    assert session.names.meaning(order.cl_ord_id) is order, f"{what} has lost its name"
+    assert order.symbol == listing.symbol, f"{what} is for {order.symbol}"
+    assert order.account == session.account.account, f"{what}: {order.account}"
+    is_on_grid = order.price % listing.tick_size == 0 or order.order_type == OrderType.PEGGED
+    assert is_on_grid, f"{what} at {order.price}: grid"
+    total = order.cum_qty + order.leaves_qty
+    assert total == order.quantity, f"{what}: cum + leaves is {total}, not {order.quantity}"
+    expected = OrdStatus.PARTIALLY_FILLED if order.cum_qty else OrdStatus.NEW
+    assert order.ord_status == expected, f"{what} has status {order.ord_status}"
+    assert 0 < order.order_id <= number <= state.last_order_reference_number, f"{what}: {number}"
+
+
+def _check_session(state: ExchangeState, session: Session) -> None:
+    order_ids = list(session.open_orders)
+    assert order_ids == sorted(order_ids), f"{session.name}: open orders are out of order"
+    for order in session.open_orders.values():
+        assert order.is_resting, f"order {order.order_id} is open and does not rest"
+        assert order.owner == session.name, f"order {order.order_id} is of {order.owner}"
+    for order in session.closed_orders:
+        what = f"closed order {order.order_id} of {session.name}"
+        assert not order.is_resting, f"{what} rests"
+        assert order.leaves_qty == 0, f"{what} has {order.leaves_qty} left"
+        assert session.names.meaning(order.cl_ord_id) is order, f"{what} has lost its name"
+        is_filled = order.cum_qty == order.quantity
+        expected = _FILLED if is_filled else _NOT_FILLED
+        assert order.ord_status in expected, f"{what} has status {order.ord_status}"
+    named = 0
+    names = session.names
+    names.check_invariants()
+    for name, order_or_status in zip(names, names.meanings(), strict=True):
+        if isinstance(order_or_status, Order):
+            named += 1
+            assert order_or_status.cl_ord_id == name, f"{session.name}: {name} is stale"
+        else:
+            assert order_or_status in _MEANINGS_WITHOUT_ORDER
+    known = len(session.open_orders) + len(session.closed_orders)
+    assert named == known, f"{session.name}: {named} named orders, {known} known"
+    for channel, number in session.last_numbers.items():
+        assert number > 0, f"{session.name}: channel {channel} has used {number}"
+    account = session.account
+    is_watched = state.statuses.touch(account.firm, account.account, session.name)
+    assert session.is_watched == is_watched, f"{session.name} is watched: {is_watched}"
+    takes_orders = session.order_entry_enabled and not session.is_locked and not is_watched
+    assert session.takes_orders is takes_orders, f"{session.name} takes orders: {takes_orders}"
+    is_ending = any(cancel.session == session.name for cancel in state.cancels.waiting)
+    if session.is_locked and not is_ending:
+        left = {order.time_in_force for order in session.open_orders.values()}
+        assert left <= set(LASTING), f"{session.name} ended with orders"
+
+
+def _check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
+    """Assert that each sum equals the total of its parts. O(open orders, positions)."""
+    held: Counter[tuple[str, str, bool]] = Counter()
+    held_values: Counter[tuple[str, bool]] = Counter()
+    for session in sessions:
+        for order in session.open_orders.values():
+            what = f"order {order.order_id} of {order.owner}"
+            position = order.position
+            assert position is not None, f"{what} has no position"
+            held_on = position.account.name
+            assert (held_on, position.security.symbol) == (order.account, order.symbol), what
+            assert order.held_qty == order.leaves_qty, f"{what} holds {order.held_qty}"
+            is_buy = order.side == Side.BUY
+            held[held_on, order.symbol, is_buy] += order.held_qty
+            held_values[held_on, is_buy] += order.held_qty * order.held_price
+    firms: Counter[str] = Counter()
+    for name, account in ledger.accounts.items():
+        held_buys, held_sells = held_values[name, True], held_values[name, False]
+        assert account.held_buys == held_buys, f"{name} holds {account.held_buys}, not {held_buys}"
+        traded = account.bought_value + account.sold_value
+        gross_value = traded + held_buys + held_sells
+        assert account.gross_value == gross_value, f"{name}: gross {account.gross_value}"
+        firms[account.firm.name] += held_buys + held_sells
+        positions = account.positions
+        worth = sum(each.quantity * each.security.mark for each in positions.values())
+        assert account.equity == account.cash + worth, f"{name} has equity {account.equity}"
+        for symbol, position in positions.items():
+            open_shares = held[name, symbol, True], held[name, symbol, False]
+            assert (position.open_buy, position.open_sell) == open_shares, f"{name} in {symbol}"
+            _check_weights(position)
+        need = sum(position.need for position in positions.values())
+        assert account.need == need, f"{name} needs {need}, not {account.need}"
+    for name, firm in ledger.firms.items():
+        gross_value = firm.bought_value + firm.sold_value + firms[name]
+        assert firm.gross_value == gross_value, f"firm {name}: {firm.gross_value}, {gross_value}"
+
+
+def _check_weights(position: Position) -> None:
+    """Assert that margin and exposure are current, or 0 if the account does not track them."""
+    weights = (0, 0)
+    if position.account.weighs:
+        worst = position.worst_quantity()
+        weights = position.need_of(worst), worst * position.security.mark
+    assert (position.need, position.exposure) == weights, f"{position.security.symbol}: {weights}"
