@@ -3,12 +3,10 @@
 A production exchange uses its own authority, which provides these PEM files in the folder
 tls.certificates. Each process needs only its own pair:
 
-    node-N.pem, node-N.key                        each node
-    client-GATEWAY_ID.pem, client-GATEWAY_ID.key  each gateway (fix.gateway_id, fix.drop_copy_id,
-                                                  ouch.gateway_id)
-    client-CLIENT_ID.pem, client-CLIENT_ID.key    the market-data process (marketdata.client_id)
-    client-NAME.pem, client-NAME.key              operator NAME (tls.operator), for the verbs of
-                                                  `exchange`
+    node-N.pem, node-N.key            each node
+    client-ID.pem, client-ID.key      each other process; ID is its gateway_id or client_id, or
+                                      fix.drop_copy_id
+    client-NAME.pem, client-NAME.key  operator NAME (tls.operator), for the verbs of `exchange`
 
 The file name is also the DNS name in the certificate (cluster/tls.py defines what it permits).
 Gateways and GLIMPSE present members.pem and members.key to the members of the exchange.
@@ -31,6 +29,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from cluster.admission.tls import ListenerTls, listener_context
 from cluster.settings import TlsSettings
 from cluster.tls import TlsError, check_private, client_context, reason
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.keys import ConfigError
 from exchange.config.settings import AUTHORITY, MEMBERS
 from marketdata.settings import LOOPBACK
 
@@ -73,47 +74,9 @@ class Found(NamedTuple):
 # --- making ---------------------------------------------------------------------------------------
 
 
-def _builder(
-    common_name: str, issuer: x509.Name, public_key: ec.EllipticCurvePublicKey, now: datetime
-) -> x509.CertificateBuilder:
-    return (
-        x509.CertificateBuilder()
-        .subject_name(_named(common_name))
-        .issuer_name(issuer)
-        .public_key(public_key)
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - CLOCKS_DIFFER_BY)
-        .not_valid_after(now + VALID_FOR)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(public_key), critical=False)
-    )
-
-
-def _named(common_name: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
-
-
-def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
-    return x509.KeyUsage(
-        digital_signature=not signs_certificates,
-        key_cert_sign=signs_certificates,
-        crl_sign=signs_certificates,
-        content_commitment=False,
-        key_encipherment=False,
-        data_encipherment=False,
-        key_agreement=False,
-        encipher_only=False,
-        decipher_only=False,
-    )
-
-
 def make_authority(now: datetime | None = None) -> Issued:
     """A new self-signed authority that can sign certificates but no further authority."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    common_name = "development authority of an exchange"
-    builder = _builder(common_name, _named(common_name), key.public_key(), now or datetime.now(UTC))
-    builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-    builder = builder.add_extension(_usage(signs_certificates=True), critical=True)
-    return Issued(builder.sign(key, hashes.SHA256()), key)
+    return _make("development authority of an exchange", None, now)
 
 
 def issue(
@@ -122,9 +85,6 @@ def issue(
     """A new certificate for the DNS name `name`. Nodes (`node-...`) get a server and client
     certificate, `serves_members` a server certificate with the loopback address, all others a
     client certificate."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    issuer = authority.certificate.subject
-    builder = _builder(name, issuer, key.public_key(), now or datetime.now(UTC))
     names: list[x509.GeneralName] = [x509.DNSName(name)]
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH]
     if name.startswith("node-"):
@@ -132,37 +92,58 @@ def issue(
     if serves_members:  # not usable as a client of the nodes
         names.append(x509.IPAddress(IPv4Address(LOOPBACK)))
         purposes = [ExtendedKeyUsageOID.SERVER_AUTH]
-    authority_key = x509.AuthorityKeyIdentifier.from_issuer_public_key(
-        authority.private_key.public_key()
+    signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.private_key.public_key())
+    extensions = x509.SubjectAlternativeName(names), x509.ExtendedKeyUsage(purposes), signer
+    return _make(name, authority, now, *extensions)
+
+
+def _make(
+    name: str, authority: Issued | None, now: datetime | None, *extensions: x509.ExtensionType
+) -> Issued:
+    """A new key and its certificate. Without an authority it is one, and signs itself."""
+    key, now = ec.generate_private_key(ec.SECP256R1()), now or datetime.now(UTC)
+    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
+    is_authority = authority is None
+    usage = x509.KeyUsage(
+        digital_signature=not is_authority,
+        key_cert_sign=is_authority,
+        crl_sign=is_authority,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        encipher_only=False,
+        decipher_only=False,
     )
+    constraints = x509.BasicConstraints(ca=is_authority, path_length=0 if is_authority else None)
     builder = (
-        builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage(signs_certificates=False), critical=True)
-        .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
-        .add_extension(authority_key, critical=False)
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(authority.certificate.subject if authority else subject)
+        .public_key(key.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(now - CLOCKS_DIFFER_BY)
+        .not_valid_after(now + VALID_FOR)
+        .add_extension(constraints, critical=True)
+        .add_extension(usage, critical=True)
     )
-    return Issued(builder.sign(authority.private_key, hashes.SHA256()), key)
+    for extension in (x509.SubjectKeyIdentifier.from_public_key(key.public_key()), *extensions):
+        builder = builder.add_extension(extension, critical=False)
+    return Issued(builder.sign(authority.private_key if authority else key, hashes.SHA256()), key)
 
 
 def save(issued: Issued, folder: Path, name: str, key_mode: int = 0o600) -> None:
     """Write NAME.key and then NAME.pem (0644). Raises OSError, also when one is there already."""
-    key = issued.private_key.private_bytes(
-        serialization.Encoding.PEM,
-        serialization.PrivateFormat.PKCS8,
-        serialization.NoEncryption(),
-    )
-    _write(folder / f"{name}.key", key, key_mode)
-    certificate = issued.certificate.public_bytes(serialization.Encoding.PEM)
-    _write(folder / f"{name}.pem", certificate, 0o644)
-
-
-def _write(path: Path, content: bytes, mode: int) -> None:
-    """Create a file whose mode is never wider than `mode`."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-    with os.fdopen(descriptor, "wb") as file:
-        os.fchmod(descriptor, mode)  # whatever the umask says
-        file.write(content)
+    pem, plain = serialization.Encoding.PEM, serialization.NoEncryption()
+    key = issued.private_key.private_bytes(pem, serialization.PrivateFormat.PKCS8, plain)
+    for path, content, mode in (
+        (folder / f"{name}.key", key, key_mode),
+        (folder / f"{name}.pem", issued.certificate.public_bytes(pem), 0o644),
+    ):
+        # The mode is never wider than wanted, and in the end exact whatever the umask says.
+        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
+            os.fchmod(file.fileno(), mode)
+            file.write(content)
 
 
 def make_certificates(folder: Path, names: list[str], *, for_members: bool = False) -> None:
@@ -198,30 +179,49 @@ def add_certificate(folder: Path, name: str, into: Path | None = None) -> Path:
 # --- checking -------------------------------------------------------------------------------------
 
 
-def check(settings: TlsSettings, name: str) -> Found:
+def certificates_of(config: Config, process: str) -> list[Found]:
+    """Check the certificates that a process presents to the nodes and to its clients; none without
+    TLS. Raises ConfigError."""
+    found = []
+    if files := settings.tls_settings(config, process):
+        try:
+            found.append(check(files, settings.certificate_names(config)[process]))
+        except TlsError as error:
+            raise settings.tls_problem(error) from error
+    kind = next((each.kind for each in config.processes() if each.name == process), None)
+    if kind and (listener := settings.listener_tls(config, kind)):
+        try:
+            found.append(_check_listener(listener))
+        except TlsError as error:
+            key = f"{kind.listener}certificate"
+            raise ConfigError(key, str(error), '"tls/clients.pem"') from error
+    return found
+
+
+def check(files: TlsSettings, name: str) -> Found:
     """Check the files of the process `name`: they exist, match each other, are valid today and
     carry the name, and only the owner can read the key.
 
     Raises TlsError with the file, the problem and the remedy.
     """
-    check_private(settings.private_key)
-    authorities = _read(settings.authority)
-    certificate = _read(settings.certificate)[0]
-    client_context(settings)  # the key belongs to the certificate
+    check_private(files.private_key)
+    authorities = _read(files.authority)
+    certificate = _read(files.certificate)[0]
+    client_context(files)  # the key belongs to the certificate
     signer = next((each for each in authorities if _has_signed(each, certificate)), None)
     if signer is None:
-        problem = f"was not signed by {settings.authority}: both must come from the same authority"
-        raise TlsError(f"{settings.certificate} {problem}")
-    _check_dates(settings.authority, signer)
-    _check_dates(settings.certificate, certificate)
+        problem = f"was not signed by {files.authority}: both must come from the same authority"
+        raise TlsError(f"{files.certificate} {problem}")
+    _check_dates(files.authority, signer)
+    _check_dates(files.certificate, certificate)
     names = _names(certificate)
     if name not in names:
         carried = ", ".join(names) or "nobody"
-        raise TlsError(f"{settings.certificate} is the certificate of {carried}, not of {name}")
-    return Found(name, settings.certificate, certificate.not_valid_after_utc)
+        raise TlsError(f"{files.certificate} is the certificate of {carried}, not of {name}")
+    return Found(name, files.certificate, certificate.not_valid_after_utc)
 
 
-def check_listener(listener: ListenerTls) -> Found:
+def _check_listener(listener: ListenerTls) -> Found:
     """Check the certificate that a gateway presents to clients. Its issuer and names are for the
     clients to verify. Raises TlsError."""
     listener_context(listener)  # the key is private, and belongs to the certificate

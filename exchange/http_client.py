@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -15,31 +15,29 @@ from gateway.control import FILE_NAME, Refused, short_name
 CONNECT_ERRORS = (aiohttp.ClientError, TimeoutError, OSError)
 
 
-def _reachable(address: Address) -> Address:
-    """A server bound to 0.0.0.0 is reached over loopback."""
-    return Address("127.0.0.1", address.port) if address.host == "0.0.0.0" else address
-
-
 @asynccontextmanager
-async def _get(url: str, timeout_s: float) -> AsyncIterator[aiohttp.ClientResponse]:
+async def _get(
+    address: Address, path: str, timeout_s: float, scheme: str = "http"
+) -> AsyncIterator[aiohttp.ClientResponse]:
     """The requests carry no secrets, so a server's certificate is not verified."""
+    host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
     async with (
         aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=timeout_s)) as session,
-        session.get(url, ssl=False) as response,
+        session.get(f"{scheme}://{host}:{address.port}{path}", ssl=False) as response,
     ):
         yield response
 
 
 async def get_json(address: Address, path: str, timeout_s: float = 2.0) -> Any:
     """The JSON at http://address/path. Raises one of CONNECT_ERRORS, also for an error status."""
-    async with _get(f"http://{_reachable(address)}{path}", timeout_s) as response:
+    async with _get(address, path, timeout_s) as response:
         response.raise_for_status()
         return await response.json(content_type=None)
 
 
 async def get_text(address: Address, path: str, timeout_s: float = 2.0) -> str:
     """The text at http://address/path. Raises one of CONNECT_ERRORS if there is no answer."""
-    async with _get(f"http://{_reachable(address)}{path}", timeout_s) as response:
+    async with _get(address, path, timeout_s) as response:
         return await response.text()
 
 
@@ -79,7 +77,7 @@ async def is_ready(address: Address, timeout_s: float = 1.0, *, has_https: bool 
     """Whether /readyz answers 200."""
     scheme = "https" if has_https else "http"
     try:
-        async with _get(f"{scheme}://{_reachable(address)}/readyz", timeout_s) as response:
+        async with _get(address, "/readyz", timeout_s, scheme) as response:
             return response.status == 200
     except CONNECT_ERRORS:
         return False
@@ -90,22 +88,15 @@ async def node_statuses(
 ) -> dict[int, dict[str, Any]]:
     """/status of every node that answers, by node id."""
 
-    async def one(node_id: int, address: Address) -> tuple[int, dict[str, Any] | None]:
-        try:
-            found = await get_json(address, "/status", timeout_s)
-        except (*CONNECT_ERRORS, ValueError):
-            return node_id, None
-        return node_id, found if isinstance(found, dict) else None
+    async def status(address: Address) -> Any:
+        with suppress(*CONNECT_ERRORS, ValueError):
+            return await get_json(address, "/status", timeout_s)
 
-    answers = await asyncio.gather(*(one(*item) for item in addresses.items()))
-    return {node_id: found for node_id, found in answers if found is not None}
+    answers = zip(addresses, await asyncio.gather(*map(status, addresses.values())), strict=True)
+    return {node_id: found for node_id, found in answers if isinstance(found, dict)}
 
 
 def leader_of(statuses: dict[int, dict[str, Any]]) -> int | None:
     """The node that reports itself leader in the highest term; None if there is none."""
-    leaders = [
-        (int(status["term"]), node_id)
-        for node_id, status in statuses.items()
-        if status["role"] == "leader"
-    ]
+    leaders = [(each["term"], node) for node, each in statuses.items() if each["role"] == "leader"]
     return max(leaders)[1] if leaders else None

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from cluster.replica import Replica
 from cluster.snapshots.rebuild import Rebuilt
@@ -26,8 +25,7 @@ REGULAR_ENTRY = 0
 """First byte of a log entry that carries a batch; others are Raft's own (a leader's no-op)."""
 
 
-@dataclass(slots=True)
-class ReplayedJournal:
+class ReplayedJournal(NamedTuple):
     """The result of replaying one node's journal up to the last entry that all nodes have."""
 
     event_seq: int
@@ -36,19 +34,18 @@ class ReplayedJournal:
     """(session, ClOrdID) -> OrderAccepted events."""
 
 
-@dataclass(slots=True)
-class Journals:
+class Journals(NamedTuple):
     """All journals of a cluster; `replayed` by folder name."""
 
     problems: list[str]
-    replayed: dict[str, ReplayedJournal] = field(default_factory=dict)
+    replayed: dict[str, ReplayedJournal]
 
 
 def read_journals(folders: Sequence[Path]) -> Journals:
     """Verify the journals against each other and replay each one."""
     report = verify(ExchangeService, list(folders))
     if not report.ok:
-        return Journals([*report.lines()])
+        return Journals([*report.lines()], {})
     # As the nodes stop one after the other, the last ones may write an entry more.
     last_index = min(node.last_index for node in report.nodes)
     return Journals([], {folder.name: replay_journal(folder, last_index) for folder in folders})
@@ -65,11 +62,7 @@ def replay_journal(folder: Path, last_index: int) -> ReplayedJournal:
         for event in replica.apply(index, term, entry[1:]).events:
             if event[0] == EventKind.ORDER_ACCEPTED:
                 accepted[(event[1], event[2])] += 1
-    return ReplayedJournal(
-        event_seq=replica.next_event_seq - 1,
-        state_hash=replica.service.state_hash(),
-        accepted=accepted,
-    )
+    return ReplayedJournal(replica.next_event_seq - 1, replica.service.state_hash(), accepted)
 
 
 def describe(rebuilt: Rebuilt) -> dict[str, Any]:
@@ -94,10 +87,5 @@ def describe(rebuilt: Rebuilt) -> dict[str, Any]:
 
 def _book(symbol: str, book: OrderBook[Order]) -> list[Any]:
     bids, asks = list(book.orders(Side.BUY)), list(book.orders(Side.SELL))
-    return [
-        symbol,
-        len(bids),
-        len(asks),
-        bids[0].price if bids else None,
-        asks[0].price if asks else None,
-    ]
+    best = [orders[0].price if orders else None for orders in (bids, asks)]
+    return [symbol, len(bids), len(asks), *best]

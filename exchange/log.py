@@ -11,9 +11,10 @@ import contextlib
 import faulthandler
 import logging
 import os
-import queue
 import threading
 import time
+from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -28,6 +29,8 @@ _FLUSH_S: Final = 2.0
 """How long an ending process waits for a blocked target."""
 _STDERR: Final = 2
 
+logger = logging.getLogger(__name__)
+
 
 class Target(Protocol):
     """A destination of log lines. One thread calls it and may be blocked."""
@@ -39,26 +42,25 @@ class Target(Protocol):
         """Continue in the file that now has the log's name. Raises OSError."""
 
 
+@dataclass
 class LogFile:
     """NAME.log, rotated to NAME.log.1 and so on. Raises OSError."""
 
-    def __init__(
-        self, path: Path, max_bytes: int = FILE_BYTES, files_kept: int = FILES_KEPT
-    ) -> None:
-        self._path = path
-        self._max_bytes = max_bytes
-        self._files_kept = files_kept
+    path: Path
+    max_bytes: int = FILE_BYTES
+    files_kept: int = FILES_KEPT
+
+    def __post_init__(self) -> None:
         self._descriptor = self._open()
 
     def write(self, data: bytes) -> None:
         """Write lines, in a new file if this one has become too long."""
         length = os.fstat(self._descriptor).st_size
-        if length and length + len(data) > self._max_bytes:
-            for number in range(self._files_kept - 1, 0, -1):
+        if length and length + len(data) > self.max_bytes:
+            numbered = [f"{self.path}.{number}" for number in range(self.files_kept, 0, -1)]
+            for older, newer in pairwise([*numbered, str(self.path)]):
                 with contextlib.suppress(FileNotFoundError):
-                    os.replace(self._numbered(number), self._numbered(number + 1))
-            with contextlib.suppress(FileNotFoundError):
-                os.replace(self._path, self._numbered(1))
+                    os.replace(newer, older)
             self.reopen()
         _write_all(self._descriptor, data)
 
@@ -69,10 +71,7 @@ class LogFile:
         self._descriptor = descriptor
 
     def _open(self) -> int:
-        return os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
-
-    def _numbered(self, number: int) -> str:
-        return f"{self._path}.{number}"
+        return os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
 
 
 class Stderr:
@@ -86,13 +85,6 @@ class Stderr:
         """Nothing to reopen."""
 
 
-class _Gap:
-    """Marks dropped lines in the queue."""
-
-    def __init__(self) -> None:
-        self.lines = 0
-
-
 class BackgroundHandler(logging.Handler):
     """Hands each line to the thread of its target, and never waits for it."""
 
@@ -100,93 +92,76 @@ class BackgroundHandler(logging.Handler):
         super().__init__()
         self.setFormatter(UtcFormatter())
         self._target = target
-        self._queue: queue.SimpleQueue[bytes | _Gap | threading.Event] = queue.SimpleQueue()
-        self._gap: _Gap | None = None
-        """The last item in the queue while the queue is full."""
-        self._guard = threading.Lock()
-        """Protects the gap."""
+        self._changed = threading.Condition(self.lock)
+        """Protects the four values below. It is never held while the target is called."""
+        self._lines: list[bytes] = []
+        self._dropped = 0
+        """Lines that followed `_lines` when it was full."""
+        self._requested = self._done = 0
+        """Lines and flushes so far, and how many of them the thread has handled."""
         self._reopen = False
         threading.Thread(target=self._write, name="log", daemon=True).start()
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Called on the event loop."""
-        if self._queue.qsize() >= LINES_MAX:
-            with self._guard:
-                if self._gap is None:
-                    self._gap = _Gap()
-                    self._queue.put(self._gap)
-                self._gap.lines += 1
-            return
-        self._gap = None
-        try:
-            text = self.format(record)
-        except Exception as error:  # a wrong logger call loses only its own line
-            text = f"a line that cannot be formatted: {record.msg!r}: {error}"
-        self._queue.put(_encode(text))
+        """Called on the event loop, with the handler's lock held."""
+        if len(self._lines) < LINES_MAX:
+            self._lines.append(self._line(record))
+        else:
+            self._dropped += 1
+        self._requested += 1
+        self._changed.notify_all()
 
     def flush(self) -> None:
         """Wait until all lines so far are written, for at most _FLUSH_S."""
-        written = threading.Event()
-        self._queue.put(written)
-        written.wait(_FLUSH_S)
+        with self._changed:
+            self._requested = wanted = self._requested + 1
+            self._changed.notify_all()
+            self._changed.wait_for(lambda: self._done >= wanted, _FLUSH_S)
 
     def reopen(self) -> None:
         """Continue in a new file from the next line on."""
         self._reopen = True
 
     def _write(self) -> None:
-        lost = 0
+        lost = handled = 0
         while True:
-            waiting = [self._queue.get()]
-            with contextlib.suppress(queue.Empty):
-                while len(waiting) < LINES_MAX:
-                    waiting.append(self._queue.get_nowait())
-            lines = [self._missing(lost)] if lost else []
-            for item in waiting:
-                if isinstance(item, _Gap):
-                    missing = self._close(item)
-                    lost += missing
-                    lines.append(self._missing(missing))
-                elif isinstance(item, bytes):
-                    lost += 1
-                    lines.append(item)
+            with self._changed:
+                self._done = handled
+                self._changed.notify_all()
+                self._changed.wait_for(lambda: self._requested > self._done)
+                lines, dropped, handled = self._lines, self._dropped, self._requested
+                self._lines, self._dropped = [], 0
             try:
                 if self._reopen:
                     self._reopen = False
                     self._target.reopen()
-                if lines:
-                    self._target.write(b"".join(lines))
+                if data := b"".join([self._missing(lost), *lines, self._missing(dropped)]):
+                    self._target.write(data)
                 lost = 0
-            except OSError:
-                pass  # full disk or closed terminal: the next line reports the loss
-            for item in waiting:
-                if isinstance(item, threading.Event):
-                    item.set()
+            except OSError:  # full disk or closed terminal: the next line reports the loss
+                lost += len(lines) + dropped
 
-    def _close(self, gap: _Gap) -> int:
-        """Stop counting lines in a gap; returns their number."""
-        with self._guard:
-            if self._gap is gap:
-                self._gap = None
-            return gap.lines
+    def _line(self, record: logging.LogRecord) -> bytes:
+        try:
+            return _encode(self.format(record))
+        except Exception as error:  # a wrong logger call loses only its own line
+            return _encode(f"a line that cannot be formatted: {record.msg!r}: {error}")
 
     def _missing(self, count: int) -> bytes:
         text = f"{count} lines are missing here: they could not be written in time"
         record = logging.LogRecord(__name__, logging.WARNING, "", 0, text, None, None)
-        return _encode(self.format(record))
+        return self._line(record) if count else b""
 
 
 class UtcFormatter(logging.Formatter):
     """2026-01-31T09:30:00.123Z INFO cluster.consensus.raft: message."""
 
-    def __init__(self) -> None:
-        super().__init__(
-            "%(asctime)s.%(msecs)03dZ %(levelname)s %(name)s: %(message)s", "%Y-%m-%dT%H:%M:%S"
-        )
+    converter = staticmethod(time.gmtime)
+    default_time_format = "%Y-%m-%dT%H:%M:%S"
+    default_msec_format = "%s.%03dZ"
 
-    def formatTime(self, record: logging.LogRecord, datefmt: str | None = None) -> str:
-        """Format the time in UTC."""
-        return time.strftime(datefmt or "%H:%M:%S", time.gmtime(record.created))
+    def __init__(self) -> None:
+        super().__init__("%(asctime)s %(levelname)s %(name)s: %(message)s")
 
     def formatMessage(self, record: logging.LogRecord) -> str:
         """Escape control characters, so that a client's name cannot break a line. A traceback
@@ -199,10 +174,9 @@ def set_up(path: Path, level: str, *, to_stderr: bool) -> None:
     """Log to a file from now on, and to stderr if wanted. All lines are written before the process
     ends. Raises OSError when the file cannot be written."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    targets: list[Target] = [LogFile(path)]
+    handlers = [BackgroundHandler(LogFile(path))]
     if to_stderr:
-        targets.append(Stderr())
-    handlers = [BackgroundHandler(target) for target in targets]
+        handlers.append(BackgroundHandler(Stderr()))
     logging.basicConfig(level=level.upper(), handlers=handlers, force=True)
     faulthandler.enable()
 
@@ -212,6 +186,7 @@ def reopen() -> None:
     for handler in logging.getLogger().handlers:
         if isinstance(handler, BackgroundHandler):
             handler.reopen()
+    logger.info("log file reopened")
 
 
 def say(text: str) -> None:

@@ -4,21 +4,12 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
-from typing import Any
 
 from cluster import admin
 from cluster.settings import Address
 from oms.commands import CommandKind, QueryMarketStatus
 from oms.events import Event
 from oms.state.replicated_configuration import ReplicatedConfiguration
-
-
-async def market_status(
-    addresses: dict[int, Address], *, tls: ssl.SSLContext | None = None
-) -> dict[str, Any]:
-    """The leader's market status (oms.trading.market_status). Raises Unreachable, NoQuorum."""
-    facts: dict[str, Any] = await admin.ask_leader(addresses, "market", tls=tls)
-    return facts
 
 
 async def configuration(

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
+import fcntl
 import os
 import signal
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 from cluster.build import run_module
@@ -40,22 +43,52 @@ def check_data_dir(config: Config) -> None:
     """Raise ConfigError if the data folder is not writable, before many processes each report
     it."""
     for folder in (config.data_dir / "log", config.data_dir / "run"):
-        try:
+        with writing_to(folder):
             folder.mkdir(parents=True, exist_ok=True)
-            with tempfile.TemporaryFile(dir=folder):
-                pass
-        except OSError as error:
-            raise unwritable(folder, error) from error
+            tempfile.TemporaryFile(dir=folder).close()
 
 
-def unwritable(path: Path, error: OSError) -> ConfigError:
-    """The error for a path in the data folder that cannot be written."""
-    return ConfigError("data_dir", f"{path} cannot be written ({error.strerror})", '"data"')
+@contextlib.contextmanager
+def writing_to(path: Path) -> Iterator[None]:
+    """Turn an OSError into the ConfigError for a path in the data folder."""
+    try:
+        yield
+    except OSError as error:
+        problem = f"{path} cannot be written ({error.strerror})"
+        raise ConfigError("data_dir", problem, '"data"') from error
 
 
 def pid_path(config: Config, name: str) -> Path:
     """DATA/run/NAME.pid."""
     return config.data_dir / "run" / f"{name}.pid"
+
+
+@contextlib.contextmanager
+def pid_file(config: Config, name: str) -> Iterator[None]:
+    """Write the pid file and hold its lock; then remove it and the started mark. Raises ConfigError
+    when another process of that name works on the same data folder."""
+    path = pid_path(config, name)
+    with contextlib.ExitStack() as at_exit:
+        with writing_to(path):
+            while True:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+                at_exit.callback(os.close, descriptor)
+                try:
+                    fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError as error:
+                    pid = os.read(descriptor, 20).decode().strip()
+                    problem = f"{name} already runs on {config.data_dir} as pid {pid}"
+                    example = "exchange init other-folder --base-port 10000"
+                    raise ConfigError("data_dir", problem, example) from error
+                # The previous process removes its file, and a lock on that file excludes nobody.
+                if path.exists() and path.stat().st_ino == os.fstat(descriptor).st_ino:
+                    break
+            os.ftruncate(descriptor, 0)
+            os.write(descriptor, b"%d\n" % os.getpid())
+        at_exit.callback(path.unlink, missing_ok=True)
+        at_exit.callback(started_mark_path(config, name).unlink, missing_ok=True)
+        yield
 
 
 def unfinished_restore(config: Config) -> Path:
@@ -64,14 +97,19 @@ def unfinished_restore(config: Config) -> Path:
     return config.data_dir / "restore.partial"
 
 
+def check_no_unfinished_restore(config: Config) -> None:
+    """Raise ConfigError if a restore was interrupted."""
+    if (path := unfinished_restore(config)).exists():
+        problem = (
+            f"{path} was left by an interrupted restore. Move it away, together with all node-* "
+            f"and gateway-* in {config.data_dir}, and restore again"
+        )
+        raise ConfigError("data_dir", problem, "exchange restore my-backup")
+
+
 def started_mark_path(config: Config, name: str) -> Path:
     """DATA/run/NAME.started: holds the pid of the process once it has opened everything."""
     return config.data_dir / "run" / f"{name}.started"
-
-
-def write_started_mark(config: Config, name: str) -> None:
-    """Record that this process has started completely."""
-    started_mark_path(config, name).write_text(f"{os.getpid()}\n")
 
 
 def has_started(config: Config, name: str, pid: int) -> bool:

@@ -1,4 +1,4 @@
-"""Reads instruments, accounts, sessions and protection from a node's folder.
+"""Reads instruments, accounts, sessions, protection and the feed session from a node's folder.
 
 It rebuilds nothing that grows with trading: it decodes only the head of the newest snapshot and
 applies only the journal's configuration commands.
@@ -18,10 +18,12 @@ from cluster.snapshots.store import SnapshotStore
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
 from exchange.config.file import Config
-from exchange.config.settings import client_tls, node_addresses
+from exchange.config.keys import ConfigError
+from exchange.config.settings import client_tls, feed_settings, node_addresses
 from exchange.node_queries import configuration
 from exchange.processes import running_pid
 from exchange.service import ExchangeService
+from marketdata.message_store import stored_session
 from oms.commands import CONFIGURATION_COMMANDS
 from oms.state.replicated_configuration import ReplicatedConfiguration, replicated_configuration
 from oms.state.snapshot import restore_without_orders
@@ -75,3 +77,21 @@ def held_on_this_machine(config: Config) -> ReplicatedConfiguration | None:
         if (folder / "wal").is_dir() and (held := stored_configuration(folder)) is not None:
             return held
     return None
+
+
+def check_feed_session(config: Config, node_id: int) -> None:
+    """Raise ConfigError if a node's folder holds messages of another feed session. The node itself
+    reports an unreadable folder."""
+    settings = feed_settings(config, node_id)
+    try:
+        stored = stored_session(settings.store_dir)
+    except OSError:
+        return
+    if stored is not None and stored != settings.session:
+        raise ConfigError(
+            "marketdata.feed_session",
+            f"{settings.session!r} differs from this cluster's feed session {stored!r}, whose "
+            f"messages are in {settings.store_dir}. Restore that value in the configuration of "
+            "every process; another session requires a new cluster with empty data folders",
+            f'"{stored}"',
+        )

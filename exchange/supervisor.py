@@ -12,8 +12,7 @@ import time
 from typing import Any
 
 from cluster.admin import Unreachable
-from exchange.comparison import DIFFERS
-from exchange.config.differences import differences
+from exchange.config.differences import DIFFERS, differences
 from exchange.config.file import Config
 from exchange.config.process_table import NODE, PROCESSES, Process
 from exchange.config.settings import client_tls, has_https, node_addresses
@@ -35,7 +34,6 @@ class Supervisor:
     def __init__(self, config: Config) -> None:
         self._config = config
         self._processes = config.processes()
-        self._order_entry = {each.name for each in self._processes if each.kind.takes_orders}
         self._children: dict[str, asyncio.subprocess.Process] = {}
         self._watchers: list[asyncio.Task[None]] = []
         self._stop = asyncio.Event()
@@ -86,10 +84,11 @@ class Supervisor:
     async def _until_stopped(self) -> int:
         """Report when orders are accepted and when each late process is ready. There is no time
         limit: a node may have a long log to replay while the others already work."""
+        order_entry = {each.name for each in self._processes if each.kind.takes_orders}
         started_s = told_s = time.monotonic()
         while True:
             waits = await self._not_ready()
-            leader = await self._leader() if self._order_entry.isdisjoint(waits) else None
+            leader = await self._leader() if order_entry.isdisjoint(waits) else None
             if leader is not None:
                 break
             if self._stop.is_set():
@@ -116,8 +115,7 @@ class Supervisor:
 
     async def _stopped_within(self, seconds: float) -> bool:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._stop.wait()
+            await asyncio.wait_for(self._stop.wait(), seconds)
         return self._stop.is_set()
 
     def _is_up(self, process: Process) -> bool:
@@ -167,24 +165,21 @@ class Supervisor:
     async def _stop_all(self) -> None:
         """Stop the nodes last, so that clients are logged out while the cluster still answers."""
         self._stop.set()
-        kinds = {each.name: each.kind for each in self._processes}
-        nodes = [name for name in self._children if kinds[name] is NODE]
-        edges = [name for name in self._children if kinds[name] is not NODE]
-        for group in (edges, nodes):
-            for name in group:
-                child = self._children[name]
-                if child.returncode is None:
-                    child.terminate()
-            waits = [asyncio.create_task(self._children[name].wait()) for name in group]
-            if waits:
-                await asyncio.wait(waits, timeout=STOP_TIMEOUT_S)
-            for name in group:
-                child = self._children[name]
-                if child.returncode is None:
-                    print(f"{name}: still running after SIGTERM; sending SIGKILL", file=sys.stderr)
-                    child.kill()
-                    await child.wait()
+        nodes = {node.name for node in self._config.processes(NODE)}
+        await asyncio.gather(*(self._end(name) for name in self._children if name not in nodes))
+        await asyncio.gather(*(self._end(name) for name in self._children if name in nodes))
         await asyncio.gather(*self._watchers, return_exceptions=True)
+
+    async def _end(self, name: str) -> None:
+        child = self._children[name]
+        if child.returncode is None:
+            child.terminate()
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(child.wait(), STOP_TIMEOUT_S)
+        if child.returncode is None:
+            print(f"{name}: still running after SIGTERM; sending SIGKILL", file=sys.stderr)
+            child.kill()
+            await child.wait()
 
 
 def _seconds_since(started_s: float) -> float:

@@ -19,11 +19,9 @@ _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 _AUCTION: Final = int(EventKind.AUCTION_EXECUTED)
 _BUSTED: Final = int(EventKind.TRADE_BUSTED)
 _MARKET_HOURS: Final = (int(EventKind.SYSTEM_EVENT), "", int(SystemEventCode.START_OF_MARKET_HOURS))
-_IN_AUCTIONS: Final = (
-    int(Liquidity.AUCTION),
-    int(Liquidity.OPENING_AUCTION),
-    int(Liquidity.CLOSING_AUCTION),
-)
+_IN_AUCTIONS: Final = (Liquidity.AUCTION, Liquidity.OPENING_AUCTION, Liquidity.CLOSING_AUCTION)
+_OF_THE_TRADE: Final = ("owner", "account", "symbol", "last_qty", "last_price", "match_number")
+"""The other fields of ExecutedSide describe the order after its last execution."""
 
 
 class TradeHistory:
@@ -92,26 +90,9 @@ class TradeHistory:
 
     def _side(self, event_seq: int, side: OrderExecuted) -> ExecutedSide:
         last = self._last[side.order_id]
-        return ExecutedSide(
-            event_seq,
-            side.owner,
-            last.cl_ord_id,
-            side.order_id,
-            side.account,
-            side.symbol,
-            last.side,
-            last.order_type,
-            last.time_in_force,
-            last.quantity,
-            last.price,
-            last.cum_qty,
-            last.cum_value,
-            last.order_reference_number,
-            last.match_number,
-            side.last_qty,
-            side.last_price,
-            side.match_number,
-        )
+        values = {**last._asdict(), "event_seq": event_seq, "last_match_number": last.match_number}
+        values |= {name: getattr(side, name) for name in _OF_THE_TRADE}
+        return ExecutedSide._make(values[name] for name in ExecutedSide._fields)
 
     def _prices_of(self, symbol: str) -> tuple[str, int, int, int, int, int, int]:
         """A row of BustTrades.prices: the day's prices without the busted trades."""

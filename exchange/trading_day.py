@@ -7,6 +7,7 @@ agree. For daylight saving, see gateway/fix/session_layer/schedule.py.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import date, time, timedelta, tzinfo
 from typing import NamedTuple
 
@@ -29,32 +30,24 @@ class Phase(NamedTuple):
     trading_state: TradingState
 
 
+@dataclass(frozen=True)
 class TradingDays:
     """A calendar. `phases` are in order and end with CLOSED; `weekdays` count as in date.weekday();
     `others` are dates with their own phases; `calls` extends auction calls after an outage."""
 
-    def __init__(
-        self,
-        phases: Sequence[Phase],
-        zone: tzinfo,
-        weekdays: frozenset[int],
-        holidays: frozenset[date],
-        others: Mapping[date, Sequence[Phase]],
-        calls: CallsAfterOutage,
-    ) -> None:
-        self._phases = tuple(phases)
-        self._zone = zone
-        self._weekdays = weekdays
-        self._holidays = holidays
-        self._others = others
-        self._calls = calls
+    phases: Sequence[Phase]
+    zone: tzinfo
+    weekdays: frozenset[int]
+    holidays: frozenset[date]
+    others: Mapping[date, Sequence[Phase]]
+    calls: CallsAfterOutage
 
     def schedule_at(self, now_ns: int, after: int = 0) -> ScheduleTradingDay | None:
         """The schedule of the current day, or of the next if it is over; None if there is none. The
         day is later than `after` (YYYYMMDD)."""
-        day = local_date(now_ns, self._zone)
+        day = local_date(now_ns, self.zone)
         for _ in range(_DAYS_AHEAD_MAX):
-            if day.weekday() in self._weekdays and day not in self._holidays:
+            if day.weekday() in self.weekdays and day not in self.holidays:
                 schedule = self._schedule_of(day)
                 if schedule.date > after and schedule.phases[-1][0] > now_ns:
                     return schedule
@@ -62,14 +55,14 @@ class TradingDays:
         return None
 
     def _schedule_of(self, day: date) -> ScheduleTradingDay:
-        own_phases = self._others.get(day, self._phases)
+        own_phases = self.others.get(day, self.phases)
         phases = [
-            (local_time_ns(day, phase.begins, self._zone), int(phase.trading_state))
+            (local_time_ns(day, phase.begins, self.zone), int(phase.trading_state))
             for phase in own_phases
         ]
         number = day.year * 10_000 + day.month * 100 + day.day
         ends_ns, usual_end_ns = (
-            local_time_ns(day, each[-1].begins, self._zone) for each in (own_phases, self._phases)
+            local_time_ns(day, each[-1].begins, self.zone) for each in (own_phases, self.phases)
         )
         starts_ns = next(begins for begins, state in phases if state == TradingState.TRADING)
         market_hours = (starts_ns, starts_ns - (usual_end_ns - ends_ns))
@@ -94,12 +87,12 @@ class TradingDays:
         now_ns = max(now_ns, state.last_time_ns)
         known = state.trading_day
         if known.is_running:
-            postponed = self._calls.postpone(state, known, now_ns, clients)
+            postponed = self.calls.postpone(state, known, now_ns, clients)
             if postponed or known.begins_ns[-1] > now_ns:
                 return postponed
         schedule = self.schedule_at(now_ns, after=known.last_date)
         if schedule is None or schedule[1:] == (known.date, known.phases, known.market_hours):
-            return self._calls.postpone(state, known, now_ns, clients)
+            return self.calls.postpone(state, known, now_ns, clients)
         commands: list[Command] = [ClockTick(CommandKind.CLOCK_TICK)] if known.is_running else []
         coming = TradingDay(schedule.date, schedule.phases, date_before=known.last_date)
-        return [*commands, schedule, *self._calls.postpone(state, coming, now_ns, clients)]
+        return [*commands, schedule, *self.calls.postpone(state, coming, now_ns, clients)]

@@ -13,17 +13,14 @@ from typing import Any, Final
 import click
 
 from cluster.admission.passwords import hash_password
-from exchange.certificate_checks import certificates_of
 from exchange.commands.options import config_option, json_option, verb
-from exchange.comparison import DIFFERS
-from exchange.config.differences import differences
+from exchange.config.differences import DIFFERS, differences
 from exchange.config.file import FILE_NAME, LISTS, TABLES, Config, load
 from exchange.config.keys import toml_text
 from exchange.config.settings import AUTHORITY, certificate_names, trading_days
 from exchange.config.warnings import port_warnings, warnings
 from exchange.new_folder import PASSWORDS, write_exchange_folder
 from exchange.output import LONGEST_LIST, config_rows, print_json, print_table, program, say
-from exchange.stored_feed import check_feed_session
 from oms.events import TradingState
 from protocols.fix import NS_PER_SECOND
 
@@ -151,6 +148,8 @@ def _register_check_config(cli: click.Group) -> None:
         settings that are unsafe on a network. Warnings go to stderr, including differences from the
         configuration in a local cluster, which does not follow edits of the file.
         """
+        from exchange.stored_configuration import check_feed_session
+
         _check_names(config, processes)
         unwise = warnings(config, processes)
         for node_id in config.node_ids:
@@ -241,6 +240,8 @@ def _check_names(config: Config, processes: tuple[str, ...]) -> None:
 
 def _certificate_rows(config: Config, processes: tuple[str, ...]) -> list[list[Any]]:
     """(name, last day) of the certificates of each process. Raises ConfigError."""
+    from exchange.certificates import certificates_of
+
     rows: list[list[Any]] = []
     for process in processes or certificate_names(config):
         for found in certificates_of(config, process):

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from exchange.config.file import Config, reference_data
+from exchange.config.file import FILE_NAME, Config, reference_data
 from exchange.config.keys import several
 from exchange.config.protection import KEY_OF_RULE, protection_command
 from oms.price import format_price
@@ -18,6 +18,7 @@ from oms.state.protection_rules import InstrumentProtection
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.users import web_session
 
+DIFFERS: Final = f"{FILE_NAME} differs from the configuration in the cluster"
 _NEW_CLUSTER: Final = "this key applies only to a new cluster with empty data folders"
 _APPLY: Final = "`exchange apply` adds what is new in the file"
 _CHANGE: Final = "`exchange apply --changes` applies the file"

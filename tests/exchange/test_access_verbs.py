@@ -11,7 +11,7 @@ from edited_files import set_key
 
 from cluster import admin
 from exchange import exchange_ids
-from exchange.certificate_checks import certificates_of
+from exchange.certificates import certificates_of
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.config.file import load

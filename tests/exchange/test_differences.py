@@ -17,8 +17,7 @@ from cluster.codec import ClientFrame, encode_batch, pack_commands
 from cluster.snapshots.maker import make_snapshot
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal
-from exchange.comparison import DIFFERS
-from exchange.config.differences import differences, unknown_sessions
+from exchange.config.differences import DIFFERS, differences, unknown_sessions
 from exchange.config.file import Config, load, parse
 from exchange.config.protection import Protection, protection_command
 from exchange.config.settings import node_settings

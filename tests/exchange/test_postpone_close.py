@@ -10,8 +10,8 @@ from pathlib import Path
 
 from test_trading_day import schedule
 
+from cluster import admin
 from exchange.config.settings import node_addresses
-from exchange.node_queries import market_status
 from harness.local import local_exchange
 
 
@@ -26,7 +26,7 @@ def test_the_closing_auction_and_the_close_move_together(tmp_path: Path) -> None
                 return done.returncode, done.stdout + done.stderr
 
             async def phases() -> list[tuple[str, datetime]]:
-                facts = await market_status(node_addresses(exchange.config))
+                facts = await admin.ask_leader(node_addresses(exchange.config), "market")
                 zone = exchange.config.trading_day.time_zone
                 return [
                     (name, datetime.fromtimestamp(begins_ns // 1_000_000_000, zone))

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
 
+from cluster import admin
 from cluster.admin import state_hash
-from exchange import node_queries
 from exchange.config.settings import node_addresses
 from exchange.outage import OUTAGE_S
 from harness.capture import FeedCapture, capture_of
@@ -93,7 +93,7 @@ class Day:
 
     async def reached(self, phase: str) -> None:
         async def is_reached() -> bool:
-            facts = await node_queries.market_status(node_addresses(self.exchange.config))
+            facts = await admin.ask_leader(node_addresses(self.exchange.config), "market")
             states = {one["trading_state"] for one in facts["instruments"]}
             return facts["phase"] == phase and states == {phase}
 

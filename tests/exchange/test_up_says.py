@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from edited_files import set_key
 
 from exchange.cli import cli
-from exchange.comparison import DIFFERS
+from exchange.config.differences import DIFFERS
 from exchange.new_folder import write_exchange_folder
 from harness.local import free_base_port
 

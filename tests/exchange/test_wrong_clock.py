@@ -14,12 +14,12 @@ from typing import Any
 import pytest
 from clock_lab import LAB
 
+from cluster import admin
 from cluster.admin import state_hash
 from exchange.config import file as configuration
 from exchange.config.settings import node_addresses
 from exchange.http_client import get_text
 from exchange.new_folder import write_exchange_folder
-from exchange.node_queries import market_status
 from harness.local import SeparateExchange, free_base_port, wait_for
 from harness.trading.fix_client import FixClient, new_order_single
 from harness.trading.ledger import Ledger
@@ -143,12 +143,12 @@ def test_no_order_expires_and_no_time_is_wrong_while_the_clock_of_the_leader_is(
         trader.enter_until("a week", timedelta(days=7))
         trader.ledger.enter("day", "AAPL", "1", 10, "90.00")
         await trader.trade(0.5, "before")
-        day = await market_status(node_addresses(exchange.config))
+        day = await admin.ask_leader(node_addresses(exchange.config), "market")
         for ahead_s in (2 * HOUR, 30 * DAY, -2 * HOUR, -30 * DAY):
             await wrong_for_some_seconds(exchange, trader, ahead_s)
         assert trader.reports("C") == []
         assert max(map(abs, trader.errors_s)) < 1.0
-        after = await market_status(node_addresses(exchange.config))
+        after = await admin.ask_leader(node_addresses(exchange.config), "market")
         assert after | {"time_ns": 0} == day | {"time_ns": 0}
 
     asyncio.run(with_clients(tmp_path / "exchange", story))
