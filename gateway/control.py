@@ -16,6 +16,7 @@ import os
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -38,8 +39,6 @@ Order = Callable[[str], None]
 
 Reload = Callable[[], Awaitable[Mapping[str, list[str]]]]
 """See gateway/reload.py. Raises Refused."""
-
-Handler = Callable[[web.Request], Awaitable[web.Response]]
 
 
 @contextmanager
@@ -69,26 +68,21 @@ class Control:
         """Start listening. Raises OSError if the socket cannot be created."""
         application = web.Application(client_max_size=_MAX_BODY_BYTES)
         for page, order in self._orders.items():
-            application.router.add_post(f"/{page}", self._handler(page, order))
+            application.router.add_post(f"/{page}", partial(_handle_order, page, order))
         if self._reload is not None:
-            application.router.add_post("/reload", self._handle_reload)
+            application.router.add_post("/reload", partial(_handle_reload, self._reload))
         # A request whose handler hit a bug is never answered, so shutdown must not wait for it.
         runner = web.AppRunner(application, access_log=None, shutdown_timeout=_SHUTDOWN_TIMEOUT_S)
         await runner.setup()
         assert runner.server is not None, "setup() makes it"
-        listening = self._open_socket()
         self._runner = runner
-        self._server = await asyncio.get_running_loop().create_unix_server(
-            runner.server, sock=listening
-        )
-
-    def _open_socket(self) -> socket.socket:
         self._path.unlink(missing_ok=True)  # left by a killed process
         listening = socket.socket(socket.AF_UNIX)
         os.fchmod(listening.fileno(), 0o600)  # before bind(), so it is never open to others
         with short_name(self._path) as name:
             listening.bind(name)
-        return listening
+        loop = asyncio.get_running_loop()
+        self._server = await loop.create_unix_server(runner.server, sock=listening)
 
     async def close(self) -> None:
         """Stop listening, and remove the socket. Can be called twice."""
@@ -98,27 +92,24 @@ class Control:
         if self._runner is not None:
             await self._runner.cleanup()
 
-    async def _handle_reload(self, request: web.Request) -> web.Response:
-        assert self._reload is not None, "the route exists only with it"
-        try:
-            return web.json_response(await self._reload())
-        except Refused as refusal:
-            logger.warning("reload refused: %s", refusal)
-            return web.Response(text=f"{refusal}\n", status=409)
 
-    def _handler(self, page: str, order: Order) -> Handler:
-        async def handle(request: web.Request) -> web.Response:
-            try:
-                name = str((await request.json())["session"])
-            except (ValueError, KeyError, TypeError):
-                return web.Response(text='send {"session": NAME}\n', status=400)
-            logger.info("operator command: %s %r", page, name)
-            refusal = await _carry_out(order, name)
-            if refusal is not None:
-                return web.Response(text=f"{refusal}\n", status=409)
-            return web.json_response({"session": name})
+async def _handle_reload(reload: Reload, request: web.Request) -> web.Response:
+    try:
+        return web.json_response(await reload())
+    except Refused as refusal:
+        logger.warning("reload refused: %s", refusal)
+        return web.Response(text=f"{refusal}\n", status=409)
 
-        return handle
+
+async def _handle_order(page: str, order: Order, request: web.Request) -> web.Response:
+    try:
+        name = str((await request.json())["session"])
+    except (ValueError, KeyError, TypeError):
+        return web.Response(text='send {"session": NAME}\n', status=400)
+    logger.info("operator command: %s %r", page, name)
+    if refusal := await _carry_out(order, name):
+        return web.Response(text=f"{refusal}\n", status=409)
+    return web.json_response({"session": name})
 
 
 async def _carry_out(order: Order, name: str) -> Refused | None:

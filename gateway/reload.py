@@ -41,22 +41,16 @@ class Changes(NamedTuple):
     needs_restart: list[str]
 
 
+@dataclasses.dataclass
 class Reloader:
-    """Reloads one gateway. `read` returns the settings that the file has now, or raises Refused;
-    `fail` stops the gateway."""
+    """Reloads one gateway. `_read` returns the settings that the file has now, or raises Refused;
+    `_fail` stops the gateway."""
 
-    def __init__(
-        self,
-        order_entry: BaseOrderEntry[Any],
-        cluster: ClusterClient,
-        read: Callable[[], Any],
-        fail: Callable[[BaseException], None],
-    ) -> None:
-        self._order_entry = order_entry
-        self._cluster = cluster
-        self._read = read
-        self._fail = fail
-        self._one_at_a_time = asyncio.Lock()
+    _order_entry: BaseOrderEntry[Any]
+    _cluster: ClusterClient
+    _read: Callable[[], Any]
+    _fail: Callable[[BaseException], None]
+    _one_at_a_time: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
 
     async def reload(self) -> dict[str, list[str]]:
         """Take the file's clients and return the Changes. Raises Refused, and has then changed

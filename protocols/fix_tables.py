@@ -45,22 +45,12 @@ class LayoutField(NamedTuple):
     members: tuple[LayoutField, ...]
 
 
-_TOKEN: Final = re.compile(r"\s*(?:([0-9]+)(!?)(\(?)|(\)))\s*")
+_TOKEN: Final = re.compile(r"([0-9]+)(!?)(\(?)|(\))|(\S.{0,19})")
 
 
 def parse_layout(text: str) -> tuple[LayoutField, ...]:
     """The fields of a layout. Raises ValueError for invalid notation."""
-    return _parse_fields(_tokens(text), "")
-
-
-def _tokens(text: str) -> Iterator[re.Match[str]]:
-    position = 0
-    while position < len(text):
-        token = _TOKEN.match(text, position)
-        if token is None:
-            raise ValueError(f"{text[position : position + 20]!r} is no part of a layout")
-        yield token
-        position = token.end()
+    return _parse_fields(_TOKEN.finditer(text), "")
 
 
 def _parse_fields(tokens: Iterator[re.Match[str]], end: str) -> tuple[LayoutField, ...]:
@@ -68,7 +58,9 @@ def _parse_fields(tokens: Iterator[re.Match[str]], end: str) -> tuple[LayoutFiel
     fields: list[LayoutField] = []
     found_end = ""
     for token in tokens:
-        tag, required, opens, found_end = token.groups("")
+        tag, required, opens, found_end, junk = token.groups("")
+        if junk:
+            raise ValueError(f"{junk!r} is no part of a layout")
         if found_end:
             break
         members = _parse_fields(tokens, ")") if opens else ()

@@ -80,9 +80,7 @@ def _one_of(values: str, type_name: str) -> Check:
     return allowed.__contains__
 
 
-HEADER: Final = 0
-BODY: Final = 1
-TRAILER: Final = 2
+HEADER, BODY, TRAILER = range(3)
 
 APPL_VER_ID: Final = 1128
 _MESSAGE_NAMES: Final = dict(map(str.split, MESSAGES.split(",")))

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated, Final
 
 from cluster.admission.addresses import objection
@@ -57,35 +57,23 @@ def _password_of(session: ClientSession) -> PasswordHash | str | None:
     return session.settings.password_hash or session.settings.password
 
 
+@dataclass(eq=False)
 class ConnectionAdmission:
-    """All connections of the gateway, with a session or without; at most `max_connections`."""
+    """All connections of the gateway, with a session or without; at most `max_connections`. A
+    reload replaces `settings`."""
 
-    def __init__(
-        self,
-        settings: FixGatewaySettings,
-        sessions: dict[str, ClientSession],
-        passwords: PasswordChecks,
-        counters: Counters,
-        clock_ns: Callable[[], int],
-    ) -> None:
-        self.connections: dict[Connection, None] = {}
-        self._sessions = sessions
-        self._counters = counters
-        self._clock_ns = clock_ns
-        self._passwords = passwords
-        self.configure(settings)
-
-    def configure(self, settings: FixGatewaySettings) -> None:
-        """Use these settings, which the sessions have too, for Logons from now on."""
-        self._settings = settings
-        self._hides_names = any(each.password_hash for each in settings.sessions.values())
-        """Without password hashes, CompIDs can be guessed anyway."""
+    settings: FixGatewaySettings
+    _sessions: dict[str, ClientSession]
+    _passwords: PasswordChecks
+    _counters: Counters
+    _clock_ns: Callable[[], int]
+    connections: dict[Connection, None] = field(default_factory=dict)
 
     def enter(self, connection: Connection, now_ns: int) -> None:
         """Register a new connection. At the limit, close the oldest connection without a Logon from
         the address that has most of them, so idle connections cannot exhaust the limit."""
         self._counters.connections += 1
-        if len(self.connections) >= self._settings.max_connections:
+        if len(self.connections) >= self.settings.max_connections:
             waiting = filter(self._is_evictable, self.connections)
             oldest = oldest_of_the_crowd(waiting, lambda each: each.peer.rpartition(":")[0])
             if oldest is None:
@@ -117,7 +105,8 @@ class ConnectionAdmission:
         comp_id = message.get(49) or ""
         session = self._sessions.get(comp_id)
         problem = self._why_not(connection, session, message)
-        if problem and not self._hides_names:
+        # Without password hashes, CompIDs can be guessed anyway.
+        if problem and not any(each.password_hash for each in self.settings.sessions.values()):
             self.refuse(connection, problem, now_ns)
             return None
         stored = None if session is None or problem else _password_of(session)
@@ -142,9 +131,9 @@ class ConnectionAdmission:
     ) -> str:
         """The reason to refuse a Logon before its password is checked, or ""."""
         comp_id, target = message.get(49) or "", message.get(56) or ""
-        is_for_us = target == self._settings.sender_comp_id
-        if session is None and is_for_us and comp_id in self._settings.elsewhere:
-            return f"{comp_id} belongs to {self._settings.elsewhere[comp_id]}"
+        is_for_us = target == self.settings.sender_comp_id
+        if session is None and is_for_us and comp_id in self.settings.elsewhere:
+            return f"{comp_id} belongs to {self.settings.elsewhere[comp_id]}"
         if session is None or not is_for_us:
             return f"no session {printable(comp_id)} to {printable(target)}"
         client = session.settings
@@ -187,7 +176,7 @@ class ConnectionAdmission:
     def on_time(self, now_ns: int) -> None:
         """Continue waiting password checks, and enforce the timeouts for logging on and closing."""
         self._passwords.on_time()
-        logon_timeout_ns = self._settings.logon_timeout_s * NS_PER_SECOND
+        logon_timeout_ns = self.settings.logon_timeout_s * NS_PER_SECOND
         for connection in list(self.connections):
             if connection.closing_since_ns:
                 if now_ns - connection.closing_since_ns > CLOSE_TIMEOUT_S * NS_PER_SECOND:

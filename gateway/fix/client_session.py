@@ -87,10 +87,8 @@ class ClientSession:
             dictionary=VERSIONS[store.numbering.version or settings.version],
             next_in=store.received_through + 1,
             began_ns=store.numbering.period_s * NS_PER_SECOND,
-            sending_time_tolerance_s=gateway.sending_time_tolerance_s,
             max_messages_per_s=settings.max_messages_per_s,
-            max_early_messages=gateway.max_early_messages,
-            max_message_bytes=gateway.max_message_bytes,
+            settings=gateway,
         )
         self.connection: Connection | None = None
         self.leaving: Connection | None = None
@@ -190,19 +188,12 @@ class ClientSession:
         """The numbers of reports made while the client was disconnected. Only the latest are kept,
         so the store of a client that never connects does not grow from day to day."""
         first, last = self.store.unsent_from, self.store.next_out - 1
-        if first > last:
-            return []
-        reports = [
-            message.seq for message in self.store.read_sent(first, last) if message.event_seq
-        ]
+        stored = self.store.read_sent(first, last) if first <= last else ()
+        reports = [message.seq for message in stored if message.event_seq]
         limit = self._gateway.max_backlog_messages
         if len(reports) > limit:
-            logger.warning(
-                "%s missed %d reports while disconnected; the first %d are discarded",
-                self.settings.comp_id,
-                len(reports),
-                len(reports) - limit,
-            )
+            text = "%s missed %d reports while disconnected; the first %d are discarded"
+            logger.warning(text, self.settings.comp_id, len(reports), len(reports) - limit)
         return reports[-limit:]
 
     def _renumbered(self, reports: list[int], sending_time: str) -> Iterator[tuple[int, bytes]]:

@@ -205,7 +205,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             self._set_clients(settings)
         except StoreError as error:
             raise Refused(str(error)) from error
-        self._admission.configure(settings)
+        self._admission.settings = settings
         self._periods.until_ns = 0  # new sessions need their period
         self._follow_schedule(now_ns)
         for event_seq, time_ns, event in past:

@@ -394,9 +394,8 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             if session is not None and not session.is_disabled:
                 first = events.number(0) if type(events) is NumberedEvents else events[0][0]
                 is_new = first > session.event_seq  # false only after a start
-                self._deliver(
-                    session, events if is_new else session.unsaved_events(events), timestamp
-                )
+                unsaved = events if is_new else session.unsaved_events(events)
+                self._deliver(session, unsaved, timestamp)
         self.last_event_seq = batch.last_event_seq
         self._observe(batch.answered)
         for session in list(self._opening):

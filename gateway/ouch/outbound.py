@@ -407,24 +407,21 @@ _MEMO_OF_REPLACED: Final = 17
 _MEMO_OF_REJECTED: Final = 19
 
 _MAKERS: Final[dict[int, Callable[[Outbound, Event, int], bytes | None]]] = {
-    int(kind): maker
-    for kind, maker in {
-        EventKind.ORDER_ACCEPTED: Outbound._accepted,
-        EventKind.ORDER_EXECUTED: Outbound._executed,
-        EventKind.ORDER_CANCELED: Outbound._canceled,
-        EventKind.EXECUTION_BUSTED: Outbound._busted,
-        EventKind.ORDER_REDUCED: Outbound._reduced,
-        EventKind.ORDER_RESTATED: Outbound._restated,
-        EventKind.ORDER_MODIFIED: Outbound._modified,
-        EventKind.ORDER_REPLACED: Outbound._replaced,
-        EventKind.ORDER_REJECTED: Outbound._rejected,
-        EventKind.NUMBER_REJECTED: Outbound._number_rejected,
-        EventKind.MASS_CANCELED: Outbound._mass_canceled,
-        EventKind.ORDER_ENTRY_SET: Outbound._order_entry_set,
-        EventKind.NUMBERS_REPORTED: Outbound._numbers_reported,
-        EventKind.SESSION_OPENED: Outbound._opened,
-        EventKind.TRADING_DAY_ENDED: Outbound._day_ended,
-    }.items()
+    int(EventKind.ORDER_ACCEPTED): Outbound._accepted,
+    int(EventKind.ORDER_EXECUTED): Outbound._executed,
+    int(EventKind.ORDER_CANCELED): Outbound._canceled,
+    int(EventKind.EXECUTION_BUSTED): Outbound._busted,
+    int(EventKind.ORDER_REDUCED): Outbound._reduced,
+    int(EventKind.ORDER_RESTATED): Outbound._restated,
+    int(EventKind.ORDER_MODIFIED): Outbound._modified,
+    int(EventKind.ORDER_REPLACED): Outbound._replaced,
+    int(EventKind.ORDER_REJECTED): Outbound._rejected,
+    int(EventKind.NUMBER_REJECTED): Outbound._number_rejected,
+    int(EventKind.MASS_CANCELED): Outbound._mass_canceled,
+    int(EventKind.ORDER_ENTRY_SET): Outbound._order_entry_set,
+    int(EventKind.NUMBERS_REPORTED): Outbound._numbers_reported,
+    int(EventKind.SESSION_OPENED): Outbound._opened,
+    int(EventKind.TRADING_DAY_ENDED): Outbound._day_ended,
 }
 
 

@@ -53,7 +53,6 @@ from oms.commands import (
     CancelOrders,
     Command,
     CommandKind,
-    EnterOrder,
     QueryAccount,
     QueryBook,
     QueryInstruments,
@@ -62,7 +61,6 @@ from oms.commands import (
     QueryOrder,
     QueryOrders,
     QueryPositions,
-    ReplaceOrder,
 )
 from oms.events import RejectReason
 from oms.terms import Terms
@@ -194,7 +192,8 @@ def enter(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
         return _rejected(message, seq, now, sender, asked)
     order, terms = asked
     account = get(1) or sender.account
-    command = EnterOrder(_ENTER, sender.session, seq, account, get(11) or "", get(55) or "", *order)
+    # An oms.commands.EnterOrder; a plain tuple is faster to build.
+    command = (_ENTER, sender.session, seq, account, get(11) or "", get(55) or "", *order)
     return (command,) if terms is None else ((*command, tuple(terms)),)
 
 
@@ -320,7 +319,7 @@ def replace(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
         asked = _not_representable(message, sender)
     order, terms = asked
     names = cl_ord_id, get(41) or "", get(55) or ""
-    command = ReplaceOrder(_REPLACE, sender.session, seq, *names, *order)
+    command = (_REPLACE, sender.session, seq, *names, *order)  # an oms.commands.ReplaceOrder
     order_id = _given_order_id(message)
     if order_id:
         return ((*command, None if terms is None else tuple(terms), order_id),)

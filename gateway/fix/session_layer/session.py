@@ -25,6 +25,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Annotated, Final, NamedTuple, Protocol, TypeAlias
 
+from gateway.fix.session_layer.settings import FixSettings
 from gateway.fix.session_layer.store import StoredMessage
 from protocols.fix import (
     NS_PER_SECOND,
@@ -59,6 +60,8 @@ _MESSAGES_PER_PIECE: Final = 500
 """Messages written in one turn; the rest of a burst, resend or backlog follows when there is
 room."""
 _MAX_RESEND_REQUESTS: Final = 16
+_OUT_OF_RANGE: Final = SessionRejectReason.VALUE_OUT_OF_RANGE
+_DEFAULTS: Final = FixSettings()
 
 
 class Role(Enum):
@@ -252,10 +255,8 @@ class FixSession:
         dictionary: FixDictionary = FIX44,
         next_in: int = 1,
         began_ns: int = 0,
-        sending_time_tolerance_s: int = 120,
         max_messages_per_s: int = 0,
-        max_early_messages: int = 1_000,
-        max_message_bytes: int = 8_192,
+        settings: FixSettings = _DEFAULTS,
     ) -> None:
         """`comp_id` is the own CompID and `peer` that of the other end. `began_ns` is the start of
         the trading period of the numbers; 0: they have none."""
@@ -271,14 +272,14 @@ class FixSession:
         self._comp_id = comp_id
         self._traffic = traffic
         self._began_ns = began_ns
-        self._tolerance_ns = sending_time_tolerance_s * NS_PER_SECOND
-        self._max_message_bytes = max_message_bytes
+        self._tolerance_ns = settings.sending_time_tolerance_s * NS_PER_SECOND
+        self._max_message_bytes = settings.max_message_bytes
         self._encoders = {
             version.begin_string: FixEncoder(version.begin_string, comp_id, peer)
             for version in VERSIONS.values()
         }
         self._encoder = self._encoders[dictionary.begin_string]
-        self._gap = _InboundGap(max_early_messages)
+        self._gap = _InboundGap(settings.max_early_messages)
         self._limit = RateLimit(max_messages_per_s)
         self._limits = {kind: RateLimit(max_messages_per_s) for kind in _COUNTED_APART}
         self._ignored: LimitIgnored | None = None
@@ -445,9 +446,7 @@ class FixSession:
         if self._is_acceptor:
             assert self.state is SessionState.DISCONNECTED, f"{self.peer} is {self.state}"
             assert message.msg_type == LOGON, f"{self.peer} logs on with {message}"
-            self._resends.clear()
-            self.is_behind = False
-            self._last_seq = self._cut_resend_from = 0
+            self._forget_backlog()
             return self._ask(message)
         if message.msg_type == LOGOUT:
             return self._logout_received(message, now_ns)
@@ -556,6 +555,9 @@ class FixSession:
         """The connection is gone."""
         self._leave()
         self._frames.clear()
+        self._forget_backlog()
+
+    def _forget_backlog(self) -> None:
         self._resends.clear()
         self.is_behind = False
         self._last_seq = self._cut_resend_from = 0
@@ -602,9 +604,8 @@ class FixSession:
         seq_text = get(34)
         if message.begin_string != self.dictionary.begin_string:
             found = printable(message.begin_string)
-            return self.logout(
-                f"BeginString(8) {found} is not {self.dictionary.begin_string}", now_ns
-            )
+            text = f"BeginString(8) {found} is not {self.dictionary.begin_string}"
+            return self.logout(text, now_ns)
         if seq_text is None or not (seq_text.isascii() and seq_text.isdigit()):
             return self.logout("MsgSeqNum(34) is missing or not a number", now_ns)
         if len(seq_text) > 10:
@@ -677,7 +678,7 @@ class FixSession:
                 self.next_in = min((new_seq, *self._gap.early))
             else:
                 text = f"NewSeqNo(36) {new_seq} is not above MsgSeqNum(34) {seq}"
-                self._out_of_range(message, 36, text, now_ns)
+                self._reject(message, SessionReject(36, _OUT_OF_RANGE, text), now_ns)
         elif is_again:
             return None  # a resent administrative message only consumes its number
         elif msg_type == TEST_REQUEST:
@@ -756,10 +757,6 @@ class FixSession:
             return None
         return SessionReject(122, SessionRejectReason.SENDING_TIME_ACCURACY, text)
 
-    def _out_of_range(self, message: FixMessage, tag: int, text: str, now_ns: int) -> None:
-        reject = SessionReject(tag, SessionRejectReason.VALUE_OUT_OF_RANGE, text)
-        self._reject(message, reject, now_ns)
-
     # ---- gaps ----
 
     def _too_high(self, message: FixMessage, seq: int, is_over_limit: bool, now_ns: int) -> None:
@@ -784,17 +781,14 @@ class FixSession:
 
     def _sequence_reset(self, message: FixMessage, now_ns: int) -> None:
         """SequenceReset in reset mode: its own number does not matter."""
-        reject = self.dictionary.validate(message)
-        new_seq = int(message.get(36) or 0) if reject is None else 0
-        if reject is not None:
+        if reject := self.dictionary.validate(message):
             self._reject(message, reject, now_ns)
-        elif new_seq < self.next_in:
+        elif (new_seq := int(message.get(36) or 0)) < self.next_in:
             text = f"NewSeqNo(36) {new_seq} is below the expected number {self.next_in}"
-            self._out_of_range(message, 36, text, now_ns)
+            self._reject(message, SessionReject(36, _OUT_OF_RANGE, text), now_ns)
         else:
             self.next_in = new_seq
-            for passed in [seq for seq in self._gap.early if seq < new_seq]:
-                del self._gap.early[passed]
+            self._gap.early = {seq: each for seq, each in self._gap.early.items() if seq >= new_seq}
 
     def _resend(self, message: FixMessage, now_ns: int) -> None:
         wanted = self._wanted(message)
@@ -803,7 +797,7 @@ class FixSession:
                 f"BeginSeqNo(7) {message.get(7)} to EndSeqNo(16) {message.get(16)} is not within 1"
                 f" to {self.next_out - 1}"
             )
-            self._out_of_range(message, 7, text, now_ns)
+            self._reject(message, SessionReject(7, _OUT_OF_RANGE, text), now_ns)
         elif len(self._resends) < _MAX_RESEND_REQUESTS:
             self._resends.append(wanted)
         else:
