@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from cluster.settings import Address
 from exchange.config.file import Config
 from exchange.config.settings import line_settings
-from marketdata.depth import InstrumentBook, MarketDepth, PriceLevel
+from marketdata.depth import MarketDepth
 from marketdata.receiver import FeedReceiver
 from marketdata.settings import LineSettings
 from marketdata.validator import StreamValidator
-from oms.price import format_price
 
 EVERY_TRADE = 10_000_000
 
@@ -37,12 +34,11 @@ class FeedCapture:
 
     def executions(self) -> list[tuple[int, int, int, str]]:
         """(match number, quantity, price, symbol) of every execution so far."""
-        found = []
-        for symbol in self.depth.symbols:
-            book = self.depth.book(symbol)
-            assert book is not None
-            found += [(t.match_number, t.shares, t.price, symbol) for t in reversed(book.trades())]
-        return found
+        return [
+            (trade.match_number, trade.shares, trade.price, book.symbol)
+            for book in self.depth.books
+            for trade in reversed(book.trades())
+        ]
 
     def findings(self) -> list[str]:
         """The errors that an independent validator finds in the stream."""
@@ -64,15 +60,3 @@ class FeedCapture:
 def capture_of(config: Config) -> FeedCapture:
     """A capture of the feed of an exchange on this machine."""
     return FeedCapture(line_settings(config), config.addresses.rerequest)
-
-
-def levels(book: InstrumentBook) -> dict[str, Any]:
-    """Both sides of a book in the format of /book/SYMBOL, best first."""
-
-    def side(found: list[PriceLevel]) -> list[dict[str, Any]]:
-        return [
-            {"price": format_price(level.price), "quantity": level.shares, "orders": level.orders}
-            for level in found
-        ]
-
-    return {"bids": side(book.bids()), "asks": side(book.asks())}

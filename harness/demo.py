@@ -7,25 +7,24 @@ import contextlib
 import signal
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
-from exchange.output import print_table, program
-from harness.capture import FeedCapture, capture_of
-from harness.local import WITH_WEB, LocalExchange, new_local_exchange, wait_for
-from harness.report import check_running, check_stopped, settle, totals
-from harness.trading.ledger import first_answer_after
+from exchange.output import print_table, program, say
+from harness.drill import Drill
+from harness.local import WITH_WEB, new_local_exchange, wait_for
+from harness.report import check_stopped, settle
 from harness.trading.live_market import LiveMarket
-from harness.trading.reconcile import shortened
+from harness.trading.reconcile import fills, shortened
 from harness.trading.traders import OuchTrader, Trader
 from harness.users import add_user
 
 SEED = 20_260_101
 SESSIONS = 6
 OUCH_USERS = 2
-RATE_PER_S = 60.0
 SYMBOLS = ("AAPL", "MSFT", "NVDA", "TSLA")
 ORDERS_WANTED = 2_400
 BEFORE_FAULT = 1_000
@@ -36,56 +35,29 @@ OPERATOR = "operator"
 GUEST = "guest"
 """The user of the page that `keep` leaves."""
 
-Say = Callable[[str], None]
 
-
-class Demo:
+class Demo(Drill):
     """One run. `facts` is what `--json` prints."""
 
-    def __init__(self, folder: Path, seed: int, say: Say, *, has_page: bool = False) -> None:
-        self.exchange: LocalExchange = new_local_exchange(folder, _PAGES if has_page else None)
+    def __init__(self, folder: Path, seed: int, *, has_page: bool) -> None:
+        exchange = new_local_exchange(folder, _PAGES if has_page else None)
+        config = exchange.config
+        names = [f"CLIENT{number}" for number in range(1, SESSIONS + 1)]
+        traders = [Trader(name, config.fix_address(name), seed, SYMBOLS) for name in names]
+        names = [f"OUCH{number}" for number in range(1, OUCH_USERS + 1)]
+        traders += [OuchTrader(name, config.addresses.ouch[0], seed, SYMBOLS) for name in names]
+        super().__init__(exchange, traders)
         self.facts: dict[str, Any] = {"seed": seed, "folder": str(folder)}
-        self.problems: dict[str, list[str]] = {}
-        self.traders = [
-            Trader(
-                f"CLIENT{number}",
-                self.exchange.config.fix_address(f"CLIENT{number}"),
-                seed,
-                SYMBOLS,
-                rate_per_s=RATE_PER_S,
-            )
-            for number in range(1, SESSIONS + 1)
-        ]
-        self.traders += [
-            OuchTrader(
-                f"OUCH{number}",
-                self.exchange.config.addresses.ouch,
-                seed,
-                SYMBOLS,
-                rate_per_s=RATE_PER_S,
-            )
-            for number in range(1, OUCH_USERS + 1)
-        ]
-        self.capture: FeedCapture = capture_of(self.exchange.config)
-        self._say = say
         self._started_s = time.monotonic()
 
     def say(self, sentence: str) -> None:
         """A progress line with the seconds so far."""
-        self._say(f"{time.monotonic() - self._started_s:6.2f} s  {sentence}")
+        say(f"{time.monotonic() - self._started_s:6.2f} s  {sentence}")
 
-    @property
-    def ledgers(self) -> list[Any]:
-        """The ledger of every trader."""
-        return [trader.ledger for trader in self.traders]
-
-    @property
-    def orders(self) -> int:
-        """New orders sent so far."""
-        return sum(
-            request.msg_type == "D"
-            for ledger in self.ledgers
-            for request in ledger.requests.values()
+    def _sent(self) -> Counter[str]:
+        """Requests so far, by MsgType."""
+        return Counter(
+            each.msg_type for ledger in self.ledgers for each in ledger.requests.values()
         )
 
     async def run(self, stack: AsyncExitStack) -> None:
@@ -99,11 +71,7 @@ class Demo:
             f"ready after {ready['seconds']:.1f} s: node {ready['leader']} leads, FIX at "
             f"{ready['fix']}, durability {ready['durability']}"
         )
-        stack.push_async_callback(self.capture.close)
-        await self.capture.start()
-        for trader in self.traders:
-            stack.push_async_callback(trader.stop)
-            await trader.start()
+        await self.start_trading(stack)
         self.say(
             f"{SESSIONS} FIX and {OUCH_USERS} OUCH sessions trade {', '.join(SYMBOLS)} "
             f"(seed {self.facts['seed']})"
@@ -115,15 +83,25 @@ class Demo:
         await self.exchange.wait_until_caught_up(killed)
         self.say(f"node {killed} is back and has caught up")
         await self._orders_reach(ORDERS_WANTED)
-        for trader in self.traders:
-            await trader.stop_trading()
-        await settle(self.ledgers)
-        self.facts |= totals(self.ledgers)
-        self.say(f"{self.facts['requests']} requests sent and answered; reconciling")
-        self.problems |= await check_running(self.exchange, self.ledgers, self.capture)
-        self.facts["feed_messages"] = len(self.capture.messages)
+        await self.reconcile()
+        self.say(f"{self.requests} requests sent, answered and reconciled")
+        assert self.capture is not None
+        sent = self._sent()
+        answers = Counter((r.msg_type, r.exec_type) for each in self.ledgers for r in each.reports)
+        self.facts |= {
+            "sessions": len(self.ledgers),
+            "requests": sent.total(),
+            "orders": sent["D"],
+            "cancels": sent["F"],
+            "replaces": sent["G"],
+            "accepted": answers["8", "0"],
+            "rejected": answers["8", "8"],
+            "cancel_rejected": answers["9", ""],
+            "trades": len(fills(self.ledgers)),
+            "feed_messages": len(self.capture.messages),
+        }
         others = [e["process"] for e in self.exchange.exited if e["process"] != f"node-{killed}"]
-        self.problems["processes"] = [f"{name} ended unexpectedly" for name in others]
+        self.findings["processes"] = [f"{name} ended unexpectedly" for name in others]
         hashes = await self.exchange.state_hashes()
         self.facts["hashes"] = {f"node-{node}": mark for node, mark in hashes.items()}
 
@@ -157,26 +135,21 @@ class Demo:
             f"  kill the leader  {kill}",
             f"  status           {program()} status --config {config.source}",
         ):
-            self._say(line)
+            say(line)
 
     async def _orders_reach(self, count: int) -> None:
-        await wait_for(lambda: self.orders >= count, f"{count} orders were sent", LONGEST_TRADING_S)
+        await wait_for(
+            lambda: self._sent()["D"] >= count, f"{count} orders were sent", LONGEST_TRADING_S
+        )
 
     async def _kill_leader(self) -> int:
         """SIGKILL under load; measures the gap until a new order is acknowledged."""
         leader = await self.exchange.leader()
-        answered_before = sum(len(ledger.reports) for ledger in self.ledgers)
-        pid = self.exchange.pid(f"node-{leader}")
-        fault_ns = time.perf_counter_ns()
-        self.exchange.signal(f"node-{leader}", signal.SIGKILL)
-        self.say(f"SIGKILL to node {leader} (pid {pid}) after {self.orders} orders")
-        answered_ns = await wait_for(
-            lambda: first_answer_after(self.ledgers, fault_ns),
-            "a new order is acknowledged",
-            GAP_TIMEOUT_S,
-            poll_s=0.005,
-        )
-        gap_ms = (answered_ns - fault_ns) / 1e6
+        name, orders, reports = f"node-{leader}", self._sent()["D"], self.reports
+        pid = self.exchange.pid(name)
+        fault_ns = self.fault(lambda: self.exchange.signal(name, signal.SIGKILL))
+        self.say(f"SIGKILL to node {leader} (pid {pid}) after {orders} orders")
+        gap_ms = await self.gap_after(fault_ns, GAP_TIMEOUT_S) / 1e6
         new_leader = await self.exchange.leader()
         self.say(
             f"new orders are acknowledged {gap_ms:.1f} ms after the kill; node {new_leader} leads"
@@ -185,71 +158,61 @@ class Demo:
             "killed": leader,
             "new_leader": new_leader,
             "gap_ms": round(gap_ms, 1),
-            "reports_before_fault": answered_before,
+            "reports_before_fault": reports,
         }
         return leader
 
-    def finish(self) -> bool:
-        """Check the journals after the stop. Returns True if there is no problem."""
-        self.problems |= check_stopped(self.exchange, self.ledgers)
+    def finish(self) -> None:
+        """Check the journals after the stop."""
+        self.findings |= check_stopped(self.exchange, self.ledgers)
         self.facts["seconds"] = round(time.monotonic() - self._started_s, 1)
         self.facts["problems"] = {
-            name: shortened(found) for name, found in self.problems.items() if found
+            name: shortened(found) for name, found in self.findings.items() if found
         }
         self.facts["ok"] = not self.facts["problems"]
-        return bool(self.facts["ok"])
 
 
-async def run_demo(folder: Path | None, seed: int, keep: bool, say: Say) -> dict[str, Any]:
+async def run_demo(folder: Path | None, seed: int, keep: bool) -> dict[str, Any]:
     """Run the demo in `folder` (None: a temporary one); returns its facts, `ok` among them.
 
     `keep` leaves the exchange running after the checks until SIGINT or SIGTERM. Whatever happens,
     every process is stopped before this returns.
     """
-    interrupted = asyncio.Event()
     task = asyncio.current_task()
     assert task is not None
-    loop = asyncio.get_running_loop()
-
-    def interrupt() -> None:
-        if keep and waiting:
-            interrupted.set()
-        else:
-            task.cancel()
-
-    waiting = False
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, interrupt)
+    _on_interrupt(task.cancel)
     with contextlib.ExitStack() as files:
         if folder is None:
             temporary = tempfile.TemporaryDirectory(prefix="exchange-demo-")
             folder = Path(files.enter_context(temporary))
-        demo = Demo(folder, seed, say, has_page=keep)
+        demo = Demo(folder, seed, has_page=keep)
         async with AsyncExitStack() as stack:
             await demo.run(stack)
             if keep:
-                wrong = {name: found for name, found in demo.problems.items() if found}
+                wrong = {name: found for name, found in demo.findings.items() if found}
                 say(f"contradictions so far: {wrong or 'none'}; journals are read at the end")
                 await demo.go_on(stack)
-                waiting = True
+                interrupted = asyncio.Event()
+                _on_interrupt(interrupted.set)
                 await interrupted.wait()
         demo.say("everything has stopped; reading the journals")
         demo.finish()
         return demo.facts
 
 
+def _on_interrupt(callback: Callable[[], object]) -> None:
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, callback)
+
+
 def print_summary(facts: dict[str, Any]) -> None:
     """Print the summary of a run on stdout."""
+    sent = "{orders} / {cancels} / {replaces}".format_map(facts)
+    answers = "{accepted} / {rejected} / {cancel_rejected}".format_map(facts)
     rows: list[list[Any]] = [
         ["sessions", f"{SESSIONS} FIX, {OUCH_USERS} OUCH"],
-        [
-            "orders / cancels / replaces",
-            f"{facts['orders']} / {facts['cancels']} / {facts['replaces']}",
-        ],
-        [
-            "accepted / rejected / cancel rejected",
-            f"{facts['accepted']} / {facts['rejected']} / {facts['cancel_rejected']}",
-        ],
+        ["orders / cancels / replaces", sent],
+        ["accepted / rejected / cancel rejected", answers],
         ["trades", facts["trades"]],
         ["ITCH messages captured from multicast", facts["feed_messages"]],
         ["killed leader, new leader", f"node {facts['killed']}, node {facts['new_leader']}"],

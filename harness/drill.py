@@ -1,21 +1,12 @@
-"""A drill: traders at work on an exchange, faults in the middle, a reconciliation at the end.
-
-async with Drill(exchange) as drill:
-    await drill.more_reports(100)
-    fault_ns = time.perf_counter_ns()
-    exchange.signal("node-1", signal.SIGKILL)
-    await drill.gap_after(fault_ns)
-    problems = await drill.reconcile()
-... the exchange is stopped ...
-problems |= check_stopped(exchange, drill.ledgers)
-"""
+"""A drill: traders at work on an exchange, faults in the middle, a reconciliation at the end."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
 
-from harness.capture import FeedCapture, capture_of
+from harness.capture import capture_of
 from harness.local import LocalExchange, wait_for
 from harness.report import check_running, check_stopped, settle
 from harness.trading.ledger import Ledger, first_answer_after
@@ -23,7 +14,7 @@ from harness.trading.traders import Trader
 
 SYMBOLS = ("AAPL", "MSFT", "NVDA")
 CLIENTS = 4
-RATE_PER_S = 60.0
+SEED = 3
 TURN_S = 0.004
 """Short, so that a gap is measured to a few milliseconds."""
 GAP_TIMEOUT_S = 15.0
@@ -35,52 +26,42 @@ REPORTS_BEFORE = 100
 
 class Drill:
     """Seeded traders on an exchange. `faults` and `gaps_ns` record the faults so far; `elections`
-    counts the terms that started during the story; `problems` is the result of the reconciliation.
-
-    `capture`: a receiver of the feed, whose trades and books are reconciled as well.
-    """
+    counts the terms that started during the story; `findings` has the contradictions that each
+    check of the reconciliation has found."""
 
     def __init__(
         self,
         exchange: LocalExchange,
+        traders: list[Trader] | None = None,
         *,
-        seed: int = 3,
-        rate_per_s: float = RATE_PER_S,
         with_feed: bool = True,
     ) -> None:
+        """`with_feed`: also capture the feed, and reconcile its trades and books."""
         self.exchange = exchange
-        self.capture: FeedCapture | None = capture_of(exchange.config) if with_feed else None
-        self.traders = [
-            Trader(
-                f"CLIENT{number}",
-                exchange.config.fix_address(f"CLIENT{number}"),
-                seed,
-                SYMBOLS,
-                rate_per_s=rate_per_s,
-                turn_s=TURN_S,
-            )
-            for number in range(1, CLIENTS + 1)
+        self.capture = capture_of(exchange.config) if with_feed else None
+        names = [f"CLIENT{number}" for number in range(1, CLIENTS + 1)]
+        self.traders = traders or [
+            Trader(name, exchange.config.fix_address(name), SEED, SYMBOLS, turn_s=TURN_S)
+            for name in names
         ]
         self.faults = 0
         self.gaps_ns: list[int] = []
         self.elections = 0
-        self.hash_equal = False
-        self.problems: list[str] = []
+        self.findings: dict[str, list[str]] = {}
 
-    async def __aenter__(self) -> Drill:
-        """Log on and start trading."""
+    async def start_trading(self, stack: AsyncExitStack) -> None:
+        """Log on and trade until `stack` ends."""
         if self.capture is not None:
+            stack.push_async_callback(self.capture.close)
             await self.capture.start()
         for trader in self.traders:
+            stack.push_async_callback(trader.stop)
             await trader.start()
-        return self
 
-    async def __aexit__(self, *_: object) -> None:
-        """Log out."""
-        if self.capture is not None:
-            await self.capture.close()
-        for trader in self.traders:
-            await trader.stop()
+    @property
+    def problems(self) -> list[str]:
+        """All findings, each with the name of its check."""
+        return [f"{name}: {text}" for name, texts in self.findings.items() for text in texts]
 
     @property
     def ledgers(self) -> list[Ledger]:
@@ -130,16 +111,7 @@ class Drill:
         for trader in self.traders:
             await trader.stop_trading()
         await settle(self.ledgers)
-        found = await check_running(self.exchange, self.ledgers, self.capture)
-        self.hash_equal = not found["state hash"]
-        self._note(found)
-
-    def reconcile_journals(self) -> None:
-        """Compare what can only be read once the exchange has stopped."""
-        self._note(check_stopped(self.exchange, self.ledgers))
-
-    def _note(self, found: dict[str, list[str]]) -> None:
-        self.problems += [f"{name}: {text}" for name, texts in found.items() for text in texts]
+        self.findings |= await check_running(self.exchange, self.ledgers, self.capture)
 
 
 Story = Callable[[Drill], Awaitable[None]]
@@ -148,14 +120,13 @@ Story = Callable[[Drill], Awaitable[None]]
 async def run_drill(drill: Drill, story: Story) -> None:
     """Start the exchange, run the story while trading, reconcile, and always stop the exchange.
     Raises LocalExchangeError and the story's errors."""
-    try:
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(drill.exchange.stop)
         await drill.exchange.start()
-        async with drill:
-            await drill.more_reports(REPORTS_BEFORE)
-            first_term = await drill.exchange.term()
-            await story(drill)
-            drill.elections = await drill.exchange.term() - first_term
-            await drill.reconcile()
-    finally:
-        await drill.exchange.stop()
-    drill.reconcile_journals()
+        await drill.start_trading(stack)
+        await drill.more_reports(REPORTS_BEFORE)
+        first_term = await drill.exchange.term()
+        await story(drill)
+        drill.elections = await drill.exchange.term() - first_term
+        await drill.reconcile()
+    drill.findings |= check_stopped(drill.exchange, drill.ledgers)

@@ -13,7 +13,7 @@ import random
 import signal
 import socket
 import tempfile
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -27,12 +27,8 @@ from exchange.config.sections import Addresses
 from exchange.config.settings import client_tls, has_https, node_addresses
 from exchange.http_client import is_ready, leader_of, node_statuses
 from exchange.new_folder import write_exchange_folder
-from exchange.processes import (
-    command_line,
-    find_process,
-    has_started,
-    running_pid,
-)
+from exchange.processes import command_line, find_process, has_started, running_pid
+from harness.trading.tasks import wait_until_set
 
 READY_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 30.0
@@ -46,6 +42,9 @@ WITH_WEB = {
 """Changes for an exchange with a web gateway."""
 CLOSE_BEHIND = 50
 """Log entries that a follower may be behind and still count as caught up."""
+
+Statuses = dict[int, dict[str, Any]]
+"""/status by node id."""
 
 
 class LocalExchangeError(Exception):
@@ -135,13 +134,11 @@ class LocalExchange:
         self.config = config
         self.ready: dict[str, Any] = {}
         """The line {"event": "ready", ...}."""
-        self._late: set[str] = set()
-        """Processes that were not ready by then, and are not yet."""
         self.exited: list[dict[str, Any]] = []
         """Lines {"event": "exited", ...} so far."""
-        self._up: asyncio.subprocess.Process | None = None
+        self.up: asyncio.subprocess.Process | None = None
+        """The process of `exchange up` itself."""
         self._reader: asyncio.Task[None] | None = None
-        self._is_ready = asyncio.Event()
         self._children: dict[str, asyncio.subprocess.Process] = {}
         """Processes that were started one by one, the latest of each name."""
 
@@ -156,36 +153,32 @@ class LocalExchange:
         assert self.config.source is not None, "a local exchange needs its own exchange.toml"
         line = [*run_module("exchange"), "up", "--config", str(self.config.source)]
         line += ["--supervised", str(os.getpid())]  # ends when this process is killed
-        self._up = await asyncio.create_subprocess_exec(
+        self.up = await asyncio.create_subprocess_exec(
             *line,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             start_new_session=True,
         )
-        self._reader = asyncio.create_task(self._read_events())
-        await asyncio.wait(
-            {self._reader, asyncio.create_task(self._is_ready.wait())},
-            timeout=READY_TIMEOUT_S,
-            return_when=asyncio.FIRST_COMPLETED,
-        )
-        if not self._is_ready.is_set():
+        assert self.up.stdout is not None
+        all_ready = asyncio.Event()
+        self._reader = asyncio.create_task(self._read_events(self.up.stdout, all_ready))
+        if not await wait_until_set(all_ready, self._reader, READY_TIMEOUT_S):
             raise LocalExchangeError(f"not ready; exited: {self.exited}; {self.log_tails()}")
         return self.ready
 
-    async def _read_events(self) -> None:
-        assert self._up is not None
-        assert self._up.stdout is not None
-        async for line in self._up.stdout:
+    async def _read_events(self, lines: asyncio.StreamReader, all_ready: asyncio.Event) -> None:
+        late: set[str] = set()  # not ready at the ready line, and not yet
+        async for line in lines:
             event = json.loads(line)
             if event["event"] == "ready":
                 self.ready = event
-                self._late = set(event["not_ready"])
+                late = set(event["not_ready"])
             elif event["event"] == "process_ready":
-                self._late.discard(event["process"])
+                late.discard(event["process"])
             elif event["event"] == "exited":
                 self.exited.append(event)
-            if self.ready and not self._late:
-                self._is_ready.set()
+            if self.ready and not late:
+                all_ready.set()
 
     def log_tails(self, lines: int = 5) -> str:
         """The last lines of every log, for an error message."""
@@ -205,16 +198,6 @@ class LocalExchange:
         if pid is None:
             raise LocalExchangeError(f"{name} is not running")
         os.kill(pid, number)
-
-    @property
-    def up_pid(self) -> int | None:
-        """Pid of `exchange up` itself."""
-        return None if self._up is None else self._up.pid
-
-    def kill_up(self) -> None:
-        """SIGKILL to `exchange up` itself."""
-        assert self._up is not None, "start() first"
-        self._up.kill()
 
     async def kill(self, name: str) -> None:
         """SIGKILL, and wait until it is gone."""
@@ -257,7 +240,7 @@ class LocalExchange:
 
         await wait_for(runs, f"{name} runs again", 15.0)
 
-    async def statuses(self) -> dict[int, dict[str, Any]]:
+    async def statuses(self) -> Statuses:
         """/status of the nodes that answer."""
         return await node_statuses(self.node_http)
 
@@ -281,54 +264,49 @@ class LocalExchange:
         addresses, tls = node_addresses(self.config), client_tls(self.config)
         return await state_hash(addresses, timeout_s=timeout_s, tls=tls)
 
-    async def wait_until_level(self, timeout_s: float = 30.0) -> dict[int, dict[str, Any]]:
+    async def wait_until_level(self, timeout_s: float = 30.0) -> Statuses:
         """Return the statuses once every node has applied all that any node has in its log.
 
         Needs traffic to have stopped."""
 
-        async def level() -> dict[int, dict[str, Any]] | None:
-            statuses = await self.statuses()
-            if len(statuses) < len(self.config.node_ids) or leader_of(statuses) is None:
-                return None
-            applied = {int(status["applied_index"]) for status in statuses.values()}
-            last = max(int(status["last_log_index"]) for status in statuses.values())
-            return statuses if applied == {last} else None
+        def is_level(statuses: Statuses) -> bool:
+            applied = {status["applied_index"] for status in statuses.values()}
+            last = max(status["last_log_index"] for status in statuses.values())
+            return len(statuses) == len(self.config.node_ids) and applied == {last}
 
-        found: dict[int, dict[str, Any]] = await wait_for(
-            level, "all nodes have applied the whole log", timeout_s, poll_s=0.05
-        )
-        return found
+        return await self._led(is_level, "all nodes have applied the whole log", timeout_s, 0.05)
 
     async def wait_until_caught_up(self, node_id: int, timeout_s: float = 30.0) -> None:
         """Return once a restarted node follows closely (traffic may continue)."""
-
-        async def close_behind() -> bool:
-            statuses = await self.statuses()
-            if node_id not in statuses or leader_of(statuses) is None:
-                return False
-            commit_index = max(int(status["commit_index"]) for status in statuses.values())
-            return commit_index - int(statuses[node_id]["applied_index"]) <= CLOSE_BEHIND
-
-        await wait_for(close_behind, f"node {node_id} has caught up", timeout_s)
+        what = f"node {node_id} has caught up"
+        await self._led(lambda statuses: _follows_closely(statuses, node_id), what, timeout_s)
 
     async def wait_until_whole(self, timeout_s: float = 30.0) -> None:
         """Return once one node leads and every node is connected to every other one, may vote, and
         follows closely (traffic may continue)."""
-        others = len(self.config.node_ids) - 1
+        node_ids = self.config.node_ids
 
-        async def whole() -> bool:
-            statuses = await self.statuses()
-            if len(statuses) <= others or leader_of(statuses) is None:
-                return False
-            commit_index = max(int(status["commit_index"]) for status in statuses.values())
+        def is_whole(statuses: Statuses) -> bool:
             return all(
-                len(status["peers_connected"]) == others
-                and status["may_vote"]
-                and commit_index - int(status["applied_index"]) <= CLOSE_BEHIND
-                for status in statuses.values()
+                _follows_closely(statuses, node_id)
+                and len(statuses[node_id]["peers_connected"]) == len(node_ids) - 1
+                and statuses[node_id]["may_vote"]
+                for node_id in node_ids
             )
 
-        await wait_for(whole, "the cluster is whole again", timeout_s)
+        await self._led(is_whole, "the cluster is whole again", timeout_s)
+
+    async def _led(
+        self, holds: Callable[[Statuses], bool], what: str, timeout_s: float, poll_s: float = POLL_S
+    ) -> Statuses:
+        """The first statuses that show a leader and for which `holds` is true."""
+
+        async def look() -> Statuses:
+            statuses = await self.statuses()
+            return statuses if leader_of(statuses) is not None and holds(statuses) else {}
+
+        found: Statuses = await wait_for(look, what, timeout_s, poll_s)
+        return found
 
     async def stop(self) -> int:
         """Stop everything; returns the exit code of `exchange up`."""
@@ -337,38 +315,30 @@ class LocalExchange:
             if pid is not None:  # a stopped process would not handle SIGTERM
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGCONT)
-        nodes = [name for name in self._children if name.startswith("node-")]
-        await self._stop_children([name for name in self._children if name not in nodes])
-        stopping_nodes = asyncio.create_task(self._stop_children(nodes))
-        code = await self._stop_up()
-        await stopping_nodes
-        return code
-
-    async def _stop_children(self, names: Sequence[str]) -> None:
-        for name in names:
-            if self._children[name].returncode is None:
-                self._children[name].terminate()
-        for name in names:
-            await _wait_or_kill(self._children[name])
-
-    async def _stop_up(self) -> int:
-        if self._up is None:
-            return 0
-        if self._up.returncode is None:
-            self._up.terminate()
-        code = await _wait_or_kill(self._up)
+        children = self._children.items()
+        await asyncio.gather(*(_end(c) for name, c in children if not name.startswith("node-")))
+        nodes = [child for name, child in children if name.startswith("node-")]
+        await asyncio.gather(*map(_end, nodes if self.up is None else [self.up, *nodes]))
         if self._reader is not None:
             with contextlib.suppress(asyncio.CancelledError):
                 await self._reader
-        return code
+        return 0 if self.up is None else await self.up.wait()
 
 
-async def _wait_or_kill(child: asyncio.subprocess.Process) -> int:
+def _follows_closely(statuses: Statuses, node_id: int) -> bool:
+    commit_index: int = max(status["commit_index"] for status in statuses.values())
+    return node_id in statuses and commit_index - statuses[node_id]["applied_index"] <= CLOSE_BEHIND
+
+
+async def _end(child: asyncio.subprocess.Process) -> None:
+    """SIGTERM, and SIGKILL if that does not end it in time."""
+    if child.returncode is None:
+        child.terminate()
     try:
-        return await asyncio.wait_for(child.wait(), STOP_TIMEOUT_S)
+        await asyncio.wait_for(child.wait(), STOP_TIMEOUT_S)
     except TimeoutError:
         child.kill()
-        return await child.wait()
+        await child.wait()
 
 
 class SeparateExchange(LocalExchange):

@@ -26,7 +26,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from cluster.settings import Address
 from exchange.config import file as configuration
 from exchange.config.keys import toml_text
 from exchange.config.sections import Addresses
@@ -61,13 +60,6 @@ def missing() -> str | None:
     return None
 
 
-def _run(*line: str) -> str:
-    done = subprocess.run(line, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise NoMachines(f"{' '.join(line)}: {done.stderr.strip()}")
-    return done.stdout
-
-
 class Machines:
     """The edge and one machine per node; made by `machines()`. Node ids begin with 1."""
 
@@ -77,30 +69,20 @@ class Machines:
         self._blocked: set[tuple[int, int]] = set()
         self._unplugged: set[int] = set()
         self._waiting: set[tuple[int, str, str]] | None = None
-        bridge = ("type", "bridge", "mcast_snooping", "0")
-        self._run_on(SWITCH, "ip", "link", "add", BRIDGE, "up", *bridge)
+        self._run_on(SWITCH, f"ip link add {BRIDGE} up type bridge mcast_snooping 0")
         for machine in (*self.nodes, EDGE):
-            self._run_on(
-                SWITCH,
-                *("ip", "link", "add", self.port(machine), "up", "master", BRIDGE, "type", "veth"),
-                *("peer", "name", "eth0", "netns", self._path(machine)),
-            )
-            address = f"{self.host(machine)}/24"
-            self._run_on(machine, "ip", "link", "set", "lo", "up")
-            self._run_on(machine, "ip", "address", "add", address, "dev", "eth0")
-            self._run_on(machine, "ip", "link", "set", "eth0", "up")
+            peer = f"peer name eth0 netns {self._path(machine)}"
+            self._run_on(SWITCH, f"ip link add m{machine} up master {BRIDGE} type veth {peer}")
+            self._run_on(machine, "ip link set lo up")
+            self._run_on(machine, f"ip address add {self.host(machine)}/24 dev eth0")
+            self._run_on(machine, "ip link set eth0 up")
             # Multicast takes the interface of its route, as on a machine with a default route.
-            self._run_on(machine, "ip", "route", "add", "224.0.0.0/4", "dev", "eth0")
+            self._run_on(machine, "ip route add 224.0.0.0/4 dev eth0")
 
     @property
     def nodes(self) -> list[int]:
         """Every machine but the edge."""
         return [machine for machine in self._namespaces if machine > EDGE]
-
-    @staticmethod
-    def port(machine: int) -> str:
-        """Name of the port of the switch that a machine is plugged into."""
-        return f"m{machine}"
 
     @staticmethod
     def host(machine: int) -> str:
@@ -116,34 +98,35 @@ class Machines:
             return list(line)
         return ["nsenter", f"--net={self._path(machine)}", *line]
 
-    def _run_on(self, machine: int, *line: str) -> str:
-        return _run(*self.line(machine, line))
+    def _run_on(self, machine: int, line: str) -> str:
+        words = self.line(machine, line.split())
+        done = subprocess.run(words, capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise NoMachines(f"{' '.join(words)}: {done.stderr.strip()}")
+        return done.stdout
 
     def unplug(self, machine: int) -> None:
         """Nothing gets to this machine or away from it any more; its interface stays up."""
-        self._run_on(SWITCH, "ip", "link", "set", self.port(machine), "nomaster")
+        self._run_on(SWITCH, f"ip link set m{machine} nomaster")
         self._unplugged.add(machine)
 
     def plug_in(self, machine: int) -> None:
         """The opposite of unplug()."""
-        self._run_on(SWITCH, "ip", "link", "set", self.port(machine), "master", BRIDGE)
+        self._run_on(SWITCH, f"ip link set m{machine} master {BRIDGE}")
         self._unplugged.discard(machine)
         self._waiting = None
 
     def block(self, source: int, target: int) -> None:
         """Drop unicast packets from `source` to `target`; the other direction still works."""
-        self._run_on(
-            source,
-            *("ip", "neighbour", "replace", self.host(target), "lladdr", NOBODY),
-            *("dev", "eth0", "nud", "permanent"),
-        )
+        wrong = f"{self.host(target)} lladdr {NOBODY}"
+        self._run_on(source, f"ip neighbour replace {wrong} dev eth0 nud permanent")
         self._blocked.add((source, target))
 
     def unblock(self, source: int, target: int) -> None:
         """The opposite of block(), however often that was called."""
         if (source, target) not in self._blocked:
             return
-        self._run_on(source, "ip", "neighbour", "delete", self.host(target), "dev", "eth0")
+        self._run_on(source, f"ip neighbour delete {self.host(target)} dev eth0")
         self._blocked.discard((source, target))
         self._waiting = None
 
@@ -164,7 +147,7 @@ class Machines:
         repair. TCP's retransmission backoff delays recovery after a repair."""
         waiting = set()
         for machine in (EDGE, *self.nodes):
-            lines = self._run_on(machine, "ss", "-HtinO", "state", "established").splitlines()
+            lines = self._run_on(machine, "ss -HtinO state established").splitlines()
             waiting |= {
                 (machine, line.split()[2], line.split()[3])  # local and peer address
                 for line in lines
@@ -235,16 +218,10 @@ def write_spread_folder(
 ) -> Path:
     """Write an exchange.toml for these machines into `folder`; returns its path. `changes` as
     new_local_exchange(). Without `tls` everything is plain, as the network is private."""
-    defaults = Addresses()
-    spread = {
-        f"addresses.{key}": toml_text(
-            [
-                str(Address(net.host(node), address.port))
-                for node, address in zip(net.nodes, getattr(defaults, key), strict=True)
-            ]
-        )
-        for key in ("node_raft", "node_client", "node_http")
-    }
+    spread = {}
+    for key in ("node_raft", "node_client", "node_http"):
+        defaults = zip(net.nodes, getattr(Addresses(), key), strict=True)
+        spread[f"addresses.{key}"] = toml_text([f"{net.host(n)}:{at.port}" for n, at in defaults])
     spread["addresses.multicast_interface"] = toml_text("0.0.0.0")
     spread["allow_plaintext_on_network"] = toml_text(not tls)
     return write_exchange_folder(folder, changes=spread | (changes or {}), tls=tls, for_members=tls)

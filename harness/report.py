@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 import contextlib
-from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
 from exchange.http_client import get_json
 from exchange.journals import read_journals
-from harness.capture import FeedCapture, levels
+from harness.capture import FeedCapture
 from harness.local import LocalExchange, LocalExchangeError, wait_for
 from harness.trading.ledger import Ledger
 from harness.trading.reconcile import (
-    book_problems,
     check_executions_on_feed,
     check_log,
     check_sessions,
     check_trades,
-    fills,
 )
+from marketdata.depth import PriceLevel
+from oms.price import format_price
 
 BOOK_DEPTH = 1_000
 SETTLE_TIMEOUT_S = 30.0
@@ -42,17 +41,17 @@ async def check_running(
     differ = len(set(hashes.values())) != 1 or None in hashes.values()
     problems["state hash"] = [f"nodes differ: {hashes}"] if differ else []
     if capture is not None:
-        served = await _wait_for_feed(exchange, capture)
+        books = await _check_books(exchange, capture)
         problems["feed"] = check_executions_on_feed(ledgers, capture.executions())
         problems["feed"] += capture.findings()
         if capture.receiver.counters.lost:
             problems["feed"].append(f"{capture.receiver.counters.lost} messages were lost")
-        problems["books"] = await _check_books(exchange, capture, served)
+        problems["books"] = books
     return problems
 
 
-async def _wait_for_feed(exchange: LocalExchange, capture: FeedCapture) -> int:
-    """Wait until the market-data process and the capture have reached the same message."""
+async def _check_books(exchange: LocalExchange, capture: FeedCapture) -> list[str]:
+    """Wait until market data and the capture have the same messages, then compare their books."""
     http = exchange.config.addresses.marketdata_http
 
     async def level() -> int:
@@ -60,24 +59,24 @@ async def _wait_for_feed(exchange: LocalExchange, capture: FeedCapture) -> int:
         same = status["sequence"] == len(capture.messages) and status["missing"] == 0
         return int(status["sequence"]) if same and capture.receiver.missing == 0 else 0
 
-    found: int = await wait_for(level, "market data and the capture are level", 10.0, poll_s=0.1)
-    return found
-
-
-async def _check_books(
-    exchange: LocalExchange, capture: FeedCapture, served_sequence: int
-) -> list[str]:
-    http = exchange.config.addresses.marketdata_http
+    sequence = await wait_for(level, "market data and the capture are level", 10.0, poll_s=0.1)
     problems = []
-    for symbol in capture.depth.symbols:
-        book = capture.depth.book(symbol)
-        assert book is not None
-        served = await get_json(http, f"/book/{symbol}?depth={BOOK_DEPTH}")
-        if served["sequence"] != served_sequence:
-            problems.append(f"{symbol}: the feed moved on while the books were compared")
-        found = {"bids": served["bids"], "asks": served["asks"]}
-        problems += book_problems(symbol, levels(book), found)
+    for book in capture.depth.books:
+        page = await get_json(http, f"/book/{book.symbol}?depth={BOOK_DEPTH}")
+        if page["sequence"] != sequence:
+            problems.append(f"{book.symbol}: the feed moved on while the books were compared")
+        expected = {"bids": _as_served(book.bids()), "asks": _as_served(book.asks())}
+        served = {side: page[side] for side in expected}
+        if served != expected:
+            problems.append(f"{book.symbol}: the feed gives {expected}, HTTP {served}")
     return problems
+
+
+def _as_served(levels: list[PriceLevel]) -> list[dict[str, Any]]:
+    return [
+        {"price": format_price(level.price), "quantity": level.shares, "orders": level.orders}
+        for level in levels
+    ]
 
 
 def check_stopped(exchange: LocalExchange, ledgers: Sequence[Ledger]) -> dict[str, list[str]]:
@@ -92,22 +91,3 @@ def check_stopped(exchange: LocalExchange, ledgers: Sequence[Ledger]) -> dict[st
     if len(states) != 1:
         problems.append(f"replayed journals differ: {sorted(states)}")
     return {"journals": problems}
-
-
-def totals(ledgers: Sequence[Ledger]) -> dict[str, Any]:
-    """Counts for the summary."""
-    kinds = Counter(request.msg_type for ledger in ledgers for request in ledger.requests.values())
-    answers = Counter(
-        (report.msg_type, report.exec_type) for ledger in ledgers for report in ledger.reports
-    )
-    return {
-        "sessions": len(ledgers),
-        "requests": sum(kinds.values()),
-        "orders": kinds["D"],
-        "cancels": kinds["F"],
-        "replaces": kinds["G"],
-        "accepted": answers[("8", "0")],
-        "rejected": answers[("8", "8")],
-        "cancel_rejected": answers[("9", "")],
-        "trades": len(fills(ledgers)),
-    }

@@ -8,15 +8,14 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from harness.bench.answers import Answer, AnswerKind, read_answers
-from harness.bench.flow import Kind
+from harness.bench.flow import Answer, Kind
 from harness.bench.session import LoadSession
 
 _ANSWER_TO: Final = {
-    Kind.NEW: AnswerKind.ACCEPTED,
-    Kind.CROSS: AnswerKind.ACCEPTED,
-    Kind.REPLACE: AnswerKind.REPLACED,
-    Kind.CANCEL: AnswerKind.CANCELED,
+    Kind.NEW: "accepted",
+    Kind.CROSS: "accepted",
+    Kind.REPLACE: "replaced",
+    Kind.CANCEL: "canceled",
 }
 PROBLEMS_SHOWN: Final = 20
 _ANSWERED_OFTEN: Final = 255
@@ -28,8 +27,8 @@ class Audit:
     Memory: 24 bytes per request, and a few dozen per trade of which one side was not read yet.
     """
 
-    def __init__(self, begun_ns: int, ended_ns: int) -> None:
-        """The figures cover requests sent, or answered, in [begun_ns, ended_ns)."""
+    def __init__(self, sessions: Iterable[LoadSession], begun_ns: int, ended_ns: int) -> None:
+        """Read all answers. The figures cover those sent, or answered, in [begun_ns, ended_ns)."""
         self.latencies_ns = array("q")
         """Of the requests that were sent in that time."""
         self.sent_offsets_ns = array("q")
@@ -48,23 +47,20 @@ class Audit:
         self._trades: dict[int, tuple[str, str, int, int] | None] = {}
         """By match number: side, symbol, quantity and price of the first report; None after
         both."""
-
-    def read(self, sessions: Iterable[LoadSession], entry: str) -> None:
-        """Read the answers of all sessions; `entry` is "fix" or "ouch"."""
         for session in sessions:
-            self._read_session(session, entry)
+            self._read_session(session)
         for match_number, one_side in self._trades.items():
             if one_side is not None:
                 self._problem(f"match {match_number}: only one side was reported: {one_side}")
 
-    def _read_session(self, session: LoadSession, entry: str) -> None:
+    def _read_session(self, session: LoadSession) -> None:
         answers = bytearray(session.sent)
         filled = array("I", bytes(4 * session.sent))
-        for time_ns, answer in read_answers(session, entry):
+        for time_ns, answer in session.answers():
             number = answer.number
             if number is None or not 0 <= number < session.sent:
                 self._problem(f"{session.name}: {answer} matches no request")
-            elif answer.kind is AnswerKind.EXECUTED:
+            elif answer.kind == "executed":
                 self._execution(session, answer, number, filled)
             else:
                 answers[number] = min(_ANSWERED_OFTEN, answers[number] + 1)
@@ -82,7 +78,7 @@ class Audit:
     def _answer(self, session: LoadSession, answer: Answer, number: int, time_ns: int) -> None:
         step = session.flow.step(number)
         self.all_answered += 1
-        if answer.kind is not _ANSWER_TO[step.kind]:
+        if answer.kind != _ANSWER_TO[step.kind]:
             self._problem(f"{session.name}: request {number}, {step}, was answered {answer}")
         elif step.quantity and answer.quantity != step.quantity:
             self._problem(f"{session.name}: request {number}, {step}: other terms in {answer}")
@@ -116,11 +112,8 @@ class Audit:
 
     def _problem(self, text: str) -> None:
         self.problem_count += 1
-        if len(self.problems) < PROBLEMS_SHOWN:
+        more = self.problem_count - PROBLEMS_SHOWN
+        if more > 0:
+            self.problems[PROBLEMS_SHOWN:] = [f"... and {more} more"]
+        else:
             self.problems.append(text)
-
-
-def all_problems(audit: Audit) -> list[str]:
-    """The first problems, and how many more there are."""
-    more = audit.problem_count - len(audit.problems)
-    return [*audit.problems, *([f"... and {more} more"] if more else [])]

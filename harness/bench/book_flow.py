@@ -128,16 +128,8 @@ class BookFlow:
         else:
             price = self._price(order.side, self._distance())
         self._last_number += 1
-        message = Message(
-            int(MessageKind.REPLACE),
-            order.order_id,
-            self._last_number,
-            order.number,
-            order.side,
-            order.time_in_force,
-            price,
-            quantity,
-        )
+        message = order._replace(kind=int(MessageKind.REPLACE), price=price, quantity=quantity)
+        message = message._replace(number=self._last_number, old_number=order.number)
         keeps_place = price == order.price and quantity < order.quantity
         self._open[place] = message._replace(number=order.number) if keeps_place else message
         return message

@@ -9,43 +9,44 @@ import select
 import time
 from array import array
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Final
 
+from harness.bench.figures import NS_PER_S
 from harness.bench.session import LoadError, LoadSession
 
-NS_PER_S: Final = 1_000_000_000
 TICK_NS: Final = 500_000
 """At a rate, requests are due in groups, one group per tick."""
 _LONGEST_WAIT_NS: Final = 50_000_000
 _IDLE_NS: Final = NS_PER_S
-_SETTLE_TIMEOUT_NS: Final = 20 * NS_PER_S
+_QUESTION_TIMEOUT_S: Final = 20.0
 
 
+@dataclass(frozen=True, slots=True)
 class Schedule:
     """When requests are due at a rate. Request n of session i of N is number n * N + i of all."""
 
-    def __init__(self, per_s: int, sessions: int, start_ns: int) -> None:
-        self._per_s = per_s
-        self._sessions = sessions
-        self._start_ns = start_ns
+    per_s: int
+    sessions: int
+    start_ns: int
 
     def due(self, now_ns: int) -> int:
         """How many requests of all sessions are due by now."""
-        ticks = (now_ns - self._start_ns) // TICK_NS
-        return ticks * TICK_NS * self._per_s // NS_PER_S + 1 if ticks >= 0 else 0
+        ticks = (now_ns - self.start_ns) // TICK_NS
+        return ticks * TICK_NS * self.per_s // NS_PER_S + 1 if ticks >= 0 else 0
 
     def due_of(self, session: int, due: int) -> int:
         """How many of the first `due` requests are this session's (from 0)."""
-        return (due - session + self._sessions - 1) // self._sessions
+        return (due - session + self.sessions - 1) // self.sessions
 
     def due_ns(self, number: int) -> int:
         """When request `number` of all (from 0) is due: the first tick that is late enough."""
-        ticks = -(-number * NS_PER_S // (self._per_s * TICK_NS))
-        return self._start_ns + ticks * TICK_NS
+        ticks = -(-number * NS_PER_S // (self.per_s * TICK_NS))
+        return self.start_ns + ticks * TICK_NS
 
     def times_ns(self, session: int, count: int) -> array[int]:
         """When the first `count` requests of a session were due."""
-        return array("q", [self.due_ns(n * self._sessions + session) for n in range(count)])
+        return array("q", [self.due_ns(n * self.sessions + session) for n in range(count)])
 
 
 class Driver:
@@ -113,24 +114,21 @@ class Driver:
         """Stop sending and wait until every session has all its messages; False on a timeout.
         Raises LoadError."""
         try:
-            return self._hear_all(timeout_s)
+            if not self._wait(lambda session: session.answered >= session.sent, timeout_s):
+                return False
+            # Twice, because one session's last request may cause a report to another session.
+            return self._ask_all() and self._ask_all()
         finally:
             self._fill_in_due_times()
-
-    def _hear_all(self, timeout_s: float) -> bool:
-        deadline_ns = time.perf_counter_ns() + int(timeout_s * NS_PER_S)
-        while any(session.answered < session.sent for session in self.sessions):
-            self._exchange(_LONGEST_WAIT_NS)
-            if time.perf_counter_ns() > deadline_ns:
-                return False
-        # Twice, because one session's last request may cause a report to another session.
-        return all(self._ask_all() for _ in range(2))
 
     def _ask_all(self) -> bool:
         for session in self.sessions:
             session.ask_whether_that_is_all()
-        deadline_ns = time.perf_counter_ns() + _SETTLE_TIMEOUT_NS
-        while not all(session.has_heard_all for session in self.sessions):
+        return self._wait(lambda session: session.scanner.settled, _QUESTION_TIMEOUT_S)
+
+    def _wait(self, is_done: Callable[[LoadSession], bool], timeout_s: float) -> bool:
+        deadline_ns = time.perf_counter_ns() + int(timeout_s * NS_PER_S)
+        while not all(map(is_done, self.sessions)):
             self._exchange(_LONGEST_WAIT_NS)
             if time.perf_counter_ns() > deadline_ns:
                 return False

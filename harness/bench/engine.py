@@ -11,20 +11,20 @@ from __future__ import annotations
 import gc
 import os
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
-from multiprocessing import get_context
 from random import Random
 from statistics import median
 from typing import Any, Final, TypeVar
 
 import native
 from cluster.codec import pack, pack_commands, unpack, unpack_commands
+from exchange.output import say
 from exchange.processes import resident_bytes
 from harness.bench.book_flow import MIDDLE_TICKS, TICK, BookFlow, Message, MessageKind
+from harness.bench.child import in_new_process
 from harness.bench.command_flow import SEED, CommandFlow
-from harness.bench.figures import host_facts
+from harness.bench.figures import Facts, host_facts
 from harness.bench.worst_commands import measure_worst_commands
 from matching.order_book import MatchNumbers, OrderBook
 from matching.types import BookOrder, OrderType, Side, TimeInForce
@@ -51,42 +51,37 @@ _CANCEL: Final = int(MessageKind.CANCEL)
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 
 
-def run_engine(
-    messages: int, open_orders: int, say: Callable[[str], None], *, spread: bool
-) -> dict[str, Any]:
-    """Measure, each measurement in a process of its own; returns the JSON of
-    docs/performance.md. `spread`: also over open orders and instruments, which takes minutes."""
-    facts: dict[str, Any] = {"calibration_ms": round(calibration_ms(), 2)}
+def run_engine(messages: int, open_orders: int, *, spread: bool = False) -> Facts:
+    """Measure, each measurement in a process of its own. `spread`: also over open orders and
+    instruments, which takes minutes."""
+    facts: Facts = {"calibration_ms": round(min(_calibration_ms() for _ in range(5)), 2)}
     say(f"matching: {messages} messages, {open_orders} open orders")
-    facts["matching"] = _in_new_process(measure_matching, messages, open_orders)
+    facts["matching"] = in_new_process(measure_matching, messages, open_orders)
     say(f"state machine: {messages} commands, {open_orders} open orders")
-    facts["state_machine"] = _in_new_process(measure_commands, messages, open_orders, INSTRUMENTS)
+    facts["state_machine"] = in_new_process(measure_commands, messages, open_orders, INSTRUMENTS)
     say("state machine: each kind of plain order")
-    facts["plain_order_us"] = _in_new_process(measure_kinds)
+    facts["plain_order_us"] = in_new_process(measure_kinds)
     say("state machine: the same where cash and positions are counted")
     facts["counted_order_us"] = {
-        kind.name.lower(): _in_new_process(measure_kinds, int(kind)) for kind in AccountType
+        kind.name.lower(): in_new_process(measure_kinds, int(kind)) for kind in AccountType
     }
-    facts["bytes_per_resting_order"] = _in_new_process(measure_memory, open_orders)
+    facts["bytes_per_resting_order"] = in_new_process(measure_memory, open_orders)
     say("state machine: the dearest commands")
-    facts["worst_commands_ms"] = _in_new_process(measure_worst_commands)
+    facts["worst_commands_ms"] = in_new_process(measure_worst_commands)
     if spread:
-        by_open_orders, by_instruments = {}, {}
-        for count in SPREAD_OVER_OPEN_ORDERS:
-            say(f"state machine: {count} open orders")
-            by_open_orders[count] = _in_new_process(cost_us, messages // 4, count, INSTRUMENTS)
-        for count in SPREAD_OVER_INSTRUMENTS:
-            say(f"state machine: {count} instruments")
-            by_instruments[count] = _in_new_process(cost_us, messages // 4, 100_000, count)
-        facts["us_by_open_orders"] = by_open_orders
-        facts["us_by_instruments"] = by_instruments
+
+        def cost_us(what: str, open_orders: int, instruments: int) -> Any:
+            say(f"state machine: {what}")
+            found = in_new_process(measure_commands, messages // 4, open_orders, instruments)
+            return found["us_per_command"]
+
+        facts["us_by_open_orders"] = {
+            n: cost_us(f"{n} open orders", n, INSTRUMENTS) for n in SPREAD_OVER_OPEN_ORDERS
+        }
+        facts["us_by_instruments"] = {
+            n: cost_us(f"{n} instruments", 100_000, n) for n in SPREAD_OVER_INSTRUMENTS
+        }
     return facts | {"host": host_facts()}
-
-
-def _in_new_process(work: Callable[..., Any], *arguments: Any) -> Any:
-    """Memory and garbage of one measurement must not be those of the next."""
-    with ProcessPoolExecutor(max_workers=1, mp_context=get_context("spawn")) as pool:
-        return pool.submit(work, *arguments).result()
 
 
 def _pieces(items: Iterable[T], size: int) -> Iterator[list[T]]:
@@ -95,16 +90,8 @@ def _pieces(items: Iterable[T], size: int) -> Iterator[list[T]]:
         yield piece
 
 
-def _per_s(cost_us: float) -> int:
-    return round(1e6 / cost_us)
-
-
-def calibration_ms() -> float:
-    """CPU time of a fixed loop of Python, to compare machines by: the best of five."""
-    return min(_calibrate() for _ in range(5))
-
-
-def _calibrate() -> float:
+def _calibration_ms() -> float:
+    """CPU time of a fixed loop of Python, to compare machines by."""
     begun_s = time.process_time()
     table: dict[int, int] = {}
     for number in range(200_000):
@@ -112,10 +99,7 @@ def _calibrate() -> float:
     return 1_000 * (time.process_time() - begun_s)
 
 
-# --- matching -------------------------------------------------------------------------------------
-
-
-def measure_matching(messages: int, open_orders: int) -> dict[str, Any]:
+def measure_matching(messages: int, open_orders: int) -> Facts:
     """One order book alone, from messages to executions."""
     gc.disable()
     flow = BookFlow(Random(SEED), open_orders)
@@ -133,7 +117,7 @@ def measure_matching(messages: int, open_orders: int) -> dict[str, Any]:
     book.check_invariants()
     cost = median(costs_us)
     return {
-        "messages_per_s": _per_s(cost),
+        "messages_per_s": round(1e6 / cost),
         "us_per_message": round(cost, 3),
         "us_best_piece": round(min(costs_us), 3),
         "messages": len(costs_us) * _PIECE,
@@ -161,9 +145,6 @@ def play(book: OrderBook[BookOrder], messages: Iterable[Message]) -> int:
     return executions
 
 
-# --- the state machine ----------------------------------------------------------------------------
-
-
 def timed(
     machine: ExchangeStateMachine, commands: bytes, now_ns: int
 ) -> tuple[Sequence[Event], float]:
@@ -181,13 +162,7 @@ def timed(
     return events, time.process_time() - begun_s
 
 
-def cost_us(commands: int, open_orders: int, instruments: int) -> float:
-    """What a command costs."""
-    cost: float = measure_commands(commands, open_orders, instruments)["us_per_command"]
-    return cost
-
-
-def measure_commands(commands: int, open_orders: int, instruments: int) -> dict[str, Any]:
+def measure_commands(commands: int, open_orders: int, instruments: int) -> Facts:
     """The state machine alone, from commands to events, with orders of all kinds that
     plain orders have: entered, traded, canceled, replaced."""
     gc.disable()
@@ -212,7 +187,7 @@ def measure_commands(commands: int, open_orders: int, instruments: int) -> dict[
     machine.check_invariants()
     cost = median(costs_us)
     return {
-        "orders_per_s": _per_s(cost),
+        "orders_per_s": round(1e6 / cost),
         "us_per_command": round(cost, 3),
         "us_best_piece": round(min(costs_us), 3),
         "commands": len(costs_us) * _PIECE,
@@ -253,30 +228,21 @@ def _funds(account_type: int) -> list[Command]:
 def _commands_by_kind() -> dict[str, list[Command]]:
     """Orders that come to rest below the middle, then their replaces, sales that trade with half of
     them, and cancels of the others."""
-    count, middle = 400, MIDDLE_TICKS * TICK
-    enter = int(CommandKind.ENTER_ORDER)
+    count = 400
+    enter, replace, cancel = map(
+        int, (CommandKind.ENTER_ORDER, CommandKind.REPLACE_ORDER, CommandKind.CANCEL_ORDER)
+    )
     buy, sell = int(Side.BUY), int(Side.SELL)
 
-    def terms(side: int, price: int) -> tuple[int, ...]:
-        return side, _LIMIT, _DAY, 100, price
+    def terms(side: int, ticks: int) -> tuple[str | int, ...]:
+        return "S1", side, _LIMIT, _DAY, 100, (MIDDLE_TICKS - ticks) * TICK
 
-    prices = [middle - TICK * (1 + number % 40) for number in range(count)]
-    lowest = min(prices) - TICK
     return {
-        "rest": [
-            (enter, "C0", n, "", f"A{n}", "S1", *terms(buy, price))
-            for n, price in enumerate(prices)
-        ],
-        "replace": [
-            (int(CommandKind.REPLACE_ORDER), "C0", n, f"R{n}", f"A{n}", "S1", *terms(buy, lowest))
-            for n in range(count)
-        ],
-        "trade": [
-            (enter, "C1", n, "", f"B{n}", "S1", *terms(sell, lowest)) for n in range(count // 2)
-        ],
+        "rest": [(enter, "C0", n, "", f"A{n}", *terms(buy, 1 + n % 40)) for n in range(count)],
+        "replace": [(replace, "C0", n, f"R{n}", f"A{n}", *terms(buy, 41)) for n in range(count)],
+        "trade": [(enter, "C1", n, "", f"B{n}", *terms(sell, 41)) for n in range(count // 2)],
         "cancel": [
-            (int(CommandKind.CANCEL_ORDER), "C0", n, f"X{n}", f"R{n}", "S1", buy)
-            for n in range(count // 2, count)
+            (cancel, "C0", n, f"X{n}", f"R{n}", "S1", buy) for n in range(count // 2, count)
         ],
     }
 

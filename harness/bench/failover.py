@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import signal
-import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from pathlib import Path
-from typing import Any, Protocol
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Protocol
 
 from exchange.config import file as configuration
-from harness.bench.figures import NS_PER_MS, host_facts, percentiles
+from exchange.output import say
+from harness.bench.figures import NS_PER_MS, Facts, host_facts, percentiles
+from harness.bench.rig import temporary_folder, with_durability
 from harness.drill import CLIENTS, Drill, run_drill
 from harness.local import LocalExchange, new_local_exchange
 from harness.machines import Machines, SpreadExchange, machines, write_spread_folder
@@ -52,68 +52,46 @@ class Stop:
         exchange.signal(f"node-{node_id}", signal.SIGCONT)
 
 
+@dataclass
 class Partition:
     """A pulled cable: the node runs and considers itself leader, but exchanges no packets with
     peers or gateways."""
 
-    def __init__(self, net: Machines) -> None:
-        self._net = net
+    net: Machines
 
     def strike(self, exchange: LocalExchange, node_id: int) -> None:
-        self._net.unplug(node_id)
+        self.net.unplug(node_id)
 
     async def repair(self, exchange: LocalExchange, node_id: int) -> None:
-        self._net.plug_in(node_id)
+        self.net.plug_in(node_id)
 
 
-@contextmanager
-def broken_by(
-    fault: str, folder: Path, changes: dict[str, str]
-) -> Iterator[tuple[Fault, LocalExchange]]:
-    """A fault and an exchange, not yet started, to inject it into. A partition needs network
-    namespaces and raises NoMachines without them."""
-    if fault == "partition":
-        with machines() as net:
-            config = configuration.load(write_spread_folder(folder, net, changes))
-            yield Partition(net), SpreadExchange(config, net)
-    else:
-        yield Kill() if fault == "kill" else Stop(), new_local_exchange(folder, changes)
-
-
-async def run_failover(
-    trials: int, fault: str, durability: str, say: Callable[[str], None]
-) -> dict[str, Any]:
-    """Start an exchange and do `fault` to its leader `trials` times; returns the JSON of
-    docs/performance.md. The gap of a trial is from the fault to the first acknowledgement, at any
-    client, of a request that was sent after the fault. Raises NoMachines, LocalExchangeError."""
-    begun_s = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="exchange-bench-") as folder:
-        changes = {"cluster.durability": f'"{durability}"'}
-        with broken_by(fault, Path(folder), changes) as (done, exchange):
-            facts = await _trials(exchange, done, trials, say)
-    return facts | {
-        "fault": fault,
-        "durability": durability,
-        "seconds": round(time.monotonic() - begun_s, 1),
-        "host": host_facts(),
-    }
-
-
-async def _trials(
-    exchange: LocalExchange, fault: Fault, trials: int, say: Callable[[str], None]
-) -> dict[str, Any]:
-    seconds = 0.0
+async def run_failover(trials: int, fault: str, durability: str) -> Facts:
+    """Start an exchange and do `fault` to its leader `trials` times. The gap of a trial is from the
+    fault to the first acknowledgement, at any client, of a request that was sent after the fault.
+    Raises NoMachines, LocalExchangeError."""
+    begun_s, trials_s = time.monotonic(), 0.0
+    changes = with_durability(durability)
 
     async def story(drill: Drill) -> None:
-        nonlocal seconds
-        begun_s = time.monotonic()
+        nonlocal trials_s
+        first_s = time.monotonic()
         for trial in range(1, trials + 1):
-            gap_ns = await _trial(drill, fault)
-            say(f"trial {trial}: {gap_ns / NS_PER_MS:.1f} ms")
-        seconds = time.monotonic() - begun_s
+            say(f"trial {trial}: {await _trial(drill, injected) / NS_PER_MS:.1f} ms")
+        trials_s = time.monotonic() - first_s
 
-    drill = Drill(exchange, with_feed=False)
-    await run_drill(drill, story)
+    injected: Fault
+    exchange: LocalExchange
+    with temporary_folder() as folder, ExitStack() as stack:
+        if fault == "partition":
+            net = stack.enter_context(machines())
+            config = configuration.load(write_spread_folder(folder, net, changes))
+            injected, exchange = Partition(net), SpreadExchange(config, net)
+        else:
+            injected = Kill() if fault == "kill" else Stop()
+            exchange = new_local_exchange(folder, changes)
+        drill = Drill(exchange, with_feed=False)
+        await run_drill(drill, story)
     lost, duplicated = lost_and_duplicated(drill.ledgers)
     return {
         "trials": trials,
@@ -123,12 +101,16 @@ async def _trials(
         "duplicated": duplicated,
         "requests": drill.requests,
         "elections": drill.elections,
-        "hash_equal": drill.hash_equal,
+        "hash_equal": not drill.findings["state hash"],
         "entry": "fix",
         "nodes": len(exchange.config.node_ids),
         "clients": CLIENTS,
-        "seconds_per_trial": round(seconds / trials, 2),
+        "seconds_per_trial": round(trials_s / trials, 2),
         "problems": shortened(drill.problems),
+        "fault": fault,
+        "durability": durability,
+        "seconds": round(time.monotonic() - begun_s, 1),
+        "host": host_facts(),
     }
 
 

@@ -8,21 +8,19 @@ import socket
 import sys
 import time
 from array import array
-from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from multiprocessing.connection import Connection
 from typing import Any, Final, NamedTuple
 
-from cluster.admin import query
-from exchange.config.settings import client_tls, line_settings, node_addresses
+from exchange.config.settings import line_settings
+from exchange.output import say
+from harness.bench.audit import Audit
 from harness.bench.child import child
-from harness.bench.driver import NS_PER_S
-from harness.bench.figures import NS_PER_US, percentiles
-from harness.bench.load import Setup, drive, set_up
-from harness.bench.market import make_market
+from harness.bench.figures import NS_PER_S, NS_PER_US, Facts, percentiles
+from harness.bench.load import Market, Setup, drive, set_up
 from harness.bench.readers import Pages, read_slowly
-from harness.bench.state import feed_facts
+from harness.bench.rig import ask_node, feed_facts
 from harness.local import LocalExchange
 from marketdata.receiver import open_line
 from marketdata.settings import LineSettings
@@ -36,15 +34,14 @@ _DATAGRAM_BYTES: Final = 65_536
 _NS_PER_DAY: Final = 86_400 * NS_PER_S
 
 
-class Fanout(NamedTuple):
+@dataclass(frozen=True, kw_only=True)
+class Fanout(Market):
     """The parameters of the measurement."""
 
+    entry: str = "ouch"
     rate: int
     seconds: float
     warm_up_s: float
-    clients: int
-    symbols: int
-    durability: str
     readers: int = 0
     """Concurrent slow readers of the market-data pages; see readers.py."""
 
@@ -52,7 +49,7 @@ class Fanout(NamedTuple):
 class Heard(NamedTuple):
     """The datagrams that a subscriber received. Times are from time.perf_counter_ns."""
 
-    lines: bytes
+    lines: bytearray
     """Index in LINES."""
     stamps_ns: array[int]
     """Of the first message: ns since midnight, the time of its batch."""
@@ -62,25 +59,23 @@ class Heard(NamedTuple):
     """When the subscriber had read it."""
 
 
-async def run_fanout(fanout: Fanout, say: Callable[[str], None]) -> dict[str, Any]:
-    """Start an exchange and a subscriber, load it at a rate; returns the JSON of
-    docs/performance.md. Raises LocalExchangeError."""
-    market = make_market("ouch", fanout.clients, fanout.symbols, durability=fanout.durability)
+async def run_fanout(fanout: Fanout) -> Facts:
+    """Start an exchange and a subscriber, and load it at a rate. Raises LocalExchangeError."""
     # Slightly more requests than will be due.
     requests = int(fanout.rate * (fanout.seconds + fanout.warm_up_s + 1) / fanout.clients) + 1
-    async with set_up(market, requests) as setup:
+    async with set_up(fanout, requests) as setup:
         readers = f", {fanout.readers} slow readers of pages" if fanout.readers else ""
         say(f"ready: {fanout.rate} requests/s for {fanout.seconds:g} s, a subscriber{readers}")
         return await _measure(setup, fanout)
 
 
-async def _measure(setup: Setup, fanout: Fanout) -> dict[str, Any]:
+async def _measure(setup: Setup, fanout: Fanout) -> Facts:
     config = setup.exchange.config
     with ExitStack() as stack:
         subscriber = stack.enter_context(child(_listen, line_settings(config)))
         readers = None
         if fanout.readers:
-            work = (fanout.readers, config.addresses.marketdata_http, setup.market.symbols)
+            work = (fanout.readers, config.addresses.marketdata_http, fanout.symbol_names)
             readers = stack.enter_context(child(read_slowly, *work))
         driver = await setup.connect()
         begun_ns = time.perf_counter_ns() + int(fanout.warm_up_s * NS_PER_S)
@@ -92,7 +87,7 @@ async def _measure(setup: Setup, fanout: Fanout) -> dict[str, Any]:
         pages: Pages = Pages() if readers is None else readers.result()
     if pages.failed:
         problems.append(f"readers of pages got no answer {pages.failed} times")
-    audit = await setup.audit(begun_ns, ended_ns)
+    audit = await asyncio.to_thread(Audit, setup.sessions, begun_ns, ended_ns)
     feed = await feed_facts(setup.exchange)
     return {
         **delays(heard, commits, begun_ns, ended_ns),
@@ -113,38 +108,30 @@ async def _commits(exchange: LocalExchange, until: asyncio.Task[list[str]]) -> d
     """Timestamp of each batch (ns since midnight) -> its commit time on the leader
     (time.perf_counter_ns). The leader keeps only the latest, so it is polled."""
     leader = await exchange.leader()
-    address, tls = node_addresses(exchange.config)[leader], client_tls(exchange.config)
     found: dict[int, int] = {}
-    done = False
-    while not done:
-        done = until.done()
-        recent = await query(address, "node", ("commits",), node_id=leader, tls=tls)
+    while True:
+        is_last = until.done()
+        recent = await ask_node(exchange, leader, "node", "commits")
         found |= {time_ns % _NS_PER_DAY: int(at_s * NS_PER_S) for time_ns, at_s in recent}
-        if not done:
-            await asyncio.wait({until}, timeout=_POLL_S)
-    return found
+        if is_last:
+            return found
+        await asyncio.wait({until}, timeout=_POLL_S)
 
 
-def delays(heard: Heard, commits: dict[int, int], begun_ns: int, ended_ns: int) -> dict[str, Any]:
+def delays(heard: Heard, commits: dict[int, int], begun_ns: int, ended_ns: int) -> Facts:
     """Percentiles in us for each line, of the batches committed in [begun_ns, ended_ns)."""
-    socket_ns = {line: array("q") for line in LINES}
-    read_ns = {line: array("q") for line in LINES}
-    for number, stamp_ns in enumerate(heard.stamps_ns):
-        committed_ns = commits.get(stamp_ns)
-        if committed_ns is None or not begun_ns <= committed_ns < ended_ns:
-            continue
-        line = LINES[heard.lines[number]]
-        socket_ns[line].append(heard.in_socket_ns[number] - committed_ns)
-        read_ns[line].append(heard.read_ns[number] - committed_ns)
-    return {
-        "datagrams": {line: len(values) for line, values in socket_ns.items()},
-        "commit_to_socket_us": {
-            line: percentiles(values, NS_PER_US) for line, values in socket_ns.items()
-        },
-        "commit_to_read_us": {
-            line: percentiles(values, NS_PER_US) for line, values in read_ns.items()
-        },
-    }
+    facts: Facts = {"datagrams": {}, "commit_to_socket_us": {}, "commit_to_read_us": {}}
+    for number, line in enumerate(LINES):
+        committed = {
+            at: commits[stamp_ns]
+            for at, stamp_ns in enumerate(heard.stamps_ns)
+            if heard.lines[at] == number and begun_ns <= commits.get(stamp_ns, ended_ns) < ended_ns
+        }
+        facts["datagrams"][line] = len(committed)
+        for end, times_ns in (("socket", heard.in_socket_ns), ("read", heard.read_ns)):
+            delays_ns = [times_ns[at] - committed_ns for at, committed_ns in committed.items()]
+            facts[f"commit_to_{end}_us"][line] = percentiles(delays_ns, NS_PER_US)
+    return facts
 
 
 def _listen(lines: LineSettings, pipe: Connection) -> None:
@@ -155,8 +142,7 @@ def _listen(lines: LineSettings, pipe: Connection) -> None:
     ]
     for line in sockets:
         line.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
-    heard = Heard(b"", array("q"), array("q"), array("q"))
-    numbers = bytearray()
+    heard = Heard(bytearray(), array("q"), array("q"), array("q"))
     inputs: list[Any] = [*sockets, pipe]
     pipe.send("ready")
     while True:
@@ -168,13 +154,13 @@ def _listen(lines: LineSettings, pipe: Connection) -> None:
                 # The wall clock may be adjusted at any time, so its offset is taken each time.
                 wall_ns = time.time_ns() - read_ns
                 if len(data) > moldudp64.HEADER_LENGTH:  # no heartbeat
-                    numbers.append(number)
+                    heard.lines.append(number)
                     heard.stamps_ns.append(itch50.timestamp_of(data[moldudp64.HEADER_LENGTH + 2 :]))
                     heard.in_socket_ns.append(_kernel_time_ns(ancillary) - wall_ns)
                     heard.read_ns.append(read_ns)
         if pipe in readable:
             break
-    pipe.send(heard._replace(lines=bytes(numbers)))
+    pipe.send(heard)
 
 
 def _kernel_time_ns(ancillary: list[tuple[int, int, bytes]]) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import platform
+import re
 from array import array
 from collections.abc import Sequence
 from pathlib import Path
@@ -11,9 +12,13 @@ from typing import Any
 
 import native
 
+Facts = dict[str, Any]
+"""The result of a measurement: the JSON of docs/performance.md."""
+
 NS_PER_US = 1_000
 NS_PER_MS = 1_000_000
-QUANTILES = {"p50": 0.50, "p90": 0.90, "p99": 0.99, "p999": 0.999, "p9999": 0.9999}
+NS_PER_S = 1_000_000_000
+QUANTILES = {"p50": 0.50, "p90": 0.90, "p99": 0.99, "p999": 0.999, "p9999": 0.9999, "max": 1.0}
 PIECES = 50
 """over_time() cuts a measurement into this many equal intervals."""
 
@@ -25,18 +30,15 @@ def percentiles(values_ns: Sequence[int], ns_per_unit: int) -> dict[str, float |
     """
     ordered = sorted(values_ns)
     if not ordered:
-        return dict.fromkeys((*QUANTILES, "max"))
-    found: dict[str, float | None] = {}
-    for name, quantile in QUANTILES.items():
-        rank = min(len(ordered) - 1, int(quantile * len(ordered)))
-        found[name] = round(ordered[rank] / ns_per_unit, 1)
-    found["max"] = round(ordered[-1] / ns_per_unit, 1)
-    return found
+        return dict.fromkeys(QUANTILES)
+    count = len(ordered)
+    return {
+        name: round(ordered[min(count - 1, int(quantile * count))] / ns_per_unit, 1)
+        for name, quantile in QUANTILES.items()
+    }
 
 
-def over_time(
-    offsets_ns: Sequence[int], values_ns: Sequence[int], seconds: float
-) -> list[dict[str, float | None]]:
+def over_time(offsets_ns: Sequence[int], values_ns: Sequence[int], seconds: float) -> list[Facts]:
     """For each of PIECES intervals: `at_s`, values per second, and their p50, p99 and max in us.
     `offsets_ns` has each value's time since the start."""
     pieces: list[array[int]] = [array("q") for _ in range(PIECES)]
@@ -47,25 +49,18 @@ def over_time(
     for number, piece in enumerate(pieces):
         found = percentiles(piece, NS_PER_US)
         per_s = round(len(piece) * PIECES / seconds)
-        row: dict[str, float | None] = {
-            "at_s": round(number * seconds / PIECES, 3),
-            "per_s": per_s,
-        }
+        row: Facts = {"at_s": round(number * seconds / PIECES, 3), "per_s": per_s}
         rows.append(row | {f"{name}_us": found[name] for name in ("p50", "p99", "max")})
     return rows
 
 
-def host_facts() -> dict[str, Any]:
+def host_facts() -> Facts:
     """The machine and build of a measurement."""
-    model = ""
-    for line in Path("/proc/cpuinfo").read_text().splitlines():
-        if line.startswith("model name"):
-            model = line.partition(":")[2].strip()
-            break
+    model = re.search(r"^model name.*?:(.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
     return {
         "cpus": os.cpu_count(),
         "usable_cpus": len(os.sched_getaffinity(0)),
-        "cpu": model,
+        "cpu": model[1].strip() if model else "",
         "python": platform.python_version(),
         "compiled": native.IS_COMPILED,
         "kernel": platform.release(),

@@ -21,8 +21,6 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Final, cast
 
-import uvloop
-
 from harness.bench.child import child
 
 MESSAGE: Final = b"x" * 180  # about the size of an order or its report
@@ -34,12 +32,8 @@ class _Onward(asyncio.Protocol):
     """The connection to the next process, and how many messages it has answered."""
 
     def __init__(self, hop: _Hop) -> None:
-        self.transport: asyncio.Transport | None = None
         self._hop = hop
         self._received = 0
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)  # uvloop's do not derive from it
 
     def data_received(self, data: bytes) -> None:
         self._received += len(data)
@@ -51,14 +45,13 @@ class _Hop(asyncio.Protocol):
     from the next hops, or at once if there are none."""
 
     def __init__(self, descriptor: int | None) -> None:
-        self.onward: list[_Onward] = []
+        self.onward: list[asyncio.Transport] = []
         self._descriptor = descriptor
-        self._transport: asyncio.Transport | None = None
         self._received = b""
         self._answered = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's do not derive from it
 
     def data_received(self, data: bytes) -> None:
         self._received += data
@@ -66,8 +59,7 @@ class _Hop(asyncio.Protocol):
             return
         message, self._received = self._received, b""
         for onward in self.onward:
-            assert onward.transport is not None
-            onward.transport.write(message)
+            onward.write(message)
         if self._descriptor is not None:
             os.write(self._descriptor, message)
             os.fdatasync(self._descriptor)
@@ -78,16 +70,11 @@ class _Hop(asyncio.Protocol):
         """A next hop has answered `count` messages."""
         if count > self._answered:
             self._answered = count
-            assert self._transport is not None
             self._transport.write(MESSAGE)
 
 
-def _serve(next_ports: list[int], folder: Path | None, pipe: Connection) -> None:
+async def _serve(next_ports: tuple[int, ...], folder: Path | None, pipe: Connection) -> None:
     """Run a hop until it is killed; sends its port first. With a `folder` it syncs there."""
-    uvloop.run(_relay(next_ports, folder, pipe))
-
-
-async def _relay(next_ports: list[int], folder: Path | None, pipe: Connection) -> None:
     loop = asyncio.get_running_loop()
     descriptor = None
     if folder is not None:
@@ -98,7 +85,7 @@ async def _relay(next_ports: list[int], folder: Path | None, pipe: Connection) -
         os.fsync(descriptor)
     hop = _Hop(descriptor)
     for port in next_ports:
-        _, onward = await loop.create_connection(lambda: _Onward(hop), "127.0.0.1", port)
+        onward, _ = await loop.create_connection(lambda: _Onward(hop), "127.0.0.1", port)
         hop.onward.append(onward)
     server = await loop.create_server(lambda: hop, "127.0.0.1", 0)
     pipe.send(server.sockets[0].getsockname()[1])
@@ -107,15 +94,14 @@ async def _relay(next_ports: list[int], folder: Path | None, pipe: Connection) -
 
 def _start(stack: ExitStack, *next_ports: int, syncs_in: Path | None = None) -> int:
     """Start a hop in front of others; returns its port."""
-    port: int = stack.enter_context(child(_serve, list(next_ports), syncs_in)).greeting
+    port: int = stack.enter_context(child(_serve, next_ports, syncs_in)).greeting
     return port
 
 
 def measure_floor_ns(folder: Path) -> list[int]:
     """Round-trip times in ns through one follower; `folder` is on the disk of the journals."""
     with ExitStack() as stack:
-        follower = _start(stack, syncs_in=folder)
-        leader = _start(stack, follower)
+        leader = _start(stack, _start(stack, syncs_in=folder))
         return round_trips_ns(_start(stack, leader))
 
 

@@ -10,7 +10,8 @@ exactly once: a request without an answer is lost.
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from enum import Enum
 from typing import Final, NamedTuple
 
@@ -28,8 +29,6 @@ _DEEPEST_TICKS: Final = 20
 
 
 class Kind(Enum):
-    """The kind of a request."""
-
     NEW = "new"
     CANCEL = "cancel"
     REPLACE = "replace"
@@ -49,103 +48,76 @@ class Step(NamedTuple):
     price: int
 
 
+class Answer(NamedTuple):
+    """`number` is the answered request, or for an execution the request that named the order; None
+    if no request matches. `quantity` and `price` are those of the execution or of the order."""
+
+    kind: str  # accepted, replaced, canceled, rejected or executed
+    number: int | None
+    quantity: int = 0
+    price: int = 0
+    match_number: int = 0
+
+
 def opposite(side: str) -> str:
     """FIX Side(54) of the other side: 1 buys, 2 sells."""
     return "2" if side == "1" else "1"
 
 
-def _priced(side: str, ticks: int) -> int:
+def priced(side: str, ticks: int) -> int:
     """A price so many ticks on its own side of the middle."""
     return MIDDLE_PRICE - ticks * TICK if side == "1" else MIDDLE_PRICE + ticks * TICK
 
 
-class _Maker:
-    """Draws the steps of one cycle; every count of the mix is met exactly."""
+def _cycle(chooser: random.Random, symbols: Sequence[str]) -> Iterator[Step]:
+    """Draw the steps of one cycle; every count of the mix is met exactly."""
 
-    def __init__(self, seed: str, symbols: Sequence[str]) -> None:
-        self._random = random.Random(seed)
-        self._symbols = symbols
-        self._steps: list[Step] = []
-        self._deep: list[Step] = []
-        crossing = round(CYCLE * MIX["cross"])
-        near = [self._place() for _ in range(crossing)] * TAKEN_BY_A_CROSSING_ORDER
-        self._random.shuffle(near)
-        self._near = near
-        self._waiting: dict[tuple[str, str], int] = {}
-        self._ready: list[tuple[str, str]] = []
-        self._left = {
-            "near": len(near),
-            "deep": round(CYCLE * MIX["new"]) - len(near),
-            "cancel": round(CYCLE * MIX["cancel"]),
-            "replace": round(CYCLE * MIX["replace"]),
-            "cross": crossing,
-        }
-        assert sum(self._left.values()) == CYCLE, f"{self._left} do not make a cycle"
-        assert self._left["deep"] == self._left["cancel"], "each deep order is canceled"
+    def any_place() -> tuple[str, str]:
+        return chooser.choice(symbols), chooser.choice("12")
 
-    def _place(self) -> tuple[str, str]:
-        return self._random.choice(self._symbols), self._random.choice("12")
+    def deep_price(side: str) -> int:
+        return priced(side, chooser.randrange(2, _DEEPEST_TICKS))
 
-    def make(self) -> list[Step]:
-        """Draw all steps of the cycle."""
-        make = {
-            "near": self._near_step,
-            "deep": self._deep_step,
-            "cancel": self._cancel_step,
-            "replace": self._replace_step,
-            "cross": self._cross_step,
-        }
-        while any(self._left.values()):
-            what = self._draw()
-            self._left[what] -= 1
-            self._steps.append(make[what]())
-        return self._steps
-
-    def _draw(self) -> str:
-        possible = dict(self._left)
-        if not self._ready:
+    counts = {kind: round(CYCLE * share) for kind, share in MIX.items()}
+    near = [any_place() for _ in range(counts["cross"])] * TAKEN_BY_A_CROSSING_ORDER
+    chooser.shuffle(near)
+    left = {"near": len(near), "deep": counts.pop("new") - len(near), **counts}
+    assert sum(left.values()) == CYCLE, f"{left} do not make a cycle"
+    assert left["deep"] == left["cancel"], "each deep order is canceled"
+    deep: list[Step] = []
+    entered: Counter[tuple[str, str]] = Counter()
+    ready_to_cross: list[tuple[str, str]] = []
+    for number in range(CYCLE):
+        possible = dict(left)
+        if not ready_to_cross:
             possible["cross"] = 0
-        if self._left["deep"] and len(self._deep) < _OPEN_ORDERS:
+        if left["deep"] and len(deep) < _OPEN_ORDERS:
             possible["cancel"] = possible["replace"] = 0
-        elif self._left["replace"] and len(self._deep) == 1:
+        elif left["replace"] and len(deep) == 1:
             possible["cancel"] = 0  # the last order goes after the last replace
-        return self._random.choices(list(possible), list(possible.values()))[0]
-
-    def _near_step(self) -> Step:
-        place = self._near.pop()
-        waiting = self._waiting.get(place, 0) + 1
-        if waiting == TAKEN_BY_A_CROSSING_ORDER:
-            waiting = 0
-            self._ready.append(place)
-        self._waiting[place] = waiting
-        symbol, side = place
-        return Step(Kind.NEW, len(self._steps), symbol, side, QUANTITY, _priced(side, 1))
-
-    def _deep_step(self) -> Step:
-        symbol, side = self._place()
-        step = Step(Kind.NEW, len(self._steps), symbol, side, QUANTITY, self._deep_price(side))
-        self._deep.append(step)
-        return step
-
-    def _deep_price(self, side: str) -> int:
-        return _priced(side, self._random.randrange(2, _DEEPEST_TICKS))
-
-    def _cancel_step(self) -> Step:
-        order = self._deep.pop(self._random.randrange(len(self._deep)))
-        return order._replace(kind=Kind.CANCEL, quantity=0)
-
-    def _replace_step(self) -> Step:
-        at = self._random.randrange(len(self._deep))
-        order = self._deep[at]
-        price = self._deep_price(order.side)
-        self._deep[at] = order._replace(target=len(self._steps))
-        return order._replace(kind=Kind.REPLACE, quantity=2 * QUANTITY, price=price)
-
-    def _cross_step(self) -> Step:
-        symbol, side = self._ready.pop(0)
-        quantity = TAKEN_BY_A_CROSSING_ORDER * QUANTITY
-        taker = opposite(side)
-        return Step(Kind.CROSS, len(self._steps), symbol, taker, quantity, _priced(side, 1))
+        (what,) = chooser.choices(list(possible), list(possible.values()))
+        left[what] -= 1
+        if what == "near":
+            symbol, side = place = near.pop()
+            entered[place] += 1
+            if entered[place] % TAKEN_BY_A_CROSSING_ORDER == 0:
+                ready_to_cross.append(place)
+            yield Step(Kind.NEW, number, symbol, side, QUANTITY, priced(side, 1))
+        elif what == "deep":
+            symbol, side = any_place()
+            deep.append(Step(Kind.NEW, number, symbol, side, QUANTITY, deep_price(side)))
+            yield deep[-1]
+        elif what == "cancel":
+            yield deep.pop(chooser.randrange(len(deep)))._replace(kind=Kind.CANCEL, quantity=0)
+        elif what == "replace":
+            at = chooser.randrange(len(deep))
+            order, price = deep[at], deep_price(deep[at].side)
+            deep[at] = order._replace(target=number)
+            yield order._replace(kind=Kind.REPLACE, quantity=2 * QUANTITY, price=price)
+        else:
+            symbol, side = ready_to_cross.pop(0)
+            quantity = TAKEN_BY_A_CROSSING_ORDER * QUANTITY
+            yield Step(Kind.CROSS, number, symbol, opposite(side), quantity, priced(side, 1))
 
 
 class Flow:
@@ -155,7 +127,7 @@ class Flow:
     """
 
     def __init__(self, seed: str, symbols: Sequence[str]) -> None:
-        self.steps = _Maker(seed, symbols).make()
+        self.steps = list(_cycle(random.Random(seed), symbols))
         self._canceled_by = {
             step.target: place for place, step in enumerate(self.steps) if step.kind is Kind.CANCEL
         }

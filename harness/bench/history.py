@@ -25,21 +25,17 @@ from cluster.storage.marker import write_marker
 from exchange.config import file as configuration
 from exchange.config.settings import feed_settings, node_settings
 from exchange.service import ExchangeService
-from harness.bench.flow import MIDDLE_PRICE, QUANTITY, TICK
+from harness.bench.flow import QUANTITY, priced
 from marketdata.publisher import SINK_NAME, ItchPublisher
-from oms.commands import (
-    CancelOrder,
-    Command,
-    CommandKind,
-    EnterOrder,
-    ReplaceOrder,
-)
+from matching.types import OrderType, TimeInForce
+from oms.commands import CancelOrder, Command, CommandKind, EnterOrder, ReplaceOrder
 from oms.version import RULES_VERSION
 
 SEED: Final = 11
 CLIENT: Final = "history"
 _NEW, _CANCEL = 0.8, 0.1
 """Parts of a mixed flow; the rest are replaces."""
+DAY_LIMIT: Final = (int(OrderType.LIMIT), int(TimeInForce.DAY))
 _ENTRIES_PER_FLUSH: Final = 500
 _TERM: Final = 1
 _INCARNATION: Final = 1
@@ -52,7 +48,6 @@ class History(NamedTuple):
 
     snapshot_index: int
     snapshot_bytes: int
-    snapshot_s: float
     last_index: int
     event_seq: int
 
@@ -65,68 +60,35 @@ class OrderFlow:
         self._sessions = sessions
         self._symbols = symbols
         self._numbers = count(1)
-        self._latest: list[EnterOrder | ReplaceOrder] = []
+        self._latest: list[EnterOrder] = []
 
     def resting(self) -> Command:
         """An order that meets no other one: they stand 10 to 900 ticks beside the middle."""
-        side = self._chooser.choice((1, 2))
-        distance = self._chooser.randrange(10, 900) * TICK
-        return self._new(side, MIDDLE_PRICE - distance if side == 1 else MIDDLE_PRICE + distance)
+        return self._new(10, 900)
 
     def mixed(self) -> Command:
         """80 % new orders close to the middle, so that half of them trade; cancels and replaces of
         late orders, some of them too late."""
         kind = self._chooser.random()
         if kind < _NEW or not self._latest:
-            side = self._chooser.choice((1, 2))
-            distance = self._chooser.randrange(-4, 9) * TICK
-            order = self._new(
-                side, MIDDLE_PRICE - distance if side == 1 else MIDDLE_PRICE + distance
-            )
+            order = self._new(-4, 9)
             self._latest.append(order)
             del self._latest[:-50]
             return order
         late = self._latest.pop(self._chooser.randrange(len(self._latest)))
         number = next(self._numbers)
+        head = (late.session, number, f"H{number}", late.cl_ord_id, late.symbol, late.side)
         if kind < _NEW + _CANCEL:
-            return CancelOrder(
-                CommandKind.CANCEL_ORDER,
-                late.session,
-                number,
-                f"H{number}",
-                late.cl_ord_id,
-                late.symbol,
-                late.side,
-            )
-        return ReplaceOrder(
-            CommandKind.REPLACE_ORDER,
-            late.session,
-            number,
-            f"H{number}",
-            late.cl_ord_id,
-            late.symbol,
-            late.side,
-            late.order_type,
-            late.time_in_force,
-            2 * QUANTITY,
-            late.price,
-        )
+            return CancelOrder(CommandKind.CANCEL_ORDER, *head)
+        return ReplaceOrder(CommandKind.REPLACE_ORDER, *head, *DAY_LIMIT, 2 * QUANTITY, late.price)
 
-    def _new(self, side: int, price: int) -> EnterOrder:
+    def _new(self, nearest_ticks: int, beyond_ticks: int) -> EnterOrder:
+        side = self._chooser.choice("12")
+        price = priced(side, self._chooser.randrange(nearest_ticks, beyond_ticks))
+        session, symbol = self._chooser.choice(self._sessions), self._chooser.choice(self._symbols)
         number = next(self._numbers)
-        return EnterOrder(
-            CommandKind.ENTER_ORDER,
-            self._chooser.choice(self._sessions),
-            number,
-            "",
-            f"H{number}",
-            self._chooser.choice(self._symbols),
-            side,
-            2,
-            0,
-            QUANTITY,
-            price,
-        )
+        head = (session, number, "", f"H{number}", symbol, int(side))
+        return EnterOrder(CommandKind.ENTER_ORDER, *head, *DAY_LIMIT, QUANTITY, price)
 
 
 class _Log:
@@ -187,7 +149,7 @@ def write_history(
         [item.comp_id for item in config.fix_sessions][:-1],
         [item.symbol for item in config.instruments],
     )
-    history = asyncio.run(_write(first, sink, flow, (open_orders, commands, per_entry)))
+    history = asyncio.run(_write(first, sink, flow, open_orders, commands, per_entry))
     for settings in (first, *others):
         if settings is not first:
             shutil.copytree(first.data_dir, settings.data_dir)
@@ -196,9 +158,13 @@ def write_history(
 
 
 async def _write(
-    settings: NodeSettings, sink: ItchPublisher, flow: OrderFlow, sizes: tuple[int, int, int]
+    settings: NodeSettings,
+    sink: ItchPublisher,
+    flow: OrderFlow,
+    open_orders: int,
+    commands: int,
+    per_entry: int,
 ) -> History:
-    open_orders, commands, per_entry = sizes
     folders = NodeFolders(settings.data_dir, {SINK_NAME: sink.day_files()[0]})
     storage = NodeStorage(
         ExchangeService, RealDisk(), folders, segment_bytes=settings.segment_bytes
@@ -212,14 +178,13 @@ async def _write(
         log.append(opening_frame(CLIENT, _INCARNATION, 1), is_applied=True)
         log.append_commands(open_orders, per_entry, flow.resting, is_applied=True)
         log.flush()
-        made = MakerProcess(ExchangeService, folders, "exchange.wiring:derivations").make(
-            log.last_index
-        )
+        maker = MakerProcess(ExchangeService, folders, "exchange.wiring:derivations")
+        made = maker.make(log.last_index)
         while storage.journal.trim(log.last_index):
             pass
         log.append_commands(commands, per_entry, flow.mixed, is_applied=False)
         log.flush()
-        return History(made.index, made.size, made.seconds, log.last_index, made.event_seq)
+        return History(made.index, made.size, log.last_index, made.event_seq)
     finally:
         storage.close()
         await sink.close()

@@ -11,11 +11,11 @@ import io
 from importlib import import_module
 from typing import Any, Final
 
-from harness.bench.stages import LEADER_STAGES
-from harness.bench.suite import PARTS_OF_PEAK, WINDOWS, Facts, figure, summary
+from harness.bench.figures import Facts
+from harness.bench.stages import STAGES
+from harness.bench.suite import PARTS_OF_PEAK, WINDOWS, figure, summary
 
 _QUANTILES: Final = ("p50", "p99", "p999")
-_STAGES: Final = ("gateway_in", "wire", *LEADER_STAGES, "gateway_out")
 _WIDTH_INCHES, _HEIGHT_INCHES = 8.0, 3.6
 _STYLE: Final = """
 body { font: 15px/1.5 system-ui, sans-serif; max-width: 60em; margin: 2em auto; padding: 0 1em; }
@@ -33,32 +33,30 @@ class ReportError(Exception):
 def make_page(facts: Facts) -> str:
     """The page of one run. A plot whose measurement is not there is left out. Raises
     ReportError."""
-    plots = [
-        ("Latency by load", "Open loop; from when a request was due.", _by_load(facts)),
-        (
-            "Latency over time, the leader killed",
-            "SIGKILL at the dashed line. A gap is a time at which nothing was due.",
-            _across_failover(facts),
-        ),
-        ("Throughput by window", "Closed loop, 8 OUCH clients.", _by_window(facts)),
-        ("CPU per order", "Microseconds in each process.", _cpu(facts)),
-        ("Stages", "Mean microseconds of a batch, open loops.", _stages(facts)),
-    ]
-    parts = [f"<h1>Bench of {html.escape(facts['at'])}</h1>", _conditions(facts)]
-    for title, text, plot in plots:
-        if plot:
-            parts.append(f"<h2>{html.escape(title)}</h2><p>{html.escape(text)}</p>{plot}")
+    try:
+        figures = import_module("matplotlib.figure")
+    except ImportError as error:
+        raise ReportError(
+            "plots need matplotlib: pip install 'replicated-exchange[bench]'"
+        ) from error
+    known = {"version": facts["version"], **facts["host"], **facts["calibration"]}
+    conditions = _table(["condition", ""], [[name, str(value)] for name, value in known.items()])
+    parts = [f"<h1>Bench of {html.escape(facts['at'])}</h1>", conditions]
+    for title, text, draw in _PLOTS:
+        plot = figures.Figure(figsize=(_WIDTH_INCHES, _HEIGHT_INCHES), layout="constrained")
+        axes = plot.subplots()
+        draw(facts, axes)
+        if axes.has_data():
+            document = io.StringIO()
+            plot.savefig(document, format="svg")
+            svg = "<svg" + document.getvalue().partition("<svg")[2]
+            parts.append(f"<h2>{html.escape(title)}</h2><p>{html.escape(text)}</p>{svg}")
     parts.append("<h2>All figures</h2>" + _table(["figure", "", "of the machine"], summary(facts)))
     body = "\n".join(parts)
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8"><title>Bench</title>'
         f"<style>{_STYLE}</style></head><body>{body}</body></html>\n"
     )
-
-
-def _conditions(facts: Facts) -> str:
-    known = {"version": facts["version"], **facts["host"], **facts["calibration"]}
-    return _table(["condition", ""], [[name, str(value)] for name, value in known.items()])
 
 
 def _table(head: list[str], rows: list[list[str]]) -> str:
@@ -69,99 +67,69 @@ def _table(head: list[str], rows: list[list[str]]) -> str:
     return f"<table><tr>{cells}</tr>{''.join(lines)}</table>"
 
 
-# ---- plots ----
-
-
-def _new_figure() -> tuple[Any, Any]:
-    """A figure of matplotlib and its axes."""
-    try:
-        module = import_module("matplotlib.figure")
-    except ImportError as error:
-        raise ReportError(
-            "plots need matplotlib: pip install 'replicated-exchange[bench]'"
-        ) from error
-    drawn = module.Figure(figsize=(_WIDTH_INCHES, _HEIGHT_INCHES), layout="constrained")
-    return drawn, drawn.subplots()
-
-
-def _svg(drawn: Any) -> str:
-    """The figure as an element of a page."""
-    text = io.StringIO()
-    drawn.savefig(text, format="svg")
-    return text.getvalue()[text.getvalue().index("<svg") :]
-
-
 def _open_loops(facts: Facts) -> list[str]:
     names = [f"ouch at {round(100 * part)} %" for part in PARTS_OF_PEAK]
     return [name for name in names if name in facts["results"]]
 
 
-def _by_load(facts: Facts) -> str:
+def _by_load(facts: Facts, axes: Any) -> None:
     names = _open_loops(facts)
     if not names:
-        return ""
-    drawn, axes = _new_figure()
+        return
     rates = [figure(facts, name, "orders_per_s") for name in names]
     for quantile in _QUANTILES:
         values = [figure(facts, name, "ack_us", quantile) for name in names]
         axes.plot(rates, values, marker="o", label=quantile)
     axes.set(xlabel="orders/s", ylabel="us to the acknowledgement", yscale="log")
     axes.legend()
-    return _svg(drawn)
 
 
-def _across_failover(facts: Facts) -> str:
+def _across_failover(facts: Facts, axes: Any) -> None:
     rows = figure(facts, "ouch, leader killed", "over_time")
     if not rows:
-        return ""
-    drawn, axes = _new_figure()
+        return
     for quantile in ("p50_us", "max_us"):
-        axes.plot(
-            [row["at_s"] for row in rows],
-            [row[quantile] or float("nan") for row in rows],
-            label=quantile.removesuffix("_us"),
-        )
+        values = [row[quantile] or float("nan") for row in rows]
+        axes.plot([row["at_s"] for row in rows], values, label=quantile.removesuffix("_us"))
     killed_s = figure(facts, "ouch, leader killed", "killed_after_s")
     if killed_s is not None:
         axes.axvline(killed_s, linestyle="--", color="gray")
     axes.set(xlabel="s", ylabel="us to the acknowledgement", yscale="log")
     axes.legend()
-    return _svg(drawn)
 
 
-def _by_window(facts: Facts) -> str:
+def _by_window(facts: Facts, axes: Any) -> None:
     windows = [w for w in WINDOWS if f"ouch window {w}" in facts["results"]]
     if not windows:
-        return ""
-    drawn, axes = _new_figure()
+        return
     names = [f"ouch window {window}" for window in windows]
     axes.plot(windows, [figure(facts, name, "orders_per_s") for name in names], marker="o")
     axes.set(xlabel="requests of a client without an answer", ylabel="orders/s", xscale="log")
     axes.set_xticks(windows, [str(window) for window in windows])
     axes.set_ylim(bottom=0)
-    return _svg(drawn)
 
 
-def _cpu(facts: Facts) -> str:
+def _cpu(facts: Facts, axes: Any) -> None:
     costs = {
         name: {k: v for k, v in result["cpu_us_per_order"].items() if k != "total"}
         for name, result in facts["results"].items()
         if "cpu_us_per_order" in result
     }
-    return _stacked(costs, "us of CPU per order") if costs else ""
+    _stacked(costs, "us of CPU per order", axes)
 
 
-def _stages(facts: Facts) -> str:
+def _stages(facts: Facts, axes: Any) -> None:
     costs = {
-        name: {stage: figure(facts, name, "stages_us", stage, "mean_us") for stage in _STAGES}
+        name: {stage: figure(facts, name, "stages_us", stage, "mean_us") for stage in STAGES}
         for name in _open_loops(facts)
     }
-    return _stacked(costs, "us") if costs else ""
+    _stacked(costs, "us", axes)
 
 
-def _stacked(costs: dict[str, dict[str, float]], label: str) -> str:
+def _stacked(costs: dict[str, dict[str, float]], label: str, axes: Any) -> None:
     """A bar for each measurement, a piece for each part."""
-    drawn, axes = _new_figure()
+    if not costs:
+        return
     names = list(costs)
     parts = dict.fromkeys(part for cost in costs.values() for part in cost)
     left = [0.0] * len(names)
@@ -173,4 +141,16 @@ def _stacked(costs: dict[str, dict[str, float]], label: str) -> str:
     axes.set(xlabel=label)
     axes.invert_yaxis()
     axes.legend(loc="center left", bbox_to_anchor=(1.0, 0.5), fontsize="small")
-    return _svg(drawn)
+
+
+_PLOTS: Final = (
+    ("Latency by load", "Open loop; from when a request was due.", _by_load),
+    (
+        "Latency over time, the leader killed",
+        "SIGKILL at the dashed line. A gap is a time at which nothing was due.",
+        _across_failover,
+    ),
+    ("Throughput by window", "Closed loop, 8 OUCH clients.", _by_window),
+    ("CPU per order", "Microseconds in each process.", _cpu),
+    ("Stages", "Mean microseconds of a batch, open loops.", _stages),
+)

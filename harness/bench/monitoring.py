@@ -7,17 +7,15 @@ sum grows only by the leader's update once a second.
 from __future__ import annotations
 
 import asyncio
-import tempfile
 import time
-from collections.abc import Callable
-from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from cluster.http import CONDITION_S
 from cluster.settings import Address
 from exchange.http_client import get_json, get_text
-from harness.bench.figures import host_facts
-from harness.local import local_exchange
+from exchange.output import say
+from harness.bench.figures import Facts, host_facts
+from harness.bench.rig import temporary_exchange
 
 READERS: Final = 20
 """Readers that poll without a pause."""
@@ -31,37 +29,31 @@ class Used(NamedTuple):
     cpu_s: float
 
 
-async def run_monitoring(
-    requests: int, seconds: float, say: Callable[[str], None]
-) -> dict[str, Any]:
+async def run_monitoring(requests: int, seconds: float) -> Facts:
     """Measure with no reader, with one reader that pauses, and with many that do not."""
-    with tempfile.TemporaryDirectory(prefix="exchange-bench-") as folder:
-        async with local_exchange(Path(folder)) as exchange:
-            leader = exchange.node_http[await exchange.leader()]
-            say(f"no reader for {seconds:g} s")
-            begin = await _used(leader)
-            await asyncio.sleep(seconds)
-            alone = await _used(leader)
-            say(f"one reader, {requests} requests")
-            for number in range(requests):
-                await get_text(leader, "/status" if number % 2 else "/metrics")
-                await asyncio.sleep(0.05)
-            one = await _used(leader)
-            say(f"{READERS} readers without a pause for {seconds:g} s")
-            pages = sum(await asyncio.gather(*(_read_on(leader, seconds) for _ in range(READERS))))
-            crowd = await _used(leader)
+    async with temporary_exchange({}) as exchange:
+        leader = exchange.node_http[await exchange.leader()]
+        say(f"no reader for {seconds:g} s")
+        begin = await _used(leader)
+        await asyncio.sleep(seconds)
+        alone = await _used(leader)
+        say(f"one reader, {requests} requests")
+        for number in range(requests):
+            await get_text(leader, "/status" if number % 2 else "/metrics")
+            await asyncio.sleep(0.05)
+        one = await _used(leader)
+        say(f"{READERS} readers without a pause for {seconds:g} s")
+        pages = sum(await asyncio.gather(*(_read_on(leader, seconds) for _ in range(READERS))))
+        crowd = await _used(leader)
     per_s = (alone.cpu_s - begin.cpu_s) / (alone.at_s - begin.at_s)
     spent_s = one.cpu_s - alone.cpu_s - per_s * (one.at_s - alone.at_s)
+    crowd_s = crowd.at_s - one.at_s
     return {
         "us_per_request": round(1e6 * spent_s / (one.answers - alone.answers), 1),
         "us_per_s_without_requests": round(1e6 * per_s, 1),
-        "us_per_s_with_a_crowd": round(
-            1e6 * (crowd.cpu_s - one.cpu_s) / (crowd.at_s - one.at_s), 1
-        ),
+        "us_per_s_with_a_crowd": round(1e6 * (crowd.cpu_s - one.cpu_s) / crowd_s, 1),
         "pages_per_s_of_the_crowd": round(pages / seconds, 1),
-        "answers_per_s_to_the_crowd": round(
-            (crowd.answers - one.answers) / (crowd.at_s - one.at_s), 1
-        ),
+        "answers_per_s_to_the_crowd": round((crowd.answers - one.answers) / crowd_s, 1),
         "host": host_facts(),
     }
 

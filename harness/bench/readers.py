@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
 from dataclasses import dataclass
 from multiprocessing.connection import Connection
@@ -28,12 +29,12 @@ class Pages:
     bytes: int = 0
 
 
-def read_slowly(count: int, http: Address, symbols: tuple[str, ...], pipe: Connection) -> None:
+def read_slowly(count: int, http: Address, symbols: list[str], pipe: Connection) -> None:
     """A helper process whose readers each request a whole book, read it slowly and repeat."""
     asyncio.run(_read_all(count, http, symbols, pipe))
 
 
-async def _read_all(count: int, http: Address, symbols: tuple[str, ...], pipe: Connection) -> None:
+async def _read_all(count: int, http: Address, symbols: list[str], pipe: Connection) -> None:
     pages = Pages()
     tasks = [
         asyncio.create_task(_reader(http, symbols[number % len(symbols)], pages))
@@ -59,7 +60,7 @@ async def _reader(http: Address, symbol: str, pages: Pages) -> None:
 
 async def _one_connection(http: Address, request: bytes, pages: Pages) -> None:
     """Request the page repeatedly until an error, which `_reader` catches."""
-    connection = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+    connection = socket.socket()
     connection.setblocking(False)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _RECEIVE_BUFFER_BYTES)
     writer = None
@@ -88,8 +89,7 @@ async def _one_connection(http: Address, request: bytes, pages: Pages) -> None:
 
 def _content_length(head: bytes) -> int:
     """Raises ValueError if the header has no Content-Length."""
-    for line in head.lower().split(b"\r\n"):
-        name, _, value = line.partition(b":")
-        if name == b"content-length":
-            return int(value)
-    raise ValueError(f"an answer without a Content-Length: {head[:80]!r}")
+    found = re.search(rb"\r\ncontent-length:(.*)", head, re.IGNORECASE)
+    if found is None:
+        raise ValueError(f"an answer without a Content-Length: {head[:80]!r}")
+    return int(found[1])

@@ -6,13 +6,12 @@ from __future__ import annotations
 import asyncio
 import gc
 import os
-import tempfile
+import re
 import time
 from collections.abc import Callable
-from concurrent.futures import ProcessPoolExecutor
-from multiprocessing import get_context
+from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from cluster.admin import take_snapshot
 from cluster.client import ClusterClient, EventBatch
@@ -21,11 +20,14 @@ from cluster.replica import Replica
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage.disk import RealDisk
 from exchange.config.settings import client_tls, node_addresses
+from exchange.output import say
 from exchange.processes import has_started, resident_bytes
 from exchange.service import ExchangeService
-from harness.bench.figures import NS_PER_MS, NS_PER_US, host_facts, percentiles
-from harness.bench.flow import MIDDLE_PRICE, QUANTITY, TICK
-from harness.bench.history import History, write_history
+from harness.bench.child import in_new_process
+from harness.bench.figures import NS_PER_MS, NS_PER_US, Facts, host_facts, percentiles
+from harness.bench.flow import QUANTITY, priced
+from harness.bench.history import DAY_LIMIT, write_history
+from harness.bench.rig import temporary_folder, with_durability
 from harness.local import LocalExchange, new_local_exchange, wait_for
 from oms.commands import CancelOrder, Command, CommandKind, EnterOrder
 from oms.events import EventKind
@@ -44,48 +46,38 @@ class Loaded(NamedTuple):
 
 
 async def run_recovery(
-    sizes: tuple[int, int, int], seconds: float, durability: str, say: Callable[[str], None]
-) -> dict[str, Any]:
-    """Make folders with a snapshot and a journal, start nodes on them; returns the JSON of
-    docs/performance.md. `sizes`: open orders in the snapshot, commands after it, and how many
-    of them are in one log entry. `seconds`: for so long they trade without taking a snapshot."""
-    open_orders, commands, per_entry = sizes
-    with tempfile.TemporaryDirectory(prefix="exchange-bench-") as folder:
-        changes = {"cluster.durability": f'"{durability}"'}
-        exchange = new_local_exchange(Path(folder), changes)
-        say(f"writing a snapshot of {open_orders} open orders and {commands} commands after it")
+    orders: int, commands: int, per_entry: int, seconds: float, durability: str
+) -> Facts:
+    """Start nodes on folders with a snapshot of open `orders` and a journal of `commands` after it,
+    `per_entry` in one log entry. They trade for `seconds` before they take a snapshot."""
+    with temporary_folder() as folder:
+        exchange = new_local_exchange(folder, with_durability(durability))
+        say(f"writing a snapshot of {orders} open orders and {commands} commands after it")
         assert exchange.config.source is not None
-        history: History = await _in_new_process(
-            write_history, exchange.config.source, open_orders, commands, per_entry
-        )
+        work = partial(write_history, exchange.config.source, orders, commands, per_entry)
+        history = await asyncio.to_thread(in_new_process, work)
         say("loading the snapshot")
         snapshots = exchange.config.data_dir / "node-1" / "snapshots"
-        loaded: Loaded = await _in_new_process(measure_load, snapshots)
-        facts = {
-            "open_orders": open_orders,
-            "commands": commands,
-            "commands_per_entry": per_entry,
-            "snapshot_bytes": history.snapshot_bytes,
-            "load_s": round(loaded.read_s + loaded.restore_s, 3),
-            "load_detail_s": {
-                "read": round(loaded.read_s, 3),
-                "restore": round(loaded.restore_s, 3),
-            },
-            "bytes_per_open_order": round(loaded.memory_bytes / open_orders),
-        }
+        read_s, restore_s, memory_bytes = await asyncio.to_thread(
+            in_new_process, measure_load, snapshots
+        )
         try:
-            facts |= await _measure_restart(exchange, say)
-            facts |= await _measure_pause(exchange, seconds, say)
+            return {
+                "open_orders": orders,
+                "commands": commands,
+                "commands_per_entry": per_entry,
+                "snapshot_bytes": history.snapshot_bytes,
+                "load_s": round(read_s + restore_s, 3),
+                "load_detail_s": {"read": round(read_s, 3), "restore": round(restore_s, 3)},
+                "bytes_per_open_order": round(memory_bytes / orders),
+                **await _measure_restart(exchange),
+                **await _measure_pause(exchange, seconds),
+                "nodes": 3,
+                "durability": durability,
+                "host": host_facts(),
+            }
         finally:
             await exchange.stop()
-        facts |= {"nodes": 3, "durability": durability, "host": host_facts()}
-        return facts
-
-
-async def _in_new_process(work: Callable[..., Any], *arguments: Any) -> Any:
-    """Keep the memory and garbage of this work out of the measuring process."""
-    with ProcessPoolExecutor(max_workers=1, mp_context=get_context("spawn")) as pool:
-        return await asyncio.get_running_loop().run_in_executor(pool, work, *arguments)
 
 
 def measure_load(snapshots: Path) -> Loaded:
@@ -104,18 +96,14 @@ def measure_load(snapshots: Path) -> Loaded:
     return Loaded(read_s - begun_s, restored_s - read_s, memory_bytes)
 
 
-async def _measure_restart(exchange: LocalExchange, say: Callable[[str], None]) -> dict[str, Any]:
+async def _measure_restart(exchange: LocalExchange) -> Facts:
     """Start node 1 alone: it loads the snapshot and replays committed entries before it connects to
     peers."""
     say("starting a node on it")
     begun_s = time.perf_counter()
     child = await exchange.spawn("node-1")
-    await wait_for(
-        lambda: has_started(exchange.config, "node-1", child.pid),
-        "node 1 has started",
-        START_TIMEOUT_S,
-        poll_s=0.005,
-    )
+    started = partial(has_started, exchange.config, "node-1", child.pid)
+    await wait_for(started, "node 1 has started", START_TIMEOUT_S, poll_s=0.005)
     restart_s = time.perf_counter() - begun_s
     memory_peak_bytes = _peak_bytes(child.pid)
     status = (await wait_for(exchange.statuses, "node 1 answers over HTTP", ANSWER_TIMEOUT_S))[1]
@@ -129,13 +117,8 @@ async def _measure_restart(exchange: LocalExchange, say: Callable[[str], None]) 
 
 def _peak_bytes(pid: int) -> int:
     """The most memory that a process has had in RAM."""
-    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
-        if line.startswith("VmHWM:"):
-            return int(line.split()[1]) << 10
-    raise KeyError(f"no VmHWM of process {pid}")
-
-
-# --- the pause ------------------------------------------------------------------------------------
+    (kib,) = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
+    return int(kib) << 10
 
 
 class OneByOne:
@@ -145,7 +128,7 @@ class OneByOne:
         config = exchange.config
         self._session = config.fix_sessions[-1].comp_id
         self._symbol = config.instruments[0].symbol
-        self._client = ClusterClient(
+        self.cluster = ClusterClient(
             CLIENT,
             node_addresses(config),
             on_batch=self._on_batch,
@@ -158,14 +141,6 @@ class OneByOne:
         self.sent = 0
         self.events: list[tuple[int, str]] = []
 
-    async def start(self) -> None:
-        """Find the leader."""
-        await asyncio.wait_for(self._client.start(), START_TIMEOUT_S)
-
-    async def close(self) -> None:
-        """Disconnect."""
-        await self._client.close()
-
     async def run(self, until: Callable[[], bool]) -> list[int]:
         """Times in ns from each command to its answer."""
         times_ns: list[int] = []
@@ -174,7 +149,7 @@ class OneByOne:
             command = self._command(self.sent)
             self._answer = asyncio.get_running_loop().create_future()
             begun_ns = time.perf_counter_ns()
-            self._expected = self._client.submit(command)
+            self._expected = self.cluster.submit(command)
             await asyncio.wait_for(self._answer, ANSWER_TIMEOUT_S)
             times_ns.append(time.perf_counter_ns() - begun_ns)
         return times_ns
@@ -182,23 +157,12 @@ class OneByOne:
     def _command(self, number: int) -> Command:
         name, order = f"P{number}", f"P{number - 1}"
         if number % 2:
-            price = MIDDLE_PRICE - 950 * TICK
+            head = (self._session, number, "", name, self._symbol, 1)
             return EnterOrder(
-                CommandKind.ENTER_ORDER,
-                self._session,
-                number,
-                "",
-                name,
-                self._symbol,
-                1,
-                2,
-                0,
-                QUANTITY,
-                price,
+                CommandKind.ENTER_ORDER, *head, *DAY_LIMIT, QUANTITY, priced("1", 950)
             )
-        return CancelOrder(
-            CommandKind.CANCEL_ORDER, self._session, number, name, order, self._symbol, 1
-        )
+        head = (self._session, number, name, order, self._symbol, 1)
+        return CancelOrder(CommandKind.CANCEL_ORDER, *head)
 
     def _on_batch(self, batch: EventBatch) -> None:
         self.events += [(event[0], event[2]) for _, event in batch.events]
@@ -224,9 +188,7 @@ async def _pauses(exchange: LocalExchange, leader: int) -> dict[str, int]:
     return {f"over_{limit_ms}_ms": count for limit_ms, count in found.items()}
 
 
-async def _measure_pause(
-    exchange: LocalExchange, seconds: float, say: Callable[[str], None]
-) -> dict[str, Any]:
+async def _measure_pause(exchange: LocalExchange, seconds: float) -> Facts:
     """Trade on all nodes and take a snapshot on the leader meanwhile. The pause is the longest
     latency of a client with one command in flight; `leader_pauses` covers only the leader's event
     loop."""
@@ -234,7 +196,7 @@ async def _measure_pause(
         await exchange.spawn(f"node-{node_id}")
     await exchange.wait_until_whole(START_TIMEOUT_S)
     client = OneByOne(exchange)
-    await client.start()
+    await asyncio.wait_for(client.cluster.start(), START_TIMEOUT_S)
     say(f"one command in flight: {seconds:g} s without a snapshot, then while one is taken")
     leader = await exchange.leader()
     at_start = await _pauses(exchange, leader)
@@ -246,21 +208,16 @@ async def _measure_pause(
     during_ns = await client.run(taking.done)
     snapshot = await taking
     at_end = await _pauses(exchange, leader)
-    await client.close()
+    await client.cluster.close()
+    times_ns = {"without": without_ns, "during": during_ns}
     return {
         "snapshot_s": snapshot["snapshot_seconds"],
-        "pause_ms": {
-            "without": round(max(without_ns) / NS_PER_MS, 1),
-            "during": round(max(during_ns) / NS_PER_MS, 1),
-        },
+        "pause_ms": {when: round(max(each) / NS_PER_MS, 1) for when, each in times_ns.items()},
         "leader_pauses": {
             "without": {limit: between[limit] - at_start[limit] for limit in between},
             "during": {limit: at_end[limit] - between[limit] for limit in between},
         },
-        "ack_us": {
-            "without": percentiles(without_ns, NS_PER_US),
-            "during": percentiles(during_ns, NS_PER_US),
-        },
+        "ack_us": {when: percentiles(each, NS_PER_US) for when, each in times_ns.items()},
         "lost": client.sent - len(set(client.events)),
         "duplicated": len(client.events) - len(set(client.events)),
         "problems": client.problems(),

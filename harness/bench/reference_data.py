@@ -10,16 +10,17 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from cluster.build import run_module
 from exchange.config.file import Config
-from harness.bench.figures import host_facts
-from harness.local import LocalExchangeError, local_exchange
+from exchange.output import say
+from harness.bench.figures import Facts, host_facts
+from harness.bench.rig import temporary_exchange, with_durability
+from harness.local import LocalExchangeError
 from harness.trading.fix_client import FixClient, new_order_single
 from protocols.fix import FixMessage
 
@@ -29,23 +30,19 @@ _ANSWER_TIMEOUT_S: Final = 30.0
 _LISTS: Final = re.compile(r"^\[\[(?:instruments|accounts)\]\]\n(?:[^\[\n].*\n|\n)*", re.MULTILINE)
 
 
-async def run_reference_data(
-    accounts: int, instruments: int, durability: str, say: Callable[[str], None]
-) -> dict[str, Any]:
+async def run_reference_data(accounts: int, instruments: int, durability: str) -> Facts:
     """Time of `exchange apply`, and the waits of a client before, during and after it."""
-    changes = {"cluster.durability": f'"{durability}"'}
-    with tempfile.TemporaryDirectory(prefix="exchange-bench-") as folder:
-        async with local_exchange(Path(folder), changes) as exchange:
-            source = _write_files(exchange.config, accounts, instruments)
-            probe = _Probe(exchange.config)
-            await probe.client.start()
-            await probe.waits_during(asyncio.create_task(asyncio.sleep(1)))  # warm up
-            before = await probe.waits_during(asyncio.create_task(asyncio.sleep(_QUIET_S)))
-            say(f"loading {accounts:,} accounts and {instruments:,} instruments")
-            applying = asyncio.create_task(_apply(source))
-            during = await probe.waits_during(applying)
-            after = await probe.waits_during(asyncio.create_task(asyncio.sleep(_QUIET_S)))
-            await probe.client.stop()
+    async with temporary_exchange(with_durability(durability)) as exchange:
+        source = _write_files(exchange.config, accounts, instruments)
+        probe = _Probe(exchange.config)
+        await probe.client.start()
+        await probe.waits_during(asyncio.sleep(1))  # warm up
+        before = await probe.waits_during(asyncio.sleep(_QUIET_S))
+        say(f"loading {accounts:,} accounts and {instruments:,} instruments")
+        applying = asyncio.create_task(_apply(source))
+        during = await probe.waits_during(applying)
+        after = await probe.waits_during(asyncio.sleep(_QUIET_S))
+        await probe.client.stop()
     seconds, added = applying.result()
     return {
         "accounts": len(added["accounts"]),
@@ -97,10 +94,11 @@ class _Probe:
         if message.get(39) == "4":  # canceled: the last report of the order
             self._answered.set()
 
-    async def waits_during(self, work: asyncio.Task[Any]) -> dict[str, float]:
+    async def waits_during(self, work: Awaitable[object]) -> dict[str, float]:
         """Send orders until `work` is done; return how long they have waited."""
+        task = asyncio.ensure_future(work)
         waits_ms: list[float] = []
-        while not waits_ms or not work.done():
+        while not waits_ms or not task.done():
             self._sent += 1
             self._answered.clear()
             order = new_order_single(f"P{self._sent}", "AAPL", "1", 1, "99.00", time_in_force="3")

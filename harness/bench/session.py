@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import socket
 import ssl
+import tempfile
 import time
 from array import array
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 from cluster.settings import Address
+from cluster.storage.disk import RealDiskFile
 from cluster.tls import node_name
-from harness.bench.flow import Flow
-from harness.bench.frames import FixFrames, Frames, OuchFrames
-from harness.bench.recording import Recording
-from harness.bench.scan import FixScanner, OuchScanner, Scanner
+from harness.bench.fix_load import FixFrames, FixScanner, fix_answers
+from harness.bench.flow import Answer, Flow
+from harness.bench.ouch_load import OuchFrames, OuchScanner, ouch_answers
 
 LOGIN_TIMEOUT_S: Final = 10.0
 SERVER_NAME: Final = node_name(1)
@@ -22,10 +24,47 @@ SERVER_NAME: Final = node_name(1)
 _READ_BYTES: Final = 1 << 18
 _UNSENT_BYTES_MAX: Final = 1 << 20
 """Bounds the client's memory when the exchange does not read."""
+_BUFFER_BYTES: Final = 1 << 20
+"""A recording is written back in such pieces; a large backlog would delay the exchange's syncs."""
 
 
 class LoadError(Exception):
     """A session could not start, or the exchange ended it."""
+
+
+class Recording:
+    """Received bytes, in a file without a name. Memory: 12 bytes for each read of the socket."""
+
+    def __init__(self, folder: Path) -> None:
+        """Raises OSError."""
+        self._file = tempfile.TemporaryFile(  # noqa: SIM115  it lives as long as this does
+            dir=folder, buffering=_BUFFER_BYTES
+        )
+        self._content = RealDiskFile(self._file.fileno())
+        self._size = self._handed_over = 0
+        self._sizes = array("I")
+        self._times_ns = array("q")
+
+    def add(self, data: bytes) -> None:
+        """Record data that has just arrived. Raises OSError for a full disk."""
+        self._times_ns.append(time.perf_counter_ns())
+        self._sizes.append(len(data))
+        self._file.write(data)
+        self._size += len(data)
+        if self._size - self._handed_over >= _BUFFER_BYTES:
+            self._file.flush()
+            self._content.begin_write_back(self._handed_over, self._size - self._handed_over)
+            self._handed_over = self._size
+
+    def __iter__(self) -> Iterator[tuple[int, bytes]]:
+        """(time.perf_counter_ns, data) of each piece."""
+        self._file.seek(0)
+        for time_ns, size in zip(self._times_ns, self._sizes, strict=True):
+            yield time_ns, self._file.read(size)
+
+    def close(self) -> None:
+        """Release the file."""
+        self._file.close()
 
 
 class LoadSession:
@@ -34,54 +73,58 @@ class LoadSession:
     The driver sets `sent_ns[n]`, the time.perf_counter_ns at which request n was sent or due.
     """
 
-    def __init__(
-        self, name: str, flow: Flow, frames: Frames, scanner: Scanner, recording: Recording
-    ) -> None:
+    def __init__(self, entry: str, name: str, flow: Flow, folder: Path, count: int) -> None:
+        """A client over "fix" or "ouch" with `count` requests, which are encoded now so that
+        sending costs little. `folder` takes the files. Raises OSError."""
         self.name = name
         self.flow = flow
+        self.count = count
         self.sent = 0
         self.answered = 0
-        """As counted by the scan."""
+        """As counted by the scanner."""
         self.sent_ns = array("q")
-        self.recording = recording
-        self._frames = frames
-        self._scanner = scanner
+        self.recording = Recording(folder)
+        self.scanner = OuchScanner(name) if entry == "ouch" else FixScanner(name)
+        self._file = tempfile.TemporaryFile(dir=folder)  # noqa: SIM115  until close()
+        self._frames = (
+            OuchFrames(flow, count) if entry == "ouch" else FixFrames(flow, name, count, self._file)
+        )
         self._unsent = b""
-        self._socket: socket.socket | None = None
+        self._socket = socket.socket()
         self._written_ns = 0
-
-    # ---- life ----
 
     def connect(self, address: Address, tls: ssl.SSLContext | None = None) -> None:
         """Connect and log on. With `tls` the gateway shows the certificate of SERVER_NAME. Raises
         LoadError, OSError."""
-        self._socket = socket.create_connection(address, timeout=LOGIN_TIMEOUT_S)
+        self._socket.settimeout(LOGIN_TIMEOUT_S)
+        self._socket.connect(address)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is not None:
             self._socket = tls.wrap_socket(self._socket, server_hostname=SERVER_NAME)
-        self._socket.sendall(self._scanner.login())
-        while not self._scanner.logged_on:
+        self._socket.sendall(self.scanner.login())
+        while not self.scanner.logged_on:
             self.receive()
         self._socket.setblocking(False)
 
     def fileno(self) -> int:
         """For select()."""
-        assert self._socket is not None, "connect() comes first"
         return self._socket.fileno()
 
     def close(self) -> None:
         """Close the connection and release the files."""
-        if self._socket is not None:
-            self._socket.close()
-        self._frames.close()
+        self._socket.close()
+        self._file.close()
         self.recording.close()
 
-    # ---- in ----
+    def answers(self) -> Iterator[tuple[int, Answer]]:
+        """(arrival time, answer) of the whole recording, read by the real decoders."""
+        if isinstance(self.scanner, OuchScanner):
+            return ouch_answers(self.recording, self.flow)
+        return fix_answers(self.recording, self.name)
 
     def receive(self) -> int:
         """Read available data; returns how many requests it answers. Raises LoadError if the
         exchange has closed the connection."""
-        assert self._socket is not None, "connect() comes first"
         try:
             data = self._socket.recv(_READ_BYTES)
             # With TLS that is one record; select() does not see further buffered ones.
@@ -94,16 +137,14 @@ class LoadSession:
         if not data:
             raise LoadError(f"{self.name}: the exchange has ended the connection")
         self.recording.add(data)
-        count = self._scanner.feed(data)
+        count = self.scanner.feed(data)
         self.answered += count
         return count
-
-    # ---- out ----
 
     @property
     def left(self) -> int:
         """The number of requests not yet sent."""
-        return self._frames.count - self.sent
+        return self.count - self.sent
 
     @property
     def wants_to_write(self) -> bool:
@@ -124,18 +165,13 @@ class LoadSession:
         return count
 
     def ask_whether_that_is_all(self) -> None:
-        """`has_heard_all` becomes true after everything that the requests so far have caused."""
-        self._write(self._scanner.question(self.sent))
-
-    @property
-    def has_heard_all(self) -> bool:
-        """Whether the latest question was answered."""
-        return self._scanner.settled
+        """The scanner is `settled` after everything that the requests so far have caused."""
+        self._write(self.scanner.question(self.sent))
 
     def stay_alive(self, now_ns: int, idle_ns: int) -> None:
         """Send a heartbeat after `idle_ns` of silence."""
-        if now_ns - self._written_ns > idle_ns and self._scanner.heartbeat:
-            self._write(self._scanner.heartbeat)
+        if now_ns - self._written_ns > idle_ns and self.scanner.heartbeat:
+            self._write(self.scanner.heartbeat)
 
     def flush(self) -> None:
         """Write unsent data when the socket is writable."""
@@ -143,7 +179,6 @@ class LoadSession:
         self._write(unsent)
 
     def _write(self, data: bytes) -> None:
-        assert self._socket is not None, "connect() comes first"
         self._written_ns = time.perf_counter_ns()
         if self._unsent:
             self._unsent += data
@@ -156,13 +191,3 @@ class LoadSession:
             raise LoadError(f"{self.name}: {error}") from error
         if taken < len(data):
             self._unsent = data[taken:]
-
-
-def make_session(entry: str, name: str, flow: Flow, folder: Path, count: int) -> LoadSession:
-    """A client over "fix" or "ouch" with `count` requests. `folder` takes the files. Raises
-    OSError."""
-    recording = Recording(folder)
-    if entry == "ouch":
-        return LoadSession(name, flow, OuchFrames(flow, count), OuchScanner(name), recording)
-    frames = FixFrames(flow, name, count, folder)
-    return LoadSession(name, flow, frames, FixScanner(name), recording)

@@ -8,26 +8,27 @@ growth.
 from __future__ import annotations
 
 import asyncio
+import itertools
 import random
-import tempfile
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
-from itertools import islice
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any, NamedTuple, cast
+from typing import cast
 
-from cluster.settings import Address
 from exchange.http_client import leader_of
+from exchange.output import say
 from exchange.processes import resident_bytes
-from harness.bench.figures import NS_PER_US, host_facts, percentiles
-from harness.bench.flow import MIDDLE_PRICE, QUANTITY, TICK
-from harness.bench.scan import FixScanner
+from harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
+from harness.bench.fix_load import FixScanner
+from harness.bench.flow import QUANTITY, priced
+from harness.bench.rig import hashes_equal, per_process, temporary_exchange, with_durability
 from harness.bench.session import LOGIN_TIMEOUT_S
-from harness.bench.state import hashes_equal
-from harness.local import LocalExchange, local_exchange
+from harness.local import LocalExchange
 from harness.trading.fix_client import (
     BEGIN_STRING,
+    TARGET_COMP_ID,
     new_order_single,
     order_cancel_replace_request,
     order_cancel_request,
@@ -51,25 +52,14 @@ HASH_TIMEOUT_S = 120.0
 """Long enough for millions of ClOrdIDs."""
 
 
-class Load(NamedTuple):
-    """The parameters of the load."""
-
-    seconds: float
-    clients: int
-    window: int
-    durability: str
-
-
 def requests(comp_id: str, seed: int) -> Iterator[tuple[str, bytes]]:
     """Endless (ClOrdID, frame): orders around the middle, some replaced, each canceled after
     OPEN_ORDERS newer ones. About half have traded by then; the rejected cancel counts as an answer.
     """
     chooser = random.Random(f"{seed}/{comp_id}")
-    encoder = FixEncoder(BEGIN_STRING, comp_id, "EXCH")
+    encoder = FixEncoder(BEGIN_STRING, comp_id, TARGET_COMP_ID)
     orders: deque[tuple[str, str, str, str]] = deque()  # ClOrdID, symbol, side, price
-    number = 0
-    while True:
-        number += 1
+    for number in itertools.count(1):
         name = f"{comp_id}-{number}"
         if len(orders) >= OPEN_ORDERS:
             oldest, symbol, side, _ = orders.popleft()
@@ -81,9 +71,7 @@ def requests(comp_id: str, seed: int) -> Iterator[tuple[str, bytes]]:
             orders.append((name, symbol, side, price))
         else:
             symbol, side = chooser.choice(SYMBOLS), chooser.choice("12")
-            distance = chooser.randrange(-4, 12) * TICK
-            middle = MIDDLE_PRICE - distance if side == "1" else MIDDLE_PRICE + distance
-            price = format_price(middle)
+            price = format_price(priced(side, chooser.randrange(-4, 12)))
             msg_type, fields = "D", new_order_single(name, symbol, side, QUANTITY, price)
             orders.append((name, symbol, side, price))
         now = format_utc_timestamp(time.time_ns())
@@ -105,7 +93,6 @@ class SoakSession(asyncio.Protocol):
         self.lost_connection = False
         self._scanner = FixScanner(comp_id)
         self._window = window
-        self._transport: asyncio.Transport | None = None
         self._running = False
         self.times_ns: list[int] = []
         self.answers_read = 0
@@ -113,12 +100,6 @@ class SoakSession(asyncio.Protocol):
         self._requests = requests(comp_id, SEED)
         self._unanswered: deque[tuple[str, int]] = deque()
         self._random = random.Random(comp_id)
-
-    async def connect(self, address: Address) -> None:
-        """Connect and log on."""
-        loop = asyncio.get_running_loop()
-        await loop.create_connection(lambda: self, address.host, address.port)
-        await asyncio.wait_for(self.logged_on.wait(), LOGIN_TIMEOUT_S)
 
     def start(self) -> None:
         """Send the first window."""
@@ -130,11 +111,6 @@ class SoakSession(asyncio.Protocol):
         self._running = False
         if self.answered >= self.sent:
             self.all_answered.set()
-
-    def close(self) -> None:
-        """Break the connection."""
-        if self._transport is not None:
-            self._transport.abort()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -151,7 +127,7 @@ class SoakSession(asyncio.Protocol):
             self.logged_on.set()
         if not count:
             return
-        self.answers(self._scanner.messages, count)
+        self._check(self._scanner.messages, count)
         self.answered += count
         if self._running:
             self._send(count)
@@ -159,18 +135,13 @@ class SoakSession(asyncio.Protocol):
             self.all_answered.set()
 
     def _send(self, count: int) -> None:
-        assert self._transport is not None
-        self._transport.write(b"".join(self.next_frames(count)))
-        self.sent += count
-
-    def next_frames(self, count: int) -> list[bytes]:
-        """Encode the next `count` requests, which are sent now."""
-        made = list(islice(self._requests, count))
+        made = list(itertools.islice(self._requests, count))
         now_ns = time.perf_counter_ns()
         self._unanswered.extend((name, now_ns) for name, _ in made)
-        return [frame for _, frame in made]
+        self._transport.write(b"".join([frame for _, frame in made]))
+        self.sent += count
 
-    def answers(self, messages: bytes, count: int) -> None:
+    def _check(self, messages: bytes, count: int) -> None:
         """Sample the latency of `count` answers in `messages`; occasionally decode them all."""
         if count > len(self._unanswered):
             self.problems.append(f"{self.name}: more answers than requests")
@@ -200,35 +171,31 @@ class SoakSession(asyncio.Protocol):
             self.problems.append(f"{self.name}: asked {asked}, answered {answered}")
 
 
-async def run_soak(load: Load, folder: Path | None, say: Callable[[str], None]) -> dict[str, Any]:
-    """Start an exchange (in `folder`, or in a temporary one), load it, and look at it every ten
-    seconds; returns figures for `--json`. Raises LocalExchangeError."""
-    changes = {"cluster.durability": f'"{load.durability}"'}
-    with tempfile.TemporaryDirectory(prefix="exchange-bench-", dir=folder) as made:
-        async with local_exchange(Path(made), changes) as exchange:
-            sessions = [
-                SoakSession(f"CLIENT{number}", load.window) for number in range(1, load.clients + 1)
-            ]
+async def run_soak(
+    seconds: float, clients: int, window: int, durability: str, folder: Path | None
+) -> Facts:
+    """Start an exchange (below `folder`, if given), load it, and look at it every ten seconds.
+    Raises LocalExchangeError."""
+    loop = asyncio.get_running_loop()
+    sessions = [SoakSession(f"CLIENT{number}", window) for number in range(1, clients + 1)]
+    async with temporary_exchange(with_durability(durability), parent=folder) as exchange:
+        with ExitStack() as stack:
             for session in sessions:
-                await session.connect(exchange.config.addresses.fix[0])
-            try:
-                return await _soak(exchange, sessions, load, say)
-            finally:
-                for session in sessions:
-                    session.close()
+                address = exchange.config.addresses.fix[0]
+                transport, _ = await loop.create_connection(lambda: session, *address)  # noqa: B023
+                stack.callback(transport.abort)
+                await asyncio.wait_for(session.logged_on.wait(), LOGIN_TIMEOUT_S)
+            facts = await _soak(exchange, sessions, seconds)
+    parameters = {"durability": durability, "clients": clients, "window": window}
+    return facts | parameters | {"host": host_facts()}
 
 
-async def _soak(
-    exchange: LocalExchange,
-    sessions: Sequence[SoakSession],
-    load: Load,
-    say: Callable[[str], None],
-) -> dict[str, Any]:
+async def _soak(exchange: LocalExchange, sessions: Sequence[SoakSession], seconds: float) -> Facts:
     begin = await _look(exchange)
     begun_s = time.monotonic()
     for session in sessions:
         session.start()
-    rates = await _rates(exchange, sessions, begun_s + load.seconds, say)
+    rates = await _rates(exchange, sessions, begun_s + seconds)
     seconds = time.monotonic() - begun_s
     answered = sum(session.answered for session in sessions)
     for session in sessions:
@@ -255,24 +222,20 @@ async def _soak(
         "leader": [begin["leader"], end["leader"]],
         "hash_equal": await hashes_equal(exchange, HASH_TIMEOUT_S),
         "ack_us": percentiles([t for s in sessions for t in s.times_ns], NS_PER_US),
-        "memory_bytes": _begin_and_end(begin, end, "memory_bytes"),
-        "journal_bytes": _begin_and_end(begin, end, "journal_bytes"),
-        "disk_bytes": _begin_and_end(begin, end, "disk_bytes"),
+        **{
+            size: {
+                name: {"begin": begin[size].get(name), "end": n} for name, n in end[size].items()
+            }
+            for size in ("memory_bytes", "journal_bytes", "disk_bytes")
+        },
         "entry": "fix",
         "nodes": len(exchange.config.node_ids),
-        "durability": load.durability,
-        "clients": load.clients,
-        "window": load.window,
         "problems": problems,
-        "host": host_facts(),
     }
 
 
 async def _rates(
-    exchange: LocalExchange,
-    sessions: Sequence[SoakSession],
-    deadline_s: float,
-    say: Callable[[str], None],
+    exchange: LocalExchange, sessions: Sequence[SoakSession], deadline_s: float
 ) -> list[int]:
     """Wait until the deadline; returns requests answered per second in each SAMPLE_S."""
     rates: list[int] = []
@@ -291,20 +254,18 @@ async def _rates(
     return rates
 
 
-async def _look(exchange: LocalExchange) -> dict[str, Any]:
+async def _look(exchange: LocalExchange) -> Facts:
     """Sample the leader, the term, and all sizes that might grow."""
     statuses = await exchange.statuses()
-    pids = {p.name: exchange.pid(p.name) for p in exchange.config.processes()}
+    memory_bytes = per_process(exchange, resident_bytes)
     return {
         "leader": leader_of(statuses),
         "term": max((int(status["term"]) for status in statuses.values()), default=0),
-        "memory_bytes": {
-            name: resident_bytes(pid) for name, pid in pids.items() if pid is not None
-        },
+        "memory_bytes": memory_bytes,
         "journal_bytes": {
             f"node-{node_id}": int(status["journal_bytes"]) for node_id, status in statuses.items()
         },
-        "disk_bytes": {name: _disk_bytes(exchange.config.data_dir / name) for name in pids},
+        "disk_bytes": {name: _disk_bytes(exchange.config.data_dir / name) for name in memory_bytes},
     }
 
 
@@ -312,12 +273,6 @@ def _disk_bytes(folder: Path) -> int:
     """Space that the files below a folder take; files come and go meanwhile."""
     total = 0
     for path in folder.rglob("*"):
-        try:
+        with suppress(FileNotFoundError):
             total += 512 * path.stat().st_blocks
-        except FileNotFoundError:
-            continue
     return total
-
-
-def _begin_and_end(begin: dict[str, Any], end: dict[str, Any], key: str) -> dict[str, Any]:
-    return {name: {"begin": begin[key].get(name), "end": found} for name, found in end[key].items()}

@@ -7,19 +7,18 @@ load reads the clocks before and after. A stage between two clocks is their diff
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from cluster.http import CONDITION_S
 from exchange.http_client import get_text
-from harness.bench.market import Market
+from harness.bench.figures import Facts
 from harness.local import LocalExchange
 
 LEADER_STAGES: Final = ("batch_wait", "replicate", "apply", "egress")
 """Waiting for the batch before; journal, followers, fdatasync and commit; state machine, event
 store and multicast; events to the gateways. One after the other."""
-
-_CLUSTER: Final = "exchange_gateway_cluster_seconds"
-_OUT: Final = "exchange_gateway_out_seconds"
+STAGES: Final = ("gateway_in", "wire", *LEADER_STAGES, "gateway_out")
+"""The whole way, from a gateway's socket and back to it."""
 
 
 class Sum(NamedTuple):
@@ -41,23 +40,22 @@ class Sum(NamedTuple):
 
 
 class Clocks(NamedTuple):
-    """The clocks of all gateways together, by metric, and of each node that answers, by stage."""
+    """The clocks of all gateways together (answer, cluster, out), and of each node, by stage."""
 
-    gateways: dict[str, Sum]
+    gateways: list[Sum]
     nodes: dict[int, dict[str, Sum]]
 
 
-async def read_clocks(exchange: LocalExchange, market: Market) -> Clocks:
+async def read_clocks(exchange: LocalExchange, entry: str) -> Clocks:
     """Read all clocks. The nodes update theirs once a second."""
     await asyncio.sleep(CONDITION_S)
-    gateways: dict[str, Sum] = {}
-    names = (f"exchange_{market.entry}_answer_seconds", _CLUSTER, _OUT)
-    for http in market.http(exchange):
-        text = await get_text(http, "/metrics")
-        for name in names:
-            count, seconds = _sample(text, f"{name}_count"), _sample(text, f"{name}_sum")
-            before = gateways.get(name, Sum(0, 0))
-            gateways[name] = Sum(before.times + count, before.total_us + 1e6 * seconds)
+    addresses = exchange.config.addresses
+    https = addresses.ouch_http if entry == "ouch" else addresses.fix_http
+    pages = [await get_text(http, "/metrics") for http in https]
+    gateways = [
+        Sum(_total(pages, f"{name}_seconds_count"), 1e6 * _total(pages, f"{name}_seconds_sum"))
+        for name in (f"exchange_{entry}_answer", "exchange_gateway_cluster", "exchange_gateway_out")
+    ]
     nodes = {
         node_id: {
             stage: Sum(found["count"], found["count"] * found["mean_us"])
@@ -68,7 +66,7 @@ async def read_clocks(exchange: LocalExchange, market: Market) -> Clocks:
     return Clocks(gateways, nodes)
 
 
-async def stages_us(exchange: LocalExchange, market: Market, before: Clocks) -> dict[str, Any]:
+async def stages_us(exchange: LocalExchange, entry: str, before: Clocks) -> Facts:
     """Microseconds of each stage since the clocks showed `before`, by the leader's and all
     gateways' clocks; after a change of leaders, since the election.
 
@@ -76,17 +74,16 @@ async def stages_us(exchange: LocalExchange, market: Market, before: Clocks) -> 
     `wire` the way to the leader and back, `gateway_out` from events to the sockets; `fsync` (write
     and fdatasync of the leader's journal) is a part of `replicate`.
     """
-    after = await read_clocks(exchange, market)
+    after = await read_clocks(exchange, entry)
     leader = await exchange.leader()
-    nothing = Sum(0, 0)
     earlier = before.nodes.get(leader, {})
     stages = {
-        stage: found.since(earlier.get(stage, nothing))
+        stage: found.since(earlier.get(stage, Sum(0, 0)))
         for stage, found in after.nodes[leader].items()
     }
-    gateways = {name: found.since(before.gateways[name]) for name, found in after.gateways.items()}
-    answers = gateways[f"exchange_{market.entry}_answer_seconds"].mean_us
-    cluster, out = gateways[_CLUSTER].mean_us, gateways[_OUT].mean_us
+    answers, cluster, out = (
+        each.mean_us for each in map(Sum.since, after.gateways, before.gateways)
+    )
     in_leader = sum(stages[name].mean_us for name in LEADER_STAGES)
     return {
         "gateway_in": {"mean_us": round(answers - cluster - out, 1)},
@@ -100,9 +97,9 @@ async def stages_us(exchange: LocalExchange, market: Market, before: Clocks) -> 
     }
 
 
-def _sample(text: str, name: str) -> float:
-    """The value of an unlabelled sample in Prometheus text."""
-    for line in text.splitlines():
-        if line.startswith(f"{name} "):
-            return float(line.split()[1])
-    raise KeyError(f"{name} is not among the metrics of the gateway")
+def _total(pages: list[str], name: str) -> float:
+    """The sum of an unlabelled sample over pages of Prometheus text."""
+    lines = [line for page in pages for line in page.splitlines() if line.startswith(f"{name} ")]
+    if len(lines) != len(pages):
+        raise KeyError(f"{name} is not among the metrics of the gateway")
+    return sum(float(line.split()[1]) for line in lines)

@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import json
-import tempfile
 import time
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
+from exchange.output import say
 from harness.bench.calibration import calibrate
 from harness.bench.engine import run_engine
 from harness.bench.failover import run_failover
 from harness.bench.fanout import Fanout, run_fanout
-from harness.bench.figures import host_facts
+from harness.bench.figures import Facts, host_facts
 from harness.bench.latency import run_latency
+from harness.bench.rig import temporary_folder
 from harness.bench.throughput import Load, run_throughput
 from harness.local import LocalExchangeError
 
@@ -27,65 +29,62 @@ WINDOWS: Final = (10, 100, 400)
 PARTS_OF_PEAK: Final = (0.2, 0.5, 0.8)
 """Rates of the open loops."""
 CLIENTS, SYMBOLS = 8, 100
+_SMOKE: Final = Load(entry="ouch", clients=CLIENTS, symbols=SYMBOLS, seconds=1.0, warm_up_s=0.5)
 ENGINE_MESSAGES, ENGINE_OPEN_ORDERS = 200_000, 300_000
-
-Say = Callable[[str], None]
-Facts = dict[str, Any]
-
-
-class Extent(NamedTuple):
-    """How much is measured."""
-
-    seconds: float
-    warm_up_s: float
-    orders: int
-    trials: int
-    durability: str
-
-
-SMOKE: Final = Extent(1.0, 0.5, 100, 0, "majority-disk")
+_SUMMARY: Final = (
+    ("{name}: orders/s", ("orders_per_s",), "/loop"),
+    ("{name}: CPU us/order", ("cpu_us_per_order", "total"), "loops"),
+    ("{name}: p50 us", ("ack_us", "p50"), "hops"),
+    ("{name}: p99 us", ("ack_us", "p99"), "hops"),
+    ("matching: messages/s", ("matching", "messages_per_s"), "/loop"),
+    ("state_machine: orders/s", ("state_machine", "orders_per_s"), "/loop"),
+    ("{name}: gap p50 ms", ("gap_ms", "p50"), ""),
+    ("{name}: line A p50 us", ("commit_to_socket_us", "A", "p50"), "hops"),
+    ("{name}: line B p50 us", ("commit_to_socket_us", "B", "p50"), "hops"),
+)
+"""Label, keys in a result, and the unit of the ratio to the machine's calibration."""
 
 
-async def run_all(extent: Extent, say: Say) -> Facts:
+async def run_all(
+    seconds: float, warm_up_s: float, orders: int, trials: int, durability: str
+) -> Facts:
     """Everything; about fifteen exchanges one after the other. Returns a line of the history."""
     facts = _begin()
+    shared: Facts = {"seconds": seconds, "warm_up_s": warm_up_s, "durability": durability}
+
+    async def throughput(name: str, **changes: Any) -> None:
+        await _add(facts, name, run_throughput(replace(_SMOKE, **shared, **changes)))
+
     for window in WINDOWS:
-        await _add(facts, f"ouch window {window}", _throughput(extent, say, "ouch", window), say)
-    await _add(facts, "fix window 100", _throughput(extent, say, "fix", 100, gateways=2), say)
-    peaks = [figure(facts, f"ouch window {window}", "orders_per_s") for window in WINDOWS]
-    peak = max((per_s for per_s in peaks if per_s), default=1)
+        await throughput(f"ouch window {window}", window=window)
+    await throughput("fix window 100", entry="fix", gateways=2)
+    peak = max(figure(facts, f"ouch window {window}", "orders_per_s") or 1 for window in WINDOWS)
     for part in PARTS_OF_PEAK:
-        rate = max(1, round(part * peak))
-        name = f"ouch at {round(100 * part)} %"
-        await _add(facts, name, _throughput(extent, say, "ouch", rate=rate), say)
+        await throughput(f"ouch at {round(100 * part)} %", rate=max(1, round(part * peak)))
     half = max(1, peak // 2)
-    killed = _throughput(extent, say, "ouch", rate=half, kill_leader=True)
-    await _add(facts, "ouch, leader killed", killed, say)
+    await throughput("ouch, leader killed", rate=half, kill_leader=True)
     for entry in ("ouch", "fix"):
-        one = run_latency(extent.orders, extent.durability, say, entry=entry)
-        await _add(facts, f"{entry}, one in flight", one, say)
-    feed = Fanout(half, extent.seconds, extent.warm_up_s, CLIENTS, SYMBOLS, extent.durability)
-    await _add(facts, "fanout", run_fanout(feed, say), say)
-    if extent.trials:
-        failover = run_failover(extent.trials, "kill", extent.durability, say)
-        await _add(facts, "failover", failover, say)
-    alone = asyncio.to_thread(run_engine, ENGINE_MESSAGES, ENGINE_OPEN_ORDERS, say, spread=False)
-    await _add(facts, "engine", alone, say)
+        await _add(facts, f"{entry}, one in flight", run_latency(orders, durability, entry))
+    fanout = Fanout(rate=half, clients=CLIENTS, symbols=SYMBOLS, **shared)
+    await _add(facts, "fanout", run_fanout(fanout))
+    if trials:
+        await _add(facts, "failover", run_failover(trials, "kill", durability))
+    await _add(facts, "engine", asyncio.to_thread(run_engine, ENGINE_MESSAGES, ENGINE_OPEN_ORDERS))
     return facts
 
 
-async def run_smoke(say: Say) -> Facts:
+async def run_smoke() -> Facts:
     """A short run over each protocol that checks for lost or duplicate answers and unequal states.
     Its figures are not meaningful."""
     facts = _begin()
     for entry in ("ouch", "fix"):
-        await _add(facts, f"{entry} window 100", _throughput(SMOKE, say, entry), say)
+        await _add(facts, f"{entry} window 100", run_throughput(replace(_SMOKE, entry=entry)))
     return facts
 
 
 def _begin() -> Facts:
-    with tempfile.TemporaryDirectory(prefix="exchange-bench-") as folder:
-        calibration = calibrate(Path(folder))
+    with temporary_folder() as folder:
+        calibration = calibrate(folder)
     return {
         "schema": SCHEMA,
         "at": datetime.now(UTC).isoformat(timespec="seconds"),
@@ -96,32 +95,7 @@ def _begin() -> Facts:
     }
 
 
-async def _throughput(
-    extent: Extent,
-    say: Say,
-    entry: str,
-    window: int = 100,
-    rate: int | None = None,
-    *,
-    gateways: int = 1,
-    kill_leader: bool = False,
-) -> Facts:
-    load = Load(
-        clients=CLIENTS,
-        symbols=SYMBOLS,
-        window=window,
-        seconds=extent.seconds,
-        warm_up_s=extent.warm_up_s,
-        durability=extent.durability,
-        entry=entry,
-        rate=rate,
-        gateways=gateways,
-        kill_leader=kill_leader,
-    )
-    return await run_throughput(load, say)
-
-
-async def _add(facts: Facts, name: str, measurement: Awaitable[Facts], say: Say) -> None:
+async def _add(facts: Facts, name: str, measurement: Awaitable[Facts]) -> None:
     """Run a measurement and store its result. If its exchange does not start, that is a problem of
     this measurement only."""
     say(f"--- {name}")
@@ -179,29 +153,14 @@ def summary(facts: Facts) -> list[list[str]]:
     calibration = facts["calibration"]
     rows = [[f"machine: {name}", f"{value:g}", ""] for name, value in calibration.items()]
     loop_us = 1e3 * calibration["python_loop_ms"]
-    hop_us = calibration["loopback_hop_us"]
-    for name, result in facts["results"].items():
-        if "orders_per_s" in result:
-            per_loop = result["orders_per_s"] * loop_us / 1e6
-            rows.append([f"{name}: orders/s", f"{result['orders_per_s']}", f"{per_loop:.1f} /loop"])
-        if "cpu_us_per_order" in result:
-            cpu_us = result["cpu_us_per_order"]["total"]
-            rows.append([f"{name}: CPU us/order", f"{cpu_us}", f"{cpu_us / loop_us:.5f} loops"])
-        for quantile in ("p50", "p99"):
-            value = figure(facts, name, "ack_us", quantile)
-            if value is not None:
-                rows.append([f"{name}: {quantile} us", f"{value}", f"{value / hop_us:.0f} hops"])
-        for part, unit in (("matching", "messages/s"), ("state_machine", "orders/s")):
-            value = figure(facts, name, part, unit.replace("/", "_per_"))
-            if value is not None:
-                rows.append([f"{part}: {unit}", f"{value}", f"{value * loop_us / 1e6:.1f} /loop"])
-        value = figure(facts, name, "gap_ms", "p50")
-        if value is not None:
-            rows.append([f"{name}: gap p50 ms", f"{value}", ""])
-        for line in ("A", "B"):
-            value = figure(facts, name, "commit_to_socket_us", line, "p50")
-            if value is not None:
-                rows.append(
-                    [f"{name}: line {line} p50 us", f"{value}", f"{value / hop_us:.0f} hops"]
-                )
+    ratios: dict[str, Callable[[float], str]] = {
+        "/loop": lambda per_s: f"{per_s * loop_us / 1e6:.1f} /loop",
+        "loops": lambda us: f"{us / loop_us:.5f} loops",
+        "hops": lambda us: f"{us / calibration['loopback_hop_us']:.0f} hops",
+        "": lambda _: "",
+    }
+    for name in facts["results"]:
+        for label, keys, unit in _SUMMARY:
+            if (value := figure(facts, name, *keys)) is not None:
+                rows.append([label.format(name=name), str(value), ratios[unit](value)])
     return rows

@@ -5,24 +5,22 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import multiprocessing
 import secrets
-import tempfile
 import time
 from collections import Counter, deque
-from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
 from multiprocessing.connection import Connection
-from pathlib import Path
-from typing import Any, Final, NamedTuple
-
-import uvloop
+from typing import Final, NamedTuple, cast
 
 from cluster.settings import Address
+from exchange.output import say
 from exchange.processes import cpu_seconds
 from gateway.web.api_keys import NewKey
-from harness.bench.figures import NS_PER_MS, NS_PER_US, host_facts, percentiles
-from harness.bench.state import hashes_equal
-from harness.local import WITH_WEB, LocalExchange, LocalExchangeError, local_exchange
+from harness.bench.child import child
+from harness.bench.figures import NS_PER_MS, NS_PER_US, Facts, host_facts, percentiles
+from harness.bench.rig import hashes_equal, per_process, temporary_exchange, with_durability
+from harness.local import WITH_WEB, LocalExchange, LocalExchangeError
 from harness.users import add_user
 
 ACCOUNTS: Final = ("ACC1", "ACC2")
@@ -48,58 +46,44 @@ class WebLoad(NamedTuple):
     durability: str
 
 
-class Result(NamedTuple):
+@dataclass
+class Result:
     """The measurements of the clients. Times in ns, from when an order was due to its answer."""
 
-    latencies_ns: list[int]
-    answers: dict[str, int]
-    """How many of each status line."""
-    order_ids: int
-    """Different ones."""
-    sent: int
-    took_s: float
+    latencies_ns: list[int] = field(default_factory=list)
+    answers: Counter[str] = field(default_factory=Counter)  # by HTTP status
+    order_ids: int = 0  # different ones
+    sent: int = 0
+    took_s: float = 0.0
 
 
-async def run_web(load: WebLoad, say: Callable[[str], None]) -> dict[str, Any]:
-    """Start an exchange and measure; returns the JSON of docs/performance.md. Raises
-    LocalExchangeError."""
-    changes = _CHANGES | {"cluster.durability": f'"{load.durability}"'}
-    with tempfile.TemporaryDirectory(prefix="exchange-bench-") as name:
-        async with local_exchange(Path(name) / "exchange", changes) as exchange:
-            users = [await add_user(exchange, f"bench-{account}", account) for account in ACCOUNTS]
-            keys = [user.key for user in users]
-            say(f"ready: {load.rate} orders/s for {load.seconds:g} s, {load.readers} readers")
-            address = exchange.config.addresses.web[0]
-            readers = None
-            if load.readers:
-                readers = _Process(_read_streams, (address, keys[0], load.readers))
-                await asyncio.to_thread(readers.result)  # they are connected
-            clients = _Process(_send_orders, (address, keys, load))
-            try:
-                await asyncio.to_thread(clients.result)  # the warm-up is over
-                before = _cpu(exchange)
-                result = await asyncio.to_thread(clients.result)
-                after = _cpu(exchange)
-                heard = 0
-                if readers is not None:
-                    readers.pipe.send("end")
-                    heard = await asyncio.to_thread(readers.result)
-            finally:
-                clients.kill()
-                if readers is not None:
-                    readers.kill()
-            is_equal = await hashes_equal(exchange)
-    return _facts(load, result, before, after, heard) | {"hash_equal": is_equal}
+async def run_web(load: WebLoad) -> Facts:
+    """Start an exchange and measure. Raises LocalExchangeError."""
+    async with temporary_exchange(_CHANGES | with_durability(load.durability)) as exchange:
+        keys = [(await add_user(exchange, f"bench-{name}", name)).key for name in ACCOUNTS]
+        say(f"ready: {load.rate} orders/s for {load.seconds:g} s, {load.readers} readers")
+        try:
+            facts = await asyncio.to_thread(_measure, exchange, keys, load)
+        except EOFError:
+            raise LocalExchangeError("the clients have died: see the trace above") from None
+        return facts | {"hash_equal": await hashes_equal(exchange)}
 
 
-def _facts(
-    load: WebLoad, result: Result, before: dict[str, float], after: dict[str, float], heard: int
-) -> dict[str, Any]:
+def _measure(exchange: LocalExchange, keys: list[NewKey], load: WebLoad) -> Facts:
+    address = exchange.config.addresses.web[0]
+    streams = child(_read_streams, address, keys[0], load.readers, timeout_s=None)
+    with (
+        streams if load.readers else contextlib.nullcontext() as readers,
+        child(_send_orders, address, keys, load, timeout_s=None) as clients,  # after the warm-up
+    ):
+        before = per_process(exchange, cpu_seconds)
+        result: Result = clients.pipe.recv()
+        after = per_process(exchange, cpu_seconds)
+        heard = 0 if readers is None else readers.result()
     count = len(result.latencies_ns)
     used = {name: after[name] - before[name] for name in after}
-    nodes = sum(value for name, value in used.items() if name.startswith("node-"))
-    latencies = sorted(result.latencies_ns)
-    p95 = latencies[int(0.95 * count)] / NS_PER_MS if count else None
+    used["nodes"] = sum(value for name, value in used.items() if name.startswith("node-"))
+    p95 = sorted(result.latencies_ns)[int(0.95 * count)] / NS_PER_MS if count else None
     problems = [
         f"{number} requests were answered {status!r}"
         for status, number in result.answers.items()
@@ -117,113 +101,68 @@ def _facts(
         "messages_heard": heard,
         "cpu_us_per_order": {
             name: round(1e6 * value / max(1, count), 1) for name, value in used.items()
-        }
-        | {"nodes": round(1e6 * nodes / max(1, count), 1)},
-        "lost": result.sent - sum(result.answers.values()),
-        "duplicated": sum(result.answers.values()) - result.order_ids - len(problems),
+        },
+        "lost": result.sent - result.answers.total(),
+        "duplicated": result.answers.total() - result.order_ids - len(problems),
         "problems": problems,
         "durability": load.durability,
         "host": host_facts(),
     }
 
 
-def _cpu(exchange: LocalExchange) -> dict[str, float]:
-    pids = {each.name: exchange.pid(each.name) for each in exchange.config.processes()}
-    return {name: cpu_seconds(pid) for name, pid in pids.items() if pid is not None}
-
-
-class _Process:
-    """A function in a process of its own, whose last argument is a pipe for its results."""
-
-    def __init__(self, work: Callable[..., None], arguments: tuple[Any, ...]) -> None:
-        context = multiprocessing.get_context("spawn")
-        self.pipe, other = context.Pipe()
-        self._process = context.Process(target=work, args=(*arguments, other), daemon=True)
-        self._process.start()
-        other.close()
-
-    def result(self) -> Any:
-        """The next one. Raises LocalExchangeError when the process has died."""
-        try:
-            return self.pipe.recv()
-        except EOFError:
-            raise LocalExchangeError("the clients have died: see the trace above") from None
-
-    def kill(self) -> None:
-        """Make sure that it is gone."""
-        self._process.kill()
-        self._process.join()
-
-
-# --- orders ---
-
-
-def _send_orders(address: Address, keys: list[NewKey], load: WebLoad, pipe: Connection) -> None:
-    uvloop.run(_Orders(address, keys, load, pipe).run())
+async def _send_orders(
+    address: Address, keys: list[NewKey], load: WebLoad, pipe: Connection
+) -> None:
+    """The process of the clients: connect, warm up, measure."""
+    loop = asyncio.get_running_loop()
+    orders = _Orders(address, keys, load.rate)
+    for _ in range(load.connections):
+        _, client = await loop.create_connection(lambda: _Client(orders), *address)
+        orders.free.append(client)
+    await orders.send_for(load.warm_up_s)
+    pipe.send("warm")
+    pipe.send(await orders.send_for(load.seconds))
 
 
 class _Orders:
     """Sends orders when they are due, each on a connection that waits for nothing. Two in a row
     trade with each other."""
 
-    def __init__(
-        self, address: Address, keys: list[NewKey], load: WebLoad, pipe: Connection
-    ) -> None:
-        self._address = address
-        self._load = load
-        self._pipe = pipe
+    def __init__(self, address: Address, keys: list[NewKey], rate: int) -> None:
+        self._rate = rate
         self._heads = [
             f"POST /v1/orders HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json\r\n"
             f"APCA-API-KEY-ID: {key.key_id}\r\nAPCA-API-SECRET-KEY: {key.secret}\r\n"
             "Content-Length: "
             for key in keys
         ]
-        self._free: deque[_Client] = deque()
+        self.free: deque[_Client] = deque()
         self._due: deque[tuple[int, bytes]] = deque()
         self._run = secrets.token_hex(4)
-        self._begin(0)
 
-    def _begin(self, now_ns: int) -> None:
-        self.latencies_ns: list[int] = []
-        self.answers: Counter[str] = Counter()
-        self.order_ids: set[bytes] = set()
-        self._begun_ns = now_ns
-        self._sent = 0
+    async def send_for(self, seconds: float) -> Result:
+        """Send what is due, then wait for the answers."""
+        self._result = result = Result()
+        self._order_ids: set[bytes] = set()
         self._complete = asyncio.Event()
-
-    async def run(self) -> None:
-        """Connect, warm up, measure."""
-        loop = asyncio.get_running_loop()
-        for _ in range(self._load.connections):
-            _, client = await loop.create_connection(lambda: _Client(self), *self._address)
-            self._free.append(client)
-        await self._send_for(self._load.warm_up_s)
-        self._pipe.send("warm")
-        took_s = await self._send_for(self._load.seconds)
-        result = Result(
-            self.latencies_ns, dict(self.answers), len(self.order_ids), self._sent, took_s
-        )
-        self._pipe.send(result)
-
-    async def _send_for(self, seconds: float) -> float:
-        """Send what is due, then wait for the answers; returns how long all took."""
-        self._begin(time.perf_counter_ns())
-        count = int(self._load.rate * seconds)
-        interval_ns = 1e9 / self._load.rate
-        while self._sent < count:
+        self._begun_ns = time.perf_counter_ns()
+        count = int(self._rate * seconds)
+        interval_ns = 1e9 / self._rate
+        while result.sent < count:
             self._complete.clear()
-            now_ns = time.perf_counter_ns()
-            due = min(count, int((now_ns - self._begun_ns) / interval_ns) + 1)
-            while self._sent < due:
-                due_ns = self._begun_ns + int(self._sent * interval_ns)
-                self._due.append((due_ns, self._request(self._sent)))
-                self._sent += 1
+            due = min(count, int((time.perf_counter_ns() - self._begun_ns) / interval_ns) + 1)
+            while result.sent < due:
+                due_ns = self._begun_ns + int(result.sent * interval_ns)
+                self._due.append((due_ns, self._request(result.sent)))
+                result.sent += 1
             self.send()
             await asyncio.sleep(0.0005)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_LATE_S):
                 await self._complete.wait()
-        return (time.perf_counter_ns() - self._begun_ns) / 1e9
+        result.took_s = (time.perf_counter_ns() - self._begun_ns) / 1e9
+        result.order_ids = len(self._order_ids)
+        return result
 
     def _request(self, number: int) -> bytes:
         order = {
@@ -238,18 +177,18 @@ class _Orders:
 
     def send(self) -> None:
         """Give what is due to connections that are free."""
-        while self._due and self._free:
+        while self._due and self.free:
             due_ns, request = self._due.popleft()
-            self._free.popleft().send(due_ns, request)
+            self.free.popleft().send(due_ns, request)
 
     def answered(self, client: _Client, due_ns: int, status: str, body: bytes) -> None:
         """A connection has its answer, and is free."""
-        self.latencies_ns.append(time.perf_counter_ns() - due_ns)
-        self.answers[status] += 1
-        self.order_ids.add(body.partition(b'"orderId":"')[2].partition(b'"')[0])
-        self._free.append(client)
+        self._result.latencies_ns.append(time.perf_counter_ns() - due_ns)
+        self._result.answers[status] += 1
+        self._order_ids.add(body.partition(b'"orderId":"')[2].partition(b'"')[0])
+        self.free.append(client)
         self.send()
-        if len(self.latencies_ns) == self._sent:
+        if len(self._result.latencies_ns) == self._result.sent:
             self._complete.set()
 
 
@@ -258,12 +197,11 @@ class _Client(asyncio.Protocol):
 
     def __init__(self, orders: _Orders) -> None:
         self._orders = orders
-        self._transport: asyncio.Transport
         self._data = b""
         self._due_ns = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = transport  # type: ignore[assignment]
+        self._transport = cast(asyncio.Transport, transport)
 
     def send(self, due_ns: int, request: bytes) -> None:
         """Send a request that was due at this time."""
@@ -285,24 +223,14 @@ class _Client(asyncio.Protocol):
             raise ConnectionError(f"a connection broke: {exc}")
 
 
-# --- readers ---
-
-
-def _read_streams(address: Address, key: NewKey, count: int, pipe: Connection) -> None:
-    uvloop.run(_read_all(address, key, count, pipe))
-
-
-async def _read_all(address: Address, key: NewKey, count: int, pipe: Connection) -> None:
+async def _read_streams(address: Address, key: NewKey, count: int, pipe: Connection) -> None:
     """Open the readers, report that, read until the pipe ends it, and report the message count."""
     loop = asyncio.get_running_loop()
     readers = []
     async with asyncio.timeout(_READY_S):
         for number in range(count):
-            symbol = SYMBOLS[number % len(SYMBOLS)]
-            _, reader = await loop.create_connection(
-                lambda symbol=symbol: _StreamReader(address, key, symbol),  # type: ignore[misc]
-                *address,
-            )
+            make = partial(_StreamReader, address, key, SYMBOLS[number % len(SYMBOLS)])
+            _, reader = await loop.create_connection(make, *address)
             readers.append(reader)
             await reader.ready
     pipe.send("ready")
@@ -323,10 +251,9 @@ class _StreamReader(asyncio.Protocol):
             f"APCA-API-KEY-ID: {key.key_id}\r\nAPCA-API-SECRET-KEY: {key.secret}\r\n\r\n"
         ).encode()
         self._subscription = json.dumps({"action": "subscribe", "symbols": [symbol]}).encode()
-        self._transport: asyncio.Transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = transport  # type: ignore[assignment]
+        self._transport = cast(asyncio.Transport, transport)
         self._transport.write(self._request)
 
     def data_received(self, data: bytes) -> None:

@@ -45,12 +45,7 @@ class _Book:
         self._count = 0
 
     def enter(
-        self,
-        side: int,
-        quantity: int,
-        ticks: int,
-        terms: Terms | None = None,
-        kind: int = _LIMIT,
+        self, side: int, quantity: int, ticks: int, terms: Terms | None = None, kind: int = _LIMIT
     ) -> Command:
         """A new order, so many ticks from the middle."""
         self._count += 1

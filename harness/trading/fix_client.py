@@ -18,23 +18,18 @@ from typing import Any
 
 from cluster.settings import Address
 from gateway.fix.connection import Connection, Inbox
-from gateway.fix.session_layer.session import (
-    Ended,
-    Event,
-    FixSession,
-    LoggedOn,
-    Received,
-    Role,
-    Traffic,
-)
+from gateway.fix.session_layer.session import Ended, FixSession, LoggedOn, Received, Role, Traffic
 from gateway.fix.session_layer.store import StoredMessage
+from harness.trading.tasks import cancel, wait_until_set
 from protocols.fix import MAX_MESSAGE_BYTES, FixMessage, encode_body, format_utc_timestamp
 
 BEGIN_STRING = "FIX.4.4"
+TARGET_COMP_ID = "EXCH"
 RECONNECT_DELAY_S = 0.05
 TURNS_PER_HEARTBEAT = 20
 """Timer checks per heartbeat interval."""
 
+Fields = list[tuple[int, object]]
 MessageCallback = Callable[[FixMessage, int], None]
 """(message, receive time from time.perf_counter_ns)."""
 
@@ -69,7 +64,7 @@ class SentMessages:
 
 
 class FixClient:
-    """One session with the acceptor `target_comp_id` at `address`.
+    """One session with the acceptor at `address`.
 
     `on_message` gets every application message and every Reject(3), in order and once.
     `disconnects`, `traffic` and the numbers are public.
@@ -84,7 +79,6 @@ class FixClient:
         comp_id: str,
         on_message: MessageCallback,
         *,
-        target_comp_id: str = "EXCH",
         heartbeat_s: int = 10,
         username: str = "",
         password: str = "",
@@ -108,7 +102,7 @@ class FixClient:
         self._tls: dict[str, Any] = {"ssl": tls, "server_hostname": server_hostname}
         self._sent = SentMessages()
         self._session = FixSession(
-            Role.INITIATOR, comp_id, target_comp_id, self._sent, self.traffic
+            Role.INITIATOR, comp_id, TARGET_COMP_ID, self._sent, self.traffic
         )
         self._connection: Connection | None = None
         self._logged_on = asyncio.Event()
@@ -153,14 +147,7 @@ class FixClient:
     async def wait_logged_on(self, timeout_s: float = 10.0) -> None:
         """Return when the session is logged on. Raises as `start`."""
         assert self._runner is not None, "start() first"
-        waiter = asyncio.create_task(self._logged_on.wait())
-        done, _ = await asyncio.wait(
-            {waiter, self._runner}, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED
-        )
-        waiter.cancel()
-        if self._runner in done:
-            self._runner.result()
-        if not self._logged_on.is_set():
+        if not await wait_until_set(self._logged_on, self._runner, timeout_s):
             raise TimeoutError(f"{self.comp_id}: no Logon from {self.address} in {timeout_s} s")
 
     def send(self, msg_type: str, fields: Iterable[tuple[int, object]]) -> int:
@@ -186,9 +173,7 @@ class FixClient:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._closed.wait(), timeout_s)
         self.drop_connection()
-        if self._runner is not None:
-            self._runner.cancel()
-            await asyncio.gather(self._runner, return_exceptions=True)
+        await cancel(self._runner)
 
     # ---- connection
 
@@ -198,17 +183,16 @@ class FixClient:
             self._closed.clear()
             try:
                 _, connection = await loop.create_connection(
-                    lambda: Connection(self), self.address.host, self.address.port, **self._tls
+                    lambda: Connection(self), *self.address, **self._tls
                 )
             except OSError:
                 if not self._reconnect:
                     raise
-                await asyncio.sleep(RECONNECT_DELAY_S)
-                continue
-            try:
-                await self._keep_alive(connection)
-            finally:
-                connection.abort()
+            else:
+                try:
+                    await self._keep_alive(connection)
+                finally:
+                    connection.abort()
             if not self._reconnect:
                 return
             await asyncio.sleep(RECONNECT_DELAY_S)
@@ -234,7 +218,7 @@ class FixClient:
         """Log on."""
         self._connection = connection
         connection.session = self._session
-        fields: list[tuple[int, object]] = [*self._credentials]
+        fields: Fields = [*self._credentials]
         if self._reset_numbers:
             self._sent.restart()
             self._session.restart_numbers()
@@ -261,19 +245,16 @@ class FixClient:
             message, received_ns = inbox.popleft()
             event = session.receive(message, received_ns, received_ns)
             while event is not None:
-                self._act(connection, event)
+                if isinstance(event, Received):
+                    self._on_message(event.message, time.perf_counter_ns())
+                elif isinstance(event, LoggedOn):
+                    self._reset_numbers = False
+                    connection.is_logged_on = True
+                    self._logged_on.set()
+                elif isinstance(event, Ended):
+                    self._ended(connection, event)
                 event = session.next_event(received_ns)
         connection.flush(self.clock_ns())
-
-    def _act(self, connection: Connection, event: Event) -> None:
-        if isinstance(event, Received):
-            self._on_message(event.message, time.perf_counter_ns())
-        elif isinstance(event, LoggedOn):
-            self._reset_numbers = False
-            connection.is_logged_on = True
-            self._logged_on.set()
-        elif isinstance(event, Ended):
-            self._ended(connection, event)
 
     def _ended(self, connection: Connection, ended: Ended) -> None:
         """The acceptor has logged us out, or refused us, or its numbers do not fit."""
@@ -295,37 +276,23 @@ def new_order_single(
     price: str | None,
     *,
     time_in_force: str = "0",
-    account: str | None = None,
-) -> list[tuple[int, object]]:
+) -> Fields:
     """Fields of NewOrderSingle(D): a limit order, or a market order when `price` is None."""
-    fields: list[tuple[int, object]] = [(11, cl_ord_id), (55, symbol), (54, side)]
-    if account is not None:
-        fields.append((1, account))
-    fields += [(60, format_utc_timestamp(time.time_ns())), (38, quantity)]
+    now = format_utc_timestamp(time.time_ns())
+    fields: Fields = [(11, cl_ord_id), (55, symbol), (54, side), (60, now), (38, quantity)]
     fields += [(40, "1")] if price is None else [(40, "2"), (44, price)]
     return [*fields, (59, time_in_force)]
 
 
-def order_cancel_request(
-    cl_ord_id: str, orig_cl_ord_id: str, symbol: str, side: str
-) -> list[tuple[int, object]]:
+def order_cancel_request(cl_ord_id: str, orig_cl_ord_id: str, symbol: str, side: str) -> Fields:
     """Fields of OrderCancelRequest(F)."""
     now = format_utc_timestamp(time.time_ns())
     return [(41, orig_cl_ord_id), (11, cl_ord_id), (55, symbol), (54, side), (60, now)]
 
 
 def order_cancel_replace_request(
-    cl_ord_id: str, orig_cl_ord_id: str, symbol: str, side: str, quantity: int, price: str
-) -> list[tuple[int, object]]:
+    cl_ord_id: str, orig_cl_ord_id: str, symbol: str, side: str, quantity: int, price: str | None
+) -> Fields:
     """Fields of OrderCancelReplaceRequest(G) for a limit order; `quantity` is the new total."""
-    now = format_utc_timestamp(time.time_ns())
-    return [
-        (41, orig_cl_ord_id),
-        (11, cl_ord_id),
-        (55, symbol),
-        (54, side),
-        (60, now),
-        (38, quantity),
-        (40, "2"),
-        (44, price),
-    ]
+    order = order_cancel_request(cl_ord_id, orig_cl_ord_id, symbol, side)
+    return [*order, (38, quantity), (40, "2"), (44, price)]

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from harness.trading.fix_client import (
+    Fields,
     FixClient,
     new_order_single,
     order_cancel_replace_request,
@@ -23,24 +24,26 @@ NOT_AVAILABLE: Final = "4"
 
 
 class Request(NamedTuple):
-    """A message that must be answered exactly once. Price in 1/10,000, None for market orders."""
+    """A message that must be answered exactly once. `price` is None for market orders."""
 
     msg_type: str
     cl_ord_id: str
-    orig_cl_ord_id: str
-    symbol: str
-    side: str
-    quantity: int
-    price: int | None
-    sent_ns: int
+    orig_cl_ord_id: str = ""
+    symbol: str = ""
+    side: str = ""
+    quantity: int = 0
+    price: str | None = None
+    time_in_force: str = "0"
+    sent_ns: int = 0
 
-
-def sent_now(
-    msg_type: str, name: str, orig: str, symbol: str, side: str, quantity: int, price: str | None
-) -> Request:
-    """The Request of a message that is being sent."""
-    limit = None if price is None else parse_price(price)
-    return Request(msg_type, name, orig, symbol, side, quantity, limit, time.perf_counter_ns())
+    def fields(self) -> Fields:
+        """The FIX fields of a new order (D), a cancel (F) or a replace (G)."""
+        msg_type, name, orig, symbol, side, quantity, price, time_in_force, _ = self
+        if msg_type == "F":
+            return order_cancel_request(name, orig, symbol, side)
+        if msg_type == "G":
+            return order_cancel_replace_request(name, orig, symbol, side, quantity, price)
+        return new_order_single(name, symbol, side, quantity, price, time_in_force=time_in_force)
 
 
 class Report(NamedTuple):
@@ -68,55 +71,45 @@ class Report(NamedTuple):
     received_ns: int = 0
 
 
-REQUEST_ANSWERS = {
-    ("8", "0"): "D",
-    ("8", "8"): "D",
-    ("8", "4"): "F",
-    ("8", "5"): "G",
-}
-"""(MsgType, ExecType) -> the kind of request that it answers."""
-
-
 def read_report(message: FixMessage, received_ns: int) -> Report:
     """Take what is checked out of a message."""
-    get = message.get
+
+    def text(tag: int) -> str:
+        return message.get(tag) or ""
 
     def number(tag: int) -> int:
-        return int(get(tag) or 0)
+        return int(message.get(tag) or 0)
 
-    # j and 3 name what they refuse in BusinessRejectRefID(379) and RefSeqNum(45).
-    cl_ord_id = get(11) or get(379) or ""
-    last_price = parse_price(get(31) or "0")
-    assert last_price is not None, f"LastPx(31) {get(31)!r} is not a price: {message!r}"
+    last_price = parse_price(text(31) or "0")
+    assert last_price is not None, f"LastPx(31) {text(31)!r} is not a price: {message!r}"
     return Report(
         msg_type=message.msg_type,
-        exec_id=get(17) or "",
-        exec_type=get(150) or "",
-        ord_status=get(39) or "",
-        cl_ord_id=cl_ord_id,
-        orig_cl_ord_id=get(41) or "",
-        order_id=get(37) or "",
-        symbol=get(55) or "",
-        side=get(54) or "",
+        exec_id=text(17),
+        exec_type=text(150),
+        ord_status=text(39),
+        cl_ord_id=text(11) or text(379),  # j names it in BusinessRejectRefID(379)
+        orig_cl_ord_id=text(41),
+        order_id=text(37),
+        symbol=text(55),
+        side=text(54),
         quantity=number(38),
         last_qty=number(32),
         last_price=last_price,
         cum_qty=number(14),
         leaves_qty=number(151),
         match_number=number(527) or number(880),
-        text=get(58) or "",
+        text=text(58),
         received_ns=received_ns,
     )
 
 
 def answered_request(report: Report) -> str | None:
     """ClOrdID of the request that a report answers; None for a fill or an unsolicited cancel."""
-    if report.msg_type != "8":
+    # ExecType(150): 0 new, 8 rejected, 5 replaced, 4 canceled.
+    is_requested_cancel = report.exec_type == "4" and report.orig_cl_ord_id
+    if report.msg_type != "8" or report.exec_type in ("0", "8", "5") or is_requested_cancel:
         return report.cl_ord_id
-    kind = REQUEST_ANSWERS.get((report.msg_type, report.exec_type))
-    if kind is None or (kind == "F" and not report.orig_cl_ord_id):
-        return None
-    return report.cl_ord_id
+    return None
 
 
 class Ledger:
@@ -152,48 +145,32 @@ class Ledger:
     def record(self, report: Report) -> None:
         """Record a report."""
         self.reports.append(report)
-        answered = answered_request(report)
-        if answered is not None:
+        if (answered := answered_request(report)) is not None:
             self.unanswered.pop(answered, None)
         if self._on_report is not None:
             self._on_report(report)
 
     def enter(
         self,
-        cl_ord_id: str,
+        name: str,
         symbol: str,
         side: str,
         quantity: int,
         price: str | None,
         time_in_force: str = "0",
     ) -> None:
-        """Send a NewOrderSingle(D)."""
-        self._note(sent_now("D", cl_ord_id, "", symbol, side, quantity, price))
-        fields = new_order_single(
-            cl_ord_id, symbol, side, quantity, price, time_in_force=time_in_force
-        )
-        self._send("D", fields)
+        """Send a new order with the ClOrdID `name`."""
+        self._submit(Request("D", name, "", symbol, side, quantity, price, time_in_force))
 
-    def cancel(self, cl_ord_id: str, orig_cl_ord_id: str, symbol: str, side: str) -> None:
-        """Send an OrderCancelRequest(F)."""
-        self._note(sent_now("F", cl_ord_id, orig_cl_ord_id, symbol, side, 0, None))
-        self._send("F", order_cancel_request(cl_ord_id, orig_cl_ord_id, symbol, side))
+    def cancel(self, name: str, orig: str, symbol: str, side: str) -> None:
+        """Send a cancel of the order `orig`."""
+        self._submit(Request("F", name, orig, symbol, side))
 
     def replace(
-        self,
-        cl_ord_id: str,
-        orig_cl_ord_id: str,
-        symbol: str,
-        side: str,
-        quantity: int,
-        price: str,
+        self, name: str, orig: str, symbol: str, side: str, quantity: int, price: str
     ) -> None:
-        """Send an OrderCancelReplaceRequest(G)."""
-        self._note(sent_now("G", cl_ord_id, orig_cl_ord_id, symbol, side, quantity, price))
-        fields = order_cancel_replace_request(
-            cl_ord_id, orig_cl_ord_id, symbol, side, quantity, price
-        )
-        self._send("G", fields)
+        """Send a replace of the order `orig`."""
+        self._submit(Request("G", name, orig, symbol, side, quantity, price))
 
     def first_answer_after(self, fault_ns: int) -> int | None:
         """When the first request that was sent after `fault_ns` was answered; None: not yet."""
@@ -209,9 +186,10 @@ class Ledger:
         assert name not in self.requests, f"ClOrdID {name} used twice by this client"
         self.requests[name] = self.unanswered[name] = request
 
-    def _send(self, msg_type: str, fields: list[tuple[int, object]]) -> None:
+    def _submit(self, request: Request) -> None:
         assert self._client is not None, "attach() a client first"
-        self._client.send(msg_type, fields)
+        self._note(request._replace(sent_ns=time.perf_counter_ns()))
+        self._client.send(request.msg_type, request.fields())
 
 
 def first_answer_after(ledgers: Iterable[Ledger], fault_ns: int) -> int | None:

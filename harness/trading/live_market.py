@@ -9,12 +9,12 @@ from typing import Final
 
 from cluster.settings import Address
 from harness.trading.fix_client import FixClient, new_order_single, order_cancel_request
+from harness.trading.tasks import cancel
+from harness.trading.traders import MIDDLE_PRICE, TICK
 from oms.price import format_price
 from protocols.fix import FixMessage
 
 TURN_S: Final = 0.5
-TICK: Final = 100
-START_PRICE: Final = 1_000_000
 FARTHEST: Final = 70_000
 """The price stays this close to its start, which is inside of the price band."""
 LEVELS: Final = 16
@@ -30,7 +30,7 @@ class LiveMarket:
     ) -> None:
         self._maker, self._taker = (FixClient(address, name, _ignore) for name in sessions)
         self._random = random.Random(seed)
-        self._prices = dict.fromkeys(symbols, START_PRICE)
+        self._prices = dict.fromkeys(symbols, MIDDLE_PRICE)
         self._quotes: dict[tuple[str, str], dict[int, str]] = {
             (symbol, side): {} for symbol in symbols for side in "12"
         }
@@ -46,11 +46,8 @@ class LiveMarket:
 
     async def stop(self) -> None:
         """Log out; the quotes stay. Raises the error that ended the trading, if any."""
-        if self._task is not None:
-            self._task.cancel()
-            (result,) = await asyncio.gather(self._task, return_exceptions=True)
-            if isinstance(result, Exception):
-                raise result
+        if error := await cancel(self._task):
+            raise error
         await asyncio.gather(self._maker.stop(), self._taker.stop())
 
     async def _run(self) -> None:
@@ -67,9 +64,9 @@ class LiveMarket:
 
     def _move(self, symbol: str) -> None:
         """One step of a random walk that is drawn back to its start."""
-        away = self._prices[symbol] - START_PRICE
+        away = self._prices[symbol] - MIDDLE_PRICE
         step = round(self._random.gauss(-away / FARTHEST, 0.8)) * TICK
-        self._prices[symbol] = START_PRICE + max(-FARTHEST, min(FARTHEST, away + step))
+        self._prices[symbol] = MIDDLE_PRICE + max(-FARTHEST, min(FARTHEST, away + step))
 
     def _levels(self, symbol: str, side: str) -> list[int]:
         """The prices to quote, the best first."""

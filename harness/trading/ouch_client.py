@@ -14,21 +14,10 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from cluster.settings import Address
+from harness.trading.tasks import cancel, wait_until_set
 from protocols import ouch50, soupbintcp
 from protocols.ouch50_messages import InboundMessage
-from protocols.soupbintcp import (
-    CLIENT_HEARTBEAT_PACKET,
-    DEBUG,
-    END_OF_SESSION,
-    LOGIN_ACCEPTED,
-    LOGIN_REJECTED,
-    LOGOUT_REQUEST_PACKET,
-    SEQUENCED_DATA,
-    Direction,
-    PacketReader,
-    SoupBinTCPError,
-    encode_unsequenced_data,
-)
+from protocols.soupbintcp import SEQUENCED_DATA, Direction, PacketReader, SoupBinTCPError
 
 _HEARTBEAT_S = 1.0
 _SILENCE_S = 15.0
@@ -85,30 +74,21 @@ class OuchClient:
     async def start(self, timeout_s: float = 30.0) -> None:
         """Log in; raises LoginRejected, TimeoutError."""
         self._task = asyncio.create_task(self._run(), name=f"ouch-{self.username}")
-        waiting = asyncio.create_task(self._logged_in.wait())
-        done, _ = await asyncio.wait(
-            {self._task, waiting}, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED
-        )
-        if not done:
+        if not await wait_until_set(self._logged_in, self._task, timeout_s):
             raise TimeoutError(f"{self.username} is not logged in after {timeout_s} s")
-        if self._task in done:
-            waiting.cancel()
-            self._task.result()
 
     async def stop(self) -> None:
         """Log out."""
         self._stopping = True
         if self._writer is not None:
             with contextlib.suppress(OSError):
-                self._writer.write(LOGOUT_REQUEST_PACKET)
+                self._writer.write(soupbintcp.LOGOUT_REQUEST_PACKET)
                 self._writer.close()
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel(self._task)
 
     def send(self, message: InboundMessage, *, until: Any = None) -> None:
         """Send a message. `until`: it is sent again after each login, until answered(until)."""
-        data = encode_unsequenced_data(ouch50.encode(message))
+        data = soupbintcp.encode_unsequenced_data(ouch50.encode(message))
         if until is not None:
             self._unanswered[until] = data
         self.send_packets(data)
@@ -133,41 +113,28 @@ class OuchClient:
         """Cut the connection and continue at the next address."""
         self._at += 1
         if self._writer is not None:
-            transport: Any = self._writer.transport
-            transport.abort()
+            self._writer.transport.abort()
 
     # ---- one connection after the other ----
 
     async def _run(self) -> None:
         while not self._stopping:
-            try:
-                reader, self._writer = await asyncio.open_connection(*self.address, **self._tls)
-            except OSError:
-                self._at += 1
-                await asyncio.sleep(_PAUSE_S)
-                continue
             at = self._at
-            try:
-                await self._talk(reader, self._writer)
-            except (OSError, SoupBinTCPError, asyncio.IncompleteReadError):
-                pass
-            finally:
-                self._logged_in.clear()
-                self._writer.transport.abort()
-                self._writer = None
+            with contextlib.suppress(OSError, SoupBinTCPError, asyncio.IncompleteReadError):
+                reader, self._writer = await asyncio.open_connection(*self.address, **self._tls)
+                try:
+                    await self._talk(reader, self._writer)
+                finally:
+                    self._logged_in.clear()
+                    self._writer.transport.abort()
+                    self._writer = None
             if self._at == at:
                 self._at += 1
             await asyncio.sleep(_PAUSE_S)
 
     async def _talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(
-            soupbintcp.encode_login_request(
-                self.username,
-                self._password,
-                "" if self._asks_for_any else self.session,
-                self.next_number,
-            )
-        )
+        wanted = ("" if self._asks_for_any else self.session, self.next_number)
+        writer.write(soupbintcp.encode_login_request(self.username, self._password, *wanted))
         packets = PacketReader(Direction.SERVER_TO_CLIENT)
         loop = asyncio.get_running_loop()
         self._sent_s = heard_s = loop.time()
@@ -186,7 +153,7 @@ class OuchClient:
             elif now_s - heard_s > _SILENCE_S:
                 return
             if now_s - self._sent_s >= _HEARTBEAT_S:
-                writer.write(CLIENT_HEARTBEAT_PACKET)
+                writer.write(soupbintcp.CLIENT_HEARTBEAT_PACKET)
                 self._sent_s = now_s
 
     def _begin_day(self) -> None:
@@ -200,7 +167,7 @@ class OuchClient:
             number = self.next_number
             self.next_number += 1
             self._on_message(number, payload)
-        elif kind == LOGIN_ACCEPTED:
+        elif kind == soupbintcp.LOGIN_ACCEPTED:
             accepted = soupbintcp.decode_login_accepted(payload)
             if self.session not in ("", accepted.session):
                 self._begin_day()
@@ -216,14 +183,14 @@ class OuchClient:
             self._logged_in.set()
             for data in self._unanswered.values():
                 self.send_packets(data)
-        elif kind == LOGIN_REJECTED:
+        elif kind == soupbintcp.LOGIN_REJECTED:
             reason = soupbintcp.decode_login_rejected(payload)
             if reason is soupbintcp.LoginRejectReason.NOT_AUTHORIZED:
                 raise LoginRejected(f"{self.username}: reason {reason}; {self.last_debug}")
             self.rejections += 1
             self._asks_for_any = not self._asks_for_any  # the own session may have expired
             raise SoupBinTCPError("the session is not available here at the moment")
-        elif kind == END_OF_SESSION:
+        elif kind == soupbintcp.END_OF_SESSION:
             self._begin_day()
-        elif kind == DEBUG:
+        elif kind == soupbintcp.DEBUG:
             self.last_debug = soupbintcp.decode_debug(payload)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
-from typing import Any
 
 from harness.trading.ledger import Ledger, Report, answered_request
 
@@ -19,31 +18,30 @@ LONGEST_LIST = 20
 def check_sessions(ledgers: Sequence[Ledger]) -> list[str]:
     """Every request answered exactly once, no ExecID twice, quantities consistent."""
     problems: list[str] = []
-    exec_ids: Counter[str] = Counter()
     for ledger in ledgers:
-        problems += _check_answers(ledger)
-        problems += _check_quantities(ledger)
-        exec_ids.update(report.exec_id for report in ledger.reports if report.msg_type == "8")
-    problems += [f"ExecID {exec_id} came {n} times" for exec_id, n in exec_ids.items() if n > 1]
-    return problems
+        problems += _check_answers(ledger) + _check_quantities(ledger)
+    exec_ids = _exec_ids(ledgers).items()
+    return problems + [f"ExecID {exec_id} came {n} times" for exec_id, n in exec_ids if n > 1]
+
+
+def _exec_ids(ledgers: Sequence[Ledger]) -> Counter[str]:
+    return Counter(r.exec_id for ledger in ledgers for r in ledger.reports if r.msg_type == "8")
+
+
+def _answers(ledger: Ledger) -> Counter[str]:
+    """How often each ClOrdID was answered."""
+    return Counter(name for name in map(answered_request, ledger.reports) if name is not None)
 
 
 def _check_answers(ledger: Ledger) -> list[str]:
-    answers: Counter[str] = Counter()
-    problems = []
-    for report in ledger.reports:
-        answered = answered_request(report)
-        if report.msg_type in "3j":
-            problems.append(f"{ledger.comp_id}: refused as a message: {report.text}")
-        if answered is not None:
-            answers[answered] += 1
+    answers = _answers(ledger)
+    problems = [f"refused as a message: {r.text}" for r in ledger.reports if r.msg_type in "3j"]
     for cl_ord_id, request in ledger.requests.items():
         if answers[cl_ord_id] != 1:
             what = "was never answered" if not answers[cl_ord_id] else "was answered twice"
-            problems.append(f"{ledger.comp_id}: {request.msg_type} {cl_ord_id} {what}")
-    unknown = [cl_ord_id for cl_ord_id in answers if cl_ord_id not in ledger.requests]
-    problems += [f"{ledger.comp_id}: an answer to {name}, never sent" for name in unknown]
-    return problems
+            problems.append(f"{request.msg_type} {cl_ord_id} {what}")
+    problems += [f"an answer to {n}, never sent" for n in answers if n not in ledger.requests]
+    return [f"{ledger.comp_id}: {problem}" for problem in problems]
 
 
 def _check_quantities(ledger: Ledger) -> list[str]:
@@ -147,22 +145,14 @@ def check_log(ledgers: Sequence[Ledger], accepted: Counter[tuple[str, str]]) -> 
 
 def lost_and_duplicated(ledgers: Sequence[Ledger]) -> tuple[int, int]:
     """The number of unanswered requests, and of duplicate answers or ExecIDs."""
-    lost = duplicated = 0
-    exec_ids: Counter[str] = Counter()
+    counts: list[int] = []
     for ledger in ledgers:
-        answers = Counter(answered_request(report) for report in ledger.reports)
-        lost += sum(answers[cl_ord_id] == 0 for cl_ord_id in ledger.requests)
-        duplicated += sum(max(0, answers[cl_ord_id] - 1) for cl_ord_id in ledger.requests)
-        exec_ids.update(report.exec_id for report in ledger.reports if report.msg_type == "8")
-    return lost, duplicated + sum(n - 1 for n in exec_ids.values())
+        answers = _answers(ledger)
+        counts += [answers[cl_ord_id] for cl_ord_id in ledger.requests]
+    return counts.count(0), sum(n - 1 for n in (*counts, *_exec_ids(ledgers).values()) if n)
 
 
 def shortened(problems: Sequence[str]) -> list[str]:
     """The first problems, and how many there are."""
     more = len(problems) - LONGEST_LIST
     return [*problems[:LONGEST_LIST], *([f"... and {more} more"] if more > 0 else [])]
-
-
-def book_problems(symbol: str, expected: Any, served: Any) -> list[str]:
-    """The book rebuilt from the capture and the one that the market-data process serves."""
-    return [] if expected == served else [f"{symbol}: the feed gives {expected}, HTTP {served}"]

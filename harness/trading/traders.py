@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Sequence
-from typing import Protocol
 
 from cluster.settings import Address
 from harness.trading.fix_client import FixClient
@@ -13,21 +12,13 @@ from harness.trading.ledger import Ledger, Report
 from harness.trading.ouch_client import OuchClient
 from harness.trading.ouch_ledger import OuchLedger
 from harness.trading.reconcile import WORKING
+from harness.trading.tasks import cancel
 from oms.price import format_price
 
 TURN_S = 0.01
 MIDDLE_PRICE = 1_000_000
 TICK = 100
-
-
-class Client(Protocol):
-    """A session that reconnects by itself."""
-
-    async def start(self) -> None:
-        """Log on."""
-
-    async def stop(self) -> None:
-        """Log out."""
+UNANSWERED_MAX = 500
 
 
 class Trader:
@@ -35,7 +26,7 @@ class Trader:
 
     Of its messages about 60 % are new limit orders on both sides of a slowly moving middle, 10 %
     immediate-or-cancel or market orders, 15 % cancels and 15 % replaces of its open orders.
-    `rate_per_s` is what it sends while fewer than `max_unanswered` messages wait for an answer.
+    `rate_per_s` is what it sends while fewer than UNANSWERED_MAX messages wait for an answer.
     """
 
     def __init__(
@@ -45,30 +36,25 @@ class Trader:
         seed: int,
         symbols: Sequence[str],
         *,
-        rate_per_s: float = 100.0,
-        max_unanswered: int = 500,
-        heartbeat_s: int = 10,
+        rate_per_s: float = 60.0,
         turn_s: float = TURN_S,
     ) -> None:
         self.comp_id = comp_id
-        self.ledger: Ledger
-        self.client: Client
-        self._connect(address, heartbeat_s)
+        self.ledger, self.client = self._connect(address)
         self._random = random.Random(f"{seed}/{comp_id}")
         self._symbols = symbols
         self._rate_per_s = rate_per_s
-        self._max_unanswered = max_unanswered
         self._turn_s = turn_s
         self._prefix = f"{comp_id}-{seed}-"
         self._count = 0
         self._open: dict[str, Report] = {}  # by ClOrdID
         self._task: asyncio.Task[None] | None = None
 
-    def _connect(self, address: Address, heartbeat_s: int) -> None:
-        ledger = self.ledger = Ledger(self.comp_id, self._on_report)
-        client = FixClient(address, self.comp_id, ledger.receive, heartbeat_s=heartbeat_s)
+    def _connect(self, address: Address) -> tuple[Ledger, FixClient | OuchClient]:
+        ledger = Ledger(self.comp_id, self._on_report)
+        client = FixClient(address, self.comp_id, ledger.receive)
         ledger.attach(client)
-        self.client = client
+        return ledger, client
 
     async def start(self) -> None:
         """Log on and start trading."""
@@ -77,12 +63,9 @@ class Trader:
 
     async def stop_trading(self) -> None:
         """Stop sending but stay logged on. Raises any error of the trading task."""
-        if self._task is not None:
-            self._task.cancel()
-            result = (await asyncio.gather(self._task, return_exceptions=True))[0]
-            self._task = None
-            if isinstance(result, Exception):
-                raise result
+        task, self._task = self._task, None
+        if error := await cancel(task):
+            raise error
 
     def cancel_all(self) -> None:
         """Cancel all open orders; trading must have stopped."""
@@ -105,7 +88,7 @@ class Trader:
             # Time spent waiting for answers is not made up for by a burst.
             due = min(due + (now_s - last_s) * self._rate_per_s, 0.1 * self._rate_per_s + 1)
             last_s = now_s
-            while due >= 1 and len(self.ledger.unanswered) < self._max_unanswered:
+            while due >= 1 and len(self.ledger.unanswered) < UNANSWERED_MAX:
                 self._send_something()
                 due -= 1
 
@@ -126,13 +109,9 @@ class Trader:
         symbol = self._random.choice(self._symbols)
         side = self._random.choice("12")
         quantity = self._random.randrange(1, 11) * 100
-        name = self._next_name()
-        if choice < 0.05:
-            self.ledger.enter(name, symbol, side, quantity, None, "0")
-        elif choice < 0.10:
-            self.ledger.enter(name, symbol, side, quantity, self._price(side), "3")
-        else:
-            self.ledger.enter(name, symbol, side, quantity, self._price(side), "0")
+        price = None if choice < 0.05 else self._price(side)
+        time_in_force = "3" if 0.05 <= choice < 0.10 else "0"
+        self.ledger.enter(self._next_name(), symbol, side, quantity, price, time_in_force)
 
     def _replace(self, order: Report) -> None:
         quantity = max(order.cum_qty + 1, order.quantity + self._random.choice((-100, 0, 100)))
@@ -152,41 +131,24 @@ class Trader:
         if report.ord_status in WORKING:
             if report.cl_ord_id not in self._open:
                 self._open.pop(report.orig_cl_ord_id, None)
-            if self._is_latest_name(report):
+            # A fill must not reopen an order whose cancel or replace is on its way.
+            if report.exec_type in "05" or report.cl_ord_id in self._open:
                 self._open[report.cl_ord_id] = report
         else:
             self._open.pop(report.cl_ord_id, None)
             self._open.pop(report.orig_cl_ord_id, None)
 
-    def _is_latest_name(self, report: Report) -> bool:
-        """False while a cancel or replace of the order is on its way."""
-        return report.exec_type in "05" or report.cl_ord_id in self._open
-
 
 class OuchTrader(Trader):
-    """The same over OUCH, at any of several gateways."""
+    """The same over OUCH."""
 
-    def __init__(
-        self,
-        username: str,
-        addresses: Sequence[Address],
-        seed: int,
-        symbols: Sequence[str],
-        *,
-        rate_per_s: float = 100.0,
-        turn_s: float = TURN_S,
-    ) -> None:
-        self._addresses = addresses
-        super().__init__(
-            username, addresses[0], seed, symbols, rate_per_s=rate_per_s, turn_s=turn_s
-        )
+    ledger: OuchLedger
 
-    def _connect(self, address: Address, heartbeat_s: int) -> None:
+    def _connect(self, address: Address) -> tuple[OuchLedger, OuchClient]:
         ledger = OuchLedger(self.comp_id, self._on_report)
-        self.ledger = self._ouch_ledger = ledger
-        client = OuchClient(self._addresses, self.comp_id, ledger.receive_ouch)
+        client = OuchClient([address], self.comp_id, ledger.receive_ouch)
         ledger.use(client)
-        self.client = client
+        return ledger, client
 
     def _next_name(self) -> str:
         self._count += 1
@@ -197,4 +159,4 @@ class OuchTrader(Trader):
         was_trading = self._task is not None
         await super().stop_trading()
         if was_trading:
-            self._ouch_ledger.ask_for_the_end()
+            self.ledger.ask_for_the_end()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import functools
 import json
 from collections.abc import Callable, Coroutine
 from pathlib import Path
@@ -22,6 +24,19 @@ from exchange.commands.options import (
 )
 from exchange.output import print_json, print_table, say
 
+Facts = dict[str, Any]
+Run = Coroutine[Any, Any, Facts]
+
+
+@click.group(epilog="Example: exchange bench throughput --json")
+def bench() -> None:
+    """Start an exchange and measure it."""
+
+
+def register(cli: click.Group) -> None:
+    """Add the verbs of this file."""
+    cli.add_command(bench)
+
 
 def _number(
     name: str, default: float, low: float, high: int | None, help_text: str | None = None
@@ -37,6 +52,7 @@ durability_option = click.option(
     default=str(Durability.MAJORITY_DISK),
     show_default=True,
 )
+_FILE = click.Path(path_type=Path, dir_okay=False)
 tls_option = click.option("--tls", is_flag=True, help="Nodes, gateways and clients use TLS.")
 entry_option = click.option(
     "--entry", type=click.Choice(["fix", "ouch"]), default="fix", show_default=True
@@ -44,318 +60,32 @@ entry_option = click.option(
 window_option = _number("--window", 100, 1, 5_000, "Unanswered requests per client.")
 
 
-def register(cli: click.Group) -> None:
-    """Add the verbs of this file."""
+def _measurement(name: str, example: str) -> Callable[[Callable[..., Any]], click.Command]:
+    """Make a verb of a function that returns facts, or a coroutine that does. The verb prints them
+    and ends with 1 if anything was lost, duplicated or unequal."""
 
-    @cli.group(epilog="Example: exchange bench throughput --json")
-    def bench() -> None:
-        """Start an exchange and measure it."""
+    def decorate(measure: Callable[..., Any]) -> click.Command:
+        @functools.wraps(measure)
+        def run(as_json: bool, **options: Any) -> int:
+            facts = measure(**options)
+            if asyncio.iscoroutine(facts):
+                facts = _run(facts, name)
+            if as_json:
+                print_json(facts)
+            else:
+                rows = [
+                    [key, json.dumps(each)] for key, each in facts.items() if key != "over_time"
+                ]
+                print_table(name, ["figure", "value"], rows)
+            is_wrong = any(facts.get(key) for key in ("problems", "lost", "duplicated"))
+            return EXIT_PROBLEM if is_wrong or not facts.get("hash_equal", True) else EXIT_OK
 
-    _register_engine(bench)
-    _register_throughput(bench)
-    _register_latency(bench)
-    _register_fanout(bench)
-    _register_faults(bench)
-    _register_monitoring(bench)
-    _register_reference_data(bench)
-    _register_web(bench)
-    _register_soak(bench)
-    _register_suite(bench)
+        return json_option(verb(bench, name, f"exchange bench {name} {example}")(run))
 
-
-def _register_engine(bench: click.Group) -> None:
-    @verb(bench, "engine", "exchange bench engine --spread --json")
-    @_number("--messages", 200_000, 1_000, 10_000_000)
-    @_number("--orders", 300_000, 1_000, 5_000_000, "Open orders.")
-    @click.option(
-        "--spread", is_flag=True, help="Also by open orders and by instruments: takes minutes."
-    )
-    @json_option
-    def engine(messages: int, orders: int, spread: bool, as_json: bool) -> int:
-        """Matching and the state machine alone.
-
-        CPU time of one process, on a day with a moving middle and a depth that follows
-        a power law; 15 % of the orders are IOC, 20 % are modified, nearly all of them
-        are canceled in the end.
-        """
-        from harness.bench.engine import run_engine
-
-        _print(run_engine(messages, orders, say, spread=spread), "engine", as_json)
-        return EXIT_OK
+    return decorate
 
 
-def _register_throughput(bench: click.Group) -> None:
-    @verb(bench, "throughput", "exchange bench throughput --entry ouch --rate 20000 --json")
-    @_number("--clients", 4, 1, 64)
-    @_number("--symbols", 8, 1, 100)
-    @window_option
-    @click.option(
-        "--rate",
-        type=click.IntRange(1, 1_000_000),
-        help="Requests per second of all clients together, regardless of answers: an open loop.",
-    )
-    @_number("--seconds", 8.0, 0.1, 3_600)
-    @_number("--warm-up", 2.0, 0, 60)
-    @_number("--gateways", 1, 1, 4)
-    @click.option("--kill-leader", is_flag=True, help="Send SIGKILL to the leader halfway through.")
-    @entry_option
-    @durability_option
-    @tls_option
-    @json_option
-    def throughput(warm_up: float, as_json: bool, **options: Any) -> int:
-        """Requests answered per second, or latency at a rate.
-
-        Each session keeps a window of unanswered requests full, unless there is a --rate: then
-        requests go out when they are due, and times count from there.
-        50 % new orders, 35 % cancels, 10 % replaces, 5 % orders that cross the market.
-        """
-        from harness.bench.throughput import Load, run_throughput
-
-        load = Load(warm_up_s=warm_up, **options)
-        return _finish(run_throughput(load, say), "throughput", as_json)
-
-
-def _register_latency(bench: click.Group) -> None:
-    @verb(bench, "latency", "exchange bench latency --orders 2000 --json")
-    @_number("--orders", 2_000, 10, 100_000)
-    @entry_option
-    @durability_option
-    @tls_option
-    @json_option
-    def latency(orders: int, entry: str, durability: str, tls: bool, as_json: bool) -> int:
-        """Time to the acknowledgement, one request in flight.
-
-        The machine's own floor is measured in the same run.
-        """
-        from harness.bench.latency import run_latency
-
-        run = run_latency(orders, durability, say, tls=tls, entry=entry)
-        return _finish(run, "latency", as_json)
-
-
-def _register_fanout(bench: click.Group) -> None:
-    @verb(bench, "fanout", "exchange bench fanout --rate 5000 --json")
-    @_number("--rate", 2_000, 1, 1_000_000)
-    @_number("--seconds", 5.0, 0.1, 600)
-    @_number("--warm-up", 1.0, 0, 60)
-    @_number("--clients", 4, 1, 64)
-    @_number("--symbols", 8, 1, 100)
-    @_number("--readers", 0, 0, 150)
-    @durability_option
-    @json_option
-    def fanout(warm_up: float, as_json: bool, **options: Any) -> int:
-        """From an order's commit to a subscriber's socket.
-
-        On both multicast lines of the feed, while OUCH clients send --rate requests a second, and
-        --readers ask the market-data process for whole books and read them slowly.
-        """
-        from harness.bench.fanout import Fanout, run_fanout
-
-        return _finish(run_fanout(Fanout(warm_up_s=warm_up, **options), say), "fanout", as_json)
-
-
-def _register_faults(bench: click.Group) -> None:
-    @verb(bench, "failover", "exchange bench failover --trials 20 --json")
-    @_number("--trials", 20, 1, 1_000)
-    @click.option(
-        "--fault",
-        type=click.Choice(["kill", "stop", "partition"]),
-        default="kill",
-        show_default=True,
-    )
-    @durability_option
-    @json_option
-    def failover(trials: int, fault: str, durability: str, as_json: bool) -> int:
-        """From the leader's failure to the next acknowledged order.
-
-        kill is SIGKILL; stop is SIGSTOP, which leaves the process silent; partition drops all its
-        packets. For a partition each node gets its own network namespace, which requires root and
-        iproute2.
-        """
-        from harness.bench.failover import run_failover
-
-        return _finish(run_failover(trials, fault, durability, say), "failover", as_json)
-
-    @verb(bench, "recovery", "exchange bench recovery --orders 1000000 --commands 1000000 --json")
-    @_number("--orders", 100_000, 1, None)
-    @_number("--commands", 100_000, 1, None)
-    @_number(
-        "--per-entry",
-        100,
-        1,
-        10_000,
-        "Commands in one log entry: 100 arrive together under load, 1 on a quiet day.",
-    )
-    @_number("--seconds", 5.0, 0.1, 600, "Seconds of trading without a snapshot, for comparison.")
-    @durability_option
-    @json_option
-    def recovery(
-        orders: int, commands: int, per_entry: int, seconds: float, durability: str, as_json: bool
-    ) -> int:
-        """Restart time of a node with many open orders.
-
-        Loads a snapshot of --orders open orders, replays --commands of the journal after
-        it, and watches whether matching pauses while the next snapshot is taken.
-        """
-        from harness.bench.recovery import run_recovery
-
-        run = run_recovery((orders, commands, per_entry), seconds, durability, say)
-        return _finish(run, "recovery", as_json)
-
-
-def _register_monitoring(bench: click.Group) -> None:
-    @verb(bench, "monitoring", "exchange bench monitoring --json")
-    @_number("--requests", 200, 1, 10_000)
-    @_number("--seconds", 8.0, 0.1, 3_600)
-    @json_option
-    def monitoring(requests: int, seconds: float, as_json: bool) -> int:
-        """The cost of HTTP requests for the leader.
-
-        CPU time for one request of /metrics or /status, and per second with no reader and with 20
-        readers that never pause.
-        """
-        from harness.bench.monitoring import run_monitoring
-
-        facts = _run(run_monitoring(requests, seconds, say), "monitoring")
-        _print(facts, "monitoring", as_json)
-        return EXIT_OK
-
-
-def _register_reference_data(bench: click.Group) -> None:
-    @verb(bench, "reference-data", "exchange bench reference-data --json")
-    @click.option("--accounts", type=click.IntRange(0, 90_000), default=10_000, show_default=True)
-    @click.option("--instruments", type=click.IntRange(0, 60_000), default=8_000, show_default=True)
-    @durability_option
-    @json_option
-    def reference_data(accounts: int, instruments: int, durability: str, as_json: bool) -> int:
-        """Loading accounts and instruments while a client trades.
-
-        The time of `exchange apply` with CSV files, and how long orders wait for their
-        answer before, during and after it.
-        """
-        from harness.bench.reference_data import run_reference_data
-
-        facts = _run(run_reference_data(accounts, instruments, durability, say), "reference-data")
-        _print(facts, "reference-data", as_json)
-        return EXIT_OK
-
-
-def _register_web(bench: click.Group) -> None:
-    @verb(bench, "web", "exchange bench web --rate 2000 --readers 1000 --json")
-    @_number("--rate", 2_000, 1, 100_000)
-    @_number("--seconds", 8.0, 0.1, 3_600)
-    @_number("--warm-up", 2.0, 0, 60)
-    @_number("--connections", 32, 1, 1_000)
-    @_number("--readers", 0, 0, 2_000, "WebSockets that each follow a symbol meanwhile.")
-    @durability_option
-    @json_option
-    def web(
-        rate: int,
-        seconds: float,
-        warm_up: float,
-        connections: int,
-        readers: int,
-        durability: str,
-        as_json: bool,
-    ) -> int:
-        """Orders over REST at a rate, half of which trade.
-
-        Times count from when an order was due to its whole answer, fills included.
-        """
-        from harness.bench.web import WebLoad, run_web
-
-        load = WebLoad(rate, seconds, warm_up, connections, readers, durability)
-        return _finish(run_web(load, say), "web", as_json)
-
-
-def _register_soak(bench: click.Group) -> None:
-    @verb(bench, "soak", "exchange bench soak --seconds 1800 --json")
-    @_number("--seconds", 60.0, 1, 86_400)
-    @_number("--clients", 4, 1, 9)
-    @window_option
-    @click.option(
-        "--dir",
-        "folder",
-        type=click.Path(path_type=Path, file_okay=False, exists=True),
-        help="Where to make the data folder.  [default: the system's temporary folder]",
-    )
-    @durability_option
-    @json_option
-    def soak(folder: Path | None, as_json: bool, **options: Any) -> int:
-        """Full load without any fault: no election may happen.
-
-        Reports the memory and file sizes of each process at the start and the end. Each order is
-        canceled, so the books do not grow. Exit 1 after an election, or if anything was lost,
-        duplicated or unequal.
-        """
-        from harness.bench.soak import Load, run_soak
-
-        return _finish(run_soak(Load(**options), folder, say), "soak", as_json)
-
-
-def _register_suite(bench: click.Group) -> None:
-    @verb(bench, "all", "exchange bench all --history bench/history.jsonl --json")
-    @click.option("--smoke", is_flag=True, help="Run only one second over each protocol.")
-    @_number("--seconds", 8.0, 0.1, 3_600)
-    @_number("--warm-up", 2.0, 0, 60)
-    @_number("--orders", 2_000, 10, 100_000)
-    @_number("--trials", 20, 0, 1_000)
-    @click.option(
-        "--history",
-        type=click.Path(path_type=Path, dir_okay=False),
-        help="Append this run to a file of JSON lines.",
-    )
-    @durability_option
-    @json_option
-    def everything(
-        smoke: bool, warm_up: float, history: Path | None, as_json: bool, **options: Any
-    ) -> int:
-        """Every measurement once, and a line of history.
-
-        Throughput at several windows and rates and across a kill of the leader, latency, fanout,
-        failover, and the machine's own speed. Exit 1 if anything was lost, duplicated or unequal.
-        """
-        from harness.bench import suite
-
-        extent = suite.Extent(warm_up_s=warm_up, **options)
-        facts = _run(suite.run_smoke(say) if smoke else suite.run_all(extent, say), "all")
-        if history is not None:
-            suite.append_to_history(history, facts)
-        if as_json:
-            print_json(facts)
-        else:
-            print_table("bench", ["figure", "", "of the machine"], suite.summary(facts))
-        problems = suite.problems(facts)
-        for problem in problems:
-            say(problem)
-        return EXIT_PROBLEM if problems else EXIT_OK
-
-    @verb(bench, "report", "exchange bench report bench/history.jsonl --html bench.html")
-    @click.argument("history", type=click.Path(path_type=Path, dir_okay=False, exists=True))
-    @click.option(
-        "--html",
-        "page",
-        type=click.Path(path_type=Path, dir_okay=False),
-        required=True,
-        help="The page to write.",
-    )
-    def report(history: Path, page: Path) -> int:
-        """The last run of a history as a page with plots."""
-        from harness.bench.html_report import ReportError, make_page
-        from harness.bench.suite import read_history
-
-        try:
-            lines = read_history(history)
-            if not lines:
-                raise ReportError(f"{history} is empty")
-            page.write_text(make_page(lines[-1]))
-        except (ReportError, ValueError, OSError) as error:
-            raise ExitWith(EXIT_USAGE, f"bench report: {error}") from error
-        say(f"{page}: the run of {lines[-1]['at']}")
-        return EXIT_OK
-
-
-def _run(run: Coroutine[Any, Any, dict[str, Any]], title: str) -> dict[str, Any]:
+def _run(run: Run, title: str) -> Facts:
     """Run a measurement to its end."""
     from harness.local import LocalExchangeError
     from harness.machines import NoMachines
@@ -370,17 +100,242 @@ def _run(run: Coroutine[Any, Any, dict[str, Any]], title: str) -> dict[str, Any]
         ) from error
 
 
-def _finish(run: Coroutine[Any, Any, dict[str, Any]], title: str, as_json: bool) -> int:
-    """Run a measurement and print it; exit code 1 if anything was lost, duplicated or unequal."""
-    facts = _run(run, title)
-    _print(facts, title, as_json)
-    sound = not facts["problems"] and facts["lost"] == facts["duplicated"] == 0
-    return EXIT_OK if sound and facts.get("hash_equal", True) else EXIT_PROBLEM
+@_measurement("engine", "--spread --json")
+@_number("--messages", 200_000, 1_000, 10_000_000)
+@_number("--orders", 300_000, 1_000, 5_000_000, "Open orders.")
+@click.option(
+    "--spread", is_flag=True, help="Also by open orders and by instruments: takes minutes."
+)
+def engine(messages: int, orders: int, spread: bool) -> Facts:
+    """Matching and the state machine alone.
+
+    CPU time of one process, on a day with a moving middle and a depth that follows
+    a power law; 15 % of the orders are IOC, 20 % are modified, nearly all of them
+    are canceled in the end.
+    """
+    from harness.bench.engine import run_engine
+
+    return run_engine(messages, orders, spread=spread)
 
 
-def _print(facts: dict[str, Any], title: str, as_json: bool) -> None:
+@_measurement("throughput", "--entry ouch --rate 20000 --json")
+@_number("--clients", 4, 1, 64)
+@_number("--symbols", 8, 1, 100)
+@window_option
+@click.option(
+    "--rate",
+    type=click.IntRange(1, 1_000_000),
+    help="Requests per second of all clients together, regardless of answers: an open loop.",
+)
+@_number("--seconds", 8.0, 0.1, 3_600)
+@_number("--warm-up", 2.0, 0, 60)
+@_number("--gateways", 1, 1, 4)
+@click.option("--kill-leader", is_flag=True, help="Send SIGKILL to the leader halfway through.")
+@entry_option
+@durability_option
+@tls_option
+def throughput(warm_up: float, **options: Any) -> Run:
+    """Requests answered per second, or latency at a rate.
+
+    Each session keeps a window of unanswered requests full, unless there is a --rate: then
+    requests go out when they are due, and times count from there.
+    50 % new orders, 35 % cancels, 10 % replaces, 5 % orders that cross the market.
+    """
+    from harness.bench.throughput import Load, run_throughput
+
+    return run_throughput(Load(warm_up_s=warm_up, **options))
+
+
+@_measurement("latency", "--orders 2000 --json")
+@_number("--orders", 2_000, 10, 100_000)
+@entry_option
+@durability_option
+@tls_option
+def latency(**options: Any) -> Run:
+    """Time to the acknowledgement, one request in flight.
+
+    The machine's own floor is measured in the same run.
+    """
+    from harness.bench.latency import run_latency
+
+    return run_latency(**options)
+
+
+@_measurement("fanout", "--rate 5000 --json")
+@_number("--rate", 2_000, 1, 1_000_000)
+@_number("--seconds", 5.0, 0.1, 600)
+@_number("--warm-up", 1.0, 0, 60)
+@_number("--clients", 4, 1, 64)
+@_number("--symbols", 8, 1, 100)
+@_number("--readers", 0, 0, 150)
+@durability_option
+def fanout(warm_up: float, **options: Any) -> Run:
+    """From an order's commit to a subscriber's socket.
+
+    On both multicast lines of the feed, while OUCH clients send --rate requests a second, and
+    --readers ask the market-data process for whole books and read them slowly.
+    """
+    from harness.bench.fanout import Fanout, run_fanout
+
+    return run_fanout(Fanout(warm_up_s=warm_up, **options))
+
+
+@_measurement("failover", "--trials 20 --json")
+@_number("--trials", 20, 1, 1_000)
+@click.option(
+    "--fault", type=click.Choice(["kill", "stop", "partition"]), default="kill", show_default=True
+)
+@durability_option
+def failover(**options: Any) -> Run:
+    """From the leader's failure to the next acknowledged order.
+
+    kill is SIGKILL; stop is SIGSTOP, which leaves the process silent; partition drops all its
+    packets. For a partition each node gets its own network namespace, which requires root and
+    iproute2.
+    """
+    from harness.bench.failover import run_failover
+
+    return run_failover(**options)
+
+
+@_measurement("recovery", "--orders 1000000 --commands 1000000 --json")
+@_number("--orders", 100_000, 1, None)
+@_number("--commands", 100_000, 1, None)
+@_number(
+    "--per-entry",
+    100,
+    1,
+    10_000,
+    "Commands in one log entry: 100 arrive together under load, 1 on a quiet day.",
+)
+@_number("--seconds", 5.0, 0.1, 600, "Seconds of trading without a snapshot, for comparison.")
+@durability_option
+def recovery(**options: Any) -> Run:
+    """Restart time of a node with many open orders.
+
+    Loads a snapshot of --orders open orders, replays --commands of the journal after
+    it, and watches whether matching pauses while the next snapshot is taken.
+    """
+    from harness.bench.recovery import run_recovery
+
+    return run_recovery(**options)
+
+
+@_measurement("monitoring", "--json")
+@_number("--requests", 200, 1, 10_000)
+@_number("--seconds", 8.0, 0.1, 3_600)
+def monitoring(**options: Any) -> Run:
+    """The cost of HTTP requests for the leader.
+
+    CPU time for one request of /metrics or /status, and per second with no reader and with 20
+    readers that never pause.
+    """
+    from harness.bench.monitoring import run_monitoring
+
+    return run_monitoring(**options)
+
+
+@_measurement("reference-data", "--json")
+@_number("--accounts", 10_000, 0, 90_000)
+@_number("--instruments", 8_000, 0, 60_000)
+@durability_option
+def reference_data(**options: Any) -> Run:
+    """Loading accounts and instruments while a client trades.
+
+    The time of `exchange apply` with CSV files, and how long orders wait for their
+    answer before, during and after it.
+    """
+    from harness.bench.reference_data import run_reference_data
+
+    return run_reference_data(**options)
+
+
+@_measurement("web", "--rate 2000 --readers 1000 --json")
+@_number("--rate", 2_000, 1, 100_000)
+@_number("--seconds", 8.0, 0.1, 3_600)
+@_number("--warm-up", 2.0, 0, 60)
+@_number("--connections", 32, 1, 1_000)
+@_number("--readers", 0, 0, 2_000, "WebSockets that each follow a symbol meanwhile.")
+@durability_option
+def web(warm_up: float, **options: Any) -> Run:
+    """Orders over REST at a rate, half of which trade.
+
+    Times count from when an order was due to its whole answer, fills included.
+    """
+    from harness.bench.web import WebLoad, run_web
+
+    return run_web(WebLoad(warm_up_s=warm_up, **options))
+
+
+@_measurement("soak", "--seconds 1800 --json")
+@_number("--seconds", 60.0, 1, 86_400)
+@_number("--clients", 4, 1, 9)
+@window_option
+@click.option(
+    "--dir",
+    "folder",
+    type=click.Path(path_type=Path, file_okay=False, exists=True),
+    help="Where to make the data folder.  [default: the system's temporary folder]",
+)
+@durability_option
+def soak(**options: Any) -> Run:
+    """Full load without any fault: no election may happen.
+
+    Reports the memory and file sizes of each process at the start and the end. Each order is
+    canceled, so the books do not grow. Exit 1 after an election, or if anything was lost,
+    duplicated or unequal.
+    """
+    from harness.bench.soak import run_soak
+
+    return run_soak(**options)
+
+
+@verb(bench, "all", "exchange bench all --history bench/history.jsonl --json")
+@click.option("--smoke", is_flag=True, help="Run only one second over each protocol.")
+@_number("--seconds", 8.0, 0.1, 3_600)
+@_number("--warm-up", 2.0, 0, 60)
+@_number("--orders", 2_000, 10, 100_000)
+@_number("--trials", 20, 0, 1_000)
+@click.option("--history", type=_FILE, help="Append this run to a file of JSON lines.")
+@durability_option
+@json_option
+def everything(
+    smoke: bool, warm_up: float, history: Path | None, as_json: bool, **options: Any
+) -> int:
+    """Every measurement once, and a line of history.
+
+    Throughput at several windows and rates and across a kill of the leader, latency, fanout,
+    failover, and the machine's own speed. Exit 1 if anything was lost, duplicated or unequal.
+    """
+    from harness.bench import suite
+
+    facts = _run(suite.run_smoke() if smoke else suite.run_all(warm_up_s=warm_up, **options), "all")
+    if history is not None:
+        suite.append_to_history(history, facts)
     if as_json:
         print_json(facts)
     else:
-        rows = [[key, json.dumps(value)] for key, value in facts.items() if key != "over_time"]
-        print_table(title, ["figure", "value"], rows)
+        print_table("bench", ["figure", "", "of the machine"], suite.summary(facts))
+    problems = suite.problems(facts)
+    for problem in problems:
+        say(problem)
+    return EXIT_PROBLEM if problems else EXIT_OK
+
+
+@verb(bench, "report", "exchange bench report bench/history.jsonl --html bench.html")
+@click.argument("history", type=click.Path(path_type=Path, dir_okay=False, exists=True))
+@click.option("--html", "page", type=_FILE, required=True, help="The page to write.")
+def report(history: Path, page: Path) -> int:
+    """The last run of a history as a page with plots."""
+    from harness.bench.html_report import ReportError, make_page
+    from harness.bench.suite import read_history
+
+    try:
+        lines = read_history(history)
+        if not lines:
+            raise ReportError(f"{history} is empty")
+        page.write_text(make_page(lines[-1]))
+    except (ReportError, ValueError, OSError) as error:
+        raise ExitWith(EXIT_USAGE, f"bench report: {error}") from error
+    say(f"{page}: the run of {lines[-1]['at']}")
+    return EXIT_OK

@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from exchange.commands.options import EXIT_OK, EXIT_PROBLEM, ExitWith, json_option, verb
-from exchange.output import print_json, say
+from exchange.output import print_json
 
 
 def register(cli: click.Group) -> None:
@@ -34,7 +34,7 @@ def register(cli: click.Group) -> None:
         from harness.local import LocalExchangeError
 
         try:
-            facts = asyncio.run(run_demo(folder, SEED if seed is None else seed, keep, say))
+            facts = asyncio.run(run_demo(folder, SEED if seed is None else seed, keep))
         except LocalExchangeError as error:
             raise ExitWith(EXIT_PROBLEM, f"demo: {error}") from error
         if as_json:

@@ -92,7 +92,7 @@ def production(tmp_path_factory: pytest.TempPathFactory) -> Production:
     assert config is not None
     drill = Drill(exchange)
     ouch = exchange.config.addresses.ouch
-    drill.traders.append(OuchTrader("OUCH1", ouch, 3, ("AAPL", "MSFT"), rate_per_s=60.0))
+    drill.traders.append(OuchTrader("OUCH1", ouch[0], 3, ("AAPL", "MSFT"), rate_per_s=60.0))
 
     async def back_up(drill: Drill) -> None:
         killed = folder / "killed"

@@ -218,7 +218,7 @@ def test_delays_are_those_of_datagrams_whose_commit_is_known_and_was_measured() 
     commits = {10: 1_000_000, 20: 2_000_000, 30: 3_000_000}
     committed = [1_000_000, 2_000_000, 2_000_000, 3_000_000, 2_000_000]
     heard = Heard(
-        lines=bytes([0, 0, 1, 0, 1]),
+        lines=bytearray([0, 0, 1, 0, 1]),
         stamps_ns=array("q", [10, 20, 20, 30, 99]),
         in_socket_ns=array("q", [time_ns + 50_000 for time_ns in committed]),
         read_ns=array("q", [time_ns + 80_000 for time_ns in committed]),

@@ -16,14 +16,14 @@ import pytest
 from cluster.settings import Address
 from exchange.config import file as configuration
 from exchange.new_folder import write_exchange_folder
-from harness.bench.audit import Audit, all_problems
-from harness.bench.driver import NS_PER_S, TICK_NS, Driver, Schedule
+from harness.bench.audit import Audit
+from harness.bench.driver import TICK_NS, Driver, Schedule
+from harness.bench.figures import NS_PER_S
+from harness.bench.fix_load import FixFrames, FixScanner, fix_name
 from harness.bench.flow import CYCLE, MIDDLE_PRICE, MIX, QUANTITY, TICK, Flow, Kind, opposite
-from harness.bench.frames import FixFrames, OuchFrames, fix_name
-from harness.bench.market import make_market
-from harness.bench.recording import Recording
-from harness.bench.scan import FixScanner, OuchScanner
-from harness.bench.session import LoadError, LoadSession, make_session
+from harness.bench.load import Market
+from harness.bench.ouch_load import OuchFrames, OuchScanner
+from harness.bench.session import LoadError, LoadSession, Recording
 from protocols import ouch50, soupbintcp
 from protocols import ouch50_messages as ouch
 from protocols.fix import FixDecoder, encode
@@ -122,9 +122,9 @@ def test_ouch_frames_of_any_cycle_are_what_the_flow_says(flow: Flow, first: int)
 
 
 def test_fix_frames_are_numbered_and_readable(flow: Flow, tmp_path: Path) -> None:
-    frames = FixFrames(flow, "LOAD1", 1_500, tmp_path)
-    messages = FixDecoder().feed(frames.take(0, 700) + frames.take(700, 800))
-    frames.close()
+    with (tmp_path / "frames").open("w+b") as file:
+        frames = FixFrames(flow, "LOAD1", 1_500, file)
+        messages = FixDecoder().feed(frames.take(0, 700) + frames.take(700, 800))
     assert [int(m.get(34) or 0) for m in messages] == list(range(2, 1_502))
     assert [m.get(11) for m in messages] == [fix_name("LOAD1", n) for n in range(1_500)]
     kinds = {"D": (Kind.NEW, Kind.CROSS), "F": (Kind.CANCEL,), "G": (Kind.REPLACE,)}
@@ -285,15 +285,13 @@ def willing(flow: Flow) -> Callable[[bytes], bytes]:
 
 @pytest.fixture
 def session(flow: Flow, tmp_path: Path) -> Iterator[LoadSession]:
-    made = make_session("ouch", "LOAD1", flow, tmp_path, 500)
+    made = LoadSession("ouch", "LOAD1", flow, tmp_path, 500)
     yield made
     made.close()
 
 
 def audited(session: LoadSession) -> Audit:
-    audit = Audit(0, 1 << 62)
-    audit.read([session], "ouch")
-    return audit
+    return Audit([session], 0, 1 << 62)
 
 
 def test_a_closed_loop_sends_everything_and_hears_everything(
@@ -352,7 +350,7 @@ def test_nothing_is_wrong_where_each_request_has_its_answer(
     session: LoadSession, flow: Flow
 ) -> None:
     audit = told(session, ouch_answers(flow, 60))
-    assert (audit.lost, audit.duplicated, all_problems(audit)) == (0, 0, [])
+    assert (audit.lost, audit.duplicated, audit.problems) == (0, 0, [])
     assert audit.mix.total() == 60
 
 
@@ -364,6 +362,11 @@ def test_a_lost_answer_is_noticed(session: LoadSession, flow: Flow) -> None:
 def test_an_answer_that_comes_twice_is_noticed(session: LoadSession, flow: Flow) -> None:
     audit = told(session, ouch_answers(flow, 60) + ouch_answer(flow, 3))
     assert (audit.lost, audit.duplicated) == (0, 1)
+
+
+def test_only_the_first_problems_are_listed(session: LoadSession, flow: Flow) -> None:
+    audit = told(session, ouch_answers(flow, 60) + executed(1_000, 100, 1) * 23)
+    assert (audit.problem_count, audit.problems[20:]) == (23, ["... and 3 more"])
 
 
 def executed(user_ref_num: int, quantity: int, match_number: int) -> bytes:
@@ -402,12 +405,11 @@ def test_an_order_that_is_filled_twice_is_noticed(session: LoadSession, flow: Fl
 
 
 def test_answers_over_fix_are_audited_likewise(flow: Flow, tmp_path: Path) -> None:
-    session = make_session("fix", "LOAD1", flow, tmp_path, 60)
+    session = LoadSession("fix", "LOAD1", flow, tmp_path, 60)
     session.sent, session.sent_ns = 60, array("q", range(60))
     session.recording.add(fix_answers(flow, 60))
-    audit = Audit(0, 1 << 62)
-    audit.read([session], "fix")
-    assert (audit.lost, audit.duplicated, all_problems(audit)) == (0, 0, [])
+    audit = audited(session)
+    assert (audit.lost, audit.duplicated, audit.problems) == (0, 0, [])
     session.close()
 
 
@@ -416,16 +418,16 @@ def test_answers_over_fix_are_audited_likewise(flow: Flow, tmp_path: Path) -> No
 
 @pytest.mark.parametrize("entry", ["fix", "ouch"])
 def test_a_market_has_its_clients_symbols_and_gateways(entry: str, tmp_path: Path) -> None:
-    market = make_market(entry, clients=64, symbols=100, gateways=2)
-    path = write_exchange_folder(tmp_path / "x", changes=market.changes, more=market.more)
+    market = Market(entry=entry, clients=64, symbols=100, gateways=2)
+    path = write_exchange_folder(tmp_path / "x", changes=market.changes(), more=market.members())
     config = configuration.load(path)
     listed = {item.symbol for item in config.instruments}
-    assert len(set(market.symbols)) == 100
-    assert listed >= set(market.symbols)
+    assert len(set(market.symbol_names)) == 100
+    assert listed >= set(market.symbol_names)
     if entry == "fix":
         by_name = {item.comp_id: item.gateway for item in config.fix_sessions}
-        assert [by_name[name] for name in market.clients[:4]] == [1, 2, 1, 2]
+        assert [by_name[name] for name in market.client_names[:4]] == [1, 2, 1, 2]
         assert len(config.addresses.fix) == len(config.addresses.fix_http) == 2
     else:
-        assert {item.username for item in config.ouch_users} >= set(market.clients)
+        assert {item.username for item in config.ouch_users} >= set(market.client_names)
         assert len(config.addresses.ouch) == 2

@@ -18,7 +18,7 @@ BLANK = Report("8", "", "", "", "", "", "", "AAPL", "1", 100, 0, 0, 0, 0, 0, "",
 
 
 def order(name: str, side: str) -> Request:
-    return Request("D", name, "", "AAPL", side, 100, PRICE, 0)
+    return Request("D", name, "", "AAPL", side, 100, "100.00")
 
 
 def story() -> tuple[Ledger, Ledger]:
@@ -26,7 +26,7 @@ def story() -> tuple[Ledger, Ledger]:
     a, b = Ledger("A"), Ledger("B")
     a.requests = {
         "a1": order("a1", "1"),
-        "a2": Request("F", "a2", "a1", "AAPL", "1", 0, None, 0),
+        "a2": Request("F", "a2", "a1", "AAPL", "1"),
     }
     b.requests = {"b1": order("b1", "2")._replace(quantity=40), "b2": order("b2", "2")}
     of_a = BLANK._replace(order_id="1", cl_ord_id="a1")

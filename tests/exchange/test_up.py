@@ -187,10 +187,10 @@ def test_a_second_exchange_on_the_same_folder_is_refused(tmp_path: Path) -> None
 def test_a_killed_up_leaves_no_process_behind(tmp_path: Path) -> None:
     async def run() -> None:
         async with local_exchange(tmp_path) as exchange:
-            assert exchange.up_pid is not None
+            assert exchange.up.pid is not None
             names = [process.name for process in exchange.config.processes()]
             assert all(exchange.pid(name) is not None for name in names)
-            exchange.kill_up()
+            exchange.up.kill()
             await wait_for(
                 lambda: all(exchange.pid(name) is None for name in names),
                 "every process has ended",

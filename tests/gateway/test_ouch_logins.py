@@ -16,7 +16,7 @@ from ouch_socket import new_cluster, order, packed, until
 from cluster.admission.passwords import PasswordHash, hash_password
 from gateway.ouch.server import OuchGateway
 from harness.bench.flow import Flow
-from harness.bench.session import make_session
+from harness.bench.session import LoadSession
 from harness.trading.ouch_client import LoginRejected, OuchClient
 from protocols.soupbintcp import (
     LOGIN_ACCEPTED,
@@ -205,7 +205,7 @@ async def test_the_client_of_this_repository_speaks_tls(tmp_path, lab):
 
 async def test_a_load_travels_over_tls(tmp_path, lab):
     orders = 2_000
-    session = make_session("ouch", "OUCH1", Flow("1/OUCH1", ("AAPL",)), tmp_path, orders)
+    session = LoadSession("ouch", "OUCH1", Flow("1/OUCH1", ("AAPL",)), tmp_path, orders)
 
     def trade():
         session.connect(gateway.address, lab.client())

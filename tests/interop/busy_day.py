@@ -28,6 +28,7 @@ from harness.local import LocalExchange, new_local_exchange, wait_for
 from harness.report import settle
 from harness.trading.ledger import Report
 from harness.trading.ouch_client import OuchClient
+from harness.trading.ouch_ledger import OuchLedger
 from harness.trading.reconcile import check_sessions
 from harness.trading.traders import OuchTrader, Trader
 from marketdata.publisher import ItchPublisher, LineSender
@@ -118,22 +119,22 @@ class LineRecorder:
 class ReducingTrader(OuchTrader):
     """An OUCH user who takes shares off some orders instead of replacing them: ITCH X."""
 
-    def __init__(self, username: str, addresses: Sequence[Address], symbols: Sequence[str]) -> None:
+    def __init__(self, username: str, address: Address, symbols: Sequence[str]) -> None:
         self.raw: list[bytes] = []
         """Every sequenced message as it came."""
-        super().__init__(username, addresses, SEED, symbols, rate_per_s=RATE_PER_S)
+        super().__init__(username, address, SEED, symbols, rate_per_s=RATE_PER_S)
 
-    def _connect(self, addresses: Sequence[Address], heartbeat_s: int) -> None:
-        super()._connect(addresses, heartbeat_s)
-        receive = self._ouch_ledger.receive_ouch
+    def _connect(self, address: Address) -> tuple[OuchLedger, OuchClient]:
+        ledger = OuchLedger(self.comp_id, self._on_report)
 
         def keep(number: int, message: bytes) -> None:
             assert number == len(self.raw) + 1, f"message {number} after {len(self.raw)}"
             self.raw.append(message)
-            receive(number, message)
+            ledger.receive_ouch(number, message)
 
-        self.client = client = OuchClient(addresses, self.comp_id, keep)
-        self._ouch_ledger.use(client)
+        client = OuchClient([address], self.comp_id, keep)
+        ledger.use(client)
+        return ledger, client
 
     def _replace(self, order: Report) -> None:
         fewer = order.quantity - 100
@@ -270,7 +271,7 @@ class BusyDay:
                 Trader(name, addresses.fix[0], SEED, symbols, rate_per_s=RATE_PER_S)
                 for name in FIX_CLIENTS
             ),
-            *(ReducingTrader(name, addresses.ouch, symbols) for name in OUCH_USERS),
+            *(ReducingTrader(name, addresses.ouch[0], symbols) for name in OUCH_USERS),
         ]
 
     async def _reach(self, feed: FeedCapture, messages: int) -> None:

@@ -1,0 +1,91 @@
+"""The exchange of a measurement: its start, its processes, and its state after a load."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+from typing import Any
+
+from cluster.admin import query
+from exchange.config.keys import toml_text
+from exchange.config.settings import client_tls, node_addresses
+from exchange.http_client import get_json
+from harness.bench.figures import Facts
+from harness.local import LocalExchange, LocalExchangeError, local_exchange, wait_for
+
+FEED_TIMEOUT_S = 10.0
+
+
+@contextmanager
+def temporary_folder(parent: Path | None = None) -> Iterator[Path]:
+    """A folder that is removed at the end of the block."""
+    with tempfile.TemporaryDirectory(prefix="exchange-bench-", dir=parent) as name:
+        yield Path(name)
+
+
+def with_durability(durability: str) -> dict[str, str]:
+    """Changes for an exchange with this durability."""
+    return {"cluster.durability": toml_text(durability)}
+
+
+@asynccontextmanager
+async def temporary_exchange(
+    changes: dict[str, str], *, tls: bool = False, more: str = "", parent: Path | None = None
+) -> AsyncIterator[LocalExchange]:
+    """A local_exchange() in a temporary folder. Raises LocalExchangeError."""
+    with temporary_folder(parent) as folder:
+        async with local_exchange(folder, changes, tls=tls, more=more) as exchange:
+            yield exchange
+
+
+def per_process(exchange: LocalExchange, measure: Callable[[int], float]) -> dict[str, float]:
+    """`measure(pid)` of each process by its name; 0 for one that is down."""
+    pids = {process.name: exchange.pid(process.name) for process in exchange.config.processes()}
+    return {name: 0 if pid is None else measure(pid) for name, pid in pids.items()}
+
+
+async def ask_node(exchange: LocalExchange, node_id: int, subject: str, question: str) -> Any:
+    """The answer of a node to a query that does not go through the log."""
+    address, tls = node_addresses(exchange.config)[node_id], client_tls(exchange.config)
+    return await query(address, subject, (question,), node_id=node_id, tls=tls)
+
+
+async def hashes_equal(exchange: LocalExchange, timeout_s: float = 5.0) -> bool:
+    """Whether all nodes have the same state after the same log entry. Raises LocalExchangeError
+    when they do not become level."""
+    hashes = await exchange.state_hashes(timeout_s)
+    return len(set(hashes.values())) == 1 and None not in hashes.values()
+
+
+async def feed_facts(exchange: LocalExchange) -> Facts:
+    """The market-data process's counters of both lines, once it has the leader's last message.
+    `problems` lists missing messages. Raises LocalExchangeError."""
+    await exchange.wait_until_level()
+    next_number = int(await ask_node(exchange, await exchange.leader(), "itch", "position"))
+    http = exchange.config.addresses.marketdata_http
+
+    async def complete() -> bool:
+        status = await get_json(http, "/status")
+        return int(status["sequence"]) == next_number - 1 and not status["missing"]
+
+    problems = []
+    try:
+        await wait_for(complete, "market data has every message", FEED_TIMEOUT_S)
+    except LocalExchangeError as error:
+        problems.append(str(error))
+    status = await get_json(http, "/status")
+    if status["lost"]:
+        problems.append(f"market data lost {status['lost']} messages")
+    return {
+        "messages": next_number - 1,
+        "received": status["sequence"],
+        "complete": not problems,
+        "lines": {
+            name: {what: line[what] for what in ("received", "missed")}
+            for name, line in status["lines"].items()
+        },
+        "gaps": status["gaps"],
+        "problems": problems,
+    }
