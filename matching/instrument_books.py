@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field
 from heapq import merge
-from itertools import chain
+from itertools import chain, takewhile
 from typing import Final, Generic, TypeAlias
 
 from matching.minimum_quantity_orders import AvailableQuantity, MinimumQuantityOrders
@@ -297,7 +297,7 @@ class InstrumentBooks(Generic[O]):
         before the first trade)."""
         left = order.leaves_qty
         sign = 1 if order.side == BUY else -1
-        queues = self.queues(opposite_side(order.side))
+        queues = self._queues(opposite_side(order.side))
         for resting in merge(*queues, key=lambda resting: sign * resting.price):
             if not is_within(resting.price, order.side, limit):
                 break
@@ -315,7 +315,12 @@ class InstrumentBooks(Generic[O]):
                 break
         return False
 
-    def queues(self, side: int) -> tuple[Iterator[O], ...]:
+    def best_orders(self, side: int, accepts: Callable[[int], bool]) -> list[O]:
+        """The orders of each of `_queues` up to the first price that is not accepted. O(result)."""
+        heads = (takewhile(lambda order: accepts(order.price), each) for each in self._queues(side))
+        return list(chain.from_iterable(heads))
+
+    def _queues(self, side: int) -> tuple[Iterator[O], ...]:
         """The displayed, the hidden and the minimum-quantity orders of a side, each in priority
         order."""
         return self.displayed.orders(side), self.hidden.queue(side), self.demanding.queue(side)

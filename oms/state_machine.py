@@ -9,17 +9,17 @@ creates (unknown kind, wrong number of fields) is a bug and raises.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Final
 
 from native.events import PackedEvents, unpack
 from oms.commands import CancelMore, Command, CommandKind
-from oms.events import Event
+from oms.events import Event, EventKind
 from oms.handlers import (
     account_commands,
     bust_commands,
     corporate_actions,
-    late_commands,
     market_commands,
     numbered_commands,
     numbered_replaces,
@@ -30,19 +30,12 @@ from oms.handlers import (
     session_commands,
     user_commands,
 )
+from oms.handlers.account_commands import RefusedError
 from oms.handlers.approvals import (
-    adds_an_operator,
-    allows_larger_orders,
-    always,
+    MAY_ADD_RISK,
+    Handler,
     approve_change,
-    funds_accounts,
-    locates_more,
-    lowers_approvals,
-    pays_in,
-    raises_a_limit,
-    reinstates,
     set_approvals,
-    weakens_protection,
     with_approval,
 )
 from oms.state import sessions
@@ -52,13 +45,7 @@ from oms.state.snapshot import Part, hash_state, restore_parts, snapshot_parts
 from oms.trading import safeguards
 from oms.trading.stops import watch_limits
 
-
-def _approve_change(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply ApproveChange, using the handler of the proposed command."""
-    return approve_change(state, command, lambda state, given: HANDLERS[given[0]](state, given))
-
-
-HANDLERS: Final[dict[int, Callable[[ExchangeState, Command], list[Event]]]] = {
+HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.ENTER_ORDER: order_commands.enter_order,
     CommandKind.REPLACE_ORDER: replace_commands.replace_order,
     CommandKind.CANCEL_ORDER: order_commands.cancel_order,
@@ -79,8 +66,8 @@ HANDLERS: Final[dict[int, Callable[[ExchangeState, Command], list[Event]]]] = {
     CommandKind.QUERY_INSTRUMENT_STATUS: query_commands.query_instrument_status,
     CommandKind.QUERY_MARKET_STATUS: query_commands.query_market_status,
     CommandKind.QUERY_BOOK: query_commands.query_book,
-    CommandKind.ENTER_LATE_ORDER: late_commands.enter_late_order,
-    CommandKind.REPLACE_BY_LATE_ORDER: late_commands.replace_by_late_order,
+    CommandKind.ENTER_LATE_ORDER: order_commands.enter_late_order,
+    CommandKind.REPLACE_BY_LATE_ORDER: replace_commands.replace_by_late_order,
     CommandKind.CLOCK_TICK: market_commands.clock_tick,
     CommandKind.CANCEL_MORE: market_commands.cancel_more,
     CommandKind.LOAD_REFERENCE_DATA: market_commands.load_reference_data,
@@ -89,32 +76,28 @@ HANDLERS: Final[dict[int, Callable[[ExchangeState, Command], list[Event]]]] = {
     CommandKind.SCHEDULE_TRADING_DAY: market_commands.schedule_trading_day,
     CommandKind.POSTPONE_PHASES: market_commands.postpone_phases,
     CommandKind.RESUME_TRADING: market_commands.resume_trading,
-    CommandKind.ADD_REFERENCE_DATA: with_approval(
-        reference_commands.add_reference_data, funds_accounts
-    ),
-    CommandKind.CHANGE_ACCOUNTS: with_approval(
-        reference_commands.change_accounts, allows_larger_orders
-    ),
-    CommandKind.SPLIT_SHARES: with_approval(corporate_actions.split_shares, always),
+    CommandKind.ADD_REFERENCE_DATA: reference_commands.add_reference_data,
+    CommandKind.CHANGE_ACCOUNTS: reference_commands.change_accounts,
+    CommandKind.SPLIT_SHARES: corporate_actions.split_shares,
     CommandKind.SET_PROTECTION: safeguards.set_protection,
     CommandKind.BUST_TRADE: bust_commands.bust_trade,
     CommandKind.BUST_TRADES: bust_commands.bust_trades,
     CommandKind.START_LEDGER: account_commands.start_ledger,
-    CommandKind.SET_ACCOUNT_TYPES: with_approval(account_commands.set_account_types, always),
-    CommandKind.ADJUST_CASH: with_approval(account_commands.adjust_cash, pays_in),
-    CommandKind.ADJUST_POSITIONS: with_approval(account_commands.adjust_positions, always),
-    CommandKind.SET_LIMITS: with_approval(account_commands.set_limits, raises_a_limit),
-    CommandKind.SET_STATUS: with_approval(account_commands.set_status, reinstates),
-    CommandKind.SET_SECURITIES: with_approval(account_commands.set_securities, always),
-    CommandKind.LOCATE_SHARES: with_approval(account_commands.locate_shares, locates_more),
+    CommandKind.SET_ACCOUNT_TYPES: account_commands.set_account_types,
+    CommandKind.ADJUST_CASH: account_commands.adjust_cash,
+    CommandKind.ADJUST_POSITIONS: account_commands.adjust_positions,
+    CommandKind.SET_LIMITS: account_commands.set_limits,
+    CommandKind.SET_STATUS: account_commands.set_status,
+    CommandKind.SET_SECURITIES: account_commands.set_securities,
+    CommandKind.LOCATE_SHARES: account_commands.locate_shares,
     CommandKind.QUERY_ACCOUNT: account_commands.query_account,
     CommandKind.QUERY_POSITIONS: account_commands.query_positions,
-    CommandKind.CONVERT_SHARES: with_approval(corporate_actions.convert_shares, always),
-    CommandKind.PROTECT_QUOTES: with_approval(account_commands.protect_quotes, weakens_protection),
+    CommandKind.CONVERT_SHARES: corporate_actions.convert_shares,
+    CommandKind.PROTECT_QUOTES: account_commands.protect_quotes,
     CommandKind.CHANGE_INSTRUMENTS: corporate_actions.change_instruments,
-    CommandKind.APPROVE_CHANGE: _approve_change,
-    CommandKind.SET_APPROVALS: with_approval(set_approvals, lowers_approvals),
-    CommandKind.ADD_USER: with_approval(user_commands.add_user, adds_an_operator),
+    CommandKind.APPROVE_CHANGE: lambda state, command: approve_change(state, command, HANDLERS),
+    CommandKind.SET_APPROVALS: set_approvals,
+    CommandKind.ADD_USER: user_commands.add_user,
     CommandKind.ADD_USER_KEY: user_commands.add_user_key,
     CommandKind.REVOKE_USER: user_commands.revoke_user,
     CommandKind.REVOKE_USER_KEY: user_commands.revoke_user_key,
@@ -125,7 +108,10 @@ HANDLERS: Final[dict[int, Callable[[ExchangeState, Command], list[Event]]]] = {
 _FIRST_COMPILED_RULES: Final = 4
 """The compiled core does not implement earlier rules."""
 
-_HANDLER_OF: Final = {int(kind): handler for kind, handler in HANDLERS.items()}
+_HANDLER_OF: Final[dict[int, Handler]] = {
+    int(kind): partial(with_approval, handler) if kind in MAY_ADD_RISK else handler
+    for kind, handler in HANDLERS.items()
+}
 """HANDLERS keyed by plain integers, which are faster to look up than enumeration members."""
 
 
@@ -176,14 +162,9 @@ class ExchangeStateMachine:
         if state.store is None or state.rules < _FIRST_COMPILED_RULES:
             events.extend(self._carry_out(unpack(commands), first_event_seq))
             return
+        kept, carry_out = sessions.CLOSED_ORDERS_KEPT, self._carry_out_packed
         state.store.apply(
-            state,
-            commands,
-            events,
-            first_event_seq,
-            sessions.CLOSED_ORDERS_KEPT,
-            self._carry_out_packed,
-            self._watch_limits,
+            state, commands, events, first_event_seq, kept, carry_out, self._watch_limits
         )
 
     def _carry_out_packed(self, events: PackedEvents, event_seq: int, command: bytes) -> None:
@@ -212,7 +193,10 @@ class ExchangeStateMachine:
             handler = handler_of(command[0])
             if handler is None:
                 raise ValueError(f"no command has the kind {command[0]}: {command!r}")
-            made = handler(state, command)
+            try:
+                made = handler(state, command)
+            except RefusedError as problem:
+                made = [(int(EventKind.COMMAND_REFUSED), "", str(problem))]
             ledger = state.ledger
             if ledger is not None and ledger.touched:
                 made += watch_limits(state)
@@ -237,10 +221,8 @@ class ExchangeStateMachine:
         if self.state.store is not None:
             return self.state.store.most_orders()
         listings = self.state.listings.values()
-        return max(
-            (len(each.book) + len(each.special) + len(each.collected) for each in listings),
-            default=0,
-        )
+        sizes = (len(each.book) + len(each.special) + len(each.collected) for each in listings)
+        return max(sizes, default=0)
 
     def snapshot_parts(self) -> Iterator[Part]:
         """Yield the whole state in parts made of plain values (oms/state/snapshot.py).

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntFlag
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 
 class Instruction(IntFlag):
@@ -38,8 +38,11 @@ class Terms(NamedTuple):
 
 NO_TERMS = Terms()
 
+Change: TypeAlias = Sequence[int | None]
+"""The terms in a numbered replace. A field that is None or missing keeps its value."""
+
 KEPT: Final = 16
-"""In a change (change_terms), an Instruction shifted by this many bits keeps its value."""
+"""In a change, an Instruction shifted by this many bits keeps its value."""
 
 
 def as_terms(fields: Sequence[int]) -> Terms:
@@ -52,14 +55,17 @@ def as_terms(fields: Sequence[int]) -> Terms:
     return Terms(*map(int, fields))  # a member of an enumeration would print differently
 
 
-def change_terms(terms: Terms, change: Sequence[int | None]) -> Terms:
-    """Apply the change in a numbered replace. A field that is None or missing keeps its value, as
-    does each instruction marked KEPT. Raises ValueError as as_terms does."""
-    said = as_terms([0 if field is None else field for field in change])
-    names = [name for name, field in zip(Terms._fields, change, strict=False) if field is not None]
-    changed = terms._replace(**{name: getattr(said, name) for name in names})
-    if "instructions" not in names:
-        return changed
-    kept = said.instructions >> KEPT
-    new = said.instructions & ((1 << KEPT) - 1)
-    return changed._replace(instructions=new | terms.instructions & kept)
+def said_in(change: Change) -> dict[str, int]:
+    """The terms that a change specifies, by name."""
+    fields = zip(Terms._fields, change, strict=False)
+    return {name: int(value) for name, value in fields if value is not None}
+
+
+def change_terms(terms: Terms, change: Change) -> Terms:
+    """Apply a change. Raises ValueError as as_terms does."""
+    as_terms([value or 0 for value in change])
+    said = said_in(change)
+    if "instructions" in said:
+        kept, new = divmod(said["instructions"], 1 << KEPT)
+        said["instructions"] = new | terms.instructions & kept
+    return terms._replace(**said)

@@ -1,13 +1,13 @@
 """Operator commands for accounts, limits and statuses, and a session's account queries.
 
-An invalid operator command changes nothing and is answered by CommandRefused with an explanation.
-Each function with (state, command) applies one command of oms.commands.
+An invalid operator command changes nothing and raises RefusedError.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from itertools import islice
-from typing import Final
+from typing import Any, Final, TypeVar
 
 from oms.accounts.ledger import AccountState, Ledger, Position, Security
 from oms.accounts.limits import (
@@ -23,6 +23,7 @@ from oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
 from oms.accounts.statuses import Party
 from oms.commands import Command
 from oms.events import Event, EventKind
+from oms.handlers.query_commands import in_parts
 from oms.price import format_amount
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account
@@ -35,12 +36,6 @@ POSITIONS_LISTED = 500
 POSITIONS_PER_EVENT = 200
 """Rows of one AccountReported: about 10 kB."""
 
-_ACCOUNT_REPORTED: Final = int(EventKind.ACCOUNT_REPORTED)
-_POSITION_LISTED: Final = int(EventKind.POSITION_LISTED)
-_CASH_ADJUSTED: Final = int(EventKind.CASH_ADJUSTED)
-_POSITIONS_ADJUSTED: Final = int(EventKind.POSITIONS_ADJUSTED)
-_LIMITS_SET: Final = int(EventKind.LIMITS_SET)
-_COMMAND_REFUSED: Final = int(EventKind.COMMAND_REFUSED)
 _HIGHEST_RATE_BPS: Final = 1_000_000
 _LONGEST_SECTOR: Final = 32
 HIGHEST_TRANSFER: Final = 10**16
@@ -51,31 +46,37 @@ NOT_COUNTED: Final = (
 )
 
 
+T = TypeVar("T")
+
+
+class RefusedError(Exception):
+    """An operator command has no effect. The state machine answers with CommandRefused."""
+
+
 def no_such(what: str, name: str) -> str:
     """The refusal text for an unknown name, with the verb that lists the known names."""
     verb = {"instrument": "instruments list", "session": "sessions"}.get(what, "accounts list")
     return f"there is no {what} {name}: `exchange {verb}` shows those there are"
 
 
-def _refused(problem: str) -> list[Event]:
-    return [(_COMMAND_REFUSED, "", problem)]
+def find(what: str, name: str, known: Mapping[str, T]) -> T:
+    """Return the entry with this name, or refuse the command."""
+    if name not in known:
+        raise RefusedError(no_such(what, name))
+    return known[name]
 
 
 def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply StartLedger: no events, or CommandRefused while trading is possible."""
     _, revalue_ns, rows = command
     if state.ledger is not None or not state.is_loaded:
         return []
     if any(listing.trading_state not in CLOSED_STATES for listing in state.listings.values()):
-        return _refused(
+        raise RefusedError(
             "counting starts only while all instruments are closed: wait for the end of the day, "
             "or type `exchange market end-day` first"
         )
     state.ledger = ledger = Ledger(max(revalue_ns, 0))
-    known = {name: (account_type, cash) for name, account_type, cash in rows}
-    for account in state.accounts.values():
-        kind, cash = known.get(account.account, (int(AccountType.HOUSE), 0))
-        add_to_ledger(ledger, account, kind, cash)
+    add_to_ledger(ledger, state.accounts.values(), rows)
     for listing in state.listings.values():
         state.watch_listing(listing)
     for session in state.sessions.values():
@@ -85,98 +86,81 @@ def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
     return []
 
 
-def add_to_ledger(ledger: Ledger, account: Account, account_type: int, cash: int) -> None:
-    """Add an account to the ledger, ignoring invalid initial values."""
-    if account_type not in tuple(AccountType):
-        account_type = int(AccountType.HOUSE)
-    cash = cash if abs(cash) <= HIGHEST_VALUE else 0
-    ledger.add_account(account.account, account.firm, account_type, cash)
+def add_to_ledger(ledger: Ledger, accounts: Iterable[Account], funds: Iterable[Any]) -> None:
+    """`funds` are rows of (account, AccountType, cash). Invalid values are ignored."""
+    known = {name: (kind, cash) for name, kind, cash in funds}
+    for name, firm, _, _ in accounts:
+        kind, cash = known.get(name, (0, 0))
+        kind = kind if kind in tuple(AccountType) else int(AccountType.HOUSE)
+        ledger.add_account(name, firm, kind, cash if abs(cash) <= HIGHEST_VALUE else 0)
 
 
 def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply SetAccountTypes: no events, or CommandRefused."""
     _, rows = command
-    ledger = state.ledger
-    if ledger is None:
-        return _refused(NOT_COUNTED)
+    ledger = _ledger(state)
     for name, account_type in rows:
-        if name not in ledger.accounts:
-            return _refused(no_such("account", name))
+        find("account", name, ledger.accounts)
         if account_type not in tuple(AccountType):
-            return _refused(f"{account_type} is no type of account")
+            raise RefusedError(f"{account_type} is no type of account")
     for name, account_type in rows:
         ledger.accounts[name].set_type(int(account_type))
     return []
 
 
 def adjust_cash(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply AdjustCash: CashAdjusted, or CommandRefused."""
     _, name, amount = command
     account = _account(state, name)
-    if not isinstance(account, AccountState):
-        return account
     if abs(account.cash + amount) > HIGHEST_VALUE:
-        return _refused(f"{format_amount(amount)} is more than can be counted")
+        raise RefusedError(f"{format_amount(amount)} is more than can be counted")
     available = available_cash(account)
     if available < 0:  # a house account may spend freely, but can withdraw only its cash
         available = max(account.cash, 0)
     if amount < 0 and available < -amount:
-        return _refused(
+        raise RefusedError(
             f"{name} has {format_amount(available)} that no open order and no position needs: "
             f"{format_amount(-amount)} cannot be withdrawn"
         )
     account.pay(amount)
-    return [(_CASH_ADJUSTED, "", name, amount, account.cash)]
+    return [(int(EventKind.CASH_ADJUSTED), "", name, amount, account.cash)]
 
 
 def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply AdjustPositions: PositionsAdjusted, or CommandRefused."""
     _, rows = command
     changes: list[tuple[Position, int, int]] = []
     for name, symbol, quantity, cost in rows:
         account = _account(state, name)
-        if not isinstance(account, AccountState):
-            return account
-        assert state.ledger is not None, "the account has a ledger"
-        security = state.ledger.securities.get(symbol)
-        if security is None:
-            return _refused(no_such("instrument", symbol))
+        security = _security(state, symbol)
         if max(abs(quantity) * security.mark, abs(cost)) > HIGHEST_TRANSFER:
             most = format_amount(HIGHEST_TRANSFER)
-            return _refused(f"{name} in {symbol}: {quantity:,} shares are worth more than {most}")
+            raise RefusedError(
+                f"{name} in {symbol}: {quantity:,} shares are worth more than {most}"
+            )
         changes.append((account.position_in(security), quantity, cost))
     for position, quantity, cost in changes:
         position.transfer(quantity, cost)
-    return [(_POSITIONS_ADJUSTED, "", len(changes))]
+    return [(int(EventKind.POSITIONS_ADJUSTED), "", len(changes))]
 
 
 def set_limits(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply SetLimits: LimitsSet with the effective limits, or CommandRefused."""
     _, setter, scope, name, values = command
-    ledger = state.ledger
-    if ledger is None:
-        return _refused(NOT_COUNTED)
+    ledger = _ledger(state)
     if setter not in tuple(Setter) or len(values) != len(Limits._fields):
-        return _refused("the limits come from a program of another release")
-    problems = limit_problems(scope, values)
-    if problems:
-        return _refused("; ".join(problems))
-    sums = (ledger.firms if scope == Scope.FIRM else ledger.accounts).get(name)
-    if sums is None:
-        return _refused(no_such(Scope(scope).name.lower(), name))
+        raise RefusedError("the limits come from a program of another release")
+    if problems := limit_problems(scope, values):
+        raise RefusedError("; ".join(problems))
+    sums = find(Scope(scope).name.lower(), name, ledger.sums_of(scope))
     ledger.set_limits(int(scope), name, int(setter), Limits(*values))
     concerned = (each for each in ledger.accounts.values() if sums in (each, each.firm))
     ledger.touched += islice(concerned, 1)  # usage may already exceed the new limit
-    return [(_LIMITS_SET, "", int(scope), name, tuple(sums.limits))]
+    return [(int(EventKind.LIMITS_SET), "", int(scope), name, tuple(sums.limits))]
 
 
 def set_status(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply SetStatus: StatusSet and the cancels that follow, or CommandRefused."""
     _, scope, name, symbol, status = command
     if status not in tuple(Status) or scope not in tuple(Scope):
-        return _refused(f"scope {scope} and status {status} do not exist")
-    if symbol and symbol not in state.listings:
-        return _refused(no_such("instrument", symbol))
+        raise RefusedError(f"scope {scope} and status {status} do not exist")
+    if symbol:
+        find("instrument", symbol, state.listings)
     known = {
         int(Scope.EVERYBODY): name == "",
         int(Scope.FIRM): any(account.firm == name for account in state.accounts.values()),
@@ -184,85 +168,74 @@ def set_status(state: ExchangeState, command: Command) -> list[Event]:
         int(Scope.SESSION): name in state.sessions,
     }
     if not known[scope]:
-        return _refused(no_such(Scope(scope).name.lower(), name))
+        raise RefusedError(no_such(Scope(scope).name.lower(), name))
     if status == Status.REDUCING and state.ledger is None:
-        return _refused(f"nobody knows which orders reduce a position: {NOT_COUNTED}")
+        raise RefusedError(f"nobody knows which orders reduce a position: {NOT_COUNTED}")
     return put_status(state, Party(int(scope), name, symbol), int(status))
 
 
 def set_securities(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply SetSecurities: no events, or CommandRefused."""
     _, rows = command
-    ledger = state.ledger
-    if ledger is None:
-        return _refused(NOT_COUNTED)
-    chosen: list[tuple[Security, str, int, int, bool]] = []
-    for symbol, sector, rate_bps, volume, is_hard_to_borrow in rows:
-        security = ledger.securities.get(symbol)
-        if security is None:
-            return _refused(no_such("instrument", symbol))
+    ledger = _ledger(state)
+    for symbol, sector, rate_bps, volume, _ in rows:
+        find("instrument", symbol, ledger.securities)
         if not 0 <= rate_bps <= _HIGHEST_RATE_BPS or not 0 <= volume <= HIGHEST_VALUE:
-            return _refused(f"{symbol}: margin {rate_bps} or volume {volume} is out of range")
+            raise RefusedError(f"{symbol}: margin {rate_bps} or volume {volume} is out of range")
         if len(sector) > _LONGEST_SECTOR:
-            return _refused(f"{symbol}: a sector has at most {_LONGEST_SECTOR} characters")
-        chosen.append((security, sector, rate_bps, volume, bool(is_hard_to_borrow)))
-    for security, sector, rate_bps, volume, is_hard in chosen:
-        security.set_terms(sector, rate_bps, volume, is_hard)
+            raise RefusedError(f"{symbol}: a sector has at most {_LONGEST_SECTOR} characters")
+    for symbol, sector, rate_bps, volume, is_hard_to_borrow in rows:
+        ledger.securities[symbol].set_terms(sector, rate_bps, volume, bool(is_hard_to_borrow))
     return []
 
 
 def locate_shares(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply LocateShares: no events, or CommandRefused."""
     _, name, symbol, quantity = command
     account = _account(state, name)
-    if not isinstance(account, AccountState):
-        return account
-    assert state.ledger is not None, "the account has a ledger"
-    security = state.ledger.securities.get(symbol)
-    if security is None:
-        return _refused(no_such("instrument", symbol))
+    security = _security(state, symbol)
     if not 0 <= quantity <= HIGHEST_VALUE:
-        return _refused(f"{quantity} shares are not in 0..{HIGHEST_VALUE}")
+        raise RefusedError(f"{quantity} shares are not in 0..{HIGHEST_VALUE}")
     account.position_in(security).located = quantity
     return []
 
 
 def protect_quotes(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply ProtectQuotes: no events, or CommandRefused."""
     _, name, symbol, rules = command
     account = _account(state, name)
-    if not isinstance(account, AccountState):
-        return account
-    if symbol and symbol not in state.listings:
-        return _refused(no_such("instrument", symbol))
+    if symbol:
+        find("instrument", symbol, state.listings)
     if not rules:
         account.quotes.pop(symbol, None)
         return []
     if len(rules) != len(QuoteRules._fields):
-        return _refused("the rules come from a program of another release")
-    problem = quote_problems(rules)
-    if problem:
-        return _refused(problem)
-    account.quotes[symbol] = QuoteGuard(QuoteRules(*rules))
+        raise RefusedError("the rules come from a program of another release")
+    if problem := quote_problems(rules):
+        raise RefusedError(problem)
+    account.quotes[symbol] = QuoteGuard(rules)
     return []
 
 
-def _account(state: ExchangeState, name: str) -> AccountState | list[Event]:
-    """Return the account with this name, or the refusal text."""
+def _ledger(state: ExchangeState) -> Ledger:
     if state.ledger is None:
-        return _refused(NOT_COUNTED)
-    return state.ledger.accounts.get(name) or _refused(no_such("account", name))
+        raise RefusedError(NOT_COUNTED)
+    return state.ledger
+
+
+def _account(state: ExchangeState, name: str) -> AccountState:
+    return find("account", name, _ledger(state).accounts)
+
+
+def _security(state: ExchangeState, symbol: str) -> Security:
+    return find("instrument", symbol, _ledger(state).securities)
 
 
 def query_account(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply QueryAccount: AccountReported, at least one."""
-    _, session_name, msg_seq_num, request_id = command
-    session = state.session_that_asks(session_name, msg_seq_num)
+    _, owner, msg_seq_num, request_id = command
+    session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return []
     account = session.account
-    status, _ = state.statuses.strictest(account.firm, account.account, session_name, "")
-    head = (_ACCOUNT_REPORTED, session_name, request_id, account.account, account.firm)
+    status, _ = state.statuses.strictest(account.firm, account.account, owner, "")
+    head = (int(EventKind.ACCOUNT_REPORTED), owner, request_id, account.account, account.firm)
     if state.ledger is None:
         house = int(AccountType.HOUSE)
         return [(*head, house, status, False, 0, -1, 0, 0, 0, 0, 0, 0, 0, ())]
@@ -270,13 +243,12 @@ def query_account(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_positions(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply QueryPositions: a PositionListed with the count, then one per position, by symbol."""
-    _, session_name, msg_seq_num, request_id, symbol = command
-    session = state.session_that_asks(session_name, msg_seq_num)
+    _, owner, msg_seq_num, request_id, symbol = command
+    session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return []
     account = session.account
-    head = (_POSITION_LISTED, session_name, request_id, account.account, account.firm)
+    head = (int(EventKind.POSITION_LISTED), owner, request_id, account.account, account.firm)
     if state.ledger is None:
         return [(*head, int(AccountType.HOUSE), "", 0, 0, 0, 0, -1, 0)]
     of_account = state.ledger.accounts[account.account]
@@ -303,36 +275,13 @@ def _clamped(value: int) -> int:
 def _account_report(head: Event, status: int, account: AccountState) -> list[Event]:
     # Exposure limits also compute an account's need, but only this account type must cover it.
     margin = account.need if account.account_type == AccountType.MARGIN else 0
-    facts = (
-        account.account_type,
-        status,
-        True,
-        *map(_clamped, (account.cash, available_cash(account), account.equity)),
-        *map(_clamped, (account.equity_before, margin)),
-        *map(_clamped, (account.bought_value, account.sold_value)),
-        account.order_count,
-    )
-    rows = [
-        (
-            symbol,
-            position.quantity,
-            position.cost,
-            position.paid,
-            position.security.mark,
-            position.open_buy,
-            position.open_sell,
-            position.traded_qty,
-        )
-        for symbol, position in sorted(account.positions.items())
-        if not position.is_empty
-    ]
-    rows = [row for row in rows if any(row[1:4]) or any(row[5:])]  # a row may have only a locate
-    return [
-        (
-            *head,
-            *facts,
-            max(len(rows) - first - POSITIONS_PER_EVENT, 0),
-            tuple(rows[first : first + POSITIONS_PER_EVENT]),
-        )
-        for first in range(0, max(len(rows), 1), POSITIONS_PER_EVENT)
-    ]
+    money = account.cash, available_cash(account), account.equity, account.equity_before, margin
+    sums = map(_clamped, (*money, account.bought_value, account.sold_value))
+    rows = []
+    for symbol, each in sorted(account.positions.items()):
+        held = each.quantity, each.cost, each.paid
+        active = each.open_buy, each.open_sell, each.traded_qty
+        if any(held + active):  # a position may have only a locate
+            rows.append((symbol, *held, each.security.mark, *active))
+    facts = account.account_type, status, True, *sums, account.order_count
+    return in_parts((*head, *facts), rows, POSITIONS_PER_EVENT)

@@ -17,16 +17,11 @@ from oms.state.trades import Bust
 from oms.state.trading_state import HIGHEST_VALUE, Listing
 from oms.trading import reports
 
-_TRADE_BUSTED: Final = int(EventKind.TRADE_BUSTED)
 _EXECUTION_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 _BUST_REFUSED: Final = int(EventKind.BUST_REFUSED)
-_CANCELED: Final = int(OrdStatus.CANCELED)
-_SIDES: Final = 2
 
 
 def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply BustTrade: TradeBusted and an ExecutionBusted per side in execution order, or only
-    BustRefused."""
     _, match_number, reason = command
     trades = state.trades
     if match_number in trades.busted:
@@ -47,7 +42,6 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply BustTrades: the effect of BustTrade for each trade."""
     _, rows, prices, reason = command
     trades: dict[int, list[ExecutedSide]] = {}
     for fields in rows:
@@ -82,7 +76,7 @@ def _refusal(
         return BustRefusal.BUSTED_ALREADY
     last_number, _, _ = state.trades.last_numbers
     is_known = last_number < match_number <= state.match_numbers.last
-    if not is_known or len(sides) != _SIDES or not all(_is_possible(state, each) for each in sides):
+    if not is_known or len(sides) != 2 or not all(_is_possible(state, each) for each in sides):
         return BustRefusal.UNKNOWN_TRADE
     one, other = sides
     facts = [(each.symbol, each.last_qty, each.last_price) for each in sides]
@@ -113,40 +107,19 @@ def _remembered_side(state: ExchangeState, event_seq: int, side: OrderExecuted) 
     last = side
     if state.sessions[side.owner].known_order(side.order_id) is None:
         last = state.trades.of_order(side.order_id)[-1]
-    return ExecutedSide(
-        event_seq,
-        side.owner,
-        last.cl_ord_id,
-        last.order_id,
-        last.account,
-        last.symbol,
-        last.side,
-        last.order_type,
-        last.time_in_force,
-        last.quantity,
-        last.price,
-        last.cum_qty,
-        last.cum_value,
-        last.order_reference_number,
-        last.match_number,
-        side.last_qty,
-        side.last_price,
-        side.match_number,
-    )
+    trade = {name: getattr(side, name) for name in ("last_qty", "last_price", "match_number")}
+    known = dict(last._asdict(), **trade, event_seq=event_seq, last_match_number=last.match_number)
+    return ExecutedSide._make(known[name] for name in ExecutedSide._fields)
 
 
 def _bust(state: ExchangeState, sides: list[ExecutedSide], reason: str) -> list[Event]:
-    """TradeBusted, and ExecutionBusted of each side."""
     trade = sides[0]
-    reports = [_bust_side(state, side) for side in sides]
-    state.trades.busted[trade.match_number] = Bust(
-        state.match_numbers.last,
-        trade.last_qty,
-        trade.last_price,
-        tuple(side.order_id for side in sides),
-    )
-    facts = (trade.symbol, trade.match_number, trade.last_qty, trade.last_price, reason)
-    return [(_TRADE_BUSTED, "", state.listings[trade.symbol].stock_locate, *facts), *reports]
+    busted = [_bust_side(state, side) for side in sides]
+    order_ids = tuple(side.order_id for side in sides)
+    bust = Bust(state.match_numbers.last, trade.last_qty, trade.last_price, order_ids)
+    state.trades.busted[trade.match_number] = bust
+    facts = state.listings[trade.symbol], trade.match_number, trade.last_qty, trade.last_price
+    return [reports.instrument_event(EventKind.TRADE_BUSTED, *facts, reason), *busted]
 
 
 def _bust_side(state: ExchangeState, side: ExecutedSide) -> Event:
@@ -168,41 +141,17 @@ def _bust_side(state: ExchangeState, side: ExecutedSide) -> Event:
     if order is None:
         return _report_of_forgotten(state, side, end)
     order.record_bust(side.last_qty, side.last_price)
-    busted = (
-        _EXECUTION_BUSTED,
-        order.owner,
-        order.cl_ord_id,
-        order.order_id,
-        order.account,
-        order.symbol,
-        int(order.side),
-        int(order.order_type),
-        int(order.time_in_force),
-        order.quantity,
-        order.price,
-        order.cum_qty,
-        order.leaves_qty,
-        order.cum_value,
-        order.ord_status,
-        order.order_reference_number,
-        *end,
-    )
+    busted = reports.order_event(_EXECUTION_BUSTED, order, *end)
     return reports.with_lasting_terms(busted, order, state.rules)
 
 
 def _report_of_forgotten(state: ExchangeState, side: ExecutedSide, end: tuple[int, ...]) -> Event:
     """Report the order as of its last execution, minus this trade and others busted since."""
     quantity, value = state.trades.taken_off(side.order_id, side.last_match_number)
-    return (
-        _EXECUTION_BUSTED,
-        *side[1 : ExecutedSide._fields.index("cum_qty")],
-        side.cum_qty - quantity - side.last_qty,
-        0,
-        side.cum_value - value - side.last_qty * side.last_price,
-        _CANCELED,
-        side.order_reference_number,
-        *end,
-    )
+    cum_qty = side.cum_qty - quantity - side.last_qty
+    cum_value = side.cum_value - value - side.last_qty * side.last_price
+    order = *side[1 : ExecutedSide._fields.index("cum_qty")], cum_qty, 0, cum_value
+    return (_EXECUTION_BUSTED, *order, int(OrdStatus.CANCELED), side.order_reference_number, *end)
 
 
 def _take_off_statistics(listing: Listing, trade: ExecutedSide) -> None:
@@ -233,6 +182,4 @@ def _correct_prices(
     elif day.trade_count == 0:
         listing.record_last_price(listing.price_before)
     if not state.market_hours_started:
-        listing.previous_close = listing.auction_reference
-        if listing.protection is not None:
-            listing.protection.reference_price = listing.previous_close
+        listing.set_previous_close(listing.auction_reference)

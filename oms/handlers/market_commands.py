@@ -3,29 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from operator import attrgetter
 from typing import Final, TypeAlias
 
-from matching.types import Side, TimeInForce
+from matching.types import Side
 from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind, SystemEventCode, TradingState
-from oms.handlers.reference_commands import instrument_added
-from oms.state.cancels import Cancel
 from oms.state.exchange_state import ExchangeState
-from oms.state.reference_data import Account, Instrument, SessionDefinition, reference_data_problems
+from oms.state.reference_data import Account, Instrument, reference_data_problems
 from oms.state.trading_day import TradingDay
-from oms.state.trading_state import AUCTIONS, DayStatistics, Listing
+from oms.state.trading_state import AUCTIONS, CLOSED_STATES, TRADING, DayStatistics, Listing
+from oms.trading import reports
 from oms.trading.auctions import INDICATION_INTERVAL_NS, indicate
 from oms.trading.cancels import (
-    cancel_open_orders,
+    cancel_for_everybody,
     continue_cancels,
+    expire,
+    expire_in_parts,
     finish_cancels,
     start_cancel,
-    take_expired,
 )
-from oms.trading.end_of_day import end_trading_day
 from oms.trading.phases import change_state, change_state_by_clock
-from oms.trading.reports import book_added
 from oms.trading.revaluation import revaluation_is_due, revalue
 from oms.trading.safeguards import (
     end_pauses,
@@ -37,36 +34,15 @@ from oms.trading.safeguards import (
 from oms.trading.stops import thaw, thaw_is_due
 from oms.version import RULES_VERSION
 
-_FOR_THE_DAY: Final = tuple(
-    int(time_in_force)
-    for time_in_force in TimeInForce
-    if time_in_force not in (TimeInForce.GTC, TimeInForce.GTD)
-)
-_EXPIRED: Final = int(CancelReason.EXPIRED)
-_CANCELED_IN_EMERGENCY: Final = int(CancelReason.EMERGENCY_CLOSED)
-_SYSTEM_EVENT: Final = int(EventKind.SYSTEM_EVENT)
-_DAY_STARTED_FOR_SESSION: Final = int(EventKind.TRADING_DAY_STARTED)
-_EMERGENCY_CLOSED: Final = int(EventKind.EMERGENCY_CLOSED)
-_ORDERS_CANCELED: Final = int(EventKind.ORDERS_CANCELED)
-_TRADING_STATES: Final = frozenset(int(trading_state) for trading_state in TradingState)
-_NO_ENTRY: Final = (
-    int(TradingState.CLOSED),
-    int(TradingState.HALTED),
-    int(TradingState.EMERGENCY_CLOSED),
-)
+_NO_ENTRY: Final = (*CLOSED_STATES, TradingState.HALTED)
 """If an operator sets one of these states, the schedule does not override it."""
-_AFTER_AUCTIONS: Final = (int(TradingState.TRADING), int(TradingState.CLOSED))
 
-_FIELDS_OF_RULES_3: Final = 3
-"""The number of fields of ScheduleTradingDay under rules 3."""
 
 StateChange: TypeAlias = Callable[[ExchangeState, Listing, int, str], list[Event]]
 
 
 def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply ClockTick. The caller has already advanced the time.
-
-    All due phases start in sequence, however late the tick is. Due orders expire by expire time,
+    """All due phases start in sequence, however late the tick is. Due orders expire by expire time,
     then in entry order. An order is gone before any phase that starts after its expire time, but
     takes part in an auction that ends exactly then. Price protection performs its due actions, and
     auction indications are published.
@@ -76,15 +52,15 @@ def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
     events: list[Event] = []
     while (phase := state.trading_day.take_due(now_ns)) is not None:
         time_ns, trading_state = phase
-        events += _expire(state, time_ns - (trading_state in _AFTER_AUCTIONS))
+        events += expire(state, time_ns - (trading_state in (TRADING, TradingState.CLOSED)))
         if trading_state == TradingState.CLOSED:
             events += _end_day(state, time_ns)
             continue
         if trading_state == TradingState.CLOSING_AUCTION:
             end_pauses(state)
         events += _put(state, state.listings.values(), trading_state, "", change_state_by_clock)
-        events += _expire(state, time_ns)
-    events += _expire_in_parts(state, now_ns)
+        events += expire(state, time_ns)
+    events += expire_in_parts(state, now_ns)
     events += watch(state)
     events += thaw(state)
     revalue(state)
@@ -115,38 +91,17 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
         return True
     if state.expiries and state.expiries[0][0] <= now_ns:
         return True
-    for is_due in (watch_is_due, revaluation_is_due, thaw_is_due):
-        if is_due(state, now_ns):
-            return True
-    return any(
-        _indication_is_due(listing, now_ns, RULES_VERSION) for listing in state.listings.values()
-    )
-
-
-def _expire(state: ExchangeState, time_ns: int) -> list[Event]:
-    """OrderCanceled (EXPIRED) and BookDeleted for each order that expires by `time_ns`."""
-    orders, _ = take_expired(state, time_ns)
-    return cancel_open_orders(state, orders, _EXPIRED)
-
-
-def _expire_in_parts(state: ExchangeState, time_ns: int) -> list[Event]:
-    """Like `_expire`, but in parts. Used when no following phase needs the orders to be gone."""
-    if state.rules < 4:
-        return _expire(state, time_ns)
-    _, is_none_due = take_expired(state, time_ns, 0)
-    if is_none_due:
-        return []
-    return start_cancel(state, Cancel(_EXPIRED, 0, expired_by_ns=time_ns))
+    if any(is_due(state, now_ns) for is_due in (watch_is_due, revaluation_is_due, thaw_is_due)):
+        return True
+    return any(_indication_is_due(each, now_ns, RULES_VERSION) for each in state.listings.values())
 
 
 def cancel_more(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply CancelMore: the next part of the pending cancels."""
     (_,) = command
     return continue_cancels(state)
 
 
 def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply LoadReferenceData. No events if reference data is already loaded."""
     _, instruments, accounts, sessions = command
     if state.is_loaded:
         return []
@@ -158,11 +113,9 @@ def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:
         "Reset the exchange)"
     )
     state.is_loaded = True
-    for fields in accounts:
-        account = Account(*fields)
-        state.accounts[account.account] = account
-    for fields in sessions:
-        state.add_session(*SessionDefinition(*fields))
+    state.accounts = {fields[0]: Account(*fields) for fields in accounts}
+    for name, account in sessions:
+        state.add_session(name, account)
     for fields in instruments:
         state.add_listing(Instrument(*fields))
     return _start_system_hours(state)
@@ -175,13 +128,13 @@ def _start_system_hours(state: ExchangeState) -> list[Event]:
     resets its names and numbers. Trades older than the previous day can no longer be busted."""
     events: list[Event] = []
     if state.system_hours_ended:
-        events.append((_SYSTEM_EVENT, "", int(SystemEventCode.END_OF_MESSAGES)))
-    events.append((_SYSTEM_EVENT, "", int(SystemEventCode.START_OF_MESSAGES)))
-    events.append((_SYSTEM_EVENT, "", int(SystemEventCode.START_OF_SYSTEM_HOURS)))
-    events += [instrument_added(listing.instrument) for listing in state.listings.values()]
+        events.append(reports.system_event(SystemEventCode.END_OF_MESSAGES))
+    events.append(reports.system_event(SystemEventCode.START_OF_MESSAGES))
+    events.append(reports.system_event(SystemEventCode.START_OF_SYSTEM_HOURS))
+    events += [reports.instrument_added(listing) for listing in state.listings.values()]
     if state.rules >= 4:
         events += [
-            book_added(order, listing.stock_locate)
+            reports.book_added(order, listing.stock_locate)
             for listing in state.listings.values()
             for side in (Side.BUY, Side.SELL)
             for order in listing.book.orders(side)
@@ -196,7 +149,7 @@ def _start_system_hours(state: ExchangeState) -> list[Event]:
             state.ledger.start_day()
         for session in state.sessions.values():
             state.retired_names.append(session.begin_day())
-            events.append((_DAY_STARTED_FOR_SESSION, session.name))
+            events.append((int(EventKind.TRADING_DAY_STARTED), session.name))
         for listing in state.listings.values():
             if listing.short_sale_days:
                 events += restrict_short_sales(state, listing, listing.short_sale_days - 1)
@@ -214,8 +167,8 @@ def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
     not stop the nodes.
     """
     _, symbol, trading_state, reason = command
-    listings = _listings_of(state, symbol)
-    if not listings or trading_state not in _TRADING_STATES:
+    listings = state.listings_of(symbol)
+    if not listings or trading_state not in tuple(TradingState):
         return []
     holds = trading_state in _NO_ENTRY
     leaves_held = not symbol and not holds and not all(listing.is_held for listing in listings)
@@ -225,16 +178,13 @@ def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
         listing.held = (int(trading_state), reason) if holds else None
         listing.phase_ends_ns = 0
     events: list[Event] = []
-    if trading_state == TradingState.EMERGENCY_CLOSED:
-        events += [(_EMERGENCY_CLOSED, session, symbol, reason) for session in state.sessions]
+    is_emergency = trading_state == TradingState.EMERGENCY_CLOSED
+    if is_emergency:
+        kind = int(EventKind.EMERGENCY_CLOSED)
+        events += [(kind, session, symbol, reason) for session in state.sessions]
     events += _put(state, listings, int(trading_state), reason)
-    if trading_state == TradingState.EMERGENCY_CLOSED and state.rules >= 4:
-        through = state.last_order_reference_number
-        answer = (_ORDERS_CANCELED, "", "", symbol, 0, 0, 0, "", "")
-        chosen = Cancel(
-            _CANCELED_IN_EMERGENCY, through, is_for_all=True, symbol=symbol, answer=answer
-        )
-        events += start_cancel(state, chosen)
+    if is_emergency and state.rules >= 4:
+        events += cancel_for_everybody(state, CancelReason.EMERGENCY_CLOSED, symbol)
     return events
 
 
@@ -246,18 +196,11 @@ def resume_trading(state: ExchangeState, command: Command) -> list[Event]:
     trading_state = day.phase
     if trading_state is None:
         trading_state = int(TradingState.CLOSED if day.is_scheduled else TradingState.TRADING)
-    listings = _listings_of(state, symbol)
+    listings = state.listings_of(symbol)
     for listing in listings:
         listing.held = None
         listing.phase_ends_ns = 0
     return _put(state, listings, trading_state, reason) if listings else []
-
-
-def _listings_of(state: ExchangeState, symbol: str) -> list[Listing]:
-    """The listing of a symbol; all listings for ""; none for an unknown symbol."""
-    if symbol == "":
-        return list(state.listings.values())
-    return [state.listings[symbol]] if symbol in state.listings else []
 
 
 def _put(
@@ -281,7 +224,7 @@ def _put(
             listing.day = DayStatistics()
             listing.price_before = listing.last_price
             listing.split = (1, 1)
-        events.append((_SYSTEM_EVENT, "", int(SystemEventCode.START_OF_MARKET_HOURS)))
+        events.append(reports.system_event(SystemEventCode.START_OF_MARKET_HOURS))
         events += start_market_hours(state)
     for listing in listings:
         target = listing.held or (trading_state, reason)
@@ -291,11 +234,7 @@ def _put(
 
 
 def schedule_trading_day(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply ScheduleTradingDay: no events; ClockTick starts the phases. Ignored while another day
-    is running, and for a past day."""
-    if len(command) == _FIELDS_OF_RULES_3:
-        command = (*command, ())
-    _, date, phases, market_hours = command
+    _, date, phases, market_hours = (*command, ()) if len(command) == 3 else command  # 3: rules 3
     day = state.trading_day
     if day.gives_way_to(date):
         state.trading_day = TradingDay(
@@ -305,8 +244,6 @@ def schedule_trading_day(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def postpone_phases(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply PostponePhases: no events; ClockTick starts the phases. Ignored unless it is for the
-    scheduled or running day."""
     _, date, phases, awaits_gateways = command
     day = state.trading_day
     if date == day.date:
@@ -318,40 +255,21 @@ def postpone_phases(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def end_day(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply EndDay and drop the rest of the day's schedule. The events are, in order:
-
-    1. The events of closing each instrument that is not closed.
-    2. OrderCanceled (EXPIRED) and BookDeleted for each day order, in entry order.
-    3. If market hours had started: InstrumentDayEnded for each instrument, and SystemEvent
-       END_OF_MARKET_HOURS.
-    4. If the day had started: TradingDayEnded for each session, and SystemEvent
-       END_OF_SYSTEM_HOURS.
-    """
+    """End the day and drop the rest of its schedule."""
     (_,) = command
     state.trading_day.end()
     return _end_day(state, state.last_time_ns)
 
 
 def _end_day(state: ExchangeState, time_ns: int) -> list[Event]:
-    """See `end_day`. Orders due by `time_ns` take part in the closing auctions and then expire."""
+    """Orders due by `time_ns` take part in the closing auctions and then expire."""
     events: list[Event] = []
     for listing in state.listings.values():
         is_paused = listing.phase_ends_ns > 0
-        if listing.trading_state not in (TradingState.CLOSED, TradingState.EMERGENCY_CLOSED):
+        if listing.trading_state not in CLOSED_STATES:
             events += change_state(state, listing, int(TradingState.CLOSED), "")
         if is_paused or (listing.held is not None and listing.held[0] == TradingState.CLOSED):
             listing.held = None  # closed or paused for this day only; an operator's halt persists
-    events += _expire(state, time_ns)
-    if state.rules >= 4:
-        through = state.last_order_reference_number
-        chosen = Cancel(_EXPIRED, through, is_for_all=True, spares_lasting=True, ends_day=True)
-        return events + start_cancel(state, chosen)
-    orders = [
-        order
-        for session in state.sessions.values()
-        for order in session.open_orders.values()
-        if order.time_in_force in _FOR_THE_DAY
-    ]
-    orders.sort(key=attrgetter("order_id"))
-    events += cancel_open_orders(state, orders, _EXPIRED)
-    return events + end_trading_day(state)
+    events += expire(state, time_ns)
+    reason = CancelReason.EXPIRED
+    return events + start_cancel(state, reason, is_for_all=True, spares_lasting=True, ends_day=True)

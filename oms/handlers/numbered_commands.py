@@ -9,21 +9,18 @@ are in numbered_replaces.py.
 
 Numbered and named orders are the same orders. A number is also a name (oms.state.names), and a
 session that uses two protocols has one set of names for both.
-
-Each function with (state, command) applies one command of oms.commands and returns the events in
-the order given in docs/state-machine.md.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any, Final
 
 from matching.types import DAY, SALES, SELL, TimeInForce
 from oms.commands import ALL_GROUPS, CHANNEL_BITS, HIGHEST_CHANNEL, Command, EnterNumberedOrder
 from oms.events import CancelReason, Event, EventKind, RejectReason
 from oms.handlers.order_commands import match_new_order, refusal_of_choice, refusal_of_entry
-from oms.state.cancels import SIDES_OF, Cancel
+from oms.state.cancels import SIDES_OF
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import NAMES_NO_ORDER, number_name
 from oms.state.order_state import Order, SpecialOrder, make_special
@@ -35,43 +32,34 @@ from oms.trading.account_checks import (
     refusal_of_mark,
     refusal_of_session,
 )
-from oms.trading.cancels import cancel_open_order, cancel_open_orders, start_cancel
-from oms.trading.risk import Refusal, is_plain_order, is_special
+from oms.trading.cancels import cancel_open_order, start_cancel
+from oms.trading.risk import Refusal, is_plain_order, is_special_kind
 from oms.trading.special_trading import SpecialTrading
 
 HIGHEST_GROUP_ID: Final = 2**16 - 1
 _ENTER_FIELDS: Final = len(EnterNumberedOrder._fields)
-_PRICE: Final = EnterNumberedOrder._fields.index("price")
-_MEMO: Final = EnterNumberedOrder._fields.index("memo")
 GOOD_TILL_TIME: Final = int(TimeInForce.GTD)
 POST_ONLY: Final = int(CancelReason.POST_ONLY_WOULD_TRADE)
 _HIGHEST_NUMBER: Final = (1 << 64) - 1
 """The largest integer that a log entry can hold."""
-_USER: Final = int(CancelReason.USER)
-_MASS_CANCEL: Final = int(CancelReason.MASS_CANCEL)
-_MASS_CANCELED: Final = int(EventKind.MASS_CANCELED)
-_ORDER_ENTRY_SET: Final = int(EventKind.ORDER_ENTRY_SET)
-_NUMBERS_REPORTED: Final = int(EventKind.NUMBERS_REPORTED)
-_ENTRY: Final = 0
-"""Placeholder for the EnterOrder fields that no rejection reads."""
+USER: Final = int(CancelReason.USER)
 
 _REASONS: Final = {int(reason): reason for reason in RejectReason}
 
 
 def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply EnterNumberedOrder: OrderAccepted and what follows from it, or OrderRejected."""
-    fields = None
+    terms = None
     if len(command) > _ENTER_FIELDS:
-        command, fields = command[:-1], command[-1]
+        command, terms = command[:-1], command[-1]
     (
         _,
-        session_name,
+        owner,
         channel,
         number,
         symbol,
         side,
         order_type,
-        time_in_force,
+        tif,
         quantity,
         price,
         group_id,
@@ -81,63 +69,51 @@ def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
     ) = command
     days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
     cl_ord_id = number_name(channel, number)
-    session = state.sessions.get(session_name)
+    session = state.sessions.get(owner)
     if session is None:
-        unknown = RejectReason.UNKNOWN_SESSION, session_name, ""
-        return [_entry_refused(command, "", cl_ord_id, unknown)]
+        return _entry_rejected(command, "", cl_ord_id, (RejectReason.UNKNOWN_SESSION, owner, ""))
     last_numbers = session.last_numbers  # _use_up, inlined
     if days_before != state.days_before or number <= last_numbers.get(channel, 0):
         return []
     last_numbers[channel] = number
     account = session.account
     listing = state.listings.get(symbol)
-    is_plain = (
-        listing is not None
-        and session.takes_orders
-        and not refusal
-        and fields is None
-        and 0 <= group_id <= HIGHEST_GROUP_ID
-        and is_plain_order(listing, account, side, order_type, time_in_force, quantity, price)
-    )
     order_id = state.last_order_reference_number + 1
+    owner, symbol = session.name, listing.symbol if listing else symbol  # orders share the strings
     order = Order(
-        order_id,
-        session.name,
-        cl_ord_id,
-        account.account,
-        symbol if listing is None else listing.symbol,
-        side,
-        order_type,
-        time_in_force,
-        quantity,
-        price,
+        order_id, owner, cl_ord_id, account.account, symbol, side, order_type, tif, quantity, price
     )
     order.group_id = group_id
     refused: Refusal | None
-    if is_plain and session.names.use_number(channel, number, order):
-        assert listing is not None
-        guard = session.guard
-        if guard is not None:
-            refused = refusal_of_entry_by_account(guard, order, listing, state.last_time_ns)
+    if (
+        listing is not None
+        and session.takes_orders
+        and not refusal
+        and terms is None
+        and 0 <= group_id <= HIGHEST_GROUP_ID
+        and is_plain_order(listing, account, side, order_type, tif, quantity, price)
+        and session.names.use_number(channel, number, order)
+    ):
+        if session.guard is not None:
+            refused = refusal_of_entry_by_account(session.guard, order, listing, state.last_time_ns)
             if refused is not None:
                 session.names.let_stand(cl_ord_id, NAMES_NO_ORDER)
-                return [_entry_refused(command, account.account, cl_ord_id, refused)]
+                return _entry_rejected(command, account.account, cl_ord_id, refused)
         state.last_order_reference_number = order_id
         return match_new_order(state, order, session, listing, memo)
 
-    ends_with_the_day = time_in_force == GOOD_TILL_TIME and state.rules >= 4
-    if fields is not None or is_special(order):
-        if ends_with_the_day:
-            fields = with_end_of_life(fields or (), state.last_time_ns)
-        order = make_special(order, () if fields is None else fields, account.firm)
-    if not session.names.use_number(channel, number, NAMES_NO_ORDER):
-        # A named order already has this name.
-        refused = RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
-    else:
+    ends_with_the_day = tif == GOOD_TILL_TIME and state.rules >= 4
+    if ends_with_the_day:
+        terms = with_end_of_life(terms or (), state.last_time_ns)
+    if terms is not None or is_special_kind(order_type, tif):
+        order = make_special(order, () if terms is None else terms, account.firm)
+    if session.names.use_number(channel, number, NAMES_NO_ORDER):
         refused = _refusal_of_entry(state, session, order, refusal, found)
+    else:  # a named order already has this name
+        refused = RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
     dies = refused is not None and not refusal and would_trade_as_post_only(state, refused)
     if refused is not None and not dies:
-        return [_entry_refused(command, account.account, cl_ord_id, refused)]
+        return _entry_rejected(command, account.account, cl_ord_id, refused)
     assert listing is not None, f"{symbol} is not listed, and order {order_id} not refused"
     state.last_order_reference_number = order_id
     session.names.let_stand(cl_ord_id, order)
@@ -161,21 +137,22 @@ def would_trade_as_post_only(state: ExchangeState, refused: Refusal) -> bool:
     return refused[0] == RejectReason.POST_ONLY_WOULD_TRADE and state.rules >= 4
 
 
-def _entry_refused(command: Command, account: str, cl_ord_id: str, refused: Refusal) -> Event:
-    """OrderRejected for an EnterNumberedOrder, with its memo."""
-    _, session_name, _, _, *terms = command[: _PRICE + 1]
-    asked = (_ENTRY, session_name, _ENTRY, account, cl_ord_id, *terms)
-    return (*reports.order_rejected(asked, refused), command[_MEMO])
+def _entry_rejected(
+    command: Command, account: str, cl_ord_id: str, refused: Refusal
+) -> list[Event]:
+    _, owner, _, _, *asked, _, _, _, memo = command
+    event = reports.without_order(EventKind.ORDER_REJECTED, owner, cl_ord_id, account, *asked)
+    return [(*event, *reports.reason_fields(refused), memo)]
 
 
 def _refusal_of_entry(
     state: ExchangeState, session: Session, order: Order, refusal: int, found: int | str
 ) -> Refusal | None:
     """Run the checks of an EnterOrder, with the gateway's refusal after the session checks."""
-    if not session.takes_orders:
-        refused = refusal_of_session(state, session, order.symbol, order.side, order.quantity)
-        if refused is not None:
-            return refused
+    if not session.takes_orders and (
+        refused := refusal_of_session(state, session, order.symbol, order.side, order.quantity)
+    ):
+        return refused
     if refusal:
         return gateways_refusal(refusal, found)
     if not 0 <= order.group_id <= HIGHEST_GROUP_ID:
@@ -187,137 +164,96 @@ def _refusal_of_entry(
 
 
 def reduce_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply ReduceNumberedOrder: OrderReduced and BookReduced; or OrderCanceled and BookDeleted; or
-    nothing. Like any cancel it is not checked: it works in every trading state and may leave an odd
-    lot."""
-    _, session_name, channel, number, quantity = command
-    days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
-    session = state.sessions.get(session_name)
-    if session is None:
-        return [unknown_session(session_name, channel, number, b"")]
-    if days_before != state.days_before:
-        return []
-    order = find_live(session, channel, number)
+    """Like any cancel it is not checked: it works in every state and may leave an odd lot."""
+    _, owner, channel, number, quantity = command
+    session = state.sessions.get(owner)
+    if session is None or channel >> CHANNEL_BITS != state.days_before:
+        return not_served(session, command, number)
+    order = find_live(session, channel & HIGHEST_CHANNEL, number)
     if order is None or quantity >= order.quantity:
         return []
     if quantity <= order.cum_qty:
-        return cancel_numbered_order(state, order, _USER)
-    return _take_off(state, order, quantity, reports.order_reduced)
+        return cancel_open_order(state, order, USER)
+    return _take_off(state, order, quantity, EventKind.ORDER_REDUCED)
 
 
 def modify_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply ModifyNumberedOrder: OrderModified, and BookReduced if the order was reduced; or
-    OrderCanceled and BookDeleted; or nothing. The only check is whether a short sale may become a
-    long sale."""
-    _, session_name, channel, number, side, quantity = command
-    days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
-    session = state.sessions.get(session_name)
-    if session is None:
-        return [unknown_session(session_name, channel, number, b"")]
-    if days_before != state.days_before:
-        return []
-    order = find_live(session, channel, number)
-    if order is None or quantity > order.quantity:
-        return []
-    if side != order.side and (side not in SALES or order.side not in SALES):
+    """The only check is whether a short sale may become a long sale."""
+    _, owner, channel, number, side, quantity = command
+    session = state.sessions.get(owner)
+    if session is None or channel >> CHANNEL_BITS != state.days_before:
+        return not_served(session, command, number)
+    order = find_live(session, channel & HIGHEST_CHANNEL, number)
+    if order is None or quantity > order.quantity or not may_take_side(order, side):
         return []
     if quantity <= order.cum_qty:
-        return cancel_numbered_order(state, order, _USER)
+        return cancel_open_order(state, order, USER)
     if refusal_of_mark(order, side, quantity - order.quantity) is not None:
         return []
     order.side = int(side)  # the book keeps all sales on one side
     if quantity == order.quantity:
-        return [reports.with_lasting_terms(reports.order_modified(order, 0), order, state.rules)]
-    return _take_off(state, order, quantity, reports.order_modified)
+        modified = reports.order_event(EventKind.ORDER_MODIFIED, order, 0)
+        return [reports.with_lasting_terms(modified, order, state.rules)]
+    return _take_off(state, order, quantity, EventKind.ORDER_MODIFIED)
 
 
 def mass_cancel(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply MassCancel: MassCanceled, and OrderCanceled and BookDeleted for each order in the
-    order of entry; or NumberRejected; or nothing."""
-    (
-        _,
-        session_name,
-        channel,
-        number,
-        symbol,
-        side,
-        group_id,
-        only_channel,
-        refusal,
-        found,
-        memo,
-    ) = command
-    days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
-    session = state.sessions.get(session_name)
+    _, owner, channel, number, symbol, side, group_id, only_channel, refusal, found, memo = command
+    session = _use_up(state, owner, channel, number)
     if session is None:
-        return [unknown_session(session_name, channel, number, memo)]
-    if days_before != state.days_before:
-        return []
-    if not _use_up(session, channel, number):
-        return []
+        return not_served(state.sessions.get(owner), command, number, memo)
     # In entries of rules 3 SELL means every kind of sale, and group 0 all orders.
-    is_exact = state.rules >= 4
-    book_side = SELL if is_exact and side in SALES else side
-    refused = (
-        gateways_refusal(refusal, found) if refusal else refusal_of_choice(state, symbol, book_side)
-    )
-    if refused is not None:
-        return [reports.number_rejected(session_name, channel, number, refused, memo)]
-    chosen = Cancel(
-        _MASS_CANCEL,
-        state.last_order_reference_number,
-        session_name,
+    is_exact = state.rules >= 4 and side in SALES
+    if refusal:
+        return number_rejected(command, number, gateways_refusal(refusal, found), memo)
+    if refused := refusal_of_choice(state, symbol, SELL if is_exact else side):
+        return number_rejected(command, number, refused, memo)
+    head = (int(EventKind.MASS_CANCELED), owner, channel & HIGHEST_CHANNEL, number)
+    return start_cancel(
+        state,
+        CancelReason.MASS_CANCEL,
+        session=owner,
         symbol=symbol,
-        sides=(side,) if is_exact and side in SALES else SIDES_OF[side],
-        group_id=ALL_GROUPS if group_id == 0 and not is_exact else group_id,
+        sides=(side,) if is_exact else SIDES_OF[side],
+        group_id=ALL_GROUPS if group_id == 0 and state.rules < 4 else group_id,
         only_channel=only_channel,
-        answer=(_MASS_CANCELED, session_name, channel, number, symbol, 0, memo),
+        answer=(*head, symbol, 0, memo),
     )
-    if not is_exact:
-        orders = [order for order in session.open_orders.values() if chosen.fits(order)]
-        head = (_MASS_CANCELED, session_name, channel, number, symbol, len(orders), memo)
-        return [head, *cancel_open_orders(state, orders, _MASS_CANCEL)]
-    return start_cancel(state, chosen)
 
 
 def set_order_entry(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply SetOrderEntry: OrderEntrySet, or NumberRejected, or nothing."""
-    _, session_name, channel, number, enabled, refusal, found, memo = command
-    days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
-    session = state.sessions.get(session_name)
+    _, owner, channel, number, enabled, refusal, found, memo = command
+    session = _use_up(state, owner, channel, number)
     if session is None:
-        return [unknown_session(session_name, channel, number, memo)]
-    if days_before != state.days_before:
-        return []
-    if not _use_up(session, channel, number):
-        return []
+        return not_served(state.sessions.get(owner), command, number, memo)
     if refusal:
-        refused = gateways_refusal(refusal, found)
-        return [reports.number_rejected(session_name, channel, number, refused, memo)]
+        return number_rejected(command, number, gateways_refusal(refusal, found), memo)
     session.order_entry_enabled = bool(enabled)
     session.decide_whether_it_takes_orders()
-    return [(_ORDER_ENTRY_SET, session_name, channel, number, bool(enabled), memo)]
+    channel &= HIGHEST_CHANNEL
+    return [(int(EventKind.ORDER_ENTRY_SET), owner, channel, number, bool(enabled), memo)]
 
 
 def query_numbers(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply QueryNumbers: NumbersReported, or NumberRejected for an unknown session."""
-    _, session_name, channel = command
-    days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
-    session = state.sessions.get(session_name)
-    if session is None:
-        return [unknown_session(session_name, channel, 0, b"")]
-    if days_before != state.days_before:
-        return []
+    _, owner, channel = command
+    session = state.sessions.get(owner)
+    if session is None or channel >> CHANNEL_BITS != state.days_before:
+        return not_served(session, command, 0)
+    channel &= HIGHEST_CHANNEL
     next_number = min(session.last_numbers.get(channel, 0) + 1, _HIGHEST_NUMBER)
-    return [(_NUMBERS_REPORTED, session_name, channel, next_number)]
+    return [(int(EventKind.NUMBERS_REPORTED), owner, channel, next_number)]
 
 
-def _use_up(session: Session, channel: int, number: int) -> bool:
-    """Use up a number. Return False if it was already used or skipped."""
+def _use_up(state: ExchangeState, owner: str, channel: int, number: int) -> Session | None:
+    """Use up a number. Return the session; None unless it exists and the number is new today."""
+    session = state.sessions.get(owner)
+    days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
+    if session is None or days_before != state.days_before:
+        return None
     if number <= session.last_numbers.get(channel, 0):
-        return False
+        return None
     session.last_numbers[channel] = number
-    return True
+    return session
 
 
 def find_live(session: Session, channel: int, number: int) -> Order | None:
@@ -326,24 +262,22 @@ def find_live(session: Session, channel: int, number: int) -> Order | None:
     return order if order is not None and order.level is not None else None
 
 
-def _take_off(
-    state: ExchangeState, order: Order, quantity: int, report: Callable[[Order, int], Event]
-) -> list[Event]:
-    """Reduce the total of a live order in place. `report` creates the first event."""
-    listing = state.listings[order.symbol]
+def may_take_side(order: Order, side: int) -> bool:
+    """One kind of sale may become another; buy and sell may not change."""
+    return side == order.side or (side in SALES and order.side in SALES)
+
+
+def _take_off(state: ExchangeState, order: Order, quantity: int, kind: EventKind) -> list[Event]:
+    """Reduce the total of a live order in place. `kind` is that of the first event."""
+    trading = SpecialTrading(state, state.listings[order.symbol])
     canceled_qty = order.quantity - quantity
-    trading = SpecialTrading(state, listing)
     unshown_qty = trading.reduce(order, quantity)
-    events = [reports.with_lasting_terms(report(order, canceled_qty), order, state.rules)]
+    trading.report(reports.order_event(kind, order, canceled_qty), order)
     if unshown_qty:
-        events.append(reports.book_reduced(order, listing.stock_locate, unshown_qty))
-    trading.settle()
-    return events + trading.events
-
-
-def cancel_numbered_order(state: ExchangeState, order: Order, reason: int) -> list[Event]:
-    """Cancel a live order under its own name."""
-    return cancel_open_order(state, order, order.cl_ord_id, "", reason)
+        trading.events.append(
+            reports.book_reduced(order, trading.listing.stock_locate, unshown_qty)
+        )
+    return trading.settle()
 
 
 def gateways_refusal(refusal: int, found: int | str) -> Refusal:
@@ -352,6 +286,16 @@ def gateways_refusal(refusal: int, found: int | str) -> Refusal:
     return _REASONS.get(refusal, RejectReason.INVALID_INSTRUCTION), found, ""
 
 
-def unknown_session(session_name: str, channel: int, number: int, memo: bytes) -> Event:
-    unknown = RejectReason.UNKNOWN_SESSION, session_name, ""
-    return reports.number_rejected(session_name, channel, number, unknown, memo)
+def not_served(
+    session: Session | None, command: Command, number: int, memo: bytes = b""
+) -> list[Event]:
+    """The answer to a request without effect: none, unless the session is undefined."""
+    unknown = RejectReason.UNKNOWN_SESSION, command[1], ""
+    return number_rejected(command, number, unknown, memo) if session is None else []
+
+
+def number_rejected(command: Command, number: int, refusal: Refusal, memo: bytes) -> list[Event]:
+    """NumberRejected. It has no field for the refusal's limit."""
+    _, owner, channel, *_ = command
+    head = (int(EventKind.NUMBER_REJECTED), owner, channel & HIGHEST_CHANNEL, number)
+    return [(*head, int(refusal[0]), refusal[1], memo)]

@@ -20,11 +20,10 @@ class Proposal(NamedTuple):
 class Proposals:
     """`approvals` is the number of operators required for a command that adds risk."""
 
-    __slots__ = ("_last", "approvals", "is_approved", "waiting")
+    __slots__ = ("_last", "approvals", "waiting")
 
     def __init__(self, approvals: int = 1, last: int = 0, waiting: Iterable[Any] = ()) -> None:
         self.approvals, self._last = approvals, last
-        self.is_approved = False
         self.waiting = {number: Proposal(*fields) for number, *fields in map(as_tuples, waiting)}
 
     def values(self) -> tuple[Any, ...]:

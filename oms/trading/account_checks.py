@@ -12,36 +12,31 @@ from matching.types import BUY, SELL
 from oms.accounts.ledger import AccountState, DaySums, Position, SessionGuard
 from oms.accounts.limits import AccountType, Status
 from oms.events import RejectReason
-from oms.price import BASIS_POINTS, HIGHEST_PRICE, format_amount
+from oms.price import BASIS_POINTS, format_amount
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, limit_of, terms_of
+from oms.state.order_state import Order, limit_of
+from oms.state.protection_rules import SECOND_NS
 from oms.state.sessions import Session
-from oms.state.trading_state import COLLECTING, Listing
-from oms.trading.risk import Refusal
+from oms.state.trading_state import Listing
+from oms.trading.risk import Refusal, highest_price
 
 _CASH: Final = int(AccountType.CASH)
 _MARGIN: Final = int(AccountType.MARGIN)
 _HOUSE: Final = int(AccountType.HOUSE)
-_SECOND_NS: Final = 1_000_000_000
 
 
 def refusal_of_session(
-    state: ExchangeState,
-    session: Session,
-    symbol: str,
-    side: int,
-    more: int,
-    only_reduces: bool = False,
+    state: ExchangeState, session: Session, symbol: str, side: int, more: int, lowers: bool = False
 ) -> Refusal | None:
     """Return why a restricted session rejects an order or a replace that adds `more` shares, or
-    None. `only_reduces` marks a pure quantity decrease."""
+    None. `lowers` marks a pure quantity decrease."""
     if session.is_locked:
         return RejectReason.UNKNOWN_SESSION, session.name, ""
     if not session.order_entry_enabled:
         return RejectReason.ORDER_ENTRY_DISABLED, session.name, ""
     account = session.account
     status, party = state.statuses.strictest(account.firm, account.account, session.name, symbol)
-    if status == Status.ACTIVE or (only_reduces and status != Status.HALTED):
+    if status == Status.ACTIVE or (lowers and status != Status.HALTED):
         return None
     if status == Status.REDUCING:
         if _reduces(session.guard, symbol, side, more):
@@ -68,13 +63,7 @@ def _reduces(guard: SessionGuard | None, symbol: str, side: int, more: int) -> b
 def price_to_hold(order: Order, listing: Listing) -> int:
     """The amount held per share of an open order: its limit, or without one the highest price at
     which it could trade when it was accepted."""
-    limit = limit_of(order)
-    if limit:
-        return limit
-    highest = listing.band_high
-    if listing.trading_state in COLLECTING:
-        _, highest = listing.auction_collar
-    return max(highest, min(terms_of(order).stop_price, HIGHEST_PRICE))
+    return limit_of(order) or highest_price(order, listing)
 
 
 def refusal_of_entry_by_account(
@@ -110,11 +99,8 @@ def refusal_of_replace_by_account(
     """Check a replace that has passed all other checks. `order` would become `changed`."""
     position = order.position
     assert position is not None, f"order {order.order_id} has no position"
-    account = guard.account
-    if account.limits.max_orders_per_s:
-        refusal = _refusal_of_rate(guard, now_ns)
-        if refusal is not None:
-            return refusal
+    if guard.account.limits.max_orders_per_s and (refusal := _refusal_of_rate(guard, now_ns)):
+        return refusal
     quantity = changed.quantity - order.cum_qty
     value = quantity * price_to_hold(changed, listing)
     more_value = value - order.held_qty * order.held_price
@@ -146,43 +132,30 @@ def _refusal_of_more(position: Position, side: int, shares: int, value: int) -> 
         pays = side == BUY and account.account_type == _CASH
         if pays and account.held_buys + value > account.cash:
             facts = f"{format_amount(account.held_buys)} held for open orders"
-            return (
-                RejectReason.BUYING_POWER,
-                f"{account.name}: {facts}, {format_amount(value)} more",
-                format_amount(account.cash),
-            )
+            found = f"{account.name}: {facts}, {format_amount(value)} more"
+            return RejectReason.BUYING_POWER, found, format_amount(account.cash)
     if shares <= 0:
         return None
     if side == BUY:
-        if position.quantity + position.open_buy + shares > account.most_long:
-            return _position_refused(
-                position, position.quantity + position.open_buy, shares, account.most_long
-            )
+        used, most = position.quantity + position.open_buy, account.most_long
     else:
-        if account.account_type != _HOUSE:
-            refusal = _refusal_of_sale(position, side, shares)
-            if refusal is not None:
-                return refusal
-        if position.open_sell - position.quantity + shares > account.most_short:
-            return _position_refused(
-                position, position.open_sell - position.quantity, shares, account.most_short
-            )
+        if account.account_type != _HOUSE and (refusal := _refusal_of_sale(position, side, shares)):
+            return refusal
+        used, most = position.open_sell - position.quantity, account.most_short
+    if used + shares > most:
+        facts = f"{_where(position)}: {used:,} held and open, {shares:,} more"
+        return RejectReason.POSITION_LIMIT, facts, f"{most:,}"
     return _refusal_of_share(position, side, shares) if account.is_measured else None
 
 
-def _position_refused(position: Position, used: int, more: int, most: int) -> Refusal:
-    where = f"{position.account.name} in {position.security.symbol}"
-    facts = f"{where}: {used:,} held and open, {more:,} more"
-    return RejectReason.POSITION_LIMIT, facts, f"{most:,}"
+def _where(position: Position) -> str:
+    return f"{position.account.name} in {position.security.symbol}"
 
 
 def _value_refused(sums: DaySums, whose: str, more: int) -> Refusal:
     used = f"{format_amount(sums.gross_value)} traded today and open"
-    return (
-        RejectReason.GROSS_VALUE_LIMIT,
-        f"{whose}: {used}, {format_amount(more)} more",
-        format_amount(sums.most_gross_value),
-    )
+    facts = f"{whose}: {used}, {format_amount(more)} more"
+    return RejectReason.GROSS_VALUE_LIMIT, facts, format_amount(sums.most_gross_value)
 
 
 def _refusal_of_sale(position: Position, side: int, shares: int) -> Refusal | None:
@@ -212,8 +185,7 @@ def _refusal_of_share(position: Position, side: int, shares: int) -> Refusal | N
         used = position.traded_qty + position.open_buy + position.open_sell
         most = security.volume * limits.max_volume_bps // BASIS_POINTS
         if used + shares > most:
-            where = f"{account.name} in {security.symbol}"
-            facts = f"{where}: {used:,} traded today and open, {shares:,} more"
+            facts = f"{_where(position)}: {used:,} traded today and open, {shares:,} more"
             return RejectReason.VOLUME_LIMIT, facts, f"{most:,}"
     return _refusal_of_margin(position, side, shares) if account.weighs else None
 
@@ -222,10 +194,7 @@ def _refusal_of_margin(position: Position, side: int, shares: int) -> Refusal | 
     """Reject an increase of margin, concentration or sector exposure beyond what the account's
     equity allows."""
     account, security = position.account, position.security
-    if side == BUY:
-        worst = position.worst_quantity(shares, 0)
-    else:
-        worst = position.worst_quantity(0, shares)
+    worst = position.worst_quantity(shares) if side == BUY else position.worst_quantity(0, shares)
     exposure = worst * security.mark
     if exposure <= position.exposure:
         return None
@@ -254,10 +223,8 @@ def _refusal_of_number(guard: SessionGuard, order: Order, now_ns: int) -> Refusa
     """Reject orders that exceed the limits on count, rate or repeats."""
     account = guard.account
     limits = account.limits
-    if limits.max_orders_per_s:
-        refusal = _refusal_of_rate(guard, now_ns)
-        if refusal is not None:
-            return refusal
+    if limits.max_orders_per_s and (refusal := _refusal_of_rate(guard, now_ns)):
+        return refusal
     firm = account.firm
     for name, count, most in (
         (account.name, account.order_count, limits.max_orders),
@@ -265,15 +232,13 @@ def _refusal_of_number(guard: SessionGuard, order: Order, now_ns: int) -> Refusa
     ):
         if most and count >= most:
             return RejectReason.ORDER_COUNT_LIMIT, f"{name}: {count:,} orders today", f"{most:,}"
-    if limits.max_repeats:
-        return _refusal_of_repetition(guard, order, now_ns, limits.max_repeats)
-    return None
+    return _refusal_of_repetition(guard, order, now_ns) if limits.max_repeats else None
 
 
 def _refusal_of_rate(guard: SessionGuard, now_ns: int) -> Refusal | None:
     """Count an order or replace against a session's rate. A burst of one second's quota passes."""
     most = guard.account.limits.max_orders_per_s
-    interval_ns = _SECOND_NS // most
+    interval_ns = SECOND_NS // most
     free_ns = max(guard.free_ns, now_ns) + interval_ns
     if free_ns - now_ns > interval_ns * most:
         return RejectReason.ORDER_RATE_LIMIT, guard.account.name, f"{most:,}"
@@ -281,15 +246,13 @@ def _refusal_of_rate(guard: SessionGuard, now_ns: int) -> Refusal | None:
     return None
 
 
-def _refusal_of_repetition(
-    guard: SessionGuard, order: Order, now_ns: int, most: int
-) -> Refusal | None:
+def _refusal_of_repetition(guard: SessionGuard, order: Order, now_ns: int) -> Refusal | None:
+    most = guard.account.limits.max_repeats
     terms = (order.symbol, order.side, order.order_type, order.quantity, order.price)
-    if terms != guard.last_order or now_ns - guard.repeated_ns >= _SECOND_NS:
+    if terms != guard.last_order or now_ns - guard.repeated_ns >= SECOND_NS:
         guard.last_order = (order.symbol, *(int(value) for value in terms[1:]))
         guard.repeated_ns = now_ns
-        guard.repeats = 1
-        return None
+        guard.repeats = 0
     guard.repeats += 1
     if guard.repeats <= most:
         return None

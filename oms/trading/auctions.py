@@ -7,6 +7,7 @@ self-trade prevention.
 
 from __future__ import annotations
 
+from collections import Counter
 from itertools import chain, groupby
 from operator import attrgetter
 from typing import Final, TypeAlias
@@ -22,18 +23,12 @@ from oms.trading.special_trading import SpecialTrading
 INDICATION_INTERVAL_NS = 1_000_000_000
 """Minimum interval between auction indications."""
 
-_CLOSED: Final = int(TradingState.CLOSED)
-_CLOSING_AUCTION: Final = int(TradingState.CLOSING_AUCTION)
-_AUCTION: Final = int(Liquidity.AUCTION)
-_LIQUIDITY: Final = {
-    int(TradingState.PRE_OPEN): int(Liquidity.OPENING_AUCTION),
-    int(TradingState.OPENING_AUCTION): int(Liquidity.OPENING_AUCTION),
-    int(TradingState.CLOSING_AUCTION): int(Liquidity.CLOSING_AUCTION),
+_BOOK_EXECUTED: Final = int(EventKind.BOOK_EXECUTED)
+_LIQUIDITY: Final[dict[int, Liquidity]] = {
+    TradingState.PRE_OPEN: Liquidity.OPENING_AUCTION,
+    TradingState.OPENING_AUCTION: Liquidity.OPENING_AUCTION,
+    TradingState.CLOSING_AUCTION: Liquidity.CLOSING_AUCTION,
 }
-_AUCTION_OVER: Final = int(CancelReason.AUCTION_OVER)
-_AUCTION_EXECUTED: Final = int(EventKind.AUCTION_EXECUTED)
-_AUCTION_INDICATED: Final = int(EventKind.AUCTION_INDICATED)
-_AUCTION_COLLAR_SET: Final = int(EventKind.AUCTION_COLLAR_SET)
 
 _EXTENSIONS_MAX: Final = 10
 """Most extensions of a call. After that the auction trades at any price."""
@@ -44,9 +39,10 @@ _Party: TypeAlias = tuple[Order, int]
 
 def is_over(listing: Listing, state_after: int) -> bool:
     """Whether a change of trading state ends an auction, so that its orders trade now."""
+    before = listing.trading_state
     if state_after == TRADING:
-        return listing.trading_state in COLLECTING or len(listing.collected) > 0
-    return state_after == _CLOSED and listing.trading_state == _CLOSING_AUCTION
+        return before in COLLECTING or len(listing.collected) > 0
+    return state_after == TradingState.CLOSED and before == TradingState.CLOSING_AUCTION
 
 
 def is_too_early(listing: Listing, state_after: int) -> bool:
@@ -55,31 +51,22 @@ def is_too_early(listing: Listing, state_after: int) -> bool:
     if state_after != TRADING or listing.trading_state not in COLLECTING:
         return False
     price = _result_of(listing).price
-    return listing.extensions < _EXTENSIONS_MAX and price > 0 and _is_beyond_collar(listing, price)
+    return listing.extensions < _EXTENSIONS_MAX and _is_beyond_collar(listing, price)
 
 
 def collar(listing: Listing) -> Event:
     """AuctionCollarSet: the price range of the next auction."""
-    symbol, reference = listing.symbol, listing.auction_reference
-    head = (_AUCTION_COLLAR_SET, "", listing.stock_locate, symbol, reference)
-    return (*head, *listing.auction_collar, listing.extensions)
+    fields = listing.auction_reference, *listing.auction_collar, listing.extensions
+    return reports.instrument_event(EventKind.AUCTION_COLLAR_SET, listing, *fields)
 
 
 def indicate(listing: Listing) -> Event:
     """AuctionIndicated: the current indicative result. Only O(price levels and special orders),
     because it is computed every second while matching waits."""
-    result = _result_of(listing, is_bounded=listing.trading_state == _CLOSING_AUCTION)
-    return (
-        _AUCTION_INDICATED,
-        "",
-        listing.stock_locate,
-        listing.symbol,
-        result.paired_qty,
-        result.imbalance_qty,
-        result.price,
-        listing.auction_reference,
-        listing.trading_state,
-    )
+    auction = listing.trading_state
+    price, *quantities = _result_of(listing, is_bounded=auction == TradingState.CLOSING_AUCTION)
+    fields = *quantities, price, listing.auction_reference, auction
+    return reports.instrument_event(EventKind.AUCTION_INDICATED, listing, *fields)
 
 
 def uncross(trading: SpecialTrading, state_after: int) -> int:
@@ -91,7 +78,7 @@ def uncross(trading: SpecialTrading, state_after: int) -> int:
     """
     listing = trading.listing
     result = _result_of(listing)
-    is_beyond = state_after == _CLOSED and _is_beyond_collar(listing, result.price)
+    is_beyond = state_after == TradingState.CLOSED and _is_beyond_collar(listing, result.price)
     if is_beyond:
         result = _result_of(listing, is_bounded=True)
     price = result.price
@@ -99,19 +86,9 @@ def uncross(trading: SpecialTrading, state_after: int) -> int:
     if price:
         buyers = _parties(listing, BUY, result)
         displayed_next = _trade(trading, buyers, _parties(listing, SELL, result), price)
-    match_numbers = trading.state.match_numbers
-    trading.events.append(
-        (
-            _AUCTION_EXECUTED,
-            "",
-            listing.stock_locate,
-            listing.symbol,
-            result.paired_qty,
-            price,
-            match_numbers.next() if price else 0,
-            listing.trading_state,
-        )
-    )
+    match_number = trading.state.match_numbers.next() if price else 0
+    fields = result.paired_qty, price, match_number, listing.trading_state
+    trading.events.append(reports.instrument_event(EventKind.AUCTION_EXECUTED, listing, *fields))
     for order in displayed_next:
         order.order_reference_number = trading.state.take_order_number()
         trading.books.rest(order)
@@ -145,7 +122,7 @@ def leave_the_close(listing: Listing) -> None:
 def cancel_for_close(trading: SpecialTrading) -> None:
     """Cancel the orders for a closing auction that will not take place."""
     for order in list(trading.listing.for_close.values()):
-        trading.cancel(order, order.cl_ord_id, "", _AUCTION_OVER)
+        trading.cancel(order, CancelReason.AUCTION_OVER)
 
 
 def _parties(listing: Listing, side: int, result: AuctionResult) -> list[_Party]:
@@ -153,24 +130,15 @@ def _parties(listing: Listing, side: int, result: AuctionResult) -> list[_Party]
     price, then displayed (or to be displayed) before hidden, then by time."""
     sign = -1 if side == BUY else 1
     worst = sign * result.price
+    waiting = listing.books.hidden.queue(side), listing.collected.queue(side)
     orders = [
         order
-        for order in chain(
-            listing.book.orders(side),
-            listing.books.hidden.queue(side),
-            listing.collected.queue(side),
-        )
+        for order in chain(listing.book.orders(side), *waiting)
         if _takes_part(order) and (order.price == 0 or sign * order.price <= worst)
     ]
     # By reference number, not by position: on-close orders have waited outside the book.
-    orders.sort(
-        key=lambda order: (
-            order.price > 0,
-            sign * order.price,
-            order.is_hidden,
-            order.order_reference_number,
-        )
-    )
+    orders.sort(key=attrgetter("order_reference_number"))
+    orders.sort(key=lambda order: (order.price > 0, sign * order.price, order.is_hidden))
     return _share_out(orders, result.paired_qty)
 
 
@@ -209,14 +177,11 @@ def _takes_part(order: Order) -> bool:
 
 def _interest(listing: Listing, side: int) -> list[Interest]:
     """The total quantity of a side's participating orders, by price."""
-    totals: dict[int, int] = {}
-    for price, quantity, _ in listing.book.depth(side, len(listing.book)):
-        totals[price] = quantity
-    for price, quantity, _ in listing.collected.levels(side):
-        totals[price] = totals.get(price, 0) + quantity
-    for order in listing.books.hidden.queue(side):
-        if _takes_part(order):
-            totals[order.price] = totals.get(order.price, 0) + order.leaves_qty
+    totals: Counter[int] = Counter()
+    for price, quantity, _ in chain(listing.book.levels(side), listing.collected.levels(side)):
+        totals[price] += quantity
+    for order in filter(_takes_part, listing.books.hidden.queue(side)):
+        totals[order.price] += order.leaves_qty
     for special in listing.special.values():
         is_of_side = (special.side == BUY) == (side == BUY)
         if is_of_side and special in listing.collected and not _takes_part(special):
@@ -226,13 +191,9 @@ def _interest(listing: Listing, side: int) -> list[Interest]:
 
 def _result_of(listing: Listing, is_bounded: bool = False) -> AuctionResult:
     """The current indicative result; with `is_bounded`, within the collar."""
-    return find_auction_price(
-        _interest(listing, BUY),
-        _interest(listing, SELL),
-        listing.auction_reference,
-        listing.tick_size,
-        listing.auction_collar if is_bounded else None,
-    )
+    buys, sells = _interest(listing, BUY), _interest(listing, SELL)
+    bounds = listing.auction_collar if is_bounded else None
+    return find_auction_price(buys, sells, listing.auction_reference, listing.tick_size, bounds)
 
 
 def _is_beyond_collar(listing: Listing, price: int) -> bool:
@@ -246,27 +207,41 @@ def _trade(
 ) -> list[SpecialOrder]:
     """Match buyers and sellers in order at the price. Return the icebergs whose displayed part has
     traded and that have shares left."""
+    listing = trading.listing
     left: dict[int, int] = {}
     shown: dict[int, int] = {}
     displayed_next: list[SpecialOrder] = []
     for order, quantity in chain(buyers, sellers):
         left[order.order_id] = order.leaves_qty
-        is_displayed = order in trading.listing.book
+        is_displayed = order in listing.book
         shown[order.order_id] = (order.shown_qty or order.leaves_qty) if is_displayed else 0
-        if _lower(trading, order, quantity, is_displayed):
+        if _lower(listing, order, quantity, is_displayed):
             assert isinstance(order, SpecialOrder)
             displayed_next.append(order)
+    liquidity = int(_LIQUIDITY.get(listing.trading_state, Liquidity.AUCTION))
     trades = pair([quantity for _, quantity in buyers], [quantity for _, quantity in sellers])
     for buyer, seller, quantity in trades:
         parties = buyers[buyer][0], sellers[seller][0]
-        _report(trading, parties, quantity, price, left, shown)
+        listing.day.record(price, price, quantity, quantity * price, 1)
+        match_number = trading.state.match_numbers.next()
+        for order in parties:
+            left[order.order_id] = leaves_qty = left[order.order_id] - quantity
+            order.record_execution(quantity, price, leaves_qty)
+            trade = quantity, price, match_number, liquidity
+            trading.report(reports.order_executed(order, leaves_qty, *trade), order)
+        for order in parties:
+            if shown_qty := min(quantity, shown[order.order_id]):
+                shown[order.order_id] -= shown_qty
+                fields = order.order_reference_number, shown_qty, price, match_number
+                trading.events.append((_BOOK_EXECUTED, "", listing.stock_locate, *fields))
+            if left[order.order_id] == 0:
+                trading.close(order)
     return displayed_next
 
 
-def _lower(trading: SpecialTrading, order: Order, quantity: int, is_displayed: bool) -> bool:
+def _lower(listing: Listing, order: Order, quantity: int, is_displayed: bool) -> bool:
     """Deduct a trade from an order in its container. Return whether the order must be displayed
     again, in which case it is now in no container."""
-    listing = trading.listing
     if quantity == order.leaves_qty:
         listing.take_out(order)
         order.leaves_qty = 0
@@ -277,40 +252,8 @@ def _lower(trading: SpecialTrading, order: Order, quantity: int, is_displayed: b
         order.leaves_qty -= quantity
         return True
     else:
-        trading.books.take_from(order, quantity)
+        listing.books.take_from(order, quantity)
     return False
-
-
-def _report(
-    trading: SpecialTrading,
-    parties: tuple[Order, Order],
-    quantity: int,
-    price: int,
-    left: dict[int, int],
-    shown: dict[int, int],
-) -> None:
-    """Record and report one trade: the buyer, the seller, then their displayed shares."""
-    stock_locate = trading.listing.stock_locate
-    trading.listing.day.record(price, price, quantity, quantity * price, 1)
-    match_number = trading.state.match_numbers.next()
-    liquidity = _LIQUIDITY.get(trading.listing.trading_state, _AUCTION)
-    for order in parties:
-        left[order.order_id] -= quantity
-        leaves_qty = left[order.order_id]
-        order.record_execution(quantity, price, leaves_qty)
-        executed = reports.order_executed(
-            order, leaves_qty, quantity, price, match_number, liquidity
-        )
-        trading.report(executed, order)
-    for order in parties:
-        shown_qty = min(quantity, shown[order.order_id])
-        if shown_qty:
-            shown[order.order_id] -= shown_qty
-            trading.events.append(
-                reports.book_executed(order, stock_locate, shown_qty, price, match_number)
-            )
-        if left[order.order_id] == 0:
-            trading.close(order)
 
 
 def _release(trading: SpecialTrading, is_displayed: bool) -> None:
@@ -319,7 +262,7 @@ def _release(trading: SpecialTrading, is_displayed: bool) -> None:
     collected = trading.listing.collected
     for order in list(collected):
         if order.order_type in WITHOUT_LIMIT or order.time_in_force in FOR_AUCTIONS:
-            trading.cancel(order, order.cl_ord_id, "", _AUCTION_OVER)
+            trading.cancel(order, CancelReason.AUCTION_OVER)
         elif is_displayed:
             collected.remove(order)
             trading.rest(order)

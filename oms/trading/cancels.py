@@ -8,9 +8,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable, Iterator
 from heapq import heappop
-from itertools import dropwhile
+from itertools import dropwhile, islice
 from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
 from oms.events import CancelReason, Event, EventKind
 from oms.state.cancels import Cancel
@@ -23,7 +23,6 @@ from oms.trading.end_of_day import end_trading_day
 from oms.trading.special_trading import SpecialTrading
 
 _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
-_HALTED: Final = int(CancelReason.HALTED_BY_STATUS)
 _CANCELED: Final = 5
 """Index of `canceled` in MassCanceled and OrdersCanceled. In SessionClosed it is the last field."""
 
@@ -31,24 +30,18 @@ _order_id: Final = attrgetter("order_id")
 
 
 def cancel_open_order(
-    state: ExchangeState,
-    order: Order,
-    cl_ord_id: str,
-    orig_cl_ord_id: str,
-    reason: int,
+    state: ExchangeState, order: Order, reason: int, request: str | None = None
 ) -> list[Event]:
-    """Cancel a live order. The names are for the OrderCanceled event; `reason` is a
-    CancelReason."""
+    """Cancel a live order. `reason` is a CancelReason, `request` the ClOrdID of the request."""
     listing = state.listings[order.symbol]
     if not listing.is_plain:
         trading = SpecialTrading(state, listing)
-        trading.cancel(order, cl_ord_id, orig_cl_ord_id, reason)
-        trading.settle()
-        return trading.events
+        trading.cancel(order, reason, request)
+        return trading.settle()
     canceled_qty = listing.book.cancel(order)
     order.record_cancel(reason)
     state.sessions[order.owner].close(order)
-    canceled = reports.order_canceled(order, cl_ord_id, orig_cl_ord_id, canceled_qty, reason)
+    canceled = reports.order_canceled(order, canceled_qty, reason, request)
     return [
         reports.with_lasting_terms(canceled, order, state.rules),
         reports.book_deleted(listing.stock_locate, order.order_reference_number),
@@ -64,23 +57,51 @@ def cancel_open_orders(state: ExchangeState, orders: Iterable[Order], reason: in
         symbol = order.symbol
         listing = state.listings[symbol]
         if listing.is_plain:
-            events += cancel_open_order(state, order, order.cl_ord_id, "", reason)
+            events += cancel_open_order(state, order, reason)
             continue
         if symbol not in unsettled:
             unsettled[symbol] = SpecialTrading(state, listing)
         trading = unsettled[symbol]
-        trading.cancel(order, order.cl_ord_id, "", reason)
+        trading.cancel(order, reason)
         events += trading.events
         trading.events = []
     for trading in unsettled.values():
-        trading.settle()
-        events += trading.events
+        events += trading.settle()
     return events
 
 
-def start_cancel(state: ExchangeState, cancel: Cancel) -> list[Event]:
-    """Accept a mass cancel and process its first part, which is often the only one."""
+def start_cancel(state: ExchangeState, reason: CancelReason, **choice: Any) -> list[Event]:
+    """Accept a mass cancel and process its first part, which is often the only one. `choice` has
+    the fields of a Cancel. Rules 3 cancel all orders at once, in entry order."""
+    cancel = Cancel(int(reason), state.last_order_reference_number, **choice)
+    if state.rules < 4:
+        orders = sorted(_fitting(state, cancel), key=_order_id)
+        events = cancel_open_orders(state, orders, cancel.reason)
+        return _finished(state, cancel._replace(canceled=len(orders)), events)
     state.cancels.waiting.appendleft(cancel)
+    return _cancel_part(state, state.cancels.room(state.last_time_ns))
+
+
+def cancel_for_everybody(state: ExchangeState, reason: CancelReason, symbol: str) -> list[Event]:
+    """Cancel the orders of an instrument ("": all). OrdersCanceled accompanies the last part."""
+    answer = (int(EventKind.ORDERS_CANCELED), "", "", symbol, 0, 0, 0, "", "")
+    return start_cancel(state, reason, is_for_all=True, symbol=symbol, answer=answer)
+
+
+def expire(state: ExchangeState, time_ns: int) -> list[Event]:
+    """Cancel all orders that expire by `time_ns`."""
+    orders, _ = _take_expired(state, time_ns, sys.maxsize)
+    return cancel_open_orders(state, orders, int(CancelReason.EXPIRED))
+
+
+def expire_in_parts(state: ExchangeState, time_ns: int) -> list[Event]:
+    """Like `expire`, for when no following phase needs the orders to be gone."""
+    if state.rules < 4:
+        return expire(state, time_ns)
+    _, is_none_due = _take_expired(state, time_ns, 0)
+    if is_none_due:
+        return []
+    state.cancels.waiting.appendleft(Cancel(int(CancelReason.EXPIRED), 0, expired_by_ns=time_ns))
     return _cancel_part(state, state.cancels.room(state.last_time_ns))
 
 
@@ -108,7 +129,7 @@ def answer_now(state: ExchangeState, session: Session) -> list[Event]:
     waiting = state.cancels.waiting
     for place, cancel in enumerate(waiting):
         if cancel.session == session.name and cancel.answer[:1] == (_SESSION_CLOSED,):
-            events += _answered(cancel, [])
+            events += _finished(state, cancel, [])
             waiting[place] = cancel._replace(answer=())
     return events
 
@@ -122,7 +143,7 @@ def _cancel_part(state: ExchangeState, room: int) -> list[Event]:
         return []
     orders: list[Order]
     if cancel.expired_by_ns:
-        orders, is_done = take_expired(state, cancel.expired_by_ns, room)
+        orders, is_done = _take_expired(state, cancel.expired_by_ns, room)
     else:
         orders, following = _next_orders(state, cancel, room)
         is_done = following is None
@@ -134,21 +155,20 @@ def _cancel_part(state: ExchangeState, room: int) -> list[Event]:
     if not is_done:
         waiting.append(cancel)
         return events
-    if cancel.reason == _HALTED:
-        state.note_leaving()
-    events = _answered(cancel, events)
-    return events + end_trading_day(state) if cancel.ends_day else events
+    return _finished(state, cancel, events)
 
 
-def _answered(cancel: Cancel, events: list[Event]) -> list[Event]:
-    """Add the answer to the events of the last part. It comes first, except SessionClosed, which
+def _finished(state: ExchangeState, cancel: Cancel, events: list[Event]) -> list[Event]:
+    """Complete the events of the last part. The answer comes first, except SessionClosed, which
     follows the session's last cancel."""
+    if cancel.reason == CancelReason.HALTED_BY_STATUS:
+        state.note_leaving()
     answer = cancel.answer
-    if not answer:
-        return events
-    if answer[0] == _SESSION_CLOSED:
-        return [*events, (*answer[:-1], cancel.canceled)]
-    return [(*answer[:_CANCELED], cancel.canceled, *answer[_CANCELED + 1 :]), *events]
+    if answer[:1] == (_SESSION_CLOSED,):
+        events.append((*answer[:-1], cancel.canceled))
+    elif answer:
+        events.insert(0, (*answer[:_CANCELED], cancel.canceled, *answer[_CANCELED + 1 :]))
+    return events + end_trading_day(state) if cancel.ends_day else events
 
 
 def _next_orders(
@@ -160,18 +180,12 @@ def _next_orders(
     If more follow, pegged and minimum-quantity orders go first. They may trade when other orders
     leave, and a cancel must not cause one of its own orders to trade.
     """
-    found: list[Order] = []
-    following = None
-    for order in _fitting(state, cancel):
-        if len(found) == room:
-            following = order
-            break
-        found.append(order)
+    fitting = _fitting(state, cancel)
+    found = list(islice(fitting, room))
+    following = next(fitting, None)
     if following is None or cancel.is_for_all:
         return found, following
     first = {order.order_id: order for order in _with_turns(state, cancel)}
-    if not first:
-        return found, following
     chosen = sorted(first.values(), key=_order_id)[:room]
     others = [order for order in found if order.order_id not in first]
     left = room - len(chosen)
@@ -205,9 +219,7 @@ def _with_turns(state: ExchangeState, cancel: Cancel) -> Iterator[SpecialOrder]:
                     yield order
 
 
-def take_expired(
-    state: ExchangeState, time_ns: int, room: int = sys.maxsize
-) -> tuple[list[Order], bool]:
+def _take_expired(state: ExchangeState, time_ns: int, room: int) -> tuple[list[Order], bool]:
     """Return up to `room` orders that expire by `time_ns`, by expire time and then entry order, and
     whether they are the last. The caller cancels them."""
     due: dict[tuple[int, int], Order] = {}

@@ -5,15 +5,15 @@ Operators, the clock and the end of the day all change the state through this mo
 
 from __future__ import annotations
 
+from functools import partial
 from operator import attrgetter
-from typing import Final
 
-from matching.types import Side
+from matching.types import BUY, SELL
 from oms.events import CancelReason, Event, EventKind, TradingState
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
 from oms.state.price_protection import PriceProtection, luld_band
 from oms.state.trading_state import TRADING, Listing
+from oms.trading import reports
 from oms.trading.auctions import (
     cancel_for_close,
     collar,
@@ -25,12 +25,6 @@ from oms.trading.auctions import (
 )
 from oms.trading.cancels import finish_cancels
 from oms.trading.special_trading import SpecialTrading
-
-_TRADING_ACTION: Final = int(EventKind.TRADING_ACTION)
-_PRICE_BAND_SET: Final = int(EventKind.PRICE_BAND_SET)
-_PRICE_OUT_OF_BAND: Final = int(CancelReason.PRICE_OUT_OF_BAND)
-_EMERGENCY_CLOSED: Final = int(CancelReason.EMERGENCY_CLOSED)
-_SIDES: Final = (int(Side.BUY), int(Side.SELL))
 
 
 def change_state(
@@ -55,22 +49,18 @@ def change_state(
         leave_the_close(listing)
     listing.trading_state = trading_state
     listing.trading_reason = reason
-    listing.indicated_ns = 0
-    listing.phase_ends_ns = 0
-    listing.extensions = 0
+    listing.indicated_ns = listing.phase_ends_ns = listing.extensions = 0
     if listing.protection is not None and (begins or auction_price):
         listing.protection.start(state.last_time_ns, auction_price)
         set_band(trading)
-    symbol, stock_locate = listing.symbol, listing.stock_locate
-    trading.events.append((_TRADING_ACTION, "", symbol, stock_locate, trading_state, reason))
+    trading.events.append(reports.trading_action(listing))
     if trading_state == TradingState.EMERGENCY_CLOSED and state.rules < 4:
         for order in sorted(listing.open_orders(), key=attrgetter("order_id")):
-            trading.cancel(order, order.cl_ord_id, "", _EMERGENCY_CLOSED)
+            trading.cancel(order, CancelReason.EMERGENCY_CLOSED)
     trading.collect_triggered()
     if begins:
         trading.start_trading()
-    trading.settle()
-    return trading.events
+    return trading.settle()
 
 
 def change_state_by_clock(
@@ -101,9 +91,10 @@ def set_band(trading: SpecialTrading) -> None:
         report_band(trading, protection.reference_price)
     if listing.trading_state != TRADING:
         return
-    for side in _SIDES:
-        for order in _beyond_the_band(listing, side):
-            trading.cancel(order, order.cl_ord_id, "", _PRICE_OUT_OF_BAND)
+    for side in (BUY, SELL):
+        for order in listing.books.best_orders(side, partial(listing.is_out_of_band, side)):
+            if order.order_id not in listing.pegs:  # those are repriced instead
+                trading.cancel(order, CancelReason.PRICE_OUT_OF_BAND)
 
 
 def band_at(
@@ -118,19 +109,5 @@ def report_band(trading: SpecialTrading, reference_price: int) -> None:
     """Publish the band. A reference price of 0 means that there is none."""
     listing = trading.listing
     band = (listing.band_low, listing.band_high) if reference_price else (0, 0)
-    symbol, stock_locate = listing.symbol, listing.stock_locate
-    trading.events.append((_PRICE_BAND_SET, "", stock_locate, symbol, reference_price, *band))
-
-
-def _beyond_the_band(listing: Listing, side: int) -> list[Order]:
-    """The resting orders that could trade outside the band, displayed ones first; O(result). Pegged
-    orders are repriced instead."""
-    found: list[Order] = []
-    books = listing.books
-    for queue in (listing.book.orders(side), books.hidden.queue(side), books.demanding.queue(side)):
-        for order in queue:
-            if not listing.is_out_of_band(side, order.price):
-                break
-            if order.order_id not in listing.pegs:
-                found.append(order)
-    return found
+    event = reports.instrument_event(EventKind.PRICE_BAND_SET, listing, reference_price, *band)
+    trading.events.append(event)

@@ -38,10 +38,3 @@ def revalue(state: ExchangeState) -> None:
             return
         room -= len(security.positions) + 1
         security.set_mark(price, now_ns)
-
-
-def revalue_all(state: ExchangeState) -> None:
-    """Revalue all positions at the end of the day."""
-    if state.ledger is not None:
-        for symbol, security in state.ledger.securities.items():
-            security.set_mark(state.listings[symbol].auction_reference, state.last_time_ns)

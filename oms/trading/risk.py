@@ -11,7 +11,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from matching.types import BUY, LIMIT, PEGGED, WITH_LIMIT, OrderType, Side, TimeInForce
+from matching.types import (
+    BUY,
+    FOR_AUCTIONS,
+    LIMIT,
+    MARKET,
+    PEGGED,
+    WITH_LIMIT,
+    OrderType,
+    Side,
+    TimeInForce,
+)
 from oms.events import RejectReason
 from oms.price import HIGHEST_PRICE
 from oms.state.order_state import Order, SpecialOrder, terms_of
@@ -29,45 +39,35 @@ _ORDER_TYPES: Final = frozenset(int(order_type) for order_type in OrderType)
 _TIMES_IN_FORCE: Final = frozenset(int(time_in_force) for time_in_force in TimeInForce)
 _STOP_LIMIT: Final = int(OrderType.STOP_LIMIT)
 _MARKET_TO_LIMIT: Final = int(OrderType.MARKET_TO_LIMIT)
-_LIMITED_BY_NOW: Final = (*WITH_LIMIT, _MARKET_TO_LIMIT)
-_PLAIN_TYPES: Final = (int(OrderType.MARKET), LIMIT)
-_PLAIN_TIMES: Final = frozenset(
-    (int(TimeInForce.DAY), int(TimeInForce.GTC), int(TimeInForce.IOC), int(TimeInForce.FOK))
-)
+_PLAIN_TIMES: Final = _TIMES_IN_FORCE - {TimeInForce.GTD, *FOR_AUCTIONS}
 
 
 def check_trading_state(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Reject while the instrument is closed or halted."""
     reason = ENTRY_REFUSED[listing.trading_state]
     return None if reason is None else (reason, listing.trading_state, "")
 
 
 def check_side(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Reject a side that is not one of Side."""
     return None if order.side in _SIDES else (RejectReason.INVALID_SIDE, order.side, "")
 
 
 def check_order_type(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Reject an order type that is not one of OrderType."""
     if order.order_type in _ORDER_TYPES:
         return None
     return RejectReason.INVALID_ORDER_TYPE, order.order_type, ""
 
 
 def check_time_in_force(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Reject a time in force that is not one of TimeInForce."""
     if order.time_in_force in _TIMES_IN_FORCE:
         return None
     return RejectReason.INVALID_TIME_IN_FORCE, order.time_in_force, ""
 
 
 def check_quantity(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Reject a quantity of zero or less."""
     return None if order.quantity > 0 else (RejectReason.INVALID_QUANTITY, order.quantity, "")
 
 
 def check_round_lot(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Reject a quantity that is not a multiple of the lot size."""
     if order.quantity % listing.lot_size == 0:
         return None
     return RejectReason.QUANTITY_NOT_ROUND_LOT, order.quantity, listing.lot_size
@@ -89,7 +89,7 @@ def check_price(order: Order, listing: Listing, account: Account) -> Refusal | N
 
 def check_new_price(order: Order, listing: Listing, account: Account) -> Refusal | None:
     """Check the price of a replace, where a market-to-limit order already has a limit."""
-    return _refusal_of_price(order, order.order_type in _LIMITED_BY_NOW)
+    return _refusal_of_price(order, order.order_type in (*WITH_LIMIT, _MARKET_TO_LIMIT))
 
 
 def _refusal_of_price(order: Order, is_limited: bool) -> Refusal | None:
@@ -101,7 +101,6 @@ def _refusal_of_price(order: Order, is_limited: bool) -> Refusal | None:
 
 
 def check_price_grid(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Reject a limit between two ticks."""
     if order.price % listing.tick_size == 0:
         return None
     return RejectReason.PRICE_OFF_GRID, order.price, listing.tick_size
@@ -113,11 +112,7 @@ def check_price_band(order: Order, listing: Listing, account: Account) -> Refusa
     the market."""
     if not listing.is_out_of_band(order.side, order.price) or not _may_trade_at_its_limit(order):
         return None
-    return (
-        RejectReason.PRICE_OUT_OF_BAND,
-        order.price,
-        f"{listing.band_low}-{listing.band_high}",
-    )
+    return RejectReason.PRICE_OUT_OF_BAND, order.price, f"{listing.band_low}-{listing.band_high}"
 
 
 def _may_trade_at_its_limit(order: Order) -> bool:
@@ -129,18 +124,17 @@ def _may_trade_at_its_limit(order: Order) -> bool:
 
 
 def check_order_value(order: Order, listing: Listing, account: Account) -> Refusal | None:
-    """Reject an order worth more than the account allows.
+    return _refusal_of_value(order, order.price or highest_price(order, listing), account)
 
-    A buy or sell without a limit is valued at its maximum: the upper edge of the band, or of the
-    auction collar while orders are collected. A stop order is valued at its stop price if that is
-    higher.
-    """
-    # An invalid stop price is rejected later; clamp it so that the value fits in an event.
-    stop_price = min(terms_of(order).stop_price, HIGHEST_PRICE)
+
+def highest_price(order: Order, listing: Listing) -> int:
+    """The value per share of an order without a limit: the upper edge of the band, or of the
+    auction collar while orders are collected; or its stop price if that is higher."""
     highest = listing.band_high
     if listing.trading_state in COLLECTING:
         _, highest = listing.auction_collar
-    return _refusal_of_value(order, order.price or max(highest, stop_price), account)
+    # An invalid stop price is rejected later; clamp it so that the value fits in an event.
+    return max(highest, min(terms_of(order).stop_price, HIGHEST_PRICE))
 
 
 def refusal_of_sale_in_auction(order: Order, listing: Listing, account: Account) -> Refusal | None:
@@ -176,11 +170,7 @@ CHECKS: Final[tuple[Check, ...]] = (
 )
 """The checks of a new order, in order."""
 
-REDUCE_CHECKS: Final[tuple[Check, ...]] = (
-    check_trading_state,
-    check_quantity,
-    check_round_lot,
-)
+REDUCE_CHECKS: Final[tuple[Check, ...]] = (check_trading_state, check_quantity, check_round_lot)
 """The checks of a pure quantity decrease. It lowers risk, so neither a moved band nor a size limit
 blocks it."""
 
@@ -226,14 +216,9 @@ def is_plain_order(
     )
 
 
-def is_special(order: Order) -> bool:
-    """Whether type or time in force alone make an order special (oms.state.order_state)."""
-    return is_special_kind(order.order_type, order.time_in_force)
-
-
 def is_special_kind(order_type: int, time_in_force: int) -> bool:
     """Whether all orders of this type and time in force are special ones."""
-    return order_type not in _PLAIN_TYPES or time_in_force not in _PLAIN_TIMES
+    return order_type not in (MARKET, LIMIT) or time_in_force not in _PLAIN_TIMES
 
 
 def first_refusal(

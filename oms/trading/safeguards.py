@@ -16,8 +16,9 @@ from oms.events import CancelReason, Event, EventKind, TradingState
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.price_protection import WINDOW_ROWS, PriceProtection
-from oms.state.protection_rules import InstrumentProtection, ProtectionRules, protection_problems
-from oms.state.trading_state import TRADING, Listing
+from oms.state.protection_rules import ProtectionRules, protection_problems
+from oms.state.trading_state import CLOSED_STATES, TRADING, Listing
+from oms.trading import reports
 from oms.trading.auctions import collar
 from oms.trading.phases import band_at, change_state, change_state_by_clock, report_band, set_band
 from oms.trading.special_trading import VOLATILITY_HALT, SpecialTrading
@@ -40,18 +41,12 @@ _LAST_LEVEL: Final = 3
 _DAYS_OF_RESTRICTION: Final = 2
 """Short sales are restricted on the day of the decline and on the next one (SEC rule 201)."""
 
-_SELL_SHORT: Final = int(Side.SELL_SHORT)
-_BARRED: Final = int(CancelReason.SHORT_SALE_RESTRICTED)
-_SHORT_SALES_RESTRICTED: Final = int(EventKind.SHORT_SALES_RESTRICTED)
 _END_OF_DAY_NS: Final = 2**63 - 1
 """The end time of a phase that lasts until the end of the day."""
 
-_CLOSED: Final = int(TradingState.CLOSED)
 _HALTED: Final = int(TradingState.HALTED)
 _AUCTION_CALL: Final = int(TradingState.AUCTION_CALL)
-_EMERGENCY_CLOSED: Final = int(TradingState.EMERGENCY_CLOSED)
 _BREAKERS_SET: Final = int(EventKind.CIRCUIT_BREAKERS_SET)
-_BREAKER_TRIPPED: Final = int(EventKind.CIRCUIT_BREAKER_TRIPPED)
 
 
 def set_protection(state: ExchangeState, command: Command) -> list[Event]:
@@ -61,14 +56,12 @@ def set_protection(state: ExchangeState, command: Command) -> list[Event]:
     _, values, rows = command
     if not state.is_loaded or protection_problems(values, rows):
         return []
-    instruments = [InstrumentProtection(*row) for row in rows]
-    by_symbol = {each.symbol: each for each in instruments if each.symbol in state.listings}
+    by_symbol = {symbol: settings for symbol, *settings in rows}
     had_levels = breaker_levels(state)
     state.protection = ProtectionRules(*values)
     events: list[Event] = []
     for symbol, listing in state.listings.items():
-        none = InstrumentProtection(symbol, 0, 0, 0)
-        events += _protect(state, listing, by_symbol.get(symbol, none))
+        events += _protect(state, listing, *by_symbol.get(symbol, (0, 0, 0)))
     if not state.protection.short_sale_decline:
         for listing in state.listings.values():
             if listing.short_sale_days:
@@ -79,22 +72,22 @@ def set_protection(state: ExchangeState, command: Command) -> list[Event]:
     return events
 
 
-def _protect(state: ExchangeState, listing: Listing, values: InstrumentProtection) -> list[Event]:
+def _protect(
+    state: ExchangeState, listing: Listing, luld_bps: int, volatility_bps: int, index_weight: int
+) -> list[Event]:
     """Set an instrument's protection. Its price history is kept unless the window length
     changes."""
     trading = SpecialTrading(state, listing)
     before, had_luld = listing.protection, listing.has_luld
     listing.books.invalidate_search()
-    listing.index_weight = values.index_weight
+    listing.index_weight = index_weight
     listing.protection = None
-    if values.luld_bps or values.volatility_bps:
+    if luld_bps or volatility_bps:
         row_ns = max(state.protection.window_ns // WINDOW_ROWS, 1)
         history: Sequence[Any] = (listing.auction_reference,)
         if before is not None and before.row_ns == row_ns:
             _, _, _, *history = before.values()
-        listing.protection = PriceProtection(
-            values.luld_bps, values.volatility_bps, row_ns, *history
-        )
+        listing.protection = PriceProtection(luld_bps, volatility_bps, row_ns, *history)
     if listing.has_luld:
         if not had_luld:
             listing.band_low = listing.band_high = 0  # report the band even if it equals the collar
@@ -103,8 +96,7 @@ def _protect(state: ExchangeState, listing: Listing, values: InstrumentProtectio
         listing.set_collar()
         listing.pegged_to = None
         report_band(trading, 0)
-    trading.settle()
-    return trading.events
+    return trading.settle()
 
 
 def start_market_hours(state: ExchangeState) -> list[Event]:
@@ -156,8 +148,7 @@ def watch_is_due(state: ExchangeState, now_ns: int) -> bool:
         elif protection is not None and listing.trading_state == TRADING:
             if protection.is_due(now_ns) or _band_moves(state, listing, protection, now_ns):
                 return True
-            since_ns = protection.limit_since_ns
-            if since_ns and now_ns - since_ns >= state.protection.limit_state_ns:
+            if 0 < protection.limit_since_ns <= now_ns - state.protection.limit_state_ns:
                 return True
     return _level_to_trip(state, now_ns, RULES_VERSION)[0] > 0
 
@@ -178,15 +169,13 @@ def restrict_short_sales(state: ExchangeState, listing: Listing, days: int) -> l
     """Restrict short sales in an instrument for this many trading days, including the current one:
     ShortSalesRestricted, and cancels of the short sales with a minimum quantity."""
     trading = SpecialTrading(state, listing)
-    symbol, stock_locate = listing.symbol, listing.stock_locate
-    trading.events.append((_SHORT_SALES_RESTRICTED, "", stock_locate, symbol, days))
+    trading.events.append(reports.instrument_event(EventKind.SHORT_SALES_RESTRICTED, listing, days))
     listing.short_sale_days = days
     if days:
-        waiting = [order for order in listing.demanding.values() if order.side == _SELL_SHORT]
+        waiting = [order for order in listing.demanding.values() if order.side == Side.SELL_SHORT]
         for order in sorted(waiting, key=attrgetter("order_id")):
-            trading.cancel(order, order.cl_ord_id, "", _BARRED)
-    trading.settle()
-    return trading.events
+            trading.cancel(order, CancelReason.SHORT_SALE_RESTRICTED)
+    return trading.settle()
 
 
 def _reopen(state: ExchangeState, listing: Listing) -> list[Event]:
@@ -221,23 +210,19 @@ def _watch_prices(
 ) -> list[Event]:
     """Pause an instrument that has been in a limit state for too long. Otherwise update its band
     and match the orders that can then trade."""
-    since_ns = protection.limit_since_ns
-    if since_ns and state.last_time_ns - since_ns >= state.protection.limit_state_ns:
+    trading = SpecialTrading(state, listing)
+    if 0 < protection.limit_since_ns <= state.last_time_ns - state.protection.limit_state_ns:
         # If the auction trades nothing, the next band is centered on the limit that was reached.
         is_up = listing.book.best_bid == listing.band_high
         protection.reference_price = listing.band_high if is_up else listing.band_low
-        trading = SpecialTrading(state, listing)
         trading.pause(LIMIT_STATE_PAUSE)
-        trading.settle()
-        return trading.events
+        return trading.settle()
     protection.update_reference(state.last_time_ns)
     has_moved = _band_moves(state, listing, protection, state.last_time_ns)
     if not has_moved and not listing.special:
         return []
-    trading = SpecialTrading(state, listing)
     set_band(trading)
-    trading.settle()
-    return trading.events
+    return trading.settle()
 
 
 def _band_moves(
@@ -255,10 +240,10 @@ def _watch_index(state: ExchangeState) -> list[Event]:
     if level == 0:
         return []
     state.breaker_level = level
-    events: list[Event] = [(_BREAKER_TRIPPED, "", level, index)]
+    events: list[Event] = [(int(EventKind.CIRCUIT_BREAKER_TRIPPED), "", level, index)]
     for listing in state.listings.values():
         was_halted = listing.trading_state == _HALTED and not listing.phase_ends_ns
-        if was_halted or listing.trading_state in (_CLOSED, _EMERGENCY_CLOSED):
+        if was_halted or listing.trading_state in CLOSED_STATES:
             continue
         reason = BREAKER_HALTS[level]
         events += change_state(state, listing, _HALTED, reason)

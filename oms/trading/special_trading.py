@@ -9,11 +9,12 @@ recursion.
 
 from __future__ import annotations
 
-from typing import Final, cast
+from typing import Final, TypeAlias, cast
 
 from matching.types import (
     Executed,
     OrderType,
+    PegType,
     Prevented,
     Refreshed,
     ReserveExecuted,
@@ -24,48 +25,52 @@ from matching.types import (
 )
 from oms.events import CancelReason, Event, EventKind, Liquidity, OrdStatus, TradingState
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, SpecialOrder, limit_of, with_first_terms
+from oms.state.order_state import Order, SpecialOrder, limit_of, terms_of, with_first_terms
 from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.terms import Terms
 from oms.trading import reports
 from oms.trading.account_checks import price_to_hold
-from oms.trading.trade_reporting import TradeReporting
 from oms.trading.turn_rules import (
     best_price_within_the_band,
     edge_of_band,
     may_rest,
     may_wait_for_an_auction,
+    only_reduces,
     price_of_peg,
     residual_reason,
     start_trailing,
     worst_price,
 )
 
-_SELL_SHORT: Final = int(Side.SELL_SHORT)
-_HALTED_BY_STATUS: Final = int(CancelReason.HALTED_BY_STATUS)
-_SHORT_SALE_RESTRICTED: Final = int(CancelReason.SHORT_SALE_RESTRICTED)
 _ADDED: Final = int(Liquidity.ADDED)
 _ADDED_HIDDEN: Final = int(Liquidity.ADDED_HIDDEN)
 _ADDED_RESERVE: Final = int(Liquidity.ADDED_RESERVE)
+_REMOVED: Final = int(Liquidity.REMOVED)
+_AT_MIDPOINT: Final = int(Liquidity.ADDED_AT_MIDPOINT), int(Liquidity.REMOVED_AT_MIDPOINT)
+_RESTATED: Final = int(EventKind.ORDER_RESTATED)
 
 _PEG_ROUNDS_MAX: Final = 8
 """Most repricing rounds of an instrument's pegged orders per command. Their own trades, and the
 stop orders that these trigger, can change the best prices again."""
 
+OrderKind: TypeAlias = tuple[int, int, int]
+"""Side, order type and time in force."""
+
 VOLATILITY_HALT: Final = "T5"
 """The halt reason after an excessive price move (ITCH 5.0: Single Security Trading Pause)."""
-_HALTED: Final = int(TradingState.HALTED)
-_TRADING_ACTION: Final = int(EventKind.TRADING_ACTION)
 
 
-class SpecialTrading(TradeReporting):
-    """One command in one instrument."""
+class SpecialTrading:
+    """One command in one instrument. `events` holds its events so far. `settle` must follow each
+    method that does not return the events."""
 
-    __slots__ = ("_reduced", "books")
+    __slots__ = ("_reduced", "books", "events", "listing", "state")
 
     def __init__(self, state: ExchangeState, listing: Listing) -> None:
-        super().__init__(state, listing)
+        self.state = state
+        self.listing = listing
         self.books = listing.books
+        self.events: list[Event] = []
         self._reduced: Order | None = None
 
     def accept(self, order: Order, memo: bytes | None, ends_because: int = 0) -> list[Event]:
@@ -85,8 +90,7 @@ class SpecialTrading(TradeReporting):
             self._end(order, ends_because)
         else:
             self._place(order)
-        self.settle()
-        return self.events
+        return self.settle()
 
     def replace(
         self,
@@ -97,24 +101,19 @@ class SpecialTrading(TradeReporting):
         terms: Terms | None,
         memo: bytes | None,
         number_key: int,
-        kind: tuple[int, int, int] | None = None,
-        ends_because: int = 0,
+        kind: OrderKind | None,
+        ends_because: int,
     ) -> list[Event]:
-        """Apply a replace that has passed all checks. The terms are unchanged if `terms` is None.
-        The first event is OrderReplaced. `number_key`: see Names.rename; `kind` and `ends_because`:
-        see oms.handlers.replace_commands.replace_open_order."""
+        """See oms.handlers.replace_commands.replace_open_order."""
         state = self.state
         session = state.sessions[order.owner]
-        orig_cl_ord_id, original_number = order.cl_ord_id, order.order_reference_number
-        only_reduces = price == limit_of(order) and quantity < order.quantity and terms is None
-        only_reduces = only_reduces and kind is None
-        canceled_qty = order.quantity - quantity
-        unshown_qty = 0
-        was_displayed = order in self.listing.book
-        if only_reduces:
-            unshown_qty = self._reduce(order, canceled_qty)
+        orig_cl_ord_id = order.cl_ord_id
+        keeps_place = kind is None and only_reduces(order, quantity, price, terms)
+        displayed_number, unshown_qty = None, 0
+        if keeps_place:
+            unshown_qty = self.reduce(order, quantity)
         else:
-            self.listing.take_out(order)
+            displayed_number = self._take_out(order)
             if kind is not None:
                 order.side, order.order_type, order.time_in_force = kind
             if terms is not None and not isinstance(order, SpecialOrder):
@@ -126,24 +125,20 @@ class SpecialTrading(TradeReporting):
             order.price = price
             if isinstance(order, SpecialOrder):
                 self._renew(order, terms)
-        order.record_replace(quantity)
-        if order.position is not None and not only_reduces:
-            order.hold(order.leaves_qty, price_to_hold(order, self.listing))
+            order.record_replace(quantity)
+            if order.position is not None:
+                order.hold(order.leaves_qty, price_to_hold(order, self.listing))
         session.names.rename(order, cl_ord_id, number_key)
         event = reports.order_replaced(order, order.leaves_qty, orig_cl_ord_id, limit_of(order))
         self.events.append(reports.with_end(event, order, memo))
         if unshown_qty:
-            stock_locate = self.listing.stock_locate
-            self.events.append(reports.book_reduced(order, stock_locate, unshown_qty))
+            self.events.append(reports.book_reduced(order, self.listing.stock_locate, unshown_qty))
         if ends_because:
-            if was_displayed:
-                deleted = reports.book_deleted(self.listing.stock_locate, original_number)
-                self.events.append(deleted)
+            self._report_deleted(displayed_number)
             self._end(order, ends_because)
-        elif not only_reduces:
-            self._place(order, original_number if was_displayed else None)
-        self.settle()
-        return self.events
+        elif not keeps_place:
+            self._place(order, displayed_number)
+        return self.settle()
 
     def _renew(self, order: SpecialOrder, terms: Terms | None) -> None:
         """Reset a replaced order to a newly arrived one, optionally with new terms."""
@@ -151,54 +146,50 @@ class SpecialTrading(TradeReporting):
         order.limit = order.price
         order.shown_qty = 0
         if terms is not None:
-            expires_anew = terms.expire_time_ns != order.terms.expire_time_ns
+            has_new_expiry = terms.expire_time_ns != order.terms.expire_time_ns
             order.set_terms(terms, self.state.accounts[order.account].firm)
             order.stop_price = terms.stop_price
             start_trailing(order, self.listing)
-            if expires_anew:
+            if has_new_expiry:
                 self.state.remember_expiry(order)
-
-    def _reduce(self, order: Order, quantity: int) -> int:
-        """Reduce a live order in place. Return the decrease of its displayed quantity."""
-        if order in self.books.demanding:
-            self._reduced = order
-        return self.listing.reduce(order, quantity)
 
     def reduce(self, order: Order, quantity: int) -> int:
         """Reduce an order's total in place. Return the decrease of its displayed quantity."""
-        unshown_qty = self._reduce(order, order.quantity - quantity)
+        if order in self.books.demanding:
+            self._reduced = order
+        unshown_qty = self.listing.reduce(order, order.quantity - quantity)
         order.record_replace(quantity)
         return unshown_qty
 
-    def cancel(self, order: Order, cl_ord_id: str, orig_cl_ord_id: str, reason: int) -> None:
-        """Cancel a live order. The names are for the OrderCanceled event. `settle` must follow."""
-        number = order.order_reference_number if order in self.listing.book else None
-        self.listing.take_out(order)
+    def cancel(self, order: Order, reason: int, request: str | None = None) -> None:
+        """Cancel a live order. `request` is the ClOrdID of a cancel request."""
+        displayed_number = self._take_out(order)
         canceled_qty = order.leaves_qty
         order.record_cancel(reason)
         self.close(order)
-        canceled = reports.order_canceled(order, cl_ord_id, orig_cl_ord_id, canceled_qty, reason)
-        self.report(canceled, order)
-        if number is not None:
-            self.events.append(reports.book_deleted(self.listing.stock_locate, number))
+        self.report(reports.order_canceled(order, canceled_qty, int(reason), request), order)
+        self._report_deleted(displayed_number)
 
-    def replace_by_what_is_executed(self, order: Order, cl_ord_id: str) -> None:
-        """Reduce a live order's total to its executed shares, which fills it. `settle` must
-        follow."""
-        orig_cl_ord_id, number = order.cl_ord_id, order.order_reference_number
-        was_displayed = order in self.listing.book
-        self.listing.take_out(order)
+    def replace_by_what_is_executed(self, order: Order, cl_ord_id: str) -> list[Event]:
+        """Reduce a live order's total to its executed shares, which fills it."""
+        orig_cl_ord_id, displayed_number = order.cl_ord_id, self._take_out(order)
         order.leaves_qty = 0
         order.record_replace(order.cum_qty)
         self.state.sessions[order.owner].names.rename(order, cl_ord_id, 0)
         self.close(order)
         event = reports.order_replaced(order, 0, orig_cl_ord_id, limit_of(order))
         self.events.append(reports.with_end(event, order, None))
-        if was_displayed:
-            self.events.append(reports.book_deleted(self.listing.stock_locate, number))
+        self._report_deleted(displayed_number)
+        return self.settle()
 
-    def settle(self) -> None:
-        """Give turns to eligible orders until none is left."""
+    def _take_out(self, order: Order) -> int | None:
+        """Remove an order from its container. Return its reference number if it was displayed."""
+        number = order.order_reference_number if order in self.listing.book else None
+        self.listing.take_out(order)
+        return number
+
+    def settle(self) -> list[Event]:
+        """Give turns to eligible orders until none is left. Return all events."""
         listing = self.listing
         peg_rounds = 0
         while listing.trading_state == TRADING:
@@ -211,18 +202,16 @@ class SpecialTrading(TradeReporting):
             waiting = self._reduced_that_could_trade() or self.books.find_waiting(
                 listing.free_range_at(self.state.last_time_ns)
             )
-            if waiting is not None:
-                place = len(self.events)
-                listing.take_out(waiting)
-                self._trade_and_rest(waiting)
-                # Otherwise the order would be selected forever, and all nodes would hang.
-                assert len(self.events) > place, (
-                    f"order {waiting.order_id} was selected but did not trade"
-                )
-            else:
+            if waiting is None:
                 break
+            place = len(self.events)
+            listing.take_out(waiting)
+            self._trade_and_rest(waiting)
+            # Otherwise the order would be selected forever, and all nodes would hang.
+            assert len(self.events) > place, f"order {waiting.order_id} had a turn and did nothing"
         listing.note_limit_state(self.state.last_time_ns)
         listing.decide_whether_it_is_plain()
+        return self.events
 
     def _reduced_that_could_trade(self) -> Order | None:
         """The minimum-quantity order that this command reduced in place, if it can now trade,
@@ -237,51 +226,41 @@ class SpecialTrading(TradeReporting):
     def _place(self, order: Order, replaced_number: int | None = None) -> None:
         """Place an order: it waits for its trigger, follows its peg, or trades and rests.
         `replaced_number` is the reference number under which it was displayed."""
+        listing = self.listing
         if isinstance(order, SpecialOrder):
-            self.listing.remember(order)
+            listing.remember(order)
             if order.is_waiting_stop:
                 self._wait_for_trigger(order)
                 return
-            if order.time_in_force == TimeInForce.AT_THE_CLOSE and not self._is_closing():
-                self.listing.keep_for_close(order)
+            is_for_close = order.time_in_force == TimeInForce.AT_THE_CLOSE
+            if is_for_close and listing.trading_state != TradingState.CLOSING_AUCTION:
+                listing.keep_for_close(order)
                 return
-        if self.listing.trading_state in COLLECTING:
-            self._collect(order, replaced_number)
-            return
-        if isinstance(order, SpecialOrder) and order.is_pegged:
-            self.listing.pegs[order.order_id] = order
-            best = self.listing.book.best_bid, self.listing.book.best_ask
-            if best != self.listing.pegged_to:
-                self.listing.pegged_to = None  # the pegged orders now follow different best prices
+        if listing.trading_state in COLLECTING:
+            self._report_deleted(replaced_number)
+            listing.collected.add(order)
+        elif isinstance(order, SpecialOrder) and order.is_pegged:
+            listing.pegs[order.order_id] = order
+            best = listing.book.best_bid, listing.book.best_ask
+            if best != listing.pegged_to:
+                listing.pegged_to = None  # the pegged orders now follow different best prices
             self._price_peg(order, best)
-            return
-        self._trade_and_rest(order, replaced_number)
-
-    def _is_closing(self) -> bool:
-        return self.listing.trading_state == TradingState.CLOSING_AUCTION
-
-    def _collect(self, order: Order, replaced_number: int | None) -> None:
-        """Collect an order for the auction, and remove it from display."""
-        if replaced_number is not None:
-            deleted = reports.book_deleted(self.listing.stock_locate, replaced_number)
-            self.events.append(deleted)
-        self.listing.collected.add(order)
+        else:
+            self._trade_and_rest(order, replaced_number)
 
     def _trade_and_rest(self, order: Order, replaced_number: int | None = None) -> None:
         """Run an order's turn: it trades, then rests or ends."""
+        limit = worst_price(order, self.listing)
         if self.listing.leaving:
             if self.listing.is_leaving(order):
-                if replaced_number is not None:
-                    deleted = reports.book_deleted(self.listing.stock_locate, replaced_number)
-                    self.events.append(deleted)
-                self._end(order, _HALTED_BY_STATUS)
+                self._report_deleted(replaced_number)
+                self._end(order, CancelReason.HALTED_BY_STATUS)
                 return
-            self._clear_way(order)
-        limit = worst_price(order, self.listing)
+            self._clear_way(order, limit)
         needed = order.leaves_qty if order.time_in_force == TimeInForce.FOK else order.least_qty
         place = len(self.events)
         is_barred = self.listing.short_sale_days > 0 and self._is_barred(order, limit)
-        if limit > 0 and not is_barred and self._may_trade(order, limit, needed):
+        if limit > 0 and not is_barred and (needed == 1 or self._could_trade(order, limit, needed)):
             self._sweep(order, limit)
         is_halted = self.listing.trading_state != TRADING
         rests = order.leaves_qty > 0 and not is_barred and may_rest(order)
@@ -298,46 +277,32 @@ class SpecialTrading(TradeReporting):
         elif order.leaves_qty > 0:
             reason = residual_reason(order, self.listing, self.state.rules)
             if is_barred:
-                reason = _SHORT_SALE_RESTRICTED
-            self._end(order, int(CancelReason.HALTED) if is_halted else reason)
+                reason = CancelReason.SHORT_SALE_RESTRICTED
+            self._end(order, CancelReason.HALTED if is_halted else reason)
         elif order.ord_status == OrdStatus.FILLED:
             self.close(order)
 
-    def _clear_way(self, order: Order) -> None:
+    def _clear_way(self, order: Order, limit: int) -> None:
         """Cancel the orders of halted sessions that this order could meet; they must not trade."""
-        limit = worst_price(order, self.listing)
-        other_side = opposite_side(order.side)
-        books = self.books
-        found: list[Order] = []
-        for queue in (
-            self.listing.book.orders(other_side),
-            books.hidden.queue(other_side),
-            books.demanding.queue(other_side),
-        ):
-            for resting in queue:
-                if not is_within(resting.price, order.side, limit):
-                    break
-                if self.listing.is_leaving(resting):
-                    found.append(resting)
-        for resting in found:
-            self.cancel(resting, resting.cl_ord_id, "", _HALTED_BY_STATUS)
+        met = self.books.best_orders(
+            opposite_side(order.side), lambda price: is_within(price, order.side, limit)
+        )
+        for resting in filter(self.listing.is_leaving, met):
+            self.cancel(resting, CancelReason.HALTED_BY_STATUS)
 
     def _is_barred(self, order: Order, limit: int) -> bool:
         """Whether an order is a restricted short sale that could trade at or below the best bid. A
         minimum-quantity order could do so at any time."""
-        if order.side != _SELL_SHORT:
+        if order.side != Side.SELL_SHORT:
             return False
         if isinstance(order, SpecialOrder) and order.is_demanding:
             return True
         bid = self.listing.book.best_bid
         return bid is not None and limit <= bid
 
-    def _may_trade(self, order: Order, limit: int, needed: int) -> bool:
-        """Whether an order that needs `needed` shares at once can get them, without a price move
-        that would halt the instrument."""
-        return needed == 1 or self._could_trade(order, limit, needed)
-
     def _could_trade(self, order: Order, limit: int, needed: int) -> bool:
+        """Whether an order can get `needed` shares at once, without a price move that would halt
+        the instrument."""
         free_range = self.listing.free_range_at(self.state.last_time_ns)
         reach = self.books.reach(order, limit, free_range)
         return reach is not None and self.books.tradable_qty(order, reach, free_range) >= needed
@@ -346,26 +311,24 @@ class SpecialTrading(TradeReporting):
         free_range = self.listing.free_range_at(self.state.last_time_ns)
         for event in self.books.sweep(order, limit, free_range):
             if isinstance(event, Executed):
-                self.report_execution(event, _ADDED_HIDDEN if event.resting.is_hidden else _ADDED)
+                self._report_execution(event, _ADDED_HIDDEN if event.resting.is_hidden else _ADDED)
             elif isinstance(event, ReserveExecuted):
-                self.report_execution(event.trade, _ADDED_RESERVE)
+                self._report_execution(event.trade, _ADDED_RESERVE)
             elif isinstance(event, Refreshed):
                 self.report_refresh(cast(SpecialOrder, event.order))
             elif isinstance(event, Prevented):
-                self.report_prevention(event)
+                self._report_prevention(event)
             else:
                 self.pause(VOLATILITY_HALT)
 
     def pause(self, reason: str) -> None:
         """Halt the instrument for a limited time (see oms.trading.safeguards)."""
         listing = self.listing
-        listing.trading_state = _HALTED
-        listing.trading_reason = reason
-        listing.held = (_HALTED, reason)
+        listing.held = int(TradingState.HALTED), reason
+        listing.trading_state, listing.trading_reason = listing.held
         listing.phase_ends_ns = self.state.last_time_ns + self.state.protection.pause_ns
         listing.pegged_to = None
-        symbol, stock_locate = listing.symbol, listing.stock_locate
-        self.events.append((_TRADING_ACTION, "", symbol, stock_locate, _HALTED, reason))
+        self.events.append(reports.trading_action(listing))
 
     def _wait_for_the_reopening(self, order: Order) -> None:
         """Keep the remainder of an order that ran into a halt."""
@@ -380,8 +343,7 @@ class SpecialTrading(TradeReporting):
         canceled_qty = order.leaves_qty
         order.record_cancel()
         self.close(order)
-        canceled = reports.order_canceled(order, order.cl_ord_id, "", canceled_qty, reason)
-        self.report(canceled, order)
+        self.report(reports.order_canceled(order, canceled_qty, int(reason)), order)
 
     def rest(self, order: Order, replaced_number: int | None = None) -> None:
         """Rest an order in the book and publish its displayed quantity."""
@@ -421,7 +383,7 @@ class SpecialTrading(TradeReporting):
             listing.special.pop(order.order_id, None)
         if order.price and listing.is_out_of_band(order.side, order.price):
             order.price = edge_of_band(order, listing)
-        self.report(reports.order_triggered(order), order)
+        self.report(reports.order_event(EventKind.ORDER_TRIGGERED, order), order)
         return order
 
     def start_trading(self) -> None:
@@ -439,11 +401,10 @@ class SpecialTrading(TradeReporting):
             return False
         listing.pegged_to = best
         # Remove them all first, so that none trades at a stale price.
-        moving: list[SpecialOrder] = []
-        for order in listing.pegs.values():
-            if order.price != (price_of_peg(order, listing, best) or 0):
-                self.listing.take_out(order)
-                moving.append(order)
+        pegs = listing.pegs.values()
+        moving = [each for each in pegs if each.price != (price_of_peg(each, listing, best) or 0)]
+        for order in moving:
+            listing.take_out(order)
         for order in moving:
             if listing.trading_state == TRADING:
                 self._price_peg(order, best)
@@ -459,3 +420,78 @@ class SpecialTrading(TradeReporting):
             order.level = self.listing.pegs
         else:
             self._trade_and_rest(order)
+
+    # --- reports ----------------------------------------------------------------------------------
+
+    def report(self, event: Event, order: Order) -> None:
+        """Append an order event, with the terms that every report of the order carries."""
+        self.events.append(reports.with_lasting_terms(event, order, self.state.rules))
+
+    def _report_execution(self, trade: Executed, added: int) -> None:
+        """Record a trade on both sides, report it, and remove the stop orders that it triggers.
+        `added` is the resting order's Liquidity as far as its container determines it."""
+        resting, incoming = cast(Order, trade.resting), cast(Order, trade.incoming)
+        _, _, quantity, price, match_number, resting_left, left = trade
+        resting.record_execution(quantity, price, resting_left)
+        incoming.record_execution(quantity, price, left)
+        report = reports.order_executed
+        removed = _REMOVED
+        if added != _ADDED:
+            if self.state.rules < 4:  # they have one value for all undisplayed shares
+                added = _ADDED_HIDDEN
+            elif terms_of(resting).peg == PegType.MIDPOINT:
+                added, removed = _AT_MIDPOINT
+        self.report(report(resting, resting_left, quantity, price, match_number, added), resting)
+        self.report(report(incoming, left, quantity, price, match_number, removed), incoming)
+        if resting_left == 0:
+            self.close(resting)
+        self.listing.day.record(price, price, quantity, quantity * price, 1)
+        self.listing.record_last_price(price)
+        if self.listing.protection is not None:
+            self.listing.protection.record_trade(self.state.last_time_ns, price)
+        for order in self.listing.stops.on_trade(price):
+            self.listing.trigger(order)
+
+    def report_refresh(self, order: SpecialOrder) -> None:
+        """Report an iceberg's next displayed part."""
+        self.report(reports.order_event(_RESTATED, order, order.shown_qty), order)
+        self.events.append(reports.book_added(order, self.listing.stock_locate))
+
+    def _report_prevention(self, prevented: Prevented) -> None:
+        """Report self-trade prevention, for the resting order first."""
+        resting, incoming = cast(Order, prevented.resting), cast(Order, prevented.incoming)
+        stock_locate = self.listing.stock_locate
+        added = _ADDED if prevented.shown_qty else _ADDED_HIDDEN
+        trade = (prevented.quantity, prevented.price)
+        action = int(incoming.self_trade_action)
+        if prevented.resting_qty:
+            self._report_lowered(resting, prevented.resting_qty, (*trade, added, action))
+        shows_more = resting.shown_qty or (resting.leaves_qty and not resting.display_qty)
+        if prevented.shown_qty and shows_more:
+            self.events.append(reports.book_reduced(resting, stock_locate, prevented.shown_qty))
+        elif prevented.shown_qty:
+            self._report_deleted(resting.order_reference_number)
+        if prevented.incoming_qty:
+            self._report_lowered(incoming, prevented.incoming_qty, (*trade, _REMOVED, action))
+
+    def _report_lowered(self, order: Order, quantity: int, prevented: tuple[int, ...]) -> None:
+        """Report a reduction of an order, or its cancel if nothing is left. `prevented` is the
+        event's field of that name."""
+        if order.leaves_qty:
+            order.record_replace(order.quantity - quantity)
+            event = reports.order_event(EventKind.ORDER_REDUCED, order, quantity)
+        else:
+            order.record_cancel()
+            self.close(order)
+            event = reports.order_canceled(order, quantity, int(CancelReason.SELF_TRADE))
+        self.report((*event, prevented), order)
+
+    def _report_deleted(self, displayed_number: int | None) -> None:
+        """BookDeleted, if the order was displayed under a reference number."""
+        if displayed_number is not None:
+            self.events.append(reports.book_deleted(self.listing.stock_locate, displayed_number))
+
+    def close(self, order: Order) -> None:
+        """Drop a closed order from everything but its session's history."""
+        self.listing.forget(order)
+        self.state.sessions[order.owner].close(order)

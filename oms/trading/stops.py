@@ -21,8 +21,6 @@ from oms.state.sessions import Session
 from oms.trading.cancels import continue_cancels
 
 _STATUS_SET: Final = int(EventKind.STATUS_SET)
-_LIMIT_NEARED: Final = int(EventKind.LIMIT_NEARED)
-_HALTED: Final = int(CancelReason.HALTED_BY_STATUS)
 _STATUS_OF: Final = {
     int(BreachAction.BLOCK): int(Status.REDUCING),
     int(BreachAction.KILL): int(Status.HALTED),
@@ -50,26 +48,16 @@ def put_status(state: ExchangeState, party: Party, status: int) -> list[Event]:
     state.statuses.set(party, status)
     if state.ledger is not None and party.scope == Scope.ACCOUNT:
         state.ledger.frozen.pop((party.name, party.symbol), None)
-    sessions = sessions_of(state, party)
-    ending: list[tuple[Session, int]] = []
-    for session in sessions:
-        account = session.account
-        is_watched = state.statuses.touch(account.firm, account.account, session.name)
-        session.is_watched = is_watched
-        session.decide_whether_it_takes_orders()
-        orders = 0
-        if status == Status.HALTED:
-            orders = len(session.order_ids_that_fit(party.symbol, 0))
-        ending.append((session, orders))
-    total = sum(orders for _, orders in ending)
-    events: list[Event] = [(_STATUS_SET, "", *party, status, total)]
-    events += [(_STATUS_SET, session.name, *party, status, orders) for session, orders in ending]
-    through = state.last_order_reference_number
-    cancels = [
-        Cancel(_HALTED, through, session.name, symbol=party.symbol)
-        for session, orders in ending
-        if orders
-    ]
+    ending: dict[str, int] = {}
+    for session in sessions_of(state, party):
+        state.note_status(session)
+        orders = session.order_ids_that_fit(party.symbol, 0) if status == Status.HALTED else ()
+        ending[session.name] = len(orders)
+    events: list[Event] = [(_STATUS_SET, "", *party, status, sum(ending.values()))]
+    events += [(_STATUS_SET, name, *party, status, count) for name, count in ending.items()]
+    reason, through = int(CancelReason.HALTED_BY_STATUS), state.last_order_reference_number
+    halted = [name for name, count in ending.items() if count]
+    cancels = [Cancel(reason, through, name, symbol=party.symbol) for name in halted]
     state.cancels.waiting.extendleft(reversed(cancels))
     state.note_leaving()
     return events + continue_cancels(state)
@@ -92,7 +80,7 @@ def watch_limits(state: ExchangeState) -> list[Event]:
                 has_risen = used > meter.used
                 level = meter.read(used)
                 if level:
-                    head = (_LIMIT_NEARED, sums.session, sums.scope, sums.name)
+                    head = (int(EventKind.LIMIT_NEARED), sums.session, sums.scope, sums.name)
                     events.append((*head, meter.control, used, meter.most, level))
                 if meter.control == NET_VALUE and used >= meter.most and (level or has_risen):
                     events += _act_on_breach(state, ledger, sums)

@@ -9,6 +9,8 @@ from __future__ import annotations
 from typing import Final
 
 from matching.types import (
+    MARKET,
+    PEGGED,
     STOPS,
     WAITING,
     WITH_LIMIT,
@@ -34,10 +36,8 @@ MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT = 20
 
 HIGHEST_GROUP: Final = 2**16 - 1
 
-_KNOWN_INSTRUCTIONS: Final = int(
-    Instruction.HIDDEN | Instruction.POST_ONLY | Instruction.ALL_OR_NONE
-)
-_WITH_MIN_QTY: Final = (int(OrderType.MARKET), *WITH_LIMIT, int(OrderType.PEGGED))
+_KNOWN_INSTRUCTIONS: Final = sum(Instruction)
+_WITH_MIN_QTY: Final = (MARKET, *WITH_LIMIT, PEGGED)
 _IMMEDIATE: Final = (int(TimeInForce.IOC), int(TimeInForce.FOK))
 _WAITING_OR_IOC: Final = (*WAITING, int(TimeInForce.IOC))
 _TIMES_OF_TYPES: Final[dict[int, tuple[int, ...]]] = {
@@ -66,13 +66,31 @@ def refusal_of_terms(order: SpecialOrder, listing: Listing, now_ns: int) -> Refu
     )
 
 
-def refusal_of_another(
-    order: Order, listing: Listing, replaced: Order | None = None
+def refusal_of_arrival(
+    order: Order, listing: Listing, now_ns: int, replaced: Order | None = None
 ) -> Refusal | None:
+    """Reject a valid order that the instrument cannot take now. `replaced` is the order that this
+    one would replace."""
+    return (
+        _refusal_of_state(order, listing)
+        or _refusal_of_trade(order, listing, now_ns)
+        or _refusal_of_another(order, listing, replaced)
+    )
+
+
+def _refusal_of_trade(order: Order, listing: Listing, now_ns: int) -> Refusal | None:
+    """Reject a post-only order that would trade at once, including with hidden orders."""
+    is_post_only = terms_of(order).instructions & Instruction.POST_ONLY
+    if is_post_only and listing.books.would_take(order, order.price, listing.free_range_at(now_ns)):
+        return RejectReason.POST_ONLY_WOULD_TRADE, order.price, ""
+    return None
+
+
+def _refusal_of_another(order: Order, listing: Listing, replaced: Order | None) -> Refusal | None:
     """Reject an order beyond the account's quota for its kind in the instrument. These kinds delay
     other clients: pegged orders get turns whenever the best displayed prices change, and
     minimum-quantity orders scan the opposite side and are scanned by every order that skips them.
-    `replaced` is the order that this one would replace."""
+    """
     if not isinstance(order, SpecialOrder):
         return None
     waits = order.order_type != OrderType.MARKET and order.time_in_force not in _IMMEDIATE
@@ -88,7 +106,7 @@ def refusal_of_another(
     return None
 
 
-def refusal_of_state(order: Order, listing: Listing) -> Refusal | None:
+def _refusal_of_state(order: Order, listing: Listing) -> Refusal | None:
     """Reject terms that are meaningless while an auction collects orders, and orders for an auction
     that is over or not imminent."""
     state = listing.trading_state
@@ -97,7 +115,7 @@ def refusal_of_state(order: Order, listing: Listing) -> Refusal | None:
         found = f"time_in_force {order.time_in_force}"
     if state in COLLECTING:
         terms = terms_of(order)
-        if order.time_in_force in (TimeInForce.IOC, TimeInForce.FOK):
+        if order.time_in_force in _IMMEDIATE:
             found = f"time_in_force {order.time_in_force}"
         elif order.order_type in (OrderType.MARKET_TO_LIMIT, OrderType.PEGGED):
             found = f"order_type {order.order_type}"
@@ -157,9 +175,8 @@ def _refusal_of_instructions(order: SpecialOrder) -> Refusal | None:
 def _refusal_of_display(order: SpecialOrder, listing: Listing) -> Refusal | None:
     """Require a display quantity in round lots, on a displayed limit order that can rest."""
     display_qty, display_range = order.terms.display_qty, order.terms.display_range
-    is_allowed = (
-        order.order_type in WITH_LIMIT and order.time_in_force in WAITING and not order.is_hidden
-    )
+    may_show = order.order_type in WITH_LIMIT and order.time_in_force in WAITING
+    is_allowed = may_show and not order.is_hidden
     if display_qty < 0 or display_qty % listing.lot_size or (display_qty and not is_allowed):
         return RejectReason.INVALID_DISPLAY, display_qty, listing.lot_size
     highest = max(display_qty - 1, 0)

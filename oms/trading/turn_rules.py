@@ -5,16 +5,12 @@ Pure functions of an order and its listing.
 
 from __future__ import annotations
 
-from typing import Final
-
 from matching.peg_price import peg_price
-from matching.types import BUY, WAITING, WITHOUT_LIMIT, OrderType, TimeInForce
+from matching.types import BUY, WAITING, WITHOUT_LIMIT, OrderType, TimeInForce, is_within
 from oms.events import CancelReason
-from oms.state.order_state import Order, SpecialOrder
+from oms.state.order_state import Order, SpecialOrder, limit_of
 from oms.state.trading_state import Listing
-
-_NO_LIQUIDITY: Final = int(CancelReason.NO_LIQUIDITY)
-_NO_MORE_SHARES: Final = int(CancelReason.NO_MORE_SHARES)
+from oms.terms import Terms
 
 
 def worst_price(order: Order, listing: Listing) -> int:
@@ -58,9 +54,13 @@ def start_trailing(order: SpecialOrder, listing: Listing) -> None:
     """Set the first stop price of a trailing order that specifies none: from the last trade, or
     from the reference price if there is none."""
     if order.trail_amount and not order.stop_price:
-        price = listing.last_price or listing.instrument.reference_price
-        distance = order.trail_amount
+        price, distance = listing.auction_reference, order.trail_amount
         order.stop_price = price + distance if order.side == BUY else price - distance
+
+
+def only_reduces(order: Order, quantity: int, price: int, terms: Terms | None) -> bool:
+    """Whether a replace only reduces the quantity. `terms` is None if they do not change."""
+    return price == limit_of(order) and quantity < order.quantity and terms is None
 
 
 def may_rest(order: Order) -> bool:
@@ -77,23 +77,12 @@ def may_wait_for_an_auction(order: Order) -> bool:
 
 
 def residual_reason(order: Order, listing: Listing, rules: int) -> int:
-    """The reason why an order's remainder does not rest."""
-    if order.order_type in WITHOUT_LIMIT or order.price == 0:
-        return reason_of_market_order(order, listing, rules)
-    if order.time_in_force == TimeInForce.FOK:
-        return int(CancelReason.FILL_OR_KILL)
-    return int(CancelReason.IMMEDIATE_OR_CANCEL)
-
-
-def reason_of_market_order(order: Order, listing: Listing, rules: int) -> int:
-    """The cancel reason of an order without a limit: either more shares are displayed beyond the
-    band, or there are none. Rules 3 do not distinguish these cases."""
-    if rules < 4:
-        return _NO_LIQUIDITY
-    if order.side == BUY:
-        price = listing.book.best_ask
-        is_beyond = price is not None and price > listing.band_high
-    else:
-        price = listing.book.best_bid
-        is_beyond = price is not None and price < listing.band_low
-    return _NO_LIQUIDITY if is_beyond else _NO_MORE_SHARES
+    """The reason why an order's remainder does not rest. Without a limit, either more shares are
+    displayed beyond the band, or there are none; rules 3 do not distinguish these cases."""
+    if order.order_type not in WITHOUT_LIMIT and order.price > 0:
+        is_fok = order.time_in_force == TimeInForce.FOK
+        return int(CancelReason.FILL_OR_KILL if is_fok else CancelReason.IMMEDIATE_OR_CANCEL)
+    price = listing.book.best_ask if order.side == BUY else listing.book.best_bid
+    edge = listing.band_high if order.side == BUY else listing.band_low
+    is_beyond = price is not None and not is_within(price, order.side, edge)
+    return int(CancelReason.NO_LIQUIDITY if is_beyond or rules < 4 else CancelReason.NO_MORE_SHARES)
