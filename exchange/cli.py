@@ -3,75 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import pkgutil
 import sys
 import traceback
 from importlib import import_module
-from typing import Final
 
 import click
 
-import native
 from cluster.admin import NoQuorum, Unreachable
-from exchange.commands import (
-    access,
-    accounts,
-    apply,
-    approvals,
-    audit,
-    backup,
-    instruments,
-    market,
-    observe,
-    operate,
-    protect,
-    risk,
-    run,
-    sessions,
-    setup,
-    tape,
-    users,
-)
-from exchange.commands.options import (
-    EXIT_BUG,
-    EXIT_NO_QUORUM,
-    EXIT_UNREACHABLE,
-    EXIT_USAGE,
-    ExitWith,
-)
+from exchange import commands
+from exchange.commands import options
+from exchange.commands.options import EXIT_USAGE, ExitWith, cli
 from exchange.config.exposure import Unsafe
 from exchange.config.keys import ConfigError
 from exchange.output import say
 
-_BUILD = ", compiled" if native.IS_COMPILED else f"\nThe core is not compiled: {native.WHY_NOT}"
-
-
-@click.group(
-    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
-    epilog="Example: exchange init here && exchange up --dir here",
-)
-@click.version_option(
-    package_name="replicated-exchange",
-    message=f"%(prog)s, version %(version)s{_BUILD}",
-)
-def cli() -> None:
-    """A replicated stock exchange: FIX, OUCH and REST in, a Raft cluster that matches, ITCH out.
-
-    Exit codes: 0 ok; 1 a check found a problem; 2 wrong usage or configuration; 3 cannot reach
-    the cluster; 4 no quorum; 70 a damaged disk, or a bug.
-    """
-
-
-PARTS = (
-    setup, run, observe, sessions, tape, market, protect, apply, instruments,
-    accounts, risk, approvals, operate, access, users, audit, backup,
-)  # fmt: skip
-for part in PARTS:
-    part.register(cli)
-
-TOOLS: Final = ("demo", "bench", "simulate")
-"""Verbs that test an exchange from outside. They are imported by name, because no module of the
-program may depend on the harness."""
-for tool in TOOLS:
+for part in pkgutil.iter_modules(commands.__path__):
+    import_module(f"exchange.commands.{part.name}")  # adds its verbs to `cli`
+# These verbs test an exchange from outside. They are imported by name, because no module of the
+# program may depend on the harness.
+for tool in ("demo", "bench", "simulate"):
     import_module(f"harness.verbs.{tool}").register(cli)
 
 
@@ -92,9 +43,9 @@ def main() -> None:
     except ConfigError as error:
         code = _say(f"configuration: {error}", EXIT_USAGE)
     except Unreachable as error:
-        code = _say(str(error), EXIT_UNREACHABLE)
+        code = _say(str(error), options.EXIT_UNREACHABLE)
     except NoQuorum as error:
-        code = _say(str(error), EXIT_NO_QUORUM)
+        code = _say(str(error), options.EXIT_NO_QUORUM)
     except ExitWith as error:
         code = _say(str(error), error.code)
     except (click.Abort, KeyboardInterrupt, asyncio.CancelledError):
@@ -107,7 +58,7 @@ def main() -> None:
         code = _say(sentence, EXIT_USAGE)
     except Exception as error:  # the only other catch-all is in wiring.py
         traceback.print_exc()
-        code = _say(f"this is a bug in `exchange`: {error!r}", EXIT_BUG)
+        code = _say(f"this is a bug in `exchange`: {error!r}", options.EXIT_BUG)
     sys.exit(code if isinstance(code, int) else 0)
 
 

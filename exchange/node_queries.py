@@ -32,4 +32,4 @@ async def read_events(
     Unreachable, NoQuorum."""
     # A query without a session has no answer; it only marks a position in the log.
     nothing = QueryMarketStatus(CommandKind.QUERY_MARKET_STATUS, "", 0, "")
-    await admin.read_events(addresses, on_event, nothing, timeout_s=timeout_s, tls=tls)
+    await admin.submit(addresses, nothing, on_event=on_event, timeout_s=timeout_s, tls=tls)

@@ -43,16 +43,13 @@ def check_name(config: Config, name: str) -> None:
             f"{name!r} is not valid in a certificate; use 1 to 20 letters, digits, '-' and '_', "
             "as in ann"
         )
-    processes = {
-        process
-        for process, owner in certificate_names(config).items()
-        if owner == client_name(name)
-    }
+    owners = certificate_names(config)
+    processes = {process for process in owners if owners[process] == client_name(name)}
     if processes - {OPERATOR}:
         raise ValueError(f"{name!r} is the name of {min(processes)}; choose another name")
 
 
-def make_operator_folder(config: Config, name: str, grant: Callable[[], None]) -> Path:
+def make_operator_folder(config: Config, name: str, grant: Callable[[], object]) -> Path:
     """Create operators/NAME beside exchange.toml, with the configuration without passwords and a
     certificate signed by the authority in tls.certificates. `grant` assigns the role before the
     folder appears. Raises OSError, also if there is no authority."""

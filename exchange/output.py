@@ -8,14 +8,14 @@ import shlex
 import shutil
 import sys
 import tomllib
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import UTC, datetime, tzinfo
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import click
-from rich import box
+from rich import box, table
 from rich.console import Console
-from rich.table import Table
 from rich.text import Text
 
 from cluster.plain_text import plain
@@ -24,6 +24,37 @@ from exchange.config.keys import keys_of, several
 
 LONGEST_LIST: Final = 20
 """Longer lists are truncated in tables and sentences; --json is complete."""
+
+
+class Table(NamedTuple):
+    """Rows with their cells by column. Without `columns`, all those of the first row are shown."""
+
+    title: str
+    rows: Sequence[Mapping[str, Any]]
+    columns: Sequence[str] = ()
+
+    @classmethod
+    def of_values(cls, title: str, values: Mapping[str, Any]) -> Table:
+        """A row for each value."""
+        return cls(title, [{"what": what, "value": value} for what, value in values.items()])
+
+
+def wants_json() -> bool:
+    """Whether the current verb was given --json."""
+    return bool(click.get_current_context().meta["as_json"])
+
+
+def report(facts: Any, *parts: str | Table) -> None:
+    """Print the result of a verb: with --json the facts, else the lines and tables."""
+    if wants_json():
+        print_json(facts)
+        return
+    for part in parts:
+        if isinstance(part, str):
+            tell(part)
+        else:
+            columns = list(part.columns or (part.rows[0] if part.rows else ()))
+            print_table(part.title, columns, [[row[name] for name in columns] for row in part.rows])
 
 
 def print_json(facts: Any) -> None:
@@ -60,15 +91,15 @@ def print_table(title: str, columns: list[str], rows: list[list[Any]]) -> None:
     if not rows:
         tell(f"{title}: none")
         return
-    table = Table(box=box.SIMPLE_HEAD, show_edge=False, padding=(0, 1, 0, 0))
+    grid = table.Table(box=box.SIMPLE_HEAD, show_edge=False, padding=(0, 1, 0, 0))
     for column in columns:
-        table.add_column(column, overflow="fold")
+        grid.add_column(column, overflow="fold")
     for row in rows:
         assert len(row) == len(columns), f"{title}: {row} has not the columns {columns}"
-        table.add_row(*(Text("" if cell is None else plain(str(cell))) for cell in row))
+        grid.add_row(*(Text("" if cell is None else plain(str(cell))) for cell in row))
     tell(title)
     # In a pipe, keep each row on one line.
-    Console(highlight=False, width=None if sys.stdout.isatty() else 250).print(table)
+    Console(highlight=False, width=None if sys.stdout.isatty() else 250).print(grid)
 
 
 def tell(sentence: str) -> None:
@@ -81,10 +112,26 @@ def listed(names: Sequence[str]) -> str:
     return several(names, most=LONGEST_LIST if len(names) <= LONGEST_LIST else 3)
 
 
-def config_rows(config: Config, longest_list: int | None = None) -> list[list[Any]]:
+def joined(items: Iterable[object]) -> str:
+    """Join all items for a sentence."""
+    return ", ".join(map(str, items))
+
+
+def first_lines(lines: list[str]) -> list[str]:
+    """Truncate a long list of lines."""
+    more = len(lines) - LONGEST_LIST
+    return lines if more <= 0 else [*lines[:LONGEST_LIST], f"and {more:,} more; see --json"]
+
+
+def time_text(time_ns: int, zone: tzinfo = UTC) -> str:
+    """A time in ISO 8601, to the second."""
+    return datetime.fromtimestamp(time_ns // 1_000_000_000, zone).isoformat()
+
+
+def config_rows(config: Config, longest_list: int | None = None) -> list[tuple[str, Any]]:
     """(dotted key, TOML value) of a resolved configuration. A list longer than `longest_list` shows
     its first members and a count of the rest."""
-    rows: list[list[Any]] = []
+    rows: list[tuple[str, Any]] = []
 
     def walk(prefix: str, section: Any) -> None:
         keys = keys_of(type(section))
@@ -94,7 +141,7 @@ def config_rows(config: Config, longest_list: int | None = None) -> list[list[An
             if item.name in keys:
                 kind, _, is_secret = keys[item.name]
                 shown = tomllib.loads(f"value = {kind.write(value)}")["value"]
-                rows.append([name, "***" if shown and is_secret else shown])
+                rows.append((name, "***" if shown and is_secret else shown))
             elif dataclasses.is_dataclass(value):
                 walk(f"{name}.", value)
             elif isinstance(value, tuple):
@@ -104,7 +151,7 @@ def config_rows(config: Config, longest_list: int | None = None) -> list[list[An
                     walk(f"{name}[{position}].", member)
                 if is_long:
                     more = f"{len(value) - len(shown):,} more; see --json"
-                    rows.append([f"{name}[{len(shown) + 1}..{len(value)}]", more])
+                    rows.append((f"{name}[{len(shown) + 1}..{len(value)}]", more))
 
     walk("", config)
     return rows

@@ -10,19 +10,10 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands.accounts import check_counted
-from exchange.commands.acting import act_in_parts, act_or_fail, acting_option, proposed, report
-from exchange.commands.options import (
-    EXIT_PROBLEM,
-    EXIT_USAGE,
-    ExitWith,
-    Function,
-    check_symbol,
-    config_option,
-    json_option,
-    verb,
-)
-from exchange.commands.reading import ask, pages
+from exchange.commands import options
+from exchange.commands.accounts import check_counted, check_known
+from exchange.commands.nodes import act_in_parts, act_or_fail, ask_all, end_if_waiting
+from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, check_symbol, cli
 from exchange.commands.risk import set_restricted
 from exchange.config.csv_file import read_csv_members
 from exchange.config.differences import INSTRUMENT_RULES
@@ -30,19 +21,11 @@ from exchange.config.file import Config, read_table
 from exchange.config.keys import ConfigError
 from exchange.config.members import LARGEST_QUANTITY, InstrumentSection
 from exchange.config.risk import SecurityRow
-from exchange.output import print_json, print_table
+from exchange.output import Table, report
+from oms import commands
 from oms.accounts.limits import Scope, Status
-from oms.commands import (
-    AddReferenceData,
-    ChangeInstruments,
-    CommandKind,
-    ConvertShares,
-    SetSecurities,
-    SetStatus,
-    SetTradingState,
-)
+from oms.commands import CommandKind, SetStatus, SetTradingState
 from oms.events import EventKind, SharesConverted, TradingState
-from oms.handlers.account_commands import no_such
 from oms.price import format_amount, format_price, parse_price
 from oms.state.reference_data import HIGHEST_STOCK_LOCATE
 
@@ -52,77 +35,47 @@ _TERMS: Final = ("sector", "margin_bps", "average_volume", "hard_to_borrow")
 """The fields of SetSecurities, after the symbol."""
 
 
-def register(cli: click.Group) -> None:
-    """Add the verbs of this file."""
+@cli.group(epilog="Example: exchange instruments list")
+def instruments() -> None:
+    """Show and change what is listed; corporate actions.
 
-    @cli.group(epilog="Example: exchange instruments list")
-    def instruments() -> None:
-        """Show and change what is listed; corporate actions.
-
-        Many new ones come from exchange.toml: exchange apply. Corporate actions are for closed
-        instruments, between two trading days.
-        """
-
-    @verb(instruments, "list", "exchange instruments list")
-    @config_option
-    @json_option
-    def list_command(config: Config, as_json: bool) -> None:
-        """Show the rules of each instrument."""
-        rows = _held(config)
-        if as_json:
-            print_json(rows)
-            return
-        shown = (*INSTRUMENT_RULES[1:], *_TERMS, "status")
-        columns = [name for name in shown if rows and name in rows[0]]
-        table = [
-            [row["symbol"], format_price(row["tick_size"]), *(row[name] for name in columns)]
-            for row in rows
-        ]
-        print_table("instruments", ["symbol", "tick_size", *columns], table)
-
-    _register_add_and_change(instruments)
-    _register_securities(instruments)
-    _register_actions(instruments)
+    Many new ones come from exchange.toml: exchange apply. Corporate actions are for closed
+    instruments, between two trading days.
+    """
 
 
-def _held(config: Config) -> list[dict[str, Any]]:
-    return pages(config, "instruments", "instruments")
+@options.config_verb(instruments, "list", "exchange instruments list")
+def list_instruments(config: Config) -> None:
+    """Show the rules of each instrument."""
+    rows = list(_by_symbol(config).values())
+    shown = ("symbol", *INSTRUMENT_RULES, *_TERMS, "status")
+    columns = [name for name in shown if rows and name in rows[0]]
+    table = [row | {"tick_size": format_price(row["tick_size"])} for row in rows]
+    report(rows, Table("instruments", table, columns))
 
 
 def _by_symbol(config: Config) -> dict[str, dict[str, Any]]:
-    return {row["symbol"]: row for row in _held(config)}
+    return {row["symbol"]: row for row in ask_all(config, "instruments")["instruments"]}
 
 
 def _with_values(function: Function) -> Function:
     """The options that say rules and terms of an instrument; None for those that are not given."""
-    quantity = click.IntRange(1, LARGEST_QUANTITY)
-    options = (
-        click.option("--tick-size", help="Prices are multiples of it."),
-        click.option("--lot-size", type=quantity, help="Quantities are multiples of it."),
-        click.option(
-            "--price-band-bps", type=click.IntRange(1, 1_000_000), help="See [[instruments]]."
-        ),
-        click.option("--max-quantity", type=quantity, help="Largest quantity of one order."),
-        click.option("--sector", help="For limits on a sector."),
-        click.option(
-            "--margin-bps", type=click.IntRange(0, 1_000_000), help="Margin in 1/100 percent."
-        ),
-        click.option(
-            "--average-volume", type=click.IntRange(0, 10**15), help="Shares a day; 0: unknown."
-        ),
-        click.option(
-            "--hard-to-borrow/--easy-to-borrow",
-            default=None,
-            help="Whether short sales need a locate.",
-        ),
-        click.option(
-            "--restricted/--not-restricted",
-            default=None,
-            help="Whether everybody's new orders are rejected.",
+    quantity, option = click.IntRange(1, LARGEST_QUANTITY), partial(click.option, default=None)
+    values = (
+        option("--tick-size", help="Prices are multiples of it."),
+        option("--lot-size", type=quantity, help="Quantities are multiples of it."),
+        option("--price-band-bps", type=click.IntRange(1, 1_000_000), help="See [[instruments]]."),
+        option("--max-quantity", type=quantity, help="Largest quantity of one order."),
+        option("--sector", help="For limits on a sector."),
+        option("--margin-bps", type=click.IntRange(0, 1_000_000), help="Margin in 1/100 percent."),
+        option("--average-volume", type=COUNT, help="Shares a day; 0: unknown."),
+        option("--hard-to-borrow/--easy-to-borrow", help="Whether short sales need a locate."),
+        option(
+            "--restricted/--not-restricted", help="Whether everybody's new orders are rejected."
         ),
     )
-    for option in reversed(options):
-        function = option(function)
+    for decorate in reversed(values):
+        function = decorate(function)
     return function
 
 
@@ -136,68 +89,63 @@ def _given(said: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     return rules, given
 
 
-def _register_add_and_change(instruments: click.Group) -> None:
-    @verb(instruments, "add", "exchange instruments add NEWCO --reference-price 25.00")
-    @click.argument("symbol")
-    @click.option("--reference-price", required=True, help="Middle of the first price band.")
-    @_with_values
-    @acting_option
-    @json_option
-    def add(config: Config, as_json: bool, symbol: str, reference_price: str, **said: Any) -> None:
-        """List an instrument while the exchange trades.
+@acting_verb(instruments, "add", "exchange instruments add NEWCO --reference-price 25.00")
+@click.argument("symbol")
+@click.option("--reference-price", required=True, help="Middle of the first price band.")
+@_with_values
+def add(config: Config, symbol: str, reference_price: str, **said: Any) -> None:
+    """List an instrument while the exchange trades.
 
-        It is closed until the schedule or `exchange market open SYMBOL` opens it. Many at once come
-        from exchange.toml: `exchange apply`.
-        """
-        rules, terms = _given(said)
-        named = read_table("instruments add", InstrumentSection, {"symbol": symbol})
-        new = replace(named, reference_price=price_of(reference_price), **rules)
-        known = _by_symbol(config)
-        if symbol in known:
-            problem = f"{symbol} is listed already: `exchange instruments change` changes it"
-            raise ExitWith(EXIT_PROBLEM, problem)
-        if len(known) >= HIGHEST_STOCK_LOCATE:
-            raise ExitWith(EXIT_PROBLEM, f"the feed cannot number more than {len(known):,} symbols")
-        _check_terms(config, [terms])
-        prices = (new.tick_size, new.lot_size, new.reference_price)
-        row = (symbol, *prices, new.price_band_bps, new.max_quantity)
-        act_or_fail(config, AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (row,), (), ()))
-        _set_terms(config, _by_symbol(config), {symbol: terms})
-        sentence = (
-            f"{symbol} is listed, and closed until the schedule or `exchange market open {symbol}` "
-            "opens it; put it into exchange.toml, too"
-        )
-        report(as_json, _by_symbol(config)[symbol], sentence)
+    It is closed until the schedule or `exchange market open SYMBOL` opens it. Many at once come
+    from exchange.toml: `exchange apply`.
+    """
+    rules, terms = _given(said)
+    named = read_table("instruments add", InstrumentSection, {"symbol": symbol})
+    new = replace(named, reference_price=price_of(reference_price), **rules)
+    known = _by_symbol(config)
+    if symbol in known:
+        raise Failed(f"{symbol} is listed already: `exchange instruments change` changes it")
+    if len(known) >= HIGHEST_STOCK_LOCATE:
+        raise Failed(f"the feed cannot number more than {len(known):,} symbols")
+    _check_terms(config, [terms])
+    prices = (new.tick_size, new.lot_size, new.reference_price)
+    row = (symbol, *prices, new.price_band_bps, new.max_quantity)
+    act_or_fail(config, commands.AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (row,), (), ()))
+    _set_terms(config, _by_symbol(config), {symbol: terms})
+    sentence = (
+        f"{symbol} is listed, and closed until the schedule or `exchange market open {symbol}` "
+        "opens it; put it into exchange.toml, too"
+    )
+    report(_by_symbol(config)[symbol], sentence)
 
-    @verb(instruments, "change", "exchange instruments change AAPL --margin-bps 5000")
-    @click.argument("symbol")
-    @_with_values
-    @acting_option
-    @json_option
-    def change(config: Config, as_json: bool, symbol: str, **said: Any) -> None:
-        """Change the values of an instrument; those that are not named stay.
 
-        Tick size, lot size, price band and largest quantity change only while it is closed, and
-        another tick size cancels its open orders. All other values change at any time.
-        """
-        rules, terms = _given(said)
-        if not rules and not terms:
-            raise click.UsageError("name a value, such as --tick-size 0.05 or --margin-bps 5000")
-        known = _by_symbol(config)
-        check_symbol(symbol, list(known))
-        _check_terms(config, [terms])
-        if rules:
-            row: Any = (symbol, *((known[symbol] | rules)[name] for name in INSTRUMENT_RULES))
-            act_or_fail(config, ChangeInstruments(CommandKind.CHANGE_INSTRUMENTS, (row,)))
-        _set_terms(config, known, {symbol: terms})
-        hint = "; put its new rules into exchange.toml, too" if rules else ""
-        report(as_json, _by_symbol(config)[symbol], f"{symbol} is changed{hint}")
+@acting_verb(instruments, "change", "exchange instruments change AAPL --margin-bps 5000")
+@click.argument("symbol")
+@_with_values
+def change(config: Config, symbol: str, **said: Any) -> None:
+    """Change the values of an instrument; those that are not named stay.
+
+    Tick size, lot size, price band and largest quantity change only while it is closed, and
+    another tick size cancels its open orders. All other values change at any time.
+    """
+    rules, terms = _given(said)
+    if not rules and not terms:
+        raise click.UsageError("name a value, such as --tick-size 0.05 or --margin-bps 5000")
+    known = _by_symbol(config)
+    check_symbol(symbol, list(known))
+    _check_terms(config, [terms])
+    if rules:
+        row: Any = (symbol, *((known[symbol] | rules)[name] for name in INSTRUMENT_RULES))
+        act_or_fail(config, commands.ChangeInstruments(CommandKind.CHANGE_INSTRUMENTS, (row,)))
+    _set_terms(config, known, {symbol: terms})
+    hint = "; put its new rules into exchange.toml, too" if rules else ""
+    report(_by_symbol(config)[symbol], f"{symbol} is changed{hint}")
 
 
 def _check_terms(config: Config, all_terms: Iterable[dict[str, Any]]) -> None:
     """Raise ExitWith for terms that mean nothing to an exchange that does not count."""
     if any(name in terms for terms in all_terms for name in _TERMS):
-        check_counted(ask(config, "limits", int(Scope.ACCOUNT), ""))
+        check_counted(config)
 
 
 def _set_terms(
@@ -210,13 +158,12 @@ def _set_terms(
         for symbol, terms in wanted.items()
         if any(terms[name] != known[symbol][name] for name in _TERMS if name in terms)
     ]
-    command = partial(SetSecurities, CommandKind.SET_SECURITIES)
+    command = partial(commands.SetSecurities, CommandKind.SET_SECURITIES)
     waiting = act_in_parts(config, rows, _TOGETHER, command)
     restricted = {name: each["restricted"] for name, each in wanted.items() if "restricted" in each}
     if restricted:
         waiting += set_restricted(config, Scope.EVERYBODY, "", restricted)
-    if waiting:
-        raise proposed(waiting)
+    end_if_waiting(waiting)
 
 
 def read_securities(file: Path) -> dict[str, tuple[str, dict[str, Any]]]:
@@ -241,114 +188,88 @@ def price_of(said: str, *, may_be_zero: bool = False) -> int:
     return price
 
 
-def _register_securities(instruments: click.Group) -> None:
-    @verb(instruments, "import-risk", "exchange instruments import-risk securities.csv")
-    @click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
-    @acting_option
-    @json_option
-    def import_risk(config: Config, as_json: bool, file: Path) -> None:
-        """Set sector, margin and average volume of instruments.
+@acting_verb(instruments, "import-risk", "exchange instruments import-risk securities.csv")
+@click.argument("file", type=FILE)
+def import_risk(config: Config, file: Path) -> None:
+    """Set sector, margin and average volume of instruments.
 
-        FILE is CSV as spreadsheets save it, with the column symbol and any of sector, margin_bps,
-        average_volume, hard_to_borrow and restricted. A column that is missing and an empty cell
-        leave the value as it is.
-        """
-        lines, known = read_securities(file), _by_symbol(config)
-        for symbol, (place, _) in lines.items():
-            if symbol not in known:
-                problem = f"{place}: {no_such('instrument', symbol)}. Nothing was changed"
-                raise ExitWith(EXIT_USAGE, problem)
-        wanted = {symbol: terms for symbol, (_, terms) in lines.items()}
-        _check_terms(config, wanted.values())
-        _set_terms(config, known, wanted)
-        report(as_json, {"instruments": len(lines)}, f"{len(lines):,} instruments are set")
+    FILE is CSV as spreadsheets save it, with the column symbol and any of sector, margin_bps,
+    average_volume, hard_to_borrow and restricted. A column that is missing and an empty cell
+    leave the value as it is.
+    """
+    lines, known = read_securities(file), _by_symbol(config)
+    for symbol, (place, _) in lines.items():
+        check_known(place, "instrument", symbol, known)
+    wanted = {symbol: terms for symbol, (_, terms) in lines.items()}
+    _check_terms(config, wanted.values())
+    _set_terms(config, known, wanted)
+    report({"instruments": len(lines)}, f"{len(lines):,} instruments are set")
 
 
-def _register_actions(instruments: click.Group) -> None:
-    @verb(instruments, "dividend", "exchange instruments dividend AAPL 0.25")
-    @click.argument("symbol")
-    @click.argument("amount")
-    @acting_option
-    @json_option
-    def dividend(config: Config, as_json: bool, symbol: str, amount: str) -> None:
-        """Pay AMOUNT per share to the holders of SYMBOL; who owes shares pays it.
+@acting_verb(instruments, "dividend", "exchange instruments dividend AAPL 0.25")
+@click.argument("symbol")
+@click.argument("amount")
+def dividend(config: Config, symbol: str, amount: str) -> None:
+    """Pay AMOUNT per share to the holders of SYMBOL; who owes shares pays it.
 
-        Its open orders are canceled, and its reference prices fall by the amount.
-        """
-        _convert(config, as_json, symbol, "", 0, 1, price_of(amount), keeps=True)
+    Its open orders are canceled, and its reference prices fall by the amount.
+    """
+    _convert(config, symbol, "", 0, 1, price_of(amount), keeps=True)
 
-    @verb(instruments, "convert", "exchange instruments convert OLDCO NEWCO 1 2 --cash 3.50")
-    @click.argument("symbol")
-    @click.argument("into")
-    @click.argument("new_shares", type=click.IntRange(1, 10_000))
-    @click.argument("old_shares", type=click.IntRange(1, 10_000))
-    @click.option("--cash", default="0", help="Paid per old share besides.")
-    @click.option("--keep", is_flag=True, help="Holders keep SYMBOL: a spin-off, or rights.")
-    @acting_option
-    @json_option
-    def convert(
-        config: Config,
-        as_json: bool,
-        symbol: str,
-        into: str,
-        new_shares: int,
-        old_shares: int,
-        cash: str,
-        keep: bool,
-    ) -> None:
-        """Give holders of OLD_SHARES of SYMBOL so many NEW_SHARES of INTO.
 
-        In a merger SYMBOL is not traded any more. For shares of the same instrument there is
-        `exchange market split`. INTO must be listed already: exchange instruments add.
-        """
-        per_share = price_of(cash, may_be_zero=True)
-        _convert(config, as_json, symbol, into, new_shares, old_shares, per_share, keeps=keep)
+@acting_verb(instruments, "convert", "exchange instruments convert OLDCO NEWCO 1 2 --cash 3.50")
+@click.argument("symbol")
+@click.argument("into")
+@click.argument("new_shares", type=click.IntRange(1, 10_000))
+@click.argument("old_shares", type=click.IntRange(1, 10_000))
+@click.option("--cash", default="0", help="Paid per old share besides.")
+@click.option("--keep", is_flag=True, help="Holders keep SYMBOL: a spin-off, or rights.")
+def convert(
+    config: Config, symbol: str, into: str, new_shares: int, old_shares: int, cash: str, keep: bool
+) -> None:
+    """Give holders of OLD_SHARES of SYMBOL so many NEW_SHARES of INTO.
 
-    @verb(instruments, "expire", "exchange instruments expire OLDCO --cash 54.20")
-    @click.argument("symbol")
-    @click.option("--cash", default="0", help="Paid per share; who owes shares pays it.")
-    @acting_option
-    @json_option
-    def expire(config: Config, as_json: bool, symbol: str, cash: str) -> None:
-        """End an instrument and all positions in it.
+    In a merger SYMBOL is not traded any more. For shares of the same instrument there is
+    `exchange market split`. INTO must be listed already: exchange instruments add.
+    """
+    per_share = price_of(cash, may_be_zero=True)
+    _convert(config, symbol, into, new_shares, old_shares, per_share, keeps=keep)
 
-        For rights that have expired, worthless shares, and with --cash a takeover for cash.
-        """
-        _convert(config, as_json, symbol, "", 0, 1, price_of(cash, may_be_zero=True), keeps=False)
 
-    @verb(instruments, "delist", "exchange instruments delist OLDCO --reason 'bankruptcy'")
-    @click.argument("symbol")
-    @acting_option
-    @json_option
-    def delist(config: Config, as_json: bool, symbol: str) -> None:
-        """Let nobody trade an instrument any more, and cancel its open orders.
+@acting_verb(instruments, "expire", "exchange instruments expire OLDCO --cash 54.20")
+@click.argument("symbol")
+@click.option("--cash", default="0", help="Paid per share; who owes shares pays it.")
+def expire(config: Config, symbol: str, cash: str) -> None:
+    """End an instrument and all positions in it.
 
-        Positions stay, and the feed shows a halt. To list it again, type `exchange kill-switch
-        --everybody --symbol SYMBOL --status active`, then `exchange market resume SYMBOL`.
-        """
-        check_symbol(symbol, list(_by_symbol(config)))
-        everybody, halted = int(Scope.EVERYBODY), int(Status.HALTED)
-        act_or_fail(config, SetStatus(CommandKind.SET_STATUS, everybody, "", symbol, halted))
-        state = int(TradingState.HALTED)
-        act_or_fail(config, SetTradingState(CommandKind.SET_TRADING_STATE, symbol, state, ""))
-        report(as_json, {"symbol": symbol}, f"nobody trades {symbol} any more")
+    For rights that have expired, worthless shares, and with --cash a takeover for cash.
+    """
+    _convert(config, symbol, "", 0, 1, price_of(cash, may_be_zero=True), keeps=False)
+
+
+@acting_verb(instruments, "delist", "exchange instruments delist OLDCO --reason 'bankruptcy'")
+@click.argument("symbol")
+def delist(config: Config, symbol: str) -> None:
+    """Let nobody trade an instrument any more, and cancel its open orders.
+
+    Positions stay, and the feed shows a halt. To list it again, type `exchange kill-switch
+    --everybody --symbol SYMBOL --status active`, then `exchange market resume SYMBOL`.
+    """
+    check_symbol(symbol, list(_by_symbol(config)))
+    everybody, halted = int(Scope.EVERYBODY), int(Status.HALTED)
+    act_or_fail(config, SetStatus(CommandKind.SET_STATUS, everybody, "", symbol, halted))
+    state = int(TradingState.HALTED)
+    act_or_fail(config, SetTradingState(CommandKind.SET_TRADING_STATE, symbol, state, ""))
+    report({"symbol": symbol}, f"nobody trades {symbol} any more")
 
 
 def _convert(
-    config: Config,
-    as_json: bool,
-    symbol: str,
-    into: str,
-    new_shares: int,
-    old_shares: int,
-    cash: int,
-    *,
-    keeps: bool,
+    config: Config, symbol: str, into: str, new: int, old: int, cash: int, *, keeps: bool
 ) -> None:
-    kind = CommandKind.CONVERT_SHARES
-    command = ConvertShares(kind, symbol, into, new_shares, old_shares, cash, keeps)
+    command = commands.ConvertShares(
+        CommandKind.CONVERT_SHARES, symbol, into, new, old, cash, keeps
+    )
     events = act_or_fail(config, command)
     done = next(SharesConverted(*e) for e in events if e[0] == EventKind.SHARES_CONVERTED)
-    facts: dict[str, Any] = {"positions": done.positions, "paid": done.paid}
     sentence = f"{done.positions:,} positions; {format_amount(done.paid)} paid, net of short ones"
-    report(as_json, {"symbol": symbol, **facts}, sentence)
+    report({"symbol": symbol, "positions": done.positions, "paid": done.paid}, sentence)

@@ -1,255 +1,159 @@
-"""market: show and change the trading state."""
+"""market: show and change the trading state and the price protection."""
 
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Final
 
 import click
 
 from cluster import admin
-from exchange.commands.acting import Completion, act, acting_option
+from exchange.commands.nodes import act, act_or_fail, ask
 from exchange.commands.options import (
-    EXIT_PROBLEM,
-    ExitWith,
+    Failed,
+    acting_verb,
     check_symbol,
-    config_option,
-    json_option,
-    verb,
+    cli,
+    config_verb,
+    confirm,
+    yes_option,
 )
-from exchange.commands.reading import ask
 from exchange.config.file import Config
-from exchange.output import listed, print_json, print_table
+from exchange.config.protection import protection_command
+from exchange.output import Table, first_lines, listed, report, tell, time_text, wants_json
 from matching.types import TimeInForce
-from oms.commands import (
-    CommandKind,
-    EndDay,
-    PostponePhases,
-    ResumeTrading,
-    SetTradingState,
-)
+from oms import commands
+from oms.commands import CommandKind, ResumeTrading, SetTradingState
 from oms.events import (
     CancelReason,
     Event,
     EventKind,
     OrderCanceled,
+    OrdersCanceled,
+    PriceBandSet,
     SystemEventCode,
     TradingAction,
     TradingState,
 )
-from oms.events.codes import HALT_REASON
+from oms.events.codes import EMERGENCY_REASON, HALT_REASON
+from oms.handlers.corporate_actions import MOST_SHARES
 from oms.price import format_price
 
 _SECOND_NS: Final = 1_000_000_000
-_TRADING: Final = TradingState.TRADING.name
 _SYSTEM_HOURS: Final = (EventKind.SYSTEM_EVENT, "", SystemEventCode.START_OF_SYSTEM_HOURS)
 _END_OF_SYSTEM_HOURS: Final = (EventKind.SYSTEM_EVENT, "", SystemEventCode.END_OF_SYSTEM_HOURS)
-CANCEL_TIMEOUT_S: Final = 60.0
+_CANCEL_TIMEOUT_S: Final = 60.0
 """Long enough to cancel hundreds of thousands of orders."""
 
-_STATES: Final = (
-    ("open", TradingState.TRADING, "", "Open continuous trading, regardless of the schedule."),
-    (
-        "halt",
-        TradingState.HALTED,
-        HALT_REASON,
-        "Halt trading. Open orders remain and new ones are rejected. Only `resume` ends a halt, "
-        "not the schedule.",
-    ),
-    (
-        "close",
-        TradingState.CLOSED,
-        "",
-        "Close trading for the rest of the day. Orders remain until the day ends.",
-    ),
-    ("pre-open", TradingState.PRE_OPEN, "", "Collect orders for an auction."),
-    (
-        "opening-auction",
-        TradingState.OPENING_AUCTION,
-        "",
-        "Collect orders for the opening auction. The feed indicates its result; it trades at "
-        "`open`.",
-    ),
-    (
-        "auction",
-        TradingState.AUCTION_CALL,
-        "",
-        "Collect orders for an auction, as after a halt. It trades at `resume`.",
-    ),
-    (
-        "closing-auction",
-        TradingState.CLOSING_AUCTION,
-        "",
-        "Collect orders for the closing auction. It trades at `close`.",
-    ),
-)
+_symbol_argument = click.argument("symbol", default="", metavar="[SYMBOL]")
 
 
-def register(cli: click.Group) -> None:
-    """Add the verbs of this file."""
+@cli.group(epilog="Example: exchange market halt AAPL")
+def market() -> None:
+    """Show, open, halt, resume or close trading.
 
-    @cli.group(epilog="Example: exchange market halt AAPL")
-    def market() -> None:
-        """Show, open, halt, resume or close trading.
-
-        Commands pass through the log like orders, so every node applies them at the same position.
-        """
-
-    for name, state, reason, help_text in _STATES:
-        kind = CommandKind.SET_TRADING_STATE
-        _add_change(market, name, SetTradingState(kind, "", int(state), reason), help_text)
-    _add_change(
-        market,
-        "resume",
-        ResumeTrading(CommandKind.RESUME_TRADING, "", ""),
-        "Resume trading. Instruments return to the current phase of the schedule, or without a "
-        "schedule to continuous trading.",
-    )
-    _add_postpone_close(market)
-    _add_end_day(market)
-    _add_status(market)
+    Commands pass through the log like orders, so every node applies them at the same position.
+    """
 
 
-def _add_change(
-    market: click.Group, name: str, command: SetTradingState | ResumeTrading, help_text: str
-) -> None:
-    """Add a verb that changes the state of instruments; `command` addresses all of them."""
+def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
+    """Add a verb that sets the state of instruments; None resumes trading."""
+    help_text += " Applies to all instruments, or to SYMBOL."
 
-    def change(config: Config, symbol: str, as_json: bool) -> None:
-        if symbol:
-            check_symbol(symbol, [instrument.symbol for instrument in config.instruments])
-        events = act(config, command._replace(symbol=symbol))
-        actions: dict[str, TradingAction] = {}  # the first of each: trading may pause at once
-        for event in events:
-            if event[0] == EventKind.TRADING_ACTION:
-                actions.setdefault(event[2], TradingAction(*event))
-        wanted = next((action.trading_state for action in actions.values()), None)
-        if isinstance(command, SetTradingState):
-            wanted = command.trading_state
-        changed = [symbol for symbol, one in actions.items() if one.trading_state == wanted]
-        state = None if wanted is None else TradingState(wanted).name.lower()
+    @acting_verb(market, name, f"exchange market {name} AAPL", help_text)
+    @_symbol_argument
+    def change(config: Config, symbol: str) -> None:
+        _check_configured(config, symbol)
+        command: commands.Command = ResumeTrading(CommandKind.RESUME_TRADING, symbol, "")
+        if state is not None:
+            code = HALT_REASON if state is TradingState.HALTED else ""
+            command = SetTradingState(CommandKind.SET_TRADING_STATE, symbol, int(state), code)
+        events = act(config, command)
+        states: dict[str, int] = {}  # the first of each: trading may pause at once
+        for action in _actions(events):
+            states.setdefault(action.symbol, action.trading_state)
+        wanted = next(iter(states.values()), None) if state is None else state
+        changed = [each for each in states if states[each] == wanted]
+        now = None if wanted is None else TradingState(wanted).name.lower()
         held = [] if symbol else [each for each in _held(config) if each not in changed]
         begins_day = _SYSTEM_HOURS in [event[:3] for event in events]
-        if as_json:
-            result = {"trading_state": state, "changed": changed, "held": held}
-            print_json(result | {"begins_day": begins_day})
+        if wants_json():
+            facts = {"trading_state": now, "changed": changed, "held": held}
+            report(facts | {"begins_day": begins_day})
             return
         if begins_day:
-            click.echo("a new trading day has started for all instruments and sessions")
-        if symbol and not actions and symbol not in _listed(config):
-            raise ExitWith(
-                EXIT_PROBLEM,
+            tell("a new trading day has started for all instruments and sessions")
+        if symbol and not states and symbol not in _by_symbol(ask(config, "market")):
+            raise Failed(
                 f"the exchange does not list {symbol}: `exchange apply` adds new instruments from "
-                "exchange.toml",
+                "exchange.toml"
             )
-        what = listed(changed) if changed else "nothing changed"
-        click.echo(f"{_words(state) if state else name}: {what}")
+        tell(f"{_words(now or name)}: {listed(changed) or 'nothing changed'}")
         if held:
-            click.echo(
+            tell(
                 "unchanged, because an operator halted or closed them individually: "
                 f"{listed(held)}; to change one: exchange market {name} {held[0]}"
             )
 
-    change.__doc__ = f"{help_text} Applies to all instruments, or to SYMBOL."
-    decorated = acting_option(json_option(change))
-    decorated = click.argument("symbol", default="", metavar="[SYMBOL]")(decorated)
-    verb(market, name, f"exchange market {name} AAPL")(decorated)
+
+_add_change("open", TradingState.TRADING, "Open continuous trading, regardless of the schedule.")
+_add_change(
+    "halt",
+    TradingState.HALTED,
+    "Halt trading. Open orders remain and new ones are rejected. Only `resume` ends a halt, not "
+    "the schedule.",
+)
+_add_change(
+    "close",
+    TradingState.CLOSED,
+    "Close trading for the rest of the day. Orders remain until the day ends.",
+)
+_add_change("pre-open", TradingState.PRE_OPEN, "Collect orders for an auction.")
+_add_change(
+    "opening-auction",
+    TradingState.OPENING_AUCTION,
+    "Collect orders for the opening auction. The feed indicates its result; it trades at `open`.",
+)
+_add_change(
+    "auction",
+    TradingState.AUCTION_CALL,
+    "Collect orders for an auction, as after a halt. It trades at `resume`.",
+)
+_add_change(
+    "closing-auction",
+    TradingState.CLOSING_AUCTION,
+    "Collect orders for the closing auction. It trades at `close`.",
+)
+_add_change(
+    "resume",
+    None,
+    "Resume trading. Instruments return to the current phase of the schedule, or without a "
+    "schedule to continuous trading.",
+)
 
 
-def _add_postpone_close(market: click.Group) -> None:
-    @verb(market, "postpone-close", "exchange market postpone-close 17:00")
-    @click.argument("close", metavar="HH:MM", type=click.DateTime(("%H:%M", "%H:%M:%S")))
-    @acting_option
-    @json_option
-    def postpone_close(config: Config, as_json: bool, close: datetime) -> None:
-        """Postpone the close of the current trading day.
-
-        HH:MM is in the market's time zone and later than today's close. The closing auction is
-        postponed equally and keeps its length. Day orders stay valid until then; the next day is
-        unchanged.
-        """
-        facts = ask(config, "market")
-        zone = config.trading_day.time_zone
-        if facts["phase"] is None:
-            raise ExitWith(
-                EXIT_PROBLEM, "no trading day is running, so there is no close to postpone"
-            )
-        phases = facts["to_come"]
-        _, closes_ns, _ = phases[-1]
-        is_now = datetime.fromtimestamp(closes_ns // _SECOND_NS, zone)
-        wanted = is_now.replace(hour=close.hour, minute=close.minute, second=close.second)
-        later_ns = round(wanted.timestamp()) * _SECOND_NS - closes_ns
-        if later_ns <= 0:
-            problem = f"the close is at {is_now:%H:%M:%S} ({zone}); it can only be postponed"
-            raise ExitWith(EXIT_PROBLEM, f"{problem}. To close sooner: exchange market end-day")
-        # All phases after the last continuous trading move too.
-        after = max((n for n, (_, _, name) in enumerate(phases, 1) if name == _TRADING), default=0)
-        postponed = tuple((number, begins_ns + later_ns) for number, begins_ns, _ in phases[after:])
-        kind = CommandKind.POSTPONE_PHASES
-        act(config, PostponePhases(kind, facts["date"], postponed, False))
-        if as_json:
-            print_json({"closes": wanted.isoformat(), "postponed_from": is_now.isoformat()})
-        else:
-            click.echo(f"the close is at {wanted.isoformat()}, postponed from {is_now.isoformat()}")
+def _check_configured(config: Config, symbol: str) -> None:
+    if symbol:
+        check_symbol(symbol, [instrument.symbol for instrument in config.instruments])
 
 
-def _add_end_day(market: click.Group) -> None:
-    @verb(market, "end-day", "exchange market end-day")
-    @acting_option
-    @json_option
-    def end_day(config: Config, as_json: bool) -> None:
-        """End the trading day now.
-
-        A closing auction that is in progress trades, every instrument closes, and day orders
-        expire. The remaining phases of the day are skipped; the next day starts as scheduled.
-        """
-        events = act(
-            config,
-            EndDay(CommandKind.END_DAY),
-            timeout_s=CANCEL_TIMEOUT_S,
-            is_done=Completion(_has_expired_with_the_day, _is_end_of_day).is_done,
-        )
-        closed = [TradingAction(*e).symbol for e in events if e[0] == EventKind.TRADING_ACTION]
-        expired = sum(map(_has_expired, events))
-        if as_json:
-            print_json({"closed": closed, "expired": expired})
-        else:
-            what = f"closed {listed(closed)}" if closed else "every instrument was already closed"
-            orders = "1 order" if expired == 1 else f"{expired} orders"
-            click.echo(f"the trading day is over: {what}; {orders} expired")
+def _actions(events: list[Any]) -> list[TradingAction]:
+    return [TradingAction(*event) for event in events if event[0] == EventKind.TRADING_ACTION]
 
 
-def _has_expired(event: Event) -> bool:
-    is_cancel = event[0] == EventKind.ORDER_CANCELED
-    return is_cancel and OrderCanceled(*event).reason == CancelReason.EXPIRED
-
-
-def _has_expired_with_the_day(event: Event) -> bool:
-    return _has_expired(event) and OrderCanceled(*event).time_in_force != TimeInForce.GTD
-
-
-def _is_end_of_day(event: Event) -> bool:
-    return event[:3] == _END_OF_SYSTEM_HOURS
+def _by_symbol(facts: dict[str, Any]) -> dict[str, Any]:
+    """The instruments of the exchange, which need not be those of the file."""
+    return {one["symbol"]: one for one in facts["instruments"]}
 
 
 def _held(config: Config) -> list[str]:
     """The instruments that an operator holds; none if no node answers. The command has succeeded by
     then and must not look like a failure."""
     with contextlib.suppress(admin.Unreachable, admin.NoQuorum):
-        return [one["symbol"] for one in _instruments(config) if one["is_held"]]
+        return [one["symbol"] for one in ask(config, "market")["instruments"] if one["is_held"]]
     return []
-
-
-def _listed(config: Config) -> list[str]:
-    """The instruments of the exchange, which need not be those of the file."""
-    return [one["symbol"] for one in _instruments(config)]
-
-
-def _instruments(config: Config) -> list[dict[str, Any]]:
-    facts = ask(config, "market")
-    instruments: list[dict[str, Any]] = facts["instruments"]
-    return instruments
 
 
 def _words(state: str) -> str:
@@ -257,83 +161,202 @@ def _words(state: str) -> str:
     return state.replace("_", "-")
 
 
-def _add_status(market: click.Group) -> None:
-    @verb(market, "status", "exchange market status AAPL MSFT")
-    @click.argument("symbols", nargs=-1, metavar="[SYMBOL]...")
-    @config_option
-    @json_option
-    def status(config: Config, as_json: bool, symbols: tuple[str, ...]) -> None:
-        """Show the day and each instrument.
+@acting_verb(market, "postpone-close", "exchange market postpone-close 17:00")
+@click.argument("close", metavar="HH:MM", type=click.DateTime(("%H:%M", "%H:%M:%S")))
+def postpone_close(config: Config, close: datetime) -> None:
+    """Postpone the close of the current trading day.
 
-        With SYMBOL only these instruments. held: an operator halted or closed the instrument, and
-        the schedule does not change that. high, low, average (weighted by shares) and volume are
-        those of the day. In an auction: the price at which it would trade now, the shares that
-        would trade (paired), and those left over (imbalance; below 0 on the sell side). reason is
-        that of ITCH: T1 halted by an operator, T5 and LUDP paused for its price, MWC1 to MWC3
-        halted with the whole market.
-        """
-        facts = ask(config, "market")
-        if symbols:
-            by_symbol = {one["symbol"]: one for one in facts["instruments"]}
-            for symbol in symbols:
-                check_symbol(symbol, list(by_symbol))
-            facts["instruments"] = [by_symbol[symbol] for symbol in dict.fromkeys(symbols)]
-        described = _described(config, facts)
-        if as_json:
-            print_json(described)
-        else:
-            _print_status(described)
+    HH:MM is in the market's time zone and later than today's close. The closing auction is
+    postponed equally and keeps its length. Day orders stay valid until then; the next day is
+    unchanged.
+    """
+    facts, zone = ask(config, "market"), config.trading_day.time_zone
+    if facts["phase"] is None:
+        raise Failed("no trading day is running, so there is no close to postpone")
+    phases = facts["to_come"]
+    _, closes_ns, _ = phases[-1]
+    is_now = datetime.fromtimestamp(closes_ns // _SECOND_NS, zone)
+    wanted = is_now.replace(hour=close.hour, minute=close.minute, second=close.second)
+    later_ns = round(wanted.timestamp()) * _SECOND_NS - closes_ns
+    if later_ns <= 0:
+        problem = f"the close is at {is_now:%H:%M:%S} ({zone}); it can only be postponed"
+        raise Failed(f"{problem}. To close sooner: exchange market end-day")
+    # All phases after the last continuous trading move too.
+    trading = TradingState.TRADING.name
+    after = max((n for n, (_, _, name) in enumerate(phases, 1) if name == trading), default=0)
+    moved = tuple((number, begins_ns + later_ns) for number, begins_ns, _ in phases[after:])
+    act(config, commands.PostponePhases(CommandKind.POSTPONE_PHASES, facts["date"], moved, False))
+    old, new = is_now.isoformat(), wanted.isoformat()
+    report({"closes": new, "postponed_from": old}, f"the close is at {new}, postponed from {old}")
 
 
-def _described(config: Config, facts: dict[str, Any]) -> dict[str, Any]:
-    """The facts with times, dates and prices as text; None for missing values."""
-    zone = config.trading_day.time_zone
+class _Completion:
+    """Detects the end of a command whose work spans several log entries. The work is open from an
+    event that `begins` it until one that `ends` it."""
+
+    def __init__(self, begins: Callable[[Event], bool], ends: Callable[[Event], bool]) -> None:
+        self._begins = begins
+        self._ends = ends
+        self._goes_on = False
+
+    def is_done(self, events: list[Event]) -> bool:
+        """Call it with the events of each entry, in order."""
+        for event in events:
+            self._goes_on = not self._ends(event) and (self._goes_on or self._begins(event))
+        return not self._goes_on
+
+
+def _is_canceled(event: Event, reason: CancelReason) -> bool:
+    return event[0] == EventKind.ORDER_CANCELED and OrderCanceled(*event).reason == reason
+
+
+def _has_expired_with_the_day(event: Event) -> bool:
+    has_expired = _is_canceled(event, CancelReason.EXPIRED)
+    return has_expired and OrderCanceled(*event).time_in_force != TimeInForce.GTD
+
+
+def _is_answer_for_all(event: Event) -> bool:
+    return event[:2] == (EventKind.ORDERS_CANCELED, "")
+
+
+@acting_verb(market, "end-day", "exchange market end-day")
+def end_day(config: Config) -> None:
+    """End the trading day now.
+
+    A closing auction that is in progress trades, every instrument closes, and day orders expire.
+    The remaining phases of the day are skipped; the next day starts as scheduled.
+    """
+    expiry = _Completion(_has_expired_with_the_day, lambda event: event[:3] == _END_OF_SYSTEM_HOURS)
+    command = commands.EndDay(CommandKind.END_DAY)
+    events = act(config, command, timeout_s=_CANCEL_TIMEOUT_S, is_done=expiry.is_done)
+    closed = [action.symbol for action in _actions(events)]
+    expired = sum(_is_canceled(event, CancelReason.EXPIRED) for event in events)
+    what = f"closed {listed(closed)}" if closed else "every instrument was already closed"
+    orders = "1 order" if expired == 1 else f"{expired} orders"
+    sentence = f"the trading day is over: {what}; {orders} expired"
+    report({"closed": closed, "expired": expired}, sentence)
+
+
+@acting_verb(market, "emergency-close", "exchange market emergency-close --yes")
+@_symbol_argument
+@yes_option
+def emergency_close(config: Config, symbol: str, yes: bool) -> None:
+    """Close at once and cancel every order.
+
+    Applies to all instruments, or to SYMBOL. An auction in progress does not trade. New orders are
+    rejected with a specific reason, also after restarts and on later days. Only `market open`,
+    `resume` or another market command ends this state; the schedule does not.
+    """
+    _check_configured(config, symbol)
+    question = f"close {symbol or 'every instrument'} and cancel all its open orders?"
+    confirm(yes, question, "nothing was closed")
+    state = int(TradingState.EMERGENCY_CLOSED)
+    command = SetTradingState(CommandKind.SET_TRADING_STATE, symbol, state, EMERGENCY_REASON)
+    closing = _Completion(lambda event: event[0] == EventKind.EMERGENCY_CLOSED, _is_answer_for_all)
+    events = act(config, command, timeout_s=_CANCEL_TIMEOUT_S, is_done=closing.is_done)
+    closed = [action.symbol for action in _actions(events)]
+    canceled = sum(OrdersCanceled(*e).canceled for e in events if _is_answer_for_all(e))
+    what = listed(closed) or "nothing, all were already closed"
+    sentence = f"closed in an emergency: {what}; {canceled} orders canceled"
+    report({"closed": closed, "canceled": canceled}, sentence)
+
+
+@acting_verb(market, "protect", "exchange market protect --config my-exchange/exchange.toml")
+def protect(config: Config) -> None:
+    """Apply the price protection in the file.
+
+    [protection] and the instruments' luld_bps, volatility_bps and index_weight replace the current
+    values. Resting orders outside a changed band are canceled.
+    """
+    events = act(config, protection_command(config.protection, config.instruments))
+    canceled = sum(e[0] == EventKind.ORDER_CANCELED for e in events)
+    bands = {}
+    for band in (PriceBandSet(*e) for e in events if e[0] == EventKind.PRICE_BAND_SET):
+        edges = [format_price(band.band_low), format_price(band.band_high)]
+        bands[band.symbol] = edges if band.reference_price else None
+    lines = [f"{name}: {' to '.join(each) if each else 'no band'}" for name, each in bands.items()]
+    sentence = f"protected as configured; {canceled} orders canceled"
+    report({"bands": bands, "canceled": canceled}, *first_lines(lines), sentence)
+
+
+@acting_verb(market, "split", "exchange market split AAPL 4 1 --reason 'four for one'")
+@click.argument("symbol")
+@click.argument("new", type=click.IntRange(1, MOST_SHARES))
+@click.argument("old", type=click.IntRange(1, MOST_SHARES))
+def split(config: Config, symbol: str, new: int, old: int) -> None:
+    """Split OLD shares into NEW shares.
+
+    SYMBOL must be closed, as it is after the trading day. Its open orders are canceled. Its last
+    price, previous close and reference price are adjusted, so that the price band and the circuit
+    breakers see no decline.
+    """
+    work = _Completion(lambda e: _is_canceled(e, CancelReason.CORPORATE_ACTION), _is_answer_for_all)
+    events = act_or_fail(
+        config,
+        commands.SplitShares(CommandKind.SPLIT_SHARES, symbol, new, old),
+        timeout_s=_CANCEL_TIMEOUT_S,
+        # The answer precedes the last cancellations.
+        is_done=lambda events: work.is_done(sorted(events, key=_is_answer_for_all)),
+    )
+    canceled = next((OrdersCanceled(*e).canceled for e in events if _is_answer_for_all(e)), None)
+    if canceled is None:
+        raise Failed(f"{symbol} is not closed, or unknown: exchange market status {symbol}")
+    sentence = f"{symbol}: {new} for {old}; {canceled} orders canceled"
+    report({"symbol": symbol, "canceled": canceled}, sentence)
+
+
+@config_verb(market, "status", "exchange market status AAPL MSFT")
+@click.argument("symbols", nargs=-1, metavar="[SYMBOL]...")
+def status(config: Config, symbols: tuple[str, ...]) -> None:
+    """Show the day and each instrument.
+
+    With SYMBOL only these instruments. held: an operator halted or closed the instrument, and the
+    schedule does not change that. high, low, average (weighted by shares) and volume are those of
+    the day. In an auction: the price at which it would trade now, the shares that would trade
+    (paired), and those left over (imbalance; below 0 on the sell side). reason is that of ITCH: T1
+    halted by an operator, T5 and LUDP paused for its price, MWC1 to MWC3 halted with the whole
+    market.
+    """
+    facts, zone = ask(config, "market"), config.trading_day.time_zone
+    known = _by_symbol(facts)
+    for symbol in symbols:
+        check_symbol(symbol, list(known))
+    instruments = [_described(known[symbol]) for symbol in dict.fromkeys(symbols or known)]
     coming = None
     if facts["next_phase"]:
         time_ns, phase = facts["next_phase"]
         scheduled_ns, awaits_gateways = facts.get("postponed") or (time_ns, False)
-        begins, scheduled = (
-            datetime.fromtimestamp(each_ns // 1_000_000_000, zone).isoformat()
-            for each_ns in (time_ns, scheduled_ns)
-        )
         coming = {
             "phase": phase.lower(),
-            "begins": begins,
-            "scheduled": scheduled,
+            "begins": time_text(time_ns, zone),
+            "scheduled": time_text(scheduled_ns, zone),
             "awaits_gateways": awaits_gateways,
         }
-    instruments = []
-    for instrument in facts["instruments"]:
-        auction = instrument["auction"]
-        if auction is not None:
-            prices = {name: _price(auction[name]) for name in ("price", "reference_price")}
-            auction = auction | prices
-        day = instrument["day"]
-        instruments.append(
-            instrument
-            | {
-                "trading_state": instrument["trading_state"].lower(),
-                "last_price": _price(instrument["last_price"]),
-                "day": day
-                | {name: _price(day[name]) for name in ("open", "high", "low", "average")},
-                "auction": auction,
-            }
-        )
     date = str(facts["date"])
-    return {
+    described = {
         "trading_day": f"{date[:4]}-{date[4:6]}-{date[6:]}" if facts["date"] else None,
         "phase": facts["phase"] and facts["phase"].lower(),
         "is_over": facts["is_over"],
         "next_phase": coming,
         "instruments": instruments,
     }
+    report(described, Table(_title(described), [*map(_row, instruments)]))
 
 
-def _price(price: int) -> str | None:
-    return format_price(price) if price else None
+def _described(one: dict[str, Any]) -> dict[str, Any]:
+    return _with_prices(one, "last_price") | {
+        "trading_state": one["trading_state"].lower(),
+        "day": _with_prices(one["day"], "open", "high", "low", "average"),
+        "auction": one["auction"] and _with_prices(one["auction"], "price", "reference_price"),
+    }
 
 
-def _print_status(facts: dict[str, Any]) -> None:
+def _with_prices(facts: dict[str, Any], *names: str) -> dict[str, Any]:
+    """The facts with these prices as text; None for missing ones."""
+    return facts | {name: format_price(facts[name]) if facts[name] else None for name in names}
+
+
+def _title(facts: dict[str, Any]) -> str:
     day, phase, coming = facts["trading_day"], facts["phase"], facts["next_phase"]
     if day is None:
         title = "no schedule: operators open and close the market"
@@ -348,22 +371,19 @@ def _print_status(facts: dict[str, Any]) -> None:
             title += f", postponed from {coming['scheduled']}"
         if coming["awaits_gateways"]:
             title += "; waiting for gateways to connect"
-    rows = []
-    for one in facts["instruments"]:
-        auction, day = one["auction"] or {}, one["day"]
-        rows.append(
-            [
-                one["symbol"],
-                _words(one["trading_state"]),
-                one["reason"],
-                "held" if one["is_held"] else "",
-                one["last_price"],
-                *(day[name] for name in ("high", "low", "average", "volume")),
-                auction.get("price"),
-                auction.get("paired_qty"),
-                auction.get("imbalance_qty"),
-            ]
-        )
-    traded = ["last", "high", "low", "average", "volume"]
-    columns = ["symbol", "state", "reason", "", *traded, "auction price", "paired", "imbalance"]
-    print_table(title, columns, rows)
+    return title
+
+
+def _row(one: dict[str, Any]) -> dict[str, Any]:
+    auction = one["auction"] or {}
+    return {
+        "symbol": one["symbol"],
+        "state": _words(one["trading_state"]),
+        "reason": one["reason"],
+        "": "held" if one["is_held"] else "",
+        "last": one["last_price"],
+        **{name: one["day"][name] for name in ("high", "low", "average", "volume")},
+        "auction price": auction.get("price"),
+        "paired": auction.get("paired_qty"),
+        "imbalance": auction.get("imbalance_qty"),
+    }

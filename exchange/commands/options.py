@@ -1,21 +1,24 @@
-"""Shared options and exit codes of the verbs."""
+"""The group of all verbs, with their shared options, checks and exit codes."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import difflib
-import functools
-from collections.abc import Callable, Sequence
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 import click
 
+import native
 from cluster.admin import Unreachable
+from cluster.codec import REASON_LENGTH
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.settings import node_addresses
-from exchange.output import LONGEST_LIST, say
+from exchange.output import LONGEST_LIST, joined, say
 
 EXIT_OK = 0
 EXIT_PROBLEM = 1
@@ -23,6 +26,13 @@ EXIT_USAGE = 2
 EXIT_UNREACHABLE = 3
 EXIT_NO_QUORUM = 4
 EXIT_BUG = 70
+
+PATH: Final = click.Path(path_type=Path)
+FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
+FOLDER: Final = click.Path(path_type=Path, exists=True, file_okay=False)
+COUNT: Final = click.IntRange(0, 10**15)
+CONFIG_HELP: Final = "Configuration file.  [default: ./exchange.toml, else built-in defaults]"
+_BUILD = ", compiled" if native.IS_COMPILED else f"\nThe core is not compiled: {native.WHY_NOT}"
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -35,44 +45,92 @@ class ExitWith(Exception):
         self.code = code
 
 
-def verb(group: click.Group, name: str, example: str) -> Callable[[Function], click.Command]:
-    """Make a verb of `group` out of a function; `example` ends its --help."""
+Failed = partial(ExitWith, EXIT_PROBLEM)
+
+
+@click.group(
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+    epilog="Example: exchange init here && exchange up --dir here",
+)
+@click.version_option(
+    package_name="replicated-exchange", message=f"%(prog)s, version %(version)s{_BUILD}"
+)
+def cli() -> None:
+    """A replicated stock exchange: FIX, OUCH and REST in, a Raft cluster that matches, ITCH out.
+
+    Exit codes: 0 ok; 1 a check found a problem; 2 wrong usage or configuration; 3 cannot reach
+    the cluster; 4 no quorum; 70 a damaged disk, or a bug.
+    """
+
+
+def verb(
+    group: click.Group,
+    name: str,
+    example: str,
+    help_text: str | None = None,
+    shared: Iterable[Callable[[click.Command], object]] = (),
+) -> Callable[[Function], click.Command]:
+    """Make a verb of `group` out of a function. Its --help is `help_text` or else the docstring,
+    and ends with `example`. The `shared` options follow the function's own."""
 
     def decorate(function: Function) -> click.Command:
-        command: click.Command = group.command(name, epilog=f"Example: {example}")(function)
+        command: click.Command
+        command = group.command(name, help=help_text, epilog=f"Example: {example}")(function)
+        for add_to in shared:
+            add_to(command)
         return command
 
     return decorate
 
 
-def config_option(function: Function) -> Function:
-    """--config FILE, given to the function as `config: Config`."""
-
-    @click.option(
-        "--config",
-        "config_path",
-        type=click.Path(path_type=Path),
-        default=None,
-        help="Configuration file.  [default: ./exchange.toml, else built-in defaults]",
-    )
-    @functools.wraps(function)
-    def with_config(*args: Any, config_path: Path | None, **kwargs: Any) -> Any:
-        return function(*args, config=load(config_path), **kwargs)
-
-    return with_config  # type: ignore[return-value]
+def _note_json(ctx: click.Context, param: click.Parameter, as_json: bool) -> bool:
+    ctx.meta["as_json"] = as_json
+    return as_json
 
 
-def changing_config_option(function: Function) -> Function:
-    """--config FILE for a verb that changes an exchange: checks first which exchange it would
-    change."""
+def _note_reason(ctx: click.Context, param: click.Parameter, text: str) -> None:
+    if len(text) > REASON_LENGTH:
+        problem = f"it has {len(text):,} characters; at most {REASON_LENGTH:,} are allowed"
+        raise click.BadParameter(problem)
+    ctx.meta["reason"] = text
 
-    @config_option
-    @functools.wraps(function)
-    def with_config(*args: Any, config: Config, **kwargs: Any) -> Any:
+
+def _name_exchange_first(command: click.Command) -> None:
+    run = command.callback
+
+    def checked(config: Config, **values: Any) -> Any:
+        assert run is not None, "a verb has a function"
         name_exchange(config)
-        return function(*args, config=config, **kwargs)
+        return run(config=config, **values)
 
-    return with_config  # type: ignore[return-value]
+    command.callback = checked
+
+
+_json = partial(click.option, "--json", "as_json", is_flag=True, help="Print JSON on stdout.")
+json_option = _json(callback=_note_json)
+"""--json, given to the function as `as_json`."""
+report_option = _json(callback=_note_json, expose_value=False)
+"""--json for a verb that prints its result with `report`."""
+config_option = click.option(
+    "--config", type=PATH, default=None, callback=lambda _, __, path: load(path), help=CONFIG_HELP
+)
+yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+_reason_option = click.option(
+    "--reason",
+    default="",
+    callback=_note_reason,
+    expose_value=False,
+    help="Reason, shown by `exchange audit list`.",
+)
+
+config_verb = partial(verb, shared=(config_option, report_option))
+"""A verb with --config, given to the function as `config: Config`, and --json."""
+changing_verb = partial(verb, shared=(config_option, report_option, _name_exchange_first))
+"""The same for a verb that changes an exchange: it checks first which one it would change."""
+acting_verb = partial(
+    verb, shared=(_reason_option, config_option, report_option, _name_exchange_first)
+)
+"""The same with --reason, for a verb that puts commands into the log (nodes.py)."""
 
 
 def name_exchange(config: Config) -> None:
@@ -92,11 +150,11 @@ def name_exchange(config: Config) -> None:
                 "changed. Select the right file with --config",
             )
     if config.source is None:
-        nodes = ", ".join(map(str, config.addresses.node_client))
         named = " ".join(sorted({"", *found.values()}))
         say(
-            f"no ./{FILE_NAME}: this changes exchange{named}, whose nodes are at {nodes} "
-            "(built-in defaults); --config FILE selects another one"
+            f"no ./{FILE_NAME}: this changes exchange{named}, whose nodes are at "
+            f"{joined(config.addresses.node_client)} (built-in defaults); --config FILE selects "
+            "another one"
         )
 
 
@@ -105,19 +163,36 @@ def check_symbol(symbol: str, known: Sequence[str]) -> None:
     if symbol in known:
         return
     if len(known) <= LONGEST_LIST:
-        raise click.UsageError(f"{symbol!r} is not one of {', '.join(known)}")
+        raise click.UsageError(f"{symbol!r} is not one of {joined(known)}")
     by_folded = {each.upper(): each for each in known}
     near = difflib.get_close_matches(symbol.upper(), by_folded, n=5)
-    meant = ", ".join(by_folded[each] for each in near)
-    hint = f"did you mean {meant}?" if near else "none is similar"
+    hint = f"did you mean {joined(map(by_folded.get, near))}?" if near else "none is similar"
     raise click.UsageError(f"{symbol!r} is not one of the {len(known):,} instruments; {hint}")
 
 
-def json_option(function: Function) -> Function:
-    """--json, given to the function as `as_json: bool`."""
-    return click.option("--json", "as_json", is_flag=True, help="Print JSON on stdout.")(function)
+def check_nodes(config: Config, option: str, *node_ids: int | None) -> None:
+    """Raise UsageError if an option names a node that the configuration does not have."""
+    if unknown := {each for each in node_ids if each is not None} - set(config.node_ids):
+        raise click.UsageError(f"{option} {min(unknown)}: the nodes are {joined(config.node_ids)}")
 
 
-def supervised_option(function: Function) -> Function:
-    """--supervised PID, which `exchange up` passes to its children."""
-    return click.option("--supervised", type=int, default=None, hidden=True)(function)
+def confirm(yes: bool, question: str, otherwise: str) -> None:
+    """Ask, unless --yes was given. Raises ExitWith if the answer is no."""
+    if not yes and not click.confirm(question, err=True):
+        raise Failed(otherwise)
+
+
+def read_password() -> str:
+    """Prompt twice on a terminal; otherwise read the first line of stdin."""
+    if sys.stdin.isatty():
+        return str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
+    return sys.stdin.readline().rstrip("\r\n")
+
+
+@contextlib.contextmanager
+def reraised(kind: type[Exception], ending: Callable[[str], Exception]) -> Iterator[None]:
+    """Turn an error of this kind into `ending`, such as Failed, with the same text."""
+    try:
+        yield
+    except kind as error:
+        raise ending(str(error)) from error

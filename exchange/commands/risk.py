@@ -7,31 +7,22 @@ from typing import Any, Final
 
 import click
 
-from exchange.commands.accounts import amount_of, book_positions, check_counted, known_positions
-from exchange.commands.acting import act, act_or_fail, acting_option, proposals_in, proposed, report
-from exchange.commands.options import (
-    EXIT_PROBLEM,
-    EXIT_USAGE,
-    ExitWith,
-    Function,
-    config_option,
-    json_option,
-    verb,
-)
-from exchange.commands.reading import ask
+from exchange.commands import options
+from exchange.commands.accounts import amount_of, book_positions, is_counted, known_positions
+from exchange.commands.nodes import act, act_or_fail, ask, end_if_waiting, proposals_in
+from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, cli, config_verb
 from exchange.config.file import Config
 from exchange.config.risk import ledger_command
-from exchange.output import listed, print_json, print_table, tell
+from exchange.output import Table, joined, listed, report
 from oms.accounts.limits import BreachAction, Limits, Scope, Setter, Status
 from oms.accounts.quote_guard import QuoteRules
 from oms.commands import CommandKind, ProtectQuotes, SetLimits, SetStatus
 from oms.events import EventKind, LimitsSet, StatusSet
-from oms.handlers.account_commands import no_such
+from oms.handlers.account_commands import NOT_COUNTED, no_such
 from oms.price import format_amount
 
 _MILLISECOND_NS: Final = 1_000_000
 _MONEY: Final = ("max_gross_value", "max_net_value")
-_ACTIONS: Final = [each.name.lower() for each in BreachAction]
 _SETTERS: Final = {each.name.lower().replace("_", "-"): each for each in Setter}
 _HELP: Final = {
     "max_long": "Shares of one instrument, held and in open purchases.",
@@ -47,68 +38,58 @@ _HELP: Final = {
 }
 
 
-def register(cli: click.Group) -> None:
-    """Add the verbs of this file."""
+@cli.group(epilog="Example: exchange risk show ACC1")
+def risk() -> None:
+    """Show and set limits of accounts and firms.
 
-    @cli.group(epilog="Example: exchange risk show ACC1")
-    def risk() -> None:
-        """Show and set limits of accounts and firms.
-
-        They hold where exchange.toml has risk.enabled = true. The page Accounts describes each one.
-        """
-
-    _register_show(risk)
-    _register_set(risk)
-    _register_start(risk)
-    _register_restrict(risk)
-    _register_protect_quotes(risk)
-    _register_kill_switch(cli)
+    They hold where exchange.toml has risk.enabled = true. The page Accounts describes each one.
+    """
 
 
 def _whose(function: Function) -> Function:
-    """NAME, an account, or with --firm a firm."""
-    with_firm = click.option("--firm", "is_firm", is_flag=True, help="NAME is a firm.")(function)
-    return click.argument("name")(with_firm)
+    """NAME, and the `scope` that says whether it is an account or a firm."""
+
+    def scope(ctx: click.Context, param: click.Parameter, is_firm: bool) -> Scope:
+        return Scope.FIRM if is_firm else Scope.ACCOUNT
+
+    firm = click.option("--firm", "scope", is_flag=True, callback=scope, help="NAME is a firm.")
+    return click.argument("name")(firm(function))
 
 
-def _register_show(risk: click.Group) -> None:
-    @verb(risk, "show", "exchange risk show ACC1")
-    @_whose
-    @config_option
-    @json_option
-    def show(config: Config, as_json: bool, name: str, is_firm: bool) -> None:
-        """Show the limits of an account, who has set them, and what is used."""
-        scope = Scope.FIRM if is_firm else Scope.ACCOUNT
-        facts = ask(config, "limits", int(scope), name)
-        check_counted(facts)
-        if not facts["is_known"]:
-            raise ExitWith(EXIT_PROBLEM, no_such(scope.name.lower(), name))
-        facts["restricted"] = _restricted(config, scope, name)
-        if as_json:
-            print_json(facts)
-            return
-        rows = [
-            [limit, _text(limit, value), ", ".join(_setters(facts, limit))]
-            for limit, value in facts["limits"].items()
-        ]
-        print_table(f"limits of {name}", ["limit", "value", "set by"], rows)
-        used = [[what, _text(what, value)] for what, value in facts["used"].items()]
-        print_table("used today", ["what", "value"], used)
-        if facts["restricted"]:
-            tell(f"restricted: {listed(facts['restricted'])}")
-        if facts["quote_protection"]:
-            columns = ["symbol", "window ms", "shares", "value", "pause ms"]
-            print_table("protection of quotes", columns, [*map(_quotes, facts["quote_protection"])])
+@config_verb(risk, "show", "exchange risk show ACC1")
+@_whose
+def show(config: Config, name: str, scope: Scope) -> None:
+    """Show the limits of an account, who has set them, and what is used."""
+    facts = ask(config, "limits", int(scope), name)
+    if not facts["is_counted"]:
+        raise Failed(NOT_COUNTED)
+    if not facts["is_known"]:
+        raise Failed(no_such(scope.name.lower(), name))
+    facts["restricted"] = _restricted(config, scope, name)
+    rows = []
+    for limit, value in facts["limits"].items():
+        setters = [setter for setter, limits in facts["set_by"].items() if limit in limits]
+        rows.append({"limit": limit, "value": _text(limit, value), "set by": joined(setters)})
+    used = {what: _text(what, value) for what, value in facts["used"].items()}
+    parts: list[str | Table] = [
+        Table(f"limits of {name}", rows),
+        Table.of_values("used today", used),
+    ]
+    if facts["restricted"]:
+        parts.append(f"restricted: {listed(facts['restricted'])}")
+    if facts["quote_protection"]:
+        parts.append(Table("protection of quotes", [*map(_quotes, facts["quote_protection"])]))
+    report(facts, *parts)
 
 
-def _quotes(rules: dict[str, Any]) -> list[Any]:
-    window_ms, pause_ms = (rules[each] // _MILLISECOND_NS for each in ("window_ns", "frozen_ns"))
-    most = [f"{rules['max_quantity']:,}", format_amount(rules["max_value"])]
-    return [rules["symbol"] or "all", window_ms, *most, pause_ms]
-
-
-def _setters(facts: dict[str, Any], limit: str) -> list[str]:
-    return [setter for setter, limits in facts["set_by"].items() if limit in limits]
+def _quotes(rules: dict[str, Any]) -> dict[str, Any]:
+    return {
+        "symbol": rules["symbol"] or "all",
+        "window ms": rules["window_ns"] // _MILLISECOND_NS,
+        "shares": f"{rules['max_quantity']:,}",
+        "value": format_amount(rules["max_value"]),
+        "pause ms": rules["frozen_ns"] // _MILLISECOND_NS,
+    }
 
 
 def _text(name: str, value: int) -> str:
@@ -117,109 +98,86 @@ def _text(name: str, value: int) -> str:
     return format_amount(value) if name.endswith("_value") else f"{value:,}"
 
 
-def _register_set(risk: click.Group) -> None:
-    def set_limits(
-        config: Config, as_json: bool, name: str, is_firm: bool, setter: str, **said: Any
-    ) -> None:
-        """Set limits in place of those that the same setter has set.
-
-        Those that are not named stay as they are; 0 removes one. The exchange, the clearing firm
-        and the firm can each set limits, and the lowest one holds.
-        """
-        scope = Scope.FIRM if is_firm else Scope.ACCOUNT
-        facts = ask(config, "limits", int(scope), name)
-        known: dict[str, int] = facts.get("set_by", {}).get(setter.replace("-", "_"), {})
-        new = {limit: _units(limit, value) for limit, value in said.items() if value is not None}
-        if not new:
-            raise click.UsageError("name a limit, such as --max-gross-value 1000000")
-        limits = Limits(**(known | new))
-        kind = CommandKind.SET_LIMITS
-        command = SetLimits(kind, int(_SETTERS[setter]), int(scope), name, tuple(limits))
-        events = act_or_fail(config, command)
-        holding = next(LimitsSet(*event) for event in events if event[0] == EventKind.LIMITS_SET)
-        shown = {each: value for each, value in Limits(*holding.limits)._asdict().items() if value}
-        said_so = ", ".join(f"{each} {_text(each, value)}" for each, value in shown.items())
-        report(as_json, {"name": name, "limits": shown}, f"{name}: {said_so or 'no limits'}")
-
-    decorated = json_option(acting_option(set_limits))
+def _limit_options(function: Function) -> Function:
     for limit, text in reversed(_HELP.items()):
-        kind = str if limit in _MONEY else click.IntRange(0, 10**15)
-        decorated = click.option(f"--{limit.replace('_', '-')}", limit, type=kind, help=text)(
-            decorated
-        )
-    decorated = click.option(
-        "--breach-action",
-        type=click.Choice(_ACTIONS),
-        help="What follows when the net value is above its limit.",
-    )(decorated)
-    decorated = click.option(
-        "--as", "setter", type=click.Choice(list(_SETTERS)), default="exchange", help="Who sets it."
-    )(decorated)
-    verb(risk, "set", "exchange risk set ACC1 --max-long 10000 --max-gross-value 5000000")(
-        _whose(decorated)
-    )
+        kind = str if limit in _MONEY else COUNT
+        function = click.option(f"--{limit.replace('_', '-')}", type=kind, help=text)(function)
+    return function
+
+
+@acting_verb(risk, "set", "exchange risk set ACC1 --max-long 10000 --max-gross-value 5000000")
+@_whose
+@click.option(
+    "--as", "setter", type=click.Choice(list(_SETTERS)), default="exchange", help="Who sets it."
+)
+@click.option(
+    "--breach-action",
+    type=click.Choice([each.name.lower() for each in BreachAction]),
+    help="What follows when the net value is above its limit.",
+)
+@_limit_options
+def set_limits(config: Config, name: str, scope: Scope, setter: str, **said: Any) -> None:
+    """Set limits in place of those that the same setter has set.
+
+    Those that are not named stay as they are; 0 removes one. The exchange, the clearing firm and
+    the firm can each set limits, and the lowest one holds.
+    """
+    facts = ask(config, "limits", int(scope), name)
+    known: dict[str, int] = facts.get("set_by", {}).get(setter.replace("-", "_"), {})
+    new = {limit: _units(limit, value) for limit, value in said.items() if value is not None}
+    if not new:
+        raise click.UsageError("name a limit, such as --max-gross-value 1000000")
+    limits = tuple(Limits(**(known | new)))
+    command = SetLimits(CommandKind.SET_LIMITS, int(_SETTERS[setter]), int(scope), name, limits)
+    events = act_or_fail(config, command)
+    holding = next(LimitsSet(*event) for event in events if event[0] == EventKind.LIMITS_SET)
+    shown = {each: value for each, value in Limits(*holding.limits)._asdict().items() if value}
+    said_so = joined(f"{each} {_text(each, value)}" for each, value in shown.items())
+    report({"name": name, "limits": shown}, f"{name}: {said_so or 'no limits'}")
 
 
 def _units(limit: str, value: Any) -> int:
     """A limit as the command has it."""
     if limit == "breach_action":
         return int(BreachAction[value.upper()])
-    if limit in _MONEY:
-        return amount_of(value, may_be_zero=True)
-    return int(value)
+    return amount_of(value, may_be_zero=True) if limit in _MONEY else int(value)
 
 
-def _register_start(risk: click.Group) -> None:
-    @verb(risk, "start", "exchange risk start --positions positions.csv")
-    @click.option(
-        "--positions",
-        type=click.Path(path_type=Path, exists=True, dir_okay=False),
-        help="CSV of the positions that accounts have: account, symbol, quantity, price.",
-    )
-    @acting_option
-    @json_option
-    def start(config: Config, as_json: bool, positions: Path | None) -> None:
-        """Count cash and positions from now on, on an exchange that did not.
+@acting_verb(risk, "start", "exchange risk start --positions positions.csv")
+@click.option(
+    "--positions",
+    type=FILE,
+    help="CSV of the positions that accounts have: account, symbol, quantity, price.",
+)
+def start(config: Config, positions: Path | None) -> None:
+    """Count cash and positions from now on, on an exchange that did not.
 
-        Between two trading days, while all instruments are closed. Types and cash of the accounts
-        are those in exchange.toml, which should have risk.enabled = true from then on.
-        """
-        if ask(config, "limits", int(Scope.ACCOUNT), "")["is_counted"]:
-            problem = (
-                "this exchange counts already; `exchange accounts import-positions` adds shares"
-            )
-            raise ExitWith(EXIT_PROBLEM, problem)
-        rows = known_positions(config, positions) if positions else []
-        act_or_fail(config, ledger_command(config.risk, config.accounts))
-        book_positions(config, rows)
-        report(as_json, {"positions": len(rows)}, f"counted from now on; {len(rows):,} positions")
+    Between two trading days, while all instruments are closed. Types and cash of the accounts
+    are those in exchange.toml, which should have risk.enabled = true from then on.
+    """
+    if is_counted(config):
+        raise Failed(
+            "this exchange counts already; `exchange accounts import-positions` adds shares"
+        )
+    rows = known_positions(config, positions) if positions else []
+    act_or_fail(config, ledger_command(config.risk, config.accounts))
+    book_positions(config, rows)
+    report({"positions": len(rows)}, f"counted from now on; {len(rows):,} positions")
 
 
-def _register_restrict(risk: click.Group) -> None:
-    @verb(risk, "restrict", "exchange risk restrict FIRM1 --firm AAPL MSFT")
-    @_whose
-    @click.argument("symbols", nargs=-1, required=True)
-    @click.option("--lift", is_flag=True, help="Take them off the list.")
-    @acting_option
-    @json_option
-    def restrict(
-        config: Config,
-        as_json: bool,
-        name: str,
-        is_firm: bool,
-        symbols: tuple[str, ...],
-        lift: bool,
-    ) -> None:
-        """Put instruments on the restricted list of an account or a firm.
+@acting_verb(risk, "restrict", "exchange risk restrict FIRM1 --firm AAPL MSFT")
+@_whose
+@click.argument("symbols", nargs=-1, required=True)
+@click.option("--lift", is_flag=True, help="Take them off the list.")
+def restrict(config: Config, name: str, scope: Scope, symbols: tuple[str, ...], lift: bool) -> None:
+    """Put instruments on the restricted list of an account or a firm.
 
-        New orders in them are rejected; open orders stay. `exchange risk show` has the list.
-        """
-        scope = Scope.FIRM if is_firm else Scope.ACCOUNT
-        if waiting := set_restricted(config, scope, name, dict.fromkeys(symbols, not lift)):
-            raise proposed(waiting)
-        now = _restricted(config, scope, name)
-        sentence = f"restricted for {name}: {listed(now) if now else 'nothing'}"
-        report(as_json, {"name": name, "restricted": now}, sentence)
+    New orders in them are rejected; open orders stay. `exchange risk show` has the list.
+    """
+    end_if_waiting(set_restricted(config, scope, name, dict.fromkeys(symbols, not lift)))
+    now = _restricted(config, scope, name)
+    sentence = f"restricted for {name}: {listed(now) if now else 'nothing'}"
+    report({"name": name, "restricted": now}, sentence)
 
 
 def _statuses_of(config: Config, scope: Scope, name: str) -> dict[str, Status]:
@@ -250,120 +208,83 @@ def set_restricted(config: Config, scope: Scope, name: str, wanted: dict[str, bo
     return waiting
 
 
-def _register_protect_quotes(risk: click.Group) -> None:
-    @verb(risk, "protect-quotes", "exchange risk protect-quotes MM1 --window-ms 500 --shares 5000")
-    @click.argument("account")
-    @click.option("--symbol", default="", help="One instrument.  [default: all]")
-    @click.option("--window-ms", type=click.IntRange(1, 3_600_000), default=1_000, help="Period.")
-    @click.option(
-        "--shares", type=click.IntRange(0, 10**15), default=0, help="Traded in it at most."
-    )
-    @click.option("--value", default="0", help="Traded in it at most.")
-    @click.option(
-        "--pause-ms",
-        type=click.IntRange(0, 86_400_000),
-        default=0,
-        help="How long entry is blocked then; 0: until an operator reinstates the account.",
-    )
-    @acting_option
-    @json_option
-    def protect_quotes(
-        config: Config,
-        as_json: bool,
-        account: str,
-        symbol: str,
-        window_ms: int,
-        shares: int,
-        value: str,
-        pause_ms: int,
-    ) -> None:
-        """Take the quotes of a market maker out when too much of them trades too fast.
+@acting_verb(
+    risk, "protect-quotes", "exchange risk protect-quotes MM1 --window-ms 500 --shares 5000"
+)
+@click.argument("account")
+@click.option("--symbol", default="", help="One instrument.  [default: all]")
+@click.option("--window-ms", type=click.IntRange(1, 3_600_000), default=1_000, help="Period.")
+@click.option("--shares", type=COUNT, default=0, help="Traded in it at most.")
+@click.option("--value", default="0", help="Traded in it at most.")
+@click.option(
+    "--pause-ms",
+    type=click.IntRange(0, 86_400_000),
+    default=0,
+    help="How long entry is blocked then; 0: until an operator reinstates the account.",
+)
+def protect_quotes(
+    config: Config,
+    account: str,
+    symbol: str,
+    window_ms: int,
+    shares: int,
+    value: str,
+    pause_ms: int,
+) -> None:
+    """Take the quotes of a market maker out when too much of them trades too fast.
 
-        Without --shares and --value the protection ends.
-        """
-        most = amount_of(value, may_be_zero=True)
-        rules: tuple[int, ...] = ()
-        if shares or most:
-            window_ns, pause_ns = window_ms * _MILLISECOND_NS, pause_ms * _MILLISECOND_NS
-            rules = tuple(QuoteRules(window_ns, shares, most, pause_ns))
-        act_or_fail(config, ProtectQuotes(CommandKind.PROTECT_QUOTES, account, symbol, rules))
-        state = "protected" if rules else "not protected any more"
-        facts = {"account": account, "symbol": symbol, "is_protected": bool(rules)}
-        report(as_json, facts, f"quotes of {account} are {state}")
+    Without --shares and --value the protection ends.
+    """
+    most = amount_of(value, may_be_zero=True)
+    rules: tuple[int, ...] = ()
+    if shares or most:
+        window_ns, pause_ns = window_ms * _MILLISECOND_NS, pause_ms * _MILLISECOND_NS
+        rules = tuple(QuoteRules(window_ns, shares, most, pause_ns))
+    act_or_fail(config, ProtectQuotes(CommandKind.PROTECT_QUOTES, account, symbol, rules))
+    state = "protected" if rules else "not protected any more"
+    facts = {"account": account, "symbol": symbol, "is_protected": bool(rules)}
+    report(facts, f"quotes of {account} are {state}")
 
 
-def _register_kill_switch(cli: click.Group) -> None:
-    @verb(cli, "kill-switch", "exchange kill-switch --firm FIRM1 --reason 'runaway algorithm'")
-    @click.option("--firm", help="Stop all accounts of a firm.")
-    @click.option("--account", help="Stop an account.")
-    @click.option("--session", help="Stop a FIX session, OUCH user or web account.")
-    @click.option("--everybody", is_flag=True, help="Stop everybody.")
-    @click.option("--symbol", default="", help="Only in one instrument.")
-    @click.option(
-        "--status",
-        type=click.Choice([each.name.lower() for each in Status]),
-        default="halted",
-        help="halted cancels open orders; suspended lets them rest; reducing accepts only orders "
-        "that reduce a position; active reinstates.  [default: halted]",
-    )
-    @click.option("--list", "lists", is_flag=True, help="Only show who is stopped.")
-    @acting_option
-    @json_option
-    def kill_switch(
-        config: Config,
-        as_json: bool,
-        firm: str | None,
-        account: str | None,
-        session: str | None,
-        everybody: bool,
-        symbol: str,
-        status: str,
-        lists: bool,
-    ) -> None:
-        """Stop a firm, an account, a session or everybody at once.
+@acting_verb(cli, "kill-switch", "exchange kill-switch --firm FIRM1 --reason 'runaway algorithm'")
+@click.option("--firm", help="Stop all accounts of a firm.")
+@click.option("--account", help="Stop an account.")
+@click.option("--session", help="Stop a FIX session, OUCH user or web account.")
+@click.option("--everybody", is_flag=True, help="Stop everybody.")
+@click.option("--symbol", default="", help="Only in one instrument.")
+@click.option(
+    "--status",
+    type=click.Choice([each.name.lower() for each in Status]),
+    default="halted",
+    help="halted cancels open orders; suspended lets them rest; reducing accepts only orders "
+    "that reduce a position; active reinstates.  [default: halted]",
+)
+@click.option("--list", "lists", is_flag=True, help="Only show who is stopped.")
+def kill_switch(
+    config: Config, everybody: bool, symbol: str, status: str, lists: bool, **named: str | None
+) -> None:
+    """Stop a firm, an account, a session or everybody at once.
 
-        Order entry is blocked first, then open orders are canceled; none of them trades any more.
-        Only --status active ends it, on any day and after any restart.
-        """
-        if lists:
-            _list_statuses(config, as_json)
-            return
-        chosen = [
-            (scope, name)
-            for scope, name in (
-                (Scope.FIRM, firm),
-                (Scope.ACCOUNT, account),
-                (Scope.SESSION, session),
-                (Scope.EVERYBODY, "" if everybody else None),
-            )
-            if name is not None
-        ]
-        if len(chosen) != 1:
-            problem = "say whom to stop: one of --firm, --account, --session and --everybody"
-            raise ExitWith(EXIT_USAGE, problem)
-        [(scope, name)] = chosen
-        value = int(Status[status.upper()])
-        command = SetStatus(CommandKind.SET_STATUS, int(scope), name, symbol, value)
-        events = act_or_fail(config, command)
-        told = next(StatusSet(*event) for event in events if event[0] == EventKind.STATUS_SET)
-        facts = {
-            "scope": scope.name.lower(),
-            "name": name,
-            "symbol": symbol,
-            "status": status,
-            "orders": told.orders,
-        }
-        who = f"{scope.name.lower()} {name}".strip()
-        where = f" in {symbol}" if symbol else ""
-        orders = "order is" if told.orders == 1 else "orders are"
-        canceled = f"; {told.orders:,} open {orders} being canceled" if told.orders else ""
-        report(as_json, facts, f"{who}{where} is {status}{canceled}")
-
-
-def _list_statuses(config: Config, as_json: bool) -> None:
-    rows = ask(config, "statuses")
-    if as_json:
-        print_json(rows)
+    Order entry is blocked first, then open orders are canceled; none of them trades any more.
+    Only --status active ends it, on any day and after any restart.
+    """
+    if lists:
+        rows = ask(config, "statuses")
+        report(rows, Table("stopped", rows, ["scope", "name", "symbol", "status"]))
         return
-    columns = ["scope", "name", "symbol", "status"]
-    print_table("stopped", columns, [[row[each] for each in columns] for row in rows])
+    named["everybody"] = "" if everybody else None
+    chosen = [(scope, name) for scope, name in named.items() if name is not None]
+    if len(chosen) != 1:
+        problem = "say whom to stop: one of --firm, --account, --session and --everybody"
+        raise options.ExitWith(options.EXIT_USAGE, problem)
+    [(scope, name)] = chosen
+    whose, value = int(Scope[scope.upper()]), int(Status[status.upper()])
+    events = act_or_fail(config, SetStatus(CommandKind.SET_STATUS, whose, name, symbol, value))
+    orders = next(StatusSet(*e).orders for e in events if e[0] == EventKind.STATUS_SET)
+    sentence = f"{scope} {name}".strip() + (f" in {symbol}" if symbol else "") + f" is {status}"
+    if orders:
+        sentence += (
+            f"; {orders:,} open {'order is' if orders == 1 else 'orders are'} being canceled"
+        )
+    facts = {"scope": scope, "name": name, "symbol": symbol, "status": status, "orders": orders}
+    report(facts, sentence)

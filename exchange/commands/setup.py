@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shlex
-import sys
 import time
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,14 +12,15 @@ from typing import Any, Final
 import click
 
 from cluster.admission.passwords import hash_password
-from exchange.commands.options import config_option, json_option, verb
+from exchange.commands import options
+from exchange.commands.options import PATH, cli, config_verb, report_option, reraised, verb
 from exchange.config.differences import DIFFERS, differences
 from exchange.config.file import FILE_NAME, LISTS, TABLES, Config, load
 from exchange.config.keys import toml_text
 from exchange.config.settings import AUTHORITY, certificate_names, trading_days
 from exchange.config.warnings import port_warnings, warnings
 from exchange.new_folder import PASSWORDS, write_exchange_folder
-from exchange.output import LONGEST_LIST, config_rows, print_json, print_table, program, say
+from exchange.output import LONGEST_LIST, Table, config_rows, program, report, say, wants_json
 from oms.events import TradingState
 from protocols.fix import NS_PER_SECOND
 
@@ -32,140 +32,112 @@ _WEB: Final = {
 """A new exchange has a web gateway and an operations page."""
 
 
-def register(cli: click.Group) -> None:
-    """Add the verbs of this file."""
-    _register_init(cli)
-    _register_check_config(cli)
-    _register_settings(cli)
-    _register_hash_password(cli)
+@verb(cli, "init", "exchange init my-exchange --base-port 10000")
+@click.argument("folder", type=PATH, metavar="DIR")
+@click.option(
+    "--base-port",
+    default=0,
+    show_default=True,
+    help="Added to every TCP and UDP port: with 10000, FIX is at 19001.",
+)
+@click.option(
+    "--tls",
+    is_flag=True,
+    help="Also create DIR/tls with a development authority and a certificate for each process. "
+    "Members then need TLS and a password from DIR/passwords.csv.",
+)
+@click.option(
+    "--operator",
+    metavar="NAME",
+    help="With --tls: the first operator, who can add others.  [default: your user name]",
+)
+@click.option(
+    "--symbols",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="CSV file of instruments, copied to DIR/symbols.csv. Its columns are the keys of "
+    "[[instruments]], such as symbol, tick_size, reference_price.",
+)
+@report_option
+def init(
+    folder: Path, base_port: int, tls: bool, operator: str | None, symbols: Path | None
+) -> None:
+    """Create DIR with exchange.toml and a data folder."""
+    changes = dict(_WEB)
+    if tls:
+        from exchange.operators import check_name, login_name
 
-
-def _register_init(cli: click.Group) -> None:
-    @verb(cli, "init", "exchange init my-exchange --base-port 10000")
-    @click.argument("folder", type=click.Path(path_type=Path), metavar="DIR")
-    @click.option(
-        "--base-port",
-        type=int,
-        default=0,
-        show_default=True,
-        help="Added to every TCP and UDP port: with 10000, FIX is at 19001.",
+        operator = login_name() if operator is None else operator
+        with reraised(ValueError, lambda problem: click.UsageError(f"--operator {problem}")):
+            check_name(Config(), operator)
+        changes["tls.operator"] = toml_text(operator)
+    path = write_exchange_folder(
+        folder, base_port, changes, tls=tls, for_members=tls, symbols=symbols
     )
-    @click.option(
-        "--tls",
-        is_flag=True,
-        help=(
-            "Also create DIR/tls with a development authority and a certificate for each "
-            "process. Members then need TLS and a password from DIR/passwords.csv."
-        ),
-    )
-    @click.option(
-        "--operator",
-        metavar="NAME",
-        help="With --tls: the first operator, who can add others.  [default: your user name]",
-    )
-    @click.option(
-        "--symbols",
-        type=click.Path(path_type=Path, dir_okay=False),
-        help="CSV file of instruments, copied to DIR/symbols.csv. Its columns are the keys of "
-        "[[instruments]], such as symbol, tick_size, reference_price.",
-    )
-    @json_option
-    def init(
-        folder: Path,
-        base_port: int,
-        tls: bool,
-        operator: str | None,
-        symbols: Path | None,
-        as_json: bool,
-    ) -> None:
-        """Create DIR with exchange.toml and a data folder."""
-        changes = dict(_WEB)
-        if tls:
-            from exchange.operators import check_name, login_name
-
-            operator = login_name() if operator is None else operator
-            try:
-                check_name(Config(), operator)
-            except ValueError as error:
-                raise click.UsageError(f"--operator {error}") from error
-            changes["tls.operator"] = toml_text(operator)
-        path = write_exchange_folder(
-            folder, base_port, changes, tls=tls, for_members=tls, symbols=symbols
-        )
-        for sentence in port_warnings(load(path)):
-            say(f"warning: {sentence}")
-        if as_json:
-            print_json({"config": str(path), "base_port": base_port, "tls": tls})
-            return
-        where = shlex.quote(str(folder))
-        click.echo(f"wrote {path}; start it with: {program()} up --dir {where}")
-        addresses, scheme = load(path).addresses, "https" if tls else "http"
-        for what, port, words in (
-            ("trade", addresses.web[0].port, "ann --account ACC1"),
-            ("operate", addresses.operations[0].port, "olga --role operator"),
-        ):
-            click.echo(
-                f"{what} at {scheme}://localhost:{port} after adding a user: {program()} users "
-                f"add {words} --config {shlex.quote(str(path))}"
-            )
-        if tls:
-            click.echo(
-                f"{folder / PASSWORDS} has the password of each client; clients use TLS and trust "
-                f"{folder / 'tls' / AUTHORITY}."
-            )
-            click.echo(
-                f"Commands act as operator {operator}. To add another person: {program()} access "
-                "add NAME"
-            )
-            click.echo(
-                f"{folder / 'tls'} holds a DEVELOPMENT authority: anyone who can read its ca.key "
-                "can impersonate any node. For production see README.txt in this folder."
-            )
-
-
-def _register_check_config(cli: click.Group) -> None:
-    @verb(cli, "check-config", "exchange check-config --config my-exchange/exchange.toml")
-    @click.option(
-        "--process",
-        "processes",
-        multiple=True,
-        metavar="NAME",
-        help=(
-            "Check the ports, keys and certificates of this process only, such as node-1, "
-            "gateway-fix, marketdata or operator; repeatable.  [default: all]"
-        ),
-    )
-    @config_option
-    @json_option
-    def check_config(config: Config, processes: tuple[str, ...], as_json: bool) -> None:
-        """Check a configuration and print its resolved values.
-
-        Ports are shifted, defaults are filled in and the data folder is absolute. With [tls], each
-        certificate must exist, match its key and the authority, and be valid today. Local node
-        folders must belong to the configured feed session.
-
-        Exit 2 for an invalid value (the message gives the key, the value and an example) or for
-        settings that are unsafe on a network. Warnings go to stderr, including differences from the
-        configuration in a local cluster, which does not follow edits of the file.
-        """
-        from exchange.stored_configuration import check_feed_session
-
-        _check_names(config, processes)
-        unwise = warnings(config, processes)
-        for node_id in config.node_ids:
-            check_feed_session(config, node_id)
-        rows = [
-            *config_rows(config, None if as_json else LONGEST_LIST),
-            *_certificate_rows(config, processes),
-            *_trading_day_rows(config),
+    config, scheme = load(path), "https" if tls else "http"
+    for sentence in port_warnings(config):
+        say(f"warning: {sentence}")
+    lines = [f"wrote {path}; start it with: {program()} up --dir {shlex.quote(str(folder))}"]
+    for what, port, words in (
+        ("trade", config.addresses.web[0].port, "ann --account ACC1"),
+        ("operate", config.addresses.operations[0].port, "olga --role operator"),
+    ):
+        command = f"{program()} users add {words} --config {shlex.quote(str(path))}"
+        lines.append(f"{what} at {scheme}://localhost:{port} after adding a user: {command}")
+    if tls:
+        add = f"{program()} access add NAME"
+        lines += [
+            f"{folder / PASSWORDS} has the password of each client; clients use TLS and trust "
+            f"{folder / 'tls' / AUTHORITY}.",
+            f"Commands act as operator {operator}. To add another person: {add}",
+            f"{folder / 'tls'} holds a DEVELOPMENT authority: anyone who can read its ca.key can "
+            "impersonate any node. For production see README.txt in this folder.",
         ]
-        if as_json:
-            print_json(dict(rows))
-        else:
-            title = str(config.source or f"no ./{FILE_NAME}: built-in defaults")
-            print_table(title, ["key", "value"], [[key, json.dumps(value)] for key, value in rows])
-        for sentence in [*unwise, *port_warnings(config), *_differences(config)]:
-            say(f"warning: {sentence}")
+    report({"config": str(path), "base_port": base_port, "tls": tls}, *lines)
+
+
+@config_verb(cli, "check-config", "exchange check-config --config my-exchange/exchange.toml")
+@click.option(
+    "--process",
+    "processes",
+    multiple=True,
+    metavar="NAME",
+    help="Check the ports, keys and certificates of this process only, such as node-1, "
+    "gateway-fix, marketdata or operator; repeatable.  [default: all]",
+)
+def check_config(config: Config, processes: tuple[str, ...]) -> None:
+    """Check a configuration and print its resolved values.
+
+    Ports are shifted, defaults are filled in and the data folder is absolute. With [tls], each
+    certificate must exist, match its key and the authority, and be valid today. Local node folders
+    must belong to the configured feed session.
+
+    Exit 2 for an invalid value (the message gives the key, the value and an example) or for
+    settings that are unsafe on a network. Warnings go to stderr, including differences from the
+    configuration in a local cluster, which does not follow edits of the file.
+    """
+    from exchange.certificates import certificates_of
+    from exchange.stored_configuration import check_feed_session
+
+    names = certificate_names(config)
+    if unknown := set(processes) - set(names):
+        raise click.UsageError(f"--process {min(unknown)}: the processes are {', '.join(names)}")
+    unwise = warnings(config, processes)
+    for node_id in config.node_ids:
+        check_feed_session(config, node_id)
+    facts: dict[str, Any] = dict(config_rows(config, None if wants_json() else LONGEST_LIST))
+    for process in processes or names:
+        for found in certificates_of(config, process):
+            facts[f"{found.path.name} is valid until"] = f"{found.not_after:%Y-%m-%d}"
+    days = trading_days(config)
+    if days is not None and (schedule := days.schedule_at(time.time_ns())) is not None:
+        phases = facts[f"trading day {schedule.date} in UTC"] = {}
+        for time_ns, trading_state in schedule.phases:
+            begins = datetime.fromtimestamp(time_ns // NS_PER_SECOND, UTC)
+            phases[f"{begins:%Y-%m-%d %H:%M:%S}"] = TradingState(trading_state).name.lower()
+    rows = [{"key": key, "value": json.dumps(value)} for key, value in facts.items()]
+    report(facts, Table(str(config.source or f"no ./{FILE_NAME}: built-in defaults"), rows))
+    for sentence in [*unwise, *port_warnings(config), *_differences(config)]:
+        say(f"warning: {sentence}")
 
 
 def _differences(config: Config) -> list[str]:
@@ -177,75 +149,32 @@ def _differences(config: Config) -> list[str]:
         held = held_on_this_machine(config)
     except (JournalError, OSError) as error:
         return [f"the file cannot be compared with the configuration in the cluster: {error}"]
-    if held is None:
-        return []
-    return [f"{DIFFERS}: {sentence}" for sentence in differences(config, held)]
+    return [] if held is None else [f"{DIFFERS}: {each}" for each in differences(config, held)]
 
 
-def _register_settings(cli: click.Group) -> None:
-    @verb(cli, "settings", "exchange settings trading_day")
-    @click.argument("table", type=click.Choice([*TABLES, *LISTS]), required=False)
-    def settings(table: str | None) -> None:
-        """Describe the keys of exchange.toml: all, or those of TABLE."""
-        from exchange.config.reference import part_on, reference_page
+@verb(cli, "settings", "exchange settings trading_day")
+@click.argument("table", type=click.Choice([*TABLES, *LISTS]), required=False)
+def settings(table: str | None) -> None:
+    """Describe the keys of exchange.toml: all, or those of TABLE."""
+    from exchange.config.reference import part_on, reference_page
 
-        click.echo(part_on(table) if table else reference_page(), nl=False)
-
-
-def _register_hash_password(cli: click.Group) -> None:
-    @verb(cli, "hash-password", "exchange hash-password --ouch")
-    @click.option(
-        "--ouch",
-        is_flag=True,
-        help="For [[ouch_users]] and GLIMPSE: at most 10 characters, case-insensitive.",
-    )
-    def hash_password_command(ouch: bool) -> None:
-        """Hash the password of a client.
-
-        Prints a password_hash for [[fix_sessions]] and [[drop_copy_sessions]], or with --ouch for
-        [[ouch_users]] and marketdata.glimpse_password_hash. On a terminal it prompts twice for the
-        password; otherwise it reads the first line of stdin. Each hash has a random salt, so
-        repeated runs differ.
-        """
-        if sys.stdin.isatty():
-            password = click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True)
-        else:
-            password = sys.stdin.readline().rstrip("\r\n")
-        try:
-            click.echo(hash_password(password, is_caseless=ouch))
-        except ValueError as error:
-            raise click.UsageError(str(error)) from error
+    click.echo(part_on(table) if table else reference_page(), nl=False)
 
 
-def _trading_day_rows(config: Config) -> list[list[Any]]:
-    """The schedule of the current or next day; no rows without a schedule."""
-    days = trading_days(config)
-    schedule = None if days is None else days.schedule_at(time.time_ns())
-    if schedule is None:
-        return []
-    phases = {}
-    for time_ns, trading_state in schedule.phases:
-        begins = datetime.fromtimestamp(time_ns // NS_PER_SECOND, UTC)
-        phases[f"{begins:%Y-%m-%d %H:%M:%S}"] = TradingState(trading_state).name.lower()
-    return [[f"trading day {schedule.date} in UTC", phases]]
+@verb(cli, "hash-password", "exchange hash-password --ouch")
+@click.option(
+    "--ouch",
+    is_flag=True,
+    help="For [[ouch_users]] and GLIMPSE: at most 10 characters, case-insensitive.",
+)
+def print_password_hash(ouch: bool) -> None:
+    """Hash the password of a client.
 
-
-def _check_names(config: Config, processes: tuple[str, ...]) -> None:
-    """Raise UsageError for a process that the configuration does not have."""
-    names = certificate_names(config)
-    unknown = sorted(set(processes) - set(names))
-    if unknown:
-        raise click.UsageError(f"--process {unknown[0]}: the processes are {', '.join(names)}")
-
-
-def _certificate_rows(config: Config, processes: tuple[str, ...]) -> list[list[Any]]:
-    """(name, last day) of the certificates of each process. Raises ConfigError."""
-    from exchange.certificates import certificates_of
-
-    rows: list[list[Any]] = []
-    for process in processes or certificate_names(config):
-        for found in certificates_of(config, process):
-            row = [f"{found.path.name} is valid until", f"{found.not_after:%Y-%m-%d}"]
-            if row not in rows:  # all FIX gateways present the same one
-                rows.append(row)
-    return rows
+    Prints a password_hash for [[fix_sessions]] and [[drop_copy_sessions]], or with --ouch for
+    [[ouch_users]] and marketdata.glimpse_password_hash. On a terminal it prompts twice for the
+    password; otherwise it reads the first line of stdin. Each hash has a random salt, so repeated
+    runs differ.
+    """
+    password = options.read_password()
+    with reraised(ValueError, click.UsageError):
+        click.echo(hash_password(password, is_caseless=ouch))

@@ -12,18 +12,11 @@ from pathlib import Path
 
 import click
 
-from exchange.commands.options import (
-    EXIT_OK,
-    EXIT_PROBLEM,
-    ExitWith,
-    config_option,
-    json_option,
-    verb,
-)
+from exchange.commands.options import EXIT_OK, EXIT_PROBLEM, PATH, Failed, cli, config_verb
 from exchange.config.file import Config
 from exchange.config.settings import line_settings
 from exchange.http_client import CONNECT_ERRORS, get_json, node_statuses
-from exchange.output import print_table
+from exchange.output import print_json, print_table, say, wants_json
 from marketdata.tape import CaptureWriter, Tape, format_line, live, read_capture
 from marketdata.validator import Finding, StreamValidator
 
@@ -32,87 +25,75 @@ Show = Callable[[int, bytes], None]
 PROGRESS_EVERY_S = 5.0
 
 
-def register(cli: click.Group) -> None:
-    """Add the verb of this file."""
+@config_verb(cli, "tape", "exchange tape --from-start --json")
+@click.argument(
+    "source", metavar="[FILE]", required=False, type=click.Path(exists=True, path_type=Path)
+)
+@click.option("--from-start", is_flag=True, help="Start with the oldest stored message.")
+@click.option("--validate", is_flag=True, help="Print errors in the stream instead.")
+@click.option(
+    "--capture", metavar="NEW", type=PATH, help="Write all messages to this new BinaryFILE instead."
+)
+@click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
+def tape(
+    config: Config,
+    source: Path | None,
+    from_start: bool,
+    validate: bool,
+    capture: Path | None,
+    count: int | None,
+) -> int:
+    """Print decoded ITCH messages, one per line.
 
-    @verb(cli, "tape", "exchange tape --from-start --json")
-    @click.argument(
-        "source", metavar="[FILE]", required=False, type=click.Path(exists=True, path_type=Path)
-    )
-    @click.option("--from-start", is_flag=True, help="Start with the oldest stored message.")
-    @click.option("--validate", is_flag=True, help="Print errors in the stream instead.")
-    @click.option(
-        "--capture",
-        metavar="NEW",
-        type=click.Path(path_type=Path),
-        help="Write all messages to this new BinaryFILE instead.",
-    )
-    @click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
-    @config_option
-    @json_option
-    def tape(
-        config: Config,
-        source: Path | None,
-        from_start: bool,
-        validate: bool,
-        capture: Path | None,
-        count: int | None,
-        as_json: bool,
-    ) -> int:
-        """Print decoded ITCH messages, one per line.
+    Live from both multicast lines, until Ctrl-C; or those of FILE, which is a BinaryFILE, a
+    folder with *.messages files of a stopped exchange, or one such file.
 
-        Live from both multicast lines, until Ctrl-C; or those of FILE, which is a BinaryFILE, a
-        folder with *.messages files of a stopped exchange, or one such file.
+    --validate rebuilds the books from the messages alone, from the very first, and prints
+    each contradiction (sequence numbers, order references, shares, crossed books, priority,
+    match numbers, time, states, ...) and counts at the end. Exit 1 when there are any.
+    --capture writes all messages that are kept, and may be combined with it.
+    """
+    first = None
+    if source is None and (from_start or validate or capture is not None):
+        first = asyncio.run(_first_kept(config))
+        not_kept = f"messages 1 to {first - 1} are no longer stored"
+        if first > 1 and validate:
+            raise Failed(f"tape: {not_kept}, and cannot be validated")
+        if first > 1:
+            say(not_kept)
+    as_json, decoder = wants_json(), Tape()
+    validation = _Validation(as_json) if validate else None
 
-        --validate rebuilds the books from the messages alone, from the very first, and prints
-        each contradiction (sequence numbers, order references, shares, crossed books, priority,
-        match numbers, time, states, ...) and counts at the end. Exit 1 when there are any.
-        --capture writes all messages that are kept, and may be combined with it.
-        """
-        first = None
-        if source is None and (from_start or validate or capture is not None):
-            first = asyncio.run(_first_kept(config))
-            if first > 1 and validate:
-                raise ExitWith(EXIT_PROBLEM, f"tape: {_not_kept(first)}, and cannot be validated")
-            if first > 1:
-                click.echo(_not_kept(first), err=True)
-        validation = _Validation(as_json) if validate else None
-        show = _printer(as_json)
+    def show(sequence: int, message: bytes) -> None:
         if validation is not None:
-            show = validation.receive
-        elif capture is not None:
-            show = _nothing
-        try:
-            with _captured(capture, show) as shown:
-                if source is not None:
-                    for sequence, message in islice(read_capture(source), count):
-                        shown(sequence, message)
-                else:
-                    with contextlib.suppress(KeyboardInterrupt):
-                        asyncio.run(_show_live(config, first, count, shown))
-        except BrokenPipeError:  # as in `exchange tape | head`
-            raise
-        except (OSError, ValueError) as error:  # ItchError, BinaryFileError, DayFileError
-            if validation is not None:
-                validation.end()
-            raise ExitWith(EXIT_PROBLEM, f"tape: {error}") from error
-        return EXIT_OK if validation is None else validation.end()
+            validation.receive(sequence, message)
+        elif capture is None:
+            described = decoder.describe(sequence, message)
+            click.echo(json.dumps(described) if as_json else format_line(described))
 
-
-def _nothing(sequence: int, message: bytes) -> None:
-    """Captured messages are not printed."""
+    try:
+        with contextlib.nullcontext(show) if capture is None else _captured(capture, show) as take:
+            if source is not None:
+                for sequence, message in islice(read_capture(source), count):
+                    take(sequence, message)
+            else:
+                with contextlib.suppress(KeyboardInterrupt):
+                    asyncio.run(_show_live(config, first, count, take))
+    except BrokenPipeError:  # as in `exchange tape | head`
+        raise
+    except (OSError, ValueError) as error:  # ItchError, BinaryFileError, DayFileError
+        if validation is not None:
+            validation.end()
+        raise Failed(f"tape: {error}") from error
+    return EXIT_OK if validation is None else validation.end()
 
 
 @contextlib.contextmanager
-def _captured(path: Path | None, show: Show) -> Iterator[Show]:
-    """Wrap `show` so that it also writes each message to a new capture file, if there is a path."""
-    if path is None:
-        yield show
-        return
+def _captured(path: Path, show: Show) -> Iterator[Show]:
+    """Wrap `show` so that it also writes each message to a new capture file."""
     if path.exists():
         raise click.UsageError(f"{path} already exists; a capture needs a new file")
-    written = 0
-    said_s = time.monotonic()
+    written, said_s = 0, time.monotonic()
     with CaptureWriter(path) as writer:
 
         def write(sequence: int, message: bytes) -> None:
@@ -120,14 +101,13 @@ def _captured(path: Path | None, show: Show) -> Iterator[Show]:
             writer.write((message,))
             written += 1
             show(sequence, message)
-            now_s = time.monotonic()
-            if now_s - said_s >= PROGRESS_EVERY_S:
-                said_s = now_s
+            if time.monotonic() - said_s >= PROGRESS_EVERY_S:
+                said_s = time.monotonic()
                 writer.flush()
-                click.echo(f"{written} messages in {path}", err=True)
+                say(f"{written} messages in {path}")
 
         yield write
-    click.echo(f"{written} messages in {path}", err=True)
+    say(f"{written} messages in {path}")
 
 
 class _Validation:
@@ -146,7 +126,7 @@ class _Validation:
         self._print(self._validator.finish())
         summary = self._validator.summary()
         if self._as_json:
-            click.echo(json.dumps({"summary": summary}))
+            print_json({"summary": summary})
         else:
             rows = [[name.replace("_", " "), count] for name, count in summary.items()]
             print_table("valid" if not summary["findings"] else "NOT VALID", ["what", "n"], rows)
@@ -155,20 +135,9 @@ class _Validation:
     def _print(self, findings: list[Finding]) -> None:
         for sequence, check, text in findings:
             if self._as_json:
-                found = {"sequence": sequence, "check": check.value, "text": text}
-                click.echo(json.dumps(found))
+                print_json({"sequence": sequence, "check": check.value, "text": text})
             else:
                 click.echo(f"{sequence} {check.value}: {text}")
-
-
-def _printer(as_json: bool) -> Show:
-    tape = Tape()
-
-    def show(sequence: int, message: bytes) -> None:
-        described = tape.describe(sequence, message)
-        click.echo(json.dumps(described) if as_json else format_line(described))
-
-    return show
 
 
 async def _first_kept(config: Config) -> int:
@@ -180,19 +149,11 @@ async def _first_kept(config: Config) -> int:
         return 1
 
 
-def _not_kept(first: int) -> str:
-    return f"messages 1 to {first - 1} are no longer stored"
-
-
 async def _show_live(config: Config, first: int | None, count: int | None, show: Show) -> None:
-    messages = live(
-        line_settings(config),
-        rerequest=config.addresses.rerequest,
-        start_at=first,
-    )
+    messages = live(line_settings(config), rerequest=config.addresses.rerequest, start_at=first)
     if not await node_statuses(dict(enumerate(config.addresses.node_http, 1))):
         where = f"{config.addresses.line_a} and {config.addresses.line_b}"
-        click.echo(f"no node answers; waiting for messages on {where}", err=True)
+        say(f"no node answers; waiting for messages on {where}")
     shown = 0
     async with contextlib.aclosing(messages):  # type: ignore[type-var]
         async for sequence, message in messages:

@@ -188,6 +188,10 @@ def test_what_thousands_of_instruments_did_is_a_line(
     async def market(*_: Any, **__: Any) -> dict[str, Any]:
         return market_status(machine.state)
 
+    async def running(*_: Any) -> dict[int, str]:
+        return {}  # the default ports may be those of somebody's exchange
+
+    monkeypatch.setattr("exchange.exchange_ids.running_exchanges", running)
     monkeypatch.setattr(admin, "submit_operator_command", submit)
     monkeypatch.setattr(admin, "ask_leader", market)
     halted = run("market", "halt", "--config", large)

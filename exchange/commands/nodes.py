@@ -1,0 +1,117 @@
+"""Queries of verbs to the nodes, and commands, which enter the log with the operator's name and
+reason. All raise Unreachable and NoQuorum."""
+
+from __future__ import annotations
+
+import asyncio
+import getpass
+import os
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, TypeVar
+
+import click
+
+from cluster import admin
+from exchange.commands.options import EXIT_OK, ExitWith, Failed
+from exchange.config.file import Config
+from exchange.config.settings import client_tls, node_addresses
+from exchange.output import report
+from oms.commands import Command
+from oms.events import ChangeProposed, CommandRefused, Event, EventKind
+
+T = TypeVar("T")
+
+
+def on_nodes(
+    config: Config, call: Callable[..., Coroutine[Any, Any, T]], *values: Any, **options: Any
+) -> T:
+    """Run a function that takes the nodes' addresses and `tls`, as those of cluster.admin do."""
+    return asyncio.run(call(node_addresses(config), *values, tls=client_tls(config), **options))
+
+
+def ask(config: Config, question: str, *values: Any) -> Any:
+    """The leader's answer to a query that does not pass through the log."""
+    return on_nodes(config, admin.ask_leader, question, *values)
+
+
+def ask_all(config: Config, question: str, *values: Any) -> Any:
+    """The same for a paged answer, which has rows under the name of the question and their number
+    in `total`: the first page, with the rows of all."""
+    facts = page = ask(config, question, *values, 0)
+    rows = list(page[question])
+    while page[question] and len(rows) < page["total"]:
+        page = ask(config, question, *values, len(rows))
+        rows += page[question]
+    return facts | {question: rows}
+
+
+def reason() -> str:
+    """The --reason of the current verb."""
+    return str(click.get_current_context().meta["reason"])
+
+
+def operator_name(config: Config) -> str:
+    """The name in the operator's certificate; without TLS, the unverified local user name."""
+    if config.tls.authority is not None:
+        return config.tls.operator
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # a container's user has a number only
+        return str(os.getuid())
+
+
+def act(config: Config, *commands: Command, **options: Any) -> list[Any]:
+    """Put commands of an operator into the log; options and result as of admin.submit."""
+    options |= {"operator": operator_name(config), "reason": reason()}
+    return on_nodes(config, admin.submit_operator_command, *commands, **options)
+
+
+def act_or_fail(config: Config, command: Command, **options: Any) -> list[Any]:
+    """`act` for a command that the exchange may refuse, or keep for a second operator: raises
+    ExitWith for both."""
+    events = act(config, command, **options)
+    end_if_waiting(proposals_in(events))
+    return events
+
+
+def act_in_parts(
+    config: Config, rows: Sequence[T], together: int, command_of: Callable[[tuple[T, ...]], Command]
+) -> list[int]:
+    """Give one command for each `together` rows, so that no order waits for all of them. Return the
+    numbers of those that wait for a second operator. Raises ExitWith for a refusal."""
+    starts = range(0, len(rows), together)
+    numbers: list[int] = []
+    answered = iter(starts)
+
+    def take(events: list[Event]) -> None:
+        first = next(answered)
+        done = f"the first {first:,} rows were taken" if first else ""
+        numbers.extend(proposals_in(events, done))
+
+    if rows:
+        commands = [command_of(tuple(rows[first : first + together])) for first in starts]
+        act(config, *commands, on_answer=take)
+    return numbers
+
+
+def proposals_in(events: Sequence[Event], done: str = "") -> list[int]:
+    """The numbers of the changes that wait. Raises ExitWith for a refusal, with its sentence and
+    with what was `done` before."""
+    for event in events:
+        if event[0] == EventKind.COMMAND_REFUSED:
+            problem = CommandRefused(*event).problem
+            raise Failed(f"{problem}; {done}" if done else problem)
+    return [ChangeProposed(*each).number for each in events if each[0] == EventKind.CHANGE_PROPOSED]
+
+
+def end_if_waiting(numbers: Sequence[int], then: str = "", **facts: Any) -> None:
+    """End the verb if these changes wait for a second operator. `then` ends its sentence. With
+    --json the numbers and `facts` are printed."""
+    if not numbers:
+        return
+    report({"waits_for_approval": list(numbers), **facts})
+    waits = f"change {numbers[0]} adds risk, and waits"
+    if len(numbers) > 1:
+        waits = f"{len(numbers):,} changes add risk, and wait"
+    command = f"exchange approvals approve {' '.join(map(str, numbers))}"
+    raise ExitWith(EXIT_OK, f"{waits} for a second operator, who types: {command}{then}")
