@@ -8,8 +8,6 @@ and a killed node returns sooner.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Final
 
 __all__ = ["aiohttp", "web"]
@@ -17,20 +15,13 @@ __all__ = ["aiohttp", "web"]
 _AUTHORITIES: Final = "SSL_CERT_FILE"
 """Where OpenSSL looks for the file of the machine's authorities, if it is set."""
 
-
-@contextmanager
-def _without_authorities() -> Iterator[None]:
-    before = os.environ.get(_AUTHORITIES)
-    os.environ[_AUTHORITIES] = os.devnull
-    try:
-        yield
-    finally:
-        if before is None:
-            del os.environ[_AUTHORITIES]
-        else:
-            os.environ[_AUTHORITIES] = before
-
-
-with _without_authorities():
+_before = os.environ.get(_AUTHORITIES)
+os.environ[_AUTHORITIES] = os.devnull
+try:
     import aiohttp
     from aiohttp import web
+finally:
+    if _before is None:
+        del os.environ[_AUTHORITIES]
+    else:
+        os.environ[_AUTHORITIES] = _before

@@ -13,7 +13,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from typing import Any, Final
 
 from cluster.codec import unpack
@@ -31,11 +31,8 @@ _NICENESS: Final = 5
 _ANSWER_BYTES_MAX: Final = 256 << 10
 
 
-class NoAnswer(Exception):
-    """The node does not answer."""
-
-    def __init__(self) -> None:
-        super().__init__(f"the node has not answered for {ANSWER_S:g} s")
+def _not_ready(why: str = f"the node has not answered for {ANSWER_S:g} s") -> web.HTTPException:
+    return web.HTTPServiceUnavailable(text=f"not ready: {why}\n")
 
 
 class NodeLink:
@@ -56,7 +53,7 @@ class NodeLink:
         self._loop.add_reader(node, self._on_readable)
 
     async def progress(self) -> Progress:
-        """Return the node's current progress. Raises NoAnswer."""
+        """Return the node's current progress. Raises status 503 if it does not answer."""
         if self._wanted is None:
             self._wanted = self._loop.create_future()
             if self._asked is None:
@@ -65,7 +62,7 @@ class NodeLink:
             async with asyncio.timeout(ANSWER_S):
                 return await asyncio.shield(self._wanted)
         except TimeoutError:
-            raise NoAnswer from None
+            raise _not_ready() from None
 
     def _ask(self) -> None:
         self._next_s = self._loop.time() + _QUESTION_EVERY_S
@@ -101,7 +98,7 @@ class Pages:
 
     def application(self) -> web.Application:
         """Every page."""
-        application = web.Application(middlewares=[_without_an_answer])
+        application = web.Application()
         application.router.add_get("/healthz", self._healthz)
         application.router.add_get("/readyz", self._readyz)
         application.router.add_get("/status", self._status)
@@ -110,9 +107,7 @@ class Pages:
         return application
 
     async def _not_found(self, _: web.Request) -> web.Response:
-        return web.Response(
-            status=404, text="not found; the pages are /healthz /readyz /status /metrics\n"
-        )
+        raise web.HTTPNotFound(text="not found; the pages are /healthz /readyz /status /metrics\n")
 
     async def _healthz(self, _: web.Request) -> web.Response:
         await self._node.progress()
@@ -120,10 +115,9 @@ class Pages:
 
     async def _readyz(self, _: web.Request) -> web.Response:
         """200 when another node may be stopped without harm, as far as this one is concerned."""
-        reason = not_ready(await self._node.progress())
-        if reason is None:
-            return web.Response(text="ready\n")
-        return web.Response(status=503, text=f"not ready: {reason}\n")
+        if reason := not_ready(await self._node.progress()):
+            raise _not_ready(reason)
+        return web.Response(text="ready\n")
 
     async def _status(self, _: web.Request) -> web.Response:
         return web.json_response(await self._read_status())
@@ -137,21 +131,11 @@ class Pages:
         progress = await self._node.progress()
         condition = self._node.condition
         if condition is None:  # it precedes the first answer, unless it failed
-            raise NoAnswer
+            raise _not_ready()
         for stage, counted in condition.stages.items():
             self._timings.setdefault(stage, Timings()).copy(counted)
         self._pauses.copy(condition.pauses)
         return status_of(progress, condition, self._timings, self._pauses)
-
-
-@web.middleware
-async def _without_an_answer(
-    request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
-) -> web.StreamResponse:
-    try:
-        return await handler(request)
-    except NoAnswer as error:
-        return web.Response(status=503, text=f"not ready: {error}\n")
 
 
 class _NodeLog(logging.Handler):
@@ -175,15 +159,11 @@ async def _serve(node: socket.socket, port: socket.socket, names: Sequence[str])
     await asyncio.Event().wait()  # until the node ends
 
 
-def _give_way() -> None:
-    """Give matching priority: a batch process that the node wakes waits for its turn instead of
-    preempting the node."""
+def _main(port: str, *names: str) -> None:
+    # Give matching priority: a batch process that the node wakes waits for its turn instead of
+    # preempting the node. Not before the imports: the supervisor waits for the pages.
     os.nice(_NICENESS)
     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
-
-
-def _main(port: str, *names: str) -> None:
-    _give_way()  # not sooner: the supervisor waits for the pages
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)  # this process ends with the node
     node = socket.socket(fileno=os.dup(sys.stdin.fileno()))

@@ -24,7 +24,7 @@ from __future__ import annotations
 import secrets
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -47,7 +47,6 @@ from cluster.verify import verify
 TERM_STEP: Final = 1_000_000
 """A copy starts one to two such steps above the survivor's term. Each election raises the term by
 one, so the lost nodes cannot have reached it."""
-PARTIAL_SUFFIX: Final = ".partial"
 _DISK: Final = RealDisk()
 
 
@@ -80,11 +79,6 @@ class Survivor:
     cluster_id: str
     members: tuple[int, ...]
 
-    @property
-    def identity(self) -> Identity:
-        """The exchange that the folder belongs to."""
-        return Identity(self.cluster_id, self.members)
-
 
 @contextmanager
 def stopped(folder: Path) -> Iterator[None]:
@@ -111,8 +105,7 @@ def inspect(service: type[Service], folder: Path) -> Survivor:
             f"{folder}: a snapshot from another node has arrived in it and is not in place yet; "
             "start this node alone, stop it again, and repeat"
         )
-    problems = verify(service, [folder]).problems
-    if problems:
+    if problems := verify(service, [folder]).problems:
         first = problems[0]
         raise RescueError(
             f"{first.file} at byte {first.offset}: {first.what} (`exchange verify {folder}` shows "
@@ -133,8 +126,7 @@ def _replayed(service: type[Service], folder: Path, folders: NodeFolders) -> Sur
     committed_event_seq = replica.next_event_seq - 1
     tail: list[Entry] = [entry for entry in log.entries if entry[1] > committed_index]
     for command, index, term in tail:
-        payload = batch_payload(command)
-        if payload is not None:
+        if (payload := batch_payload(command)) is not None:
             replica.apply(index, term, payload)
     _, last_index, last_term = tail[-1] if tail else last
     if not last_index:
@@ -160,8 +152,7 @@ def check_target(target: Path) -> None:
     """Raise RescueError if the target folder, or a partial one, exists."""
     if target.exists():
         raise RescueError(f"{target}: exists already; nothing is ever overwritten. Move it away")
-    partial = _partial(target)
-    if partial.exists():
+    if (partial := partial_of(target)).exists():
         raise RescueError(f"{partial}: left by a rescue that was interrupted; remove it and repeat")
 
 
@@ -171,24 +162,33 @@ def make_member(service: type[Service], survivor: Survivor, node_id: int, target
 
     The folder appears as a whole or not at all. Raises RescueError."""
     check_target(target)
-    partial = _partial(target)
     term = survivor.term + TERM_STEP + secrets.randbelow(TERM_STEP)
+    identity = Identity(survivor.cluster_id, survivor.members)
     try:
-        try:
+        with appearing_whole(target) as partial:
             _copy(survivor.folder, partial)
-            become_voter(service, partial, node_id, term, survivor.identity)
-        except BaseException:
-            shutil.rmtree(partial, ignore_errors=True)
-            raise
-        _DISK.rename(partial, target)
-        _DISK.sync_directory(target.parent)
+            become_voter(service, partial, node_id, term, identity)
     except (OSError, JournalError) as error:
         raise RescueError(f"{target} was not made: {error}") from error
     return term
 
 
-def _partial(target: Path) -> Path:
-    return target.with_name(target.name + PARTIAL_SUFFIX)
+def partial_of(target: Path) -> Path:
+    """The name of a folder while it is written."""
+    return target.with_name(f"{target.name}.partial")
+
+
+@contextmanager
+def appearing_whole(target: Path) -> Iterator[Path]:
+    """Yield the partial folder of `target`. It then gets its final name durably, or is removed
+    after an error."""
+    try:
+        yield partial_of(target)
+        _DISK.rename(partial_of(target), target)
+    except BaseException:
+        shutil.rmtree(partial_of(target), ignore_errors=True)
+        raise
+    _DISK.sync_directory(target.parent)
 
 
 def become_voter(
@@ -203,11 +203,9 @@ def become_voter(
     to `term`, and mark the folder as that of a voter. Raises OSError, JournalError."""
     folders = NodeFolders(folder, {})
     storage = NodeStorage(service, _DISK, folders, node_id=node_id, segment_bytes=segment_bytes)
-    try:
+    with closing(storage):
         storage.journal.setCurrentTerm(term, str(node_id))
         storage.journal.flush_sync()
-    finally:
-        storage.close()
     marker.write_marker(_DISK, folders.wal, node_id, identity)
 
 

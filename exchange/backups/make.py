@@ -10,30 +10,24 @@ it.
 from __future__ import annotations
 
 import asyncio
-import shutil
+import functools
 import time
+from contextlib import closing
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final
 
 from cluster import admin
 from cluster.replica import stored_identity
+from cluster.rescue import appearing_whole, partial_of
 from cluster.snapshots.node_storage import EVENTS
-from cluster.snapshots.store import SnapshotHeader, SnapshotStore, snapshot_name
+from cluster.snapshots.store import SnapshotStore, snapshot_name
 from cluster.storage.copying import Copied, copy_file
-from cluster.storage.day_files import DayFileError, FileKind, files_before
+from cluster.storage.day_files import DayFileError, files_before
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.segment import JournalError
-from exchange.backups.manifest import (
-    FILE_NAME,
-    GATEWAYS,
-    NODE,
-    BackupError,
-    Manifest,
-    encode_manifest,
-    utc,
-)
+from exchange.backups.manifest import FILE_NAME, GATEWAYS, NODE, BackupError, Manifest
 from exchange.config.file import FILE_NAME as CONFIG_NAME
 from exchange.config.file import Config
 from exchange.config.settings import client_tls, node_addresses
@@ -41,7 +35,6 @@ from exchange.exchange_ids import FILE_NAME as ID_NAME
 from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
 
-PARTIAL_SUFFIX: Final = ".partial"
 SECOND: Final = 1 << 20
 """Terms per second of the clock: see restore.py."""
 _SNAPSHOT_TIMEOUT_S: Final = 600.0
@@ -56,7 +49,7 @@ def make_backup(config: Config, target: Path, node_id: int | None) -> Manifest:
 
     Raises BackupError, or Unreachable or NoQuorum if the exchange is unavailable.
     """
-    partial = target.with_name(target.name + PARTIAL_SUFFIX)
+    partial = partial_of(target)
     if target.exists():
         raise BackupError(f"{target}: already exists and is not overwritten. Choose a new folder")
     if partial.exists():
@@ -69,16 +62,10 @@ def make_backup(config: Config, target: Path, node_id: int | None) -> Manifest:
         make_sure_of_room(config, target, node_id, status)
         _DISK.make_directory(partial.parent)
         partial.mkdir(mode=0o700)
-        try:
-            manifest = _fill(config, partial, node_id)
-            _DISK.rename(partial, target)
-            _DISK.sync_directory(target.parent)
-        except BaseException:
-            shutil.rmtree(partial, ignore_errors=True)
-            raise
+        with appearing_whole(target):
+            return _fill(config, partial, node_id)
     except (OSError, DayFileError, JournalError) as error:
         raise BackupError(f"{target} was not created: {error}") from error
-    return manifest
 
 
 async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[str, Any]]:
@@ -91,15 +78,14 @@ async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[st
             f"{config.data_dir}: contains no node folder. Run this command on a node's machine"
         )
     addresses, tls = node_addresses(config), client_tls(config)
-    found: dict[int, dict[str, Any]] = {}
-    problem: admin.Unreachable | None = None
+    found, problem = {}, ""
     for node in here if wanted is None else [wanted]:
         try:
             found[node] = await admin.status(addresses[node], node_id=node, tls=tls)
         except admin.Unreachable as error:
-            problem = error
+            problem = str(error)
     if not found:
-        assert problem is not None, "at least one node was asked"
+        assert problem, "at least one node was asked"
         raise admin.Unreachable(
             f"{problem}. A backup needs a running node, because only a majority knows which "
             "entries are committed. Start the nodes, without gateways if there should be no "
@@ -145,9 +131,8 @@ def _fill(config: Config, folder: Path, node_id: int) -> Manifest:
     files: dict[str, Copied] = {}
 
     def copy(source: Path, name: str, size: int | None = None) -> None:
-        target = folder / name
-        _DISK.make_directory(target.parent)
-        files[name] = copy_file(_DISK, source, target, size=size)
+        _DISK.make_directory((folder / name).parent)
+        files[name] = copy_file(_DISK, source, folder / name, size=size)
 
     for gateway in _gateway_folders(config):
         for path in _gateway_files(gateway):
@@ -158,27 +143,33 @@ def _fill(config: Config, folder: Path, node_id: int) -> Manifest:
     copy(node / "snapshots" / snapshot_name(index), name)
     snapshot = SnapshotStore(_DISK, (folder / name).parent).load(index)
     header, identity = snapshot.header, stored_identity(next(snapshot.parts))
-    for day_folder, (kind, number) in _day_files(header).items():
+    next_message = int(header.derived[SINK_NAME]["next_sequence_number"])
+    for day_folder, kind, number in (
+        (EVENTS, EVENT_FILES, header.next_event_seq),
+        (SINK_NAME, MESSAGE_FILES, next_message),
+    ):
         for file_name, size in files_before(kind, _DISK, node / day_folder, number):
             copy(node / day_folder / file_name, f"{NODE}/{day_folder}/{file_name}", size)
     if config.source is not None:
         copy(config.source, CONFIG_NAME)
     manifest = Manifest(
         program=version("replicated-exchange"),
-        made_at=utc(made_at_s),
+        made_at=_utc(made_at_s),
         exchange_id=identity.cluster_id,
         members=identity.members,
         node_id=node_id,
         log_index=index,
         restore_term=max(header.term + 1, made_at_s * SECOND),
         event_seq=header.next_event_seq - 1,
-        event_time=utc(header.time_ns / 1e9),
+        event_time=_utc(header.time_ns / 1e9),
         state_hash=header.state_hash,
         feed_session=config.marketdata.feed_session,
-        feed_message=_feed_number(header) - 1,
+        feed_message=next_message - 1,
         files=files,
     )
-    _write(folder / FILE_NAME, encode_manifest(manifest))
+    with closing(_DISK.create(folder / FILE_NAME)) as file:
+        file.write_at(0, manifest.encode())
+        file.sync_data()
     for each in {folder, *((folder / name).parent for name in files)}:
         _DISK.sync_directory(each)
     return manifest
@@ -187,25 +178,13 @@ def _fill(config: Config, folder: Path, node_id: int) -> Manifest:
 def _gateway_files(folder: Path) -> list[Path]:
     """The files to copy: no sockets, no temporary files, and not the exchange id, which a restore
     writes. The progress file comes first, because the stores may be ahead of it but not behind."""
-    found = [
-        path
-        for path in folder.iterdir()
-        if path.is_file() and path.suffix not in _TEMPORARY and path.name != ID_NAME
-    ]
+    files = (path for path in folder.iterdir() if path.is_file())
+    found = [path for path in files if path.suffix not in _TEMPORARY and path.name != ID_NAME]
     return sorted(found, key=lambda path: (path.name != "progress", path.name))
 
 
-def _day_files(header: SnapshotHeader) -> dict[str, tuple[FileKind, int]]:
-    """By folder: the kind of its files, and the number of the first item that is not needed."""
-    return {
-        EVENTS: (EVENT_FILES, header.next_event_seq),
-        SINK_NAME: (MESSAGE_FILES, _feed_number(header)),
-    }
-
-
-def _feed_number(header: SnapshotHeader) -> int:
-    """Number of the next message of the feed."""
-    return int(header.derived[SINK_NAME]["next_sequence_number"])
+def _utc(seconds: float) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
 
 
 async def _take_snapshot(config: Config, node_id: int) -> int:
@@ -219,30 +198,18 @@ async def _take_snapshot(config: Config, node_id: int) -> int:
             "the nodes have different states (`exchange hash`): see 'State hashes differ' in "
             "docs/runbooks.md"
         )
-    address = addresses[node_id]
-    wanted = (await admin.status(address, node_id=node_id, tls=tls))["applied_index"]
+    status = functools.partial(admin.status, addresses[node_id], node_id=node_id, tls=tls)
+    wanted = (await status())["applied_index"]
     deadline_s = time.monotonic() + _SNAPSHOT_TIMEOUT_S
     while True:
-        facts = await admin.status(address, node_id=node_id, tls=tls)
-        if not facts["snapshot_running"]:
-            try:
-                made = await admin.take_snapshot(address, node_id, tls=tls)
-            except ValueError as error:
-                facts = await admin.status(address, node_id=node_id, tls=tls)
-                if not facts["snapshot_running"]:  # else the node has just started its own
-                    raise BackupError(f"node {node_id}: {error}") from error
-            else:
+        try:
+            if not (await status())["snapshot_running"]:
+                made = await admin.take_snapshot(addresses[node_id], node_id, tls=tls)
                 if made["snapshot_index"] >= wanted:
                     return int(made["snapshot_index"])
+        except ValueError as error:
+            if not (await status())["snapshot_running"]:  # else the node has just started its own
+                raise BackupError(f"node {node_id}: {error}") from error
         if time.monotonic() > deadline_s:
             raise BackupError(f"node {node_id} has no snapshot of entry {wanted} yet")
         await asyncio.sleep(_LOOK_EVERY_S)
-
-
-def _write(path: Path, data: bytes) -> None:
-    file = _DISK.create(path)
-    try:
-        file.write_at(0, data)
-        file.sync_data()
-    finally:
-        file.close()

@@ -15,7 +15,6 @@ import hashlib
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
@@ -31,7 +30,6 @@ FILE_NAME: Final = "manifest.json"
 NODE: Final = "node"
 GATEWAYS: Final = "gateway-*"
 FORMAT_VERSION: Final = 1
-_PIECE_BYTES: Final = 1 << 20
 
 
 class BackupError(Exception):
@@ -86,15 +84,9 @@ class Manifest:
             f"{self.event_seq} of {self.event_time}, state {self.state_hash}"
         )
 
-
-def utc(seconds: float) -> str:
-    """A time in the manifest's format."""
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}"
-
-
-def encode_manifest(manifest: Manifest) -> bytes:
-    """The bytes of manifest.json."""
-    return _encode({"format": FORMAT_VERSION, **dataclasses.asdict(manifest)})
+    def encode(self) -> bytes:
+        """The bytes of manifest.json."""
+        return _encode({"format": FORMAT_VERSION, **dataclasses.asdict(self)})
 
 
 def _encode(facts: dict[str, Any]) -> bytes:
@@ -140,27 +132,22 @@ def damaged_files(folder: Path, manifest: Manifest) -> Iterator[tuple[Path, str]
     """Read all files and yield each damaged one with its defect."""
     for name, expected in manifest.files.items():
         path = folder / name
-        digest = hashlib.sha256()
-        size = 0
         try:
             with path.open("rb") as file:
-                while piece := file.read(_PIECE_BYTES):
-                    digest.update(piece)
-                    size += len(piece)
+                found = Copied(path.stat().st_size, hashlib.file_digest(file, "sha256").hexdigest())
         except OSError as error:
             yield path, f"cannot be read: {error.strerror}"
             continue
-        if size != expected.size:
-            yield path, f"damaged: {size} bytes, {expected.size} were written"
-        elif digest.hexdigest() != expected.sha256:
+        if found.size != expected.size:
+            yield path, f"damaged: {found.size} bytes, {expected.size} were written"
+        elif found != expected:
             yield path, "damaged: its sha256 is not the one in the manifest"
 
 
 def load_state(folder: Path, manifest: Manifest) -> tuple[SnapshotHeader, Replica]:
     """The state that a backup holds. Raises BackupError when this program cannot read it."""
-    snapshots = SnapshotStore(RealDisk(), folder / NODE / "snapshots")
     try:
-        snapshot = snapshots.load(manifest.log_index)
+        snapshot = SnapshotStore(RealDisk(), folder / NODE / "snapshots").load(manifest.log_index)
         return snapshot.header, restore(ExchangeService, snapshot)
     except (JournalError, OSError) as error:
         raise BackupError(str(error)) from error

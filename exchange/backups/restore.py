@@ -25,10 +25,9 @@ from typing import Final
 
 from cluster import admin
 from cluster.identity import Identity
-from cluster.replica import Replica
 from cluster.rescue import become_voter
 from cluster.snapshots.node_storage import EVENTS
-from cluster.snapshots.store import SnapshotHeader, SnapshotStore
+from cluster.snapshots.store import SnapshotStore
 from cluster.storage.copying import copy_file
 from cluster.storage.day_files import HEADER_BYTES, with_label
 from cluster.storage.disk import RealDisk
@@ -57,9 +56,10 @@ def check_target(config: Config, node_ids: Iterable[int], *, with_gateways: bool
     """Raise BackupError if the exchange is running or a target folder exists. A gateway's folder
     that is not in the backup is newer and does not match it."""
     running = [each.name for each in config.processes() if running_pid(config, each.name)]
-    running += [name for name in asyncio.run(_answering(config)) if name not in running]
-    if running:
-        raise BackupError(f"{', '.join(running)}: still running. Stop every process first")
+    answers = asyncio.run(admin.ask_each(node_addresses(config), "ping", 1.0, client_tls(config)))
+    running += [f"node-{node}" for node in answers if answers[node] == "pong"]  # on any machine
+    if names := ", ".join(dict.fromkeys(running)):
+        raise BackupError(f"{names}: still running. Stop every process first")
     staging = unfinished_restore(config)
     if staging.exists():
         raise BackupError(
@@ -71,20 +71,6 @@ def check_target(config: Config, node_ids: Iterable[int], *, with_gateways: bool
     for path in folders:
         if path.exists() and (not path.is_dir() or any(path.iterdir())):
             raise BackupError(f"{path}: already exists and is not overwritten. Move it away")
-
-
-async def _answering(config: Config) -> list[str]:
-    """The nodes that answer, on any machine."""
-    tls = client_tls(config)
-    nodes = node_addresses(config)
-    answers = await asyncio.gather(
-        *(
-            admin.query(address, "node", ("ping",), timeout_s=1.0, node_id=node, tls=tls)
-            for node, address in nodes.items()
-        ),
-        return_exceptions=True,
-    )
-    return [f"node-{node}" for node, answer in zip(nodes, answers, strict=True) if answer == "pong"]
 
 
 def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> Identity:
@@ -144,7 +130,8 @@ def restore(
         try:
             for node_id in node_ids:
                 folder = staging / f"node-{node_id}"
-                _write_snapshot(folder, header, replica)
+                _DISK.make_directory(folder / "snapshots")
+                SnapshotStore(_DISK, folder / "snapshots").write(header, replica.snapshot_parts())
                 _copy(backup, manifest, f"{NODE}/{EVENTS}", folder / EVENTS)
                 _copy(backup, manifest, f"{NODE}/{SINK_NAME}", folder / SINK_NAME, session)
                 become_voter(
@@ -166,20 +153,12 @@ def restore(
     return term
 
 
-def _write_snapshot(folder: Path, header: SnapshotHeader, replica: Replica) -> None:
-    _DISK.make_directory(folder / "snapshots")
-    SnapshotStore(_DISK, folder / "snapshots").write(header, replica.snapshot_parts())
-
-
 def _copy(
     backup: Path, manifest: Manifest, folder: str, target: Path, label: bytes | None = None
 ) -> None:
     """Copy the files of one folder of a backup. A `label` replaces that of the day files."""
     _DISK.make_directory(target)
-    for name in manifest.files:
-        source = backup / name
-        if source.parent != backup / folder:
-            continue
+    for source in (backup / name for name in manifest.files if Path(name).parent == Path(folder)):
         begin = b""
         if label is not None:
             with source.open("rb") as file:
