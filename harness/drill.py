@@ -65,7 +65,6 @@ class Drill:
 
     @property
     def ledgers(self) -> list[Ledger]:
-        """The ledger of each trader."""
         return [trader.ledger for trader in self.traders]
 
     @property

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+import tempfile
 import time
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -54,9 +55,8 @@ def _echo(pipe: Connection) -> None:
 
 
 def _syncs_s(folder: Path) -> list[float]:
-    path = folder / "calibration"
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
-    try:
+    with tempfile.NamedTemporaryFile(dir=folder) as file:
+        descriptor = file.fileno()
         os.posix_fallocate(descriptor, 0, len(MESSAGE) * ROUNDS)
         os.fsync(descriptor)
         times_s = []
@@ -66,9 +66,6 @@ def _syncs_s(folder: Path) -> list[float]:
             os.fdatasync(descriptor)
             times_s.append(time.perf_counter() - begun_s)
         return times_s
-    finally:
-        os.close(descriptor)
-        path.unlink()
 
 
 def _loop_s() -> float:

@@ -133,7 +133,6 @@ class Flow:
         }
 
     def step(self, number: int) -> Step:
-        """The step of request `number`."""
         return self.steps[number % CYCLE]
 
     def target(self, number: int) -> int:

@@ -63,7 +63,6 @@ class Recording:
             yield time_ns, self._file.read(size)
 
     def close(self) -> None:
-        """Release the file."""
         self._file.close()
 
 
@@ -111,7 +110,6 @@ class LoadSession:
         return self._socket.fileno()
 
     def close(self) -> None:
-        """Close the connection and release the files."""
         self._socket.close()
         self._file.close()
         self.recording.close()

@@ -48,7 +48,6 @@ class SentMessages:
     def append_sent(
         self, seq: int, frame: bytes, *, event_seq: int, answered_seq: int, is_admin: bool
     ) -> None:
-        """Keep a message."""
         self._messages.append(StoredMessage(seq, is_admin, frame))
         self.next_out = seq + 1
 

@@ -143,7 +143,6 @@ class Ledger:
             self.record(read_report(message, received_ns))
 
     def record(self, report: Report) -> None:
-        """Record a report."""
         self.reports.append(report)
         if (answered := answered_request(report)) is not None:
             self.unanswered.pop(answered, None)
@@ -172,15 +171,6 @@ class Ledger:
         """Send a replace of the order `orig`."""
         self._submit(Request("G", name, orig, symbol, side, quantity, price))
 
-    def first_answer_after(self, fault_ns: int) -> int | None:
-        """When the first request that was sent after `fault_ns` was answered; None: not yet."""
-        first = bisect_right(self.reports, fault_ns, key=lambda report: report.received_ns)
-        for report in islice(self.reports, first, None):
-            request = self.requests.get(answered_request(report) or "")
-            if request is not None and request.sent_ns > fault_ns:
-                return report.received_ns
-        return None
-
     def _note(self, request: Request) -> None:
         name = request.cl_ord_id
         assert name not in self.requests, f"ClOrdID {name} used twice by this client"
@@ -197,5 +187,12 @@ def first_answer_after(ledgers: Iterable[Ledger], fault_ns: int) -> int | None:
 
     Earlier requests do not count, because they may have been decided before the fault.
     """
-    times = (ledger.first_answer_after(fault_ns) for ledger in ledgers)
-    return min((answered_ns for answered_ns in times if answered_ns is not None), default=None)
+    times_ns = []
+    for ledger in ledgers:
+        first = bisect_right(ledger.reports, fault_ns, key=lambda report: report.received_ns)
+        for report in islice(ledger.reports, first, None):
+            request = ledger.requests.get(answered_request(report) or "")
+            if request is not None and request.sent_ns > fault_ns:
+                times_ns.append(report.received_ns)
+                break
+    return min(times_ns, default=None)

@@ -46,17 +46,14 @@ def _number(
     return click.option(name, type=kind, default=default, show_default=True, help=help_text)
 
 
-durability_option = click.option(
-    "--durability",
-    type=click.Choice([str(member) for member in Durability]),
-    default=str(Durability.MAJORITY_DISK),
-    show_default=True,
-)
+def _choice(name: str, default: str, choices: list[str]) -> Callable[[Function], Function]:
+    return click.option(name, type=click.Choice(choices), default=default, show_default=True)
+
+
+durability_option = _choice("--durability", str(Durability.MAJORITY_DISK), [*map(str, Durability)])
 _FILE = click.Path(path_type=Path, dir_okay=False)
 tls_option = click.option("--tls", is_flag=True, help="Nodes, gateways and clients use TLS.")
-entry_option = click.option(
-    "--entry", type=click.Choice(["fix", "ouch"]), default="fix", show_default=True
-)
+entry_option = _choice("--entry", "fix", ["fix", "ouch"])
 window_option = _number("--window", 100, 1, 5_000, "Unanswered requests per client.")
 
 
@@ -73,9 +70,8 @@ def _measurement(name: str, example: str) -> Callable[[Callable[..., Any]], clic
             if as_json:
                 print_json(facts)
             else:
-                rows = [
-                    [key, json.dumps(each)] for key, each in facts.items() if key != "over_time"
-                ]
+                facts.pop("over_time", None)
+                rows = [[key, json.dumps(value)] for key, value in facts.items()]
                 print_table(name, ["figure", "value"], rows)
             is_wrong = any(facts.get(key) for key in ("problems", "lost", "duplicated"))
             return EXIT_PROBLEM if is_wrong or not facts.get("hash_equal", True) else EXIT_OK
@@ -182,9 +178,7 @@ def fanout(warm_up: float, **options: Any) -> Run:
 
 @_measurement("failover", "--trials 20 --json")
 @_number("--trials", 20, 1, 1_000)
-@click.option(
-    "--fault", type=click.Choice(["kill", "stop", "partition"]), default="kill", show_default=True
-)
+@_choice("--fault", "kill", ["kill", "stop", "partition"])
 @durability_option
 def failover(**options: Any) -> Run:
     """From the leader's failure to the next acknowledged order.
