@@ -49,12 +49,11 @@ def exchange_of_gateway(config: Config, name: str) -> str:
     configured, folder = configured_exchange(config), config.data_dir / name
     noted = _read(folder / FILE_NAME)
     if configured and noted and configured != noted:
-        raise ConfigError(
-            "cluster.id",
+        problem = (
             f"{folder} belongs to exchange {noted}, but this is exchange {configured}: put the "
-            "right folder there, or move this one away",
-            f'"{noted}"',
+            "right folder there, or move this one away"
         )
+        raise ConfigError("cluster.id", problem, f'"{noted}"')
     return configured or noted
 
 
@@ -73,13 +72,9 @@ def note_exchange_once(folder: Path, cluster_id: str) -> None:
     try:
         note_exchange(folder, cluster_id)
     except OSError as error:
-        logger.warning(
-            "%s: cannot record that it belongs to exchange %s (%s). Free disk space; the gateway "
-            "tries again at its next start",
-            folder,
-            cluster_id,
-            error.strerror,
-        )
+        problem = f"cannot record that it belongs to exchange {cluster_id} ({error.strerror})"
+        remedy = "Free disk space; the gateway tries again at its next start"
+        logger.warning("%s: %s. %s", folder, problem, remedy)
 
 
 def _read(path: Path) -> str:

@@ -41,7 +41,7 @@ def own_urls() -> list[str]:
         raise ValueError(f"no process is running here; checked {config.data_dir / 'run'}")
     found = []
     for process in running:
-        host, port = config.bind(process.kind.http, process.http)
+        host, port = config.bind(process.kind.http, process.number)
         scheme = "https" if has_https(config, process) else "http"
         found.append(f"{scheme}://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}/healthz")
     return found

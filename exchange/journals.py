@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from cluster.codec import batch_payload
 from cluster.replica import Replica
 from cluster.snapshots.rebuild import Rebuilt
 from cluster.storage.disk import RealDisk
@@ -20,9 +21,6 @@ from matching.order_book import OrderBook
 from matching.types import Side
 from oms.events import EventKind
 from oms.state.order_state import Order
-
-REGULAR_ENTRY = 0
-"""First byte of a log entry that carries a batch; others are Raft's own (a leader's no-op)."""
 
 
 class ReplayedJournal(NamedTuple):
@@ -57,9 +55,9 @@ def replay_journal(folder: Path, last_index: int) -> ReplayedJournal:
     replica = Replica(ExchangeService())
     accepted: Counter[tuple[str, str]] = Counter()
     for entry, index, term in entries:
-        if entry[0] != REGULAR_ENTRY or index > last_index:
+        if (payload := batch_payload(entry)) is None or index > last_index:
             continue
-        for event in replica.apply(index, term, entry[1:]).events:
+        for event in replica.apply(index, term, payload).events:
             if event[0] == EventKind.ORDER_ACCEPTED:
                 accepted[(event[1], event[2])] += 1
     return ReplayedJournal(replica.next_event_seq - 1, replica.service.state_hash(), accepted)

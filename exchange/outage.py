@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection
+from dataclasses import dataclass
 from typing import Final
 
 from cluster.codec import TOOL_PREFIX
@@ -23,24 +24,22 @@ OUTAGE_S: Final = 5
 """Failovers take less than a second. Gateways reject orders that have waited this long
 (gateway/outage.py)."""
 
-_CLOSED: Final = int(TradingState.CLOSED)
-
 logger = logging.getLogger(__name__)
 
 
+@dataclass
 class CallsAfterOutage:
     """Decides on the leader which auction calls are extended, and until when."""
 
-    def __init__(self, call_ns: int, outage_ns: int, readers: Collection[str]) -> None:
-        """A call continues for `call_ns` after an outage; 0: it is not extended. An event that is
-        `outage_ns` overdue indicates an outage. `readers` are cluster clients that enter no orders;
-        all other clients except tools are gateways."""
-        self._call_ns = call_ns
-        self._outage_ns = outage_ns
-        self._readers = frozenset(readers)
-        self._asked_ns = 0
-        self._served_ns = 0
-        """When a gateway was last connected, or this node became leader."""
+    call_ns: int
+    """A call continues for this long after an outage; 0: it is not extended."""
+    outage_ns: int
+    """An event that is overdue by this much indicates an outage."""
+    readers: Collection[str]
+    """Cluster clients that enter no orders; all other clients except tools are gateways."""
+    _asked_ns: int = 0
+    _served_ns: int = 0
+    """When a gateway was last connected, or this node became leader."""
 
     def postpone(
         self, state: ExchangeState, day: TradingDay, now_ns: int, clients: Collection[str]
@@ -53,13 +52,13 @@ class CallsAfterOutage:
         """
         are_away = self._are_away(now_ns, clients)
         coming = day.next_phase
-        if not self._call_ns or coming is None or day.last_date == 0:
+        if not self.call_ns or coming is None or day.last_date == 0:
             return []  # before its first day an exchange cannot have missed anything
-        was_down = now_ns - coming[0] > self._outage_ns or self._missed_indications(state, now_ns)
+        was_down = now_ns - coming[0] > self.outage_ns or self._missed_indications(state, now_ns)
         if not was_down and not are_away and not day.awaits_gateways:
             return []
         awaits_gateways = not self._are_back(state, clients)
-        is_long = day.awaits_gateways and day.begins_ns[day.awaited] - now_ns > self._call_ns // 2
+        is_long = day.awaits_gateways and day.begins_ns[day.awaited] - now_ns > self.call_ns // 2
         if not was_down and awaits_gateways and is_long:
             return []
         phases = self._ends_of_calls(day, now_ns)
@@ -80,24 +79,21 @@ class CallsAfterOutage:
         """Whether an auction call was interrupted. A leader publishes an indication every
         second."""
         return any(
-            0 < listing.indicated_ns < now_ns - self._outage_ns
+            0 < listing.indicated_ns < now_ns - self.outage_ns
             for listing in state.listings.values()
             if listing.trading_state in AUCTIONS
         )
 
     def _has_gateway(self, clients: Collection[str]) -> bool:
-        """Whether there is a gateway among clients."""
-        return any(
-            client not in self._readers and not client.startswith(TOOL_PREFIX) for client in clients
-        )
+        return any(one not in self.readers and not one.startswith(TOOL_PREFIX) for one in clients)
 
     def _are_away(self, now_ns: int, clients: Collection[str]) -> bool:
         """Whether no gateway has been connected for the length of an outage. Call it at each tick:
         after a gap in the calls this node was not leader and cannot know."""
-        if self._has_gateway(clients) or now_ns - self._asked_ns > self._outage_ns:
+        if self._has_gateway(clients) or now_ns - self._asked_ns > self.outage_ns:
             self._served_ns = now_ns
         self._asked_ns = now_ns
-        return now_ns - self._served_ns > self._outage_ns
+        return now_ns - self._served_ns > self.outage_ns
 
     def _are_back(self, state: ExchangeState, clients: Collection[str]) -> bool:
         """Whether clients can act again: some gateway is connected, and so is the gateway of each
@@ -120,9 +116,9 @@ class CallsAfterOutage:
             scheduled_ns, trading_state = day.phases[number]
             begins_ns = max(day.begins_ns[number], since_ns)
             ends_call = state_before in COLLECTING and trading_state not in COLLECTING
-            if ends_call and is_late and (not found or trading_state == _CLOSED):
-                begins_ns = max(begins_ns, since_ns + self._call_ns)
+            if ends_call and is_late and (not found or trading_state == TradingState.CLOSED):
+                begins_ns = max(begins_ns, since_ns + self.call_ns)
                 found.append((number, begins_ns))
-            is_late = begins_ns - scheduled_ns > self._outage_ns
+            is_late = begins_ns - scheduled_ns > self.outage_ns
             state_before, since_ns = trading_state, begins_ns
         return found

@@ -147,20 +147,17 @@ class Supervisor:
         addresses = self._config.addresses
         shown = [kind.ports[0] for kind in PROCESSES if kind.takes_orders]
         shown += ["operations"] if addresses.operations else []
-        emit(
-            {
-                "event": "ready",
-                "seconds": seconds,
-                "leader": leader,
-                "not_ready": not_ready,
-                **{key: [str(each) for each in getattr(addresses, key)] for key in shown},
-                "marketdata": str(addresses.marketdata_http),
-                "nodes": {f"node-{n}": str(a) for n, a in enumerate(addresses.node_http, 1)},
-                "pids": {name: child.pid for name, child in self._children.items()},
-                "data_dir": str(self._config.data_dir),
-                "durability": str(self._config.cluster.durability),
-            }
-        )
+        facts = {
+            "leader": leader,
+            "not_ready": not_ready,
+            **{key: [str(each) for each in getattr(addresses, key)] for key in shown},
+            "marketdata": str(addresses.marketdata_http),
+            "nodes": {node.name: str(node.http) for node in self._config.processes(NODE)},
+            "pids": {name: child.pid for name, child in self._children.items()},
+            "data_dir": str(self._config.data_dir),
+            "durability": str(self._config.cluster.durability),
+        }
+        emit({"event": "ready", "seconds": seconds, **facts})
 
     async def _stop_all(self) -> None:
         """Stop the nodes last, so that clients are logged out while the cluster still answers."""

@@ -71,9 +71,9 @@ def check_exposure(config: Config, processes: Collection[str] = ()) -> list[str]
 def findings(config: Config, processes: Collection[str] = ()) -> list[Finding]:
     """All exposures of the ports and files of these processes; () means all."""
     everything = [
-        _Server(process, key, config.bind(key, address))
+        _Server(process, key, config.bind(key, process.number))
         for process in config.processes()
-        for key, address in process.addresses.items()
+        for key in process.kind.ports
     ]
     servers = [each for each in everything if not processes or each.process.name in processes]
     found = [

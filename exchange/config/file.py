@@ -143,8 +143,9 @@ class Config:
         problem = f"{number} is not {kind.title} 1..{len(found)} (addresses.{kind.ports[0]})"
         raise ConfigError("--id", problem, f"exchange {kind.verb} --id 1")
 
-    def bind(self, key: str, address: Address) -> Address:
-        """Where the server of `address` listens, which is the value of addresses.KEY."""
+    def bind(self, key: str, number: int = 1) -> Address:
+        """Where process `number` of its kind listens for addresses.KEY."""
+        address = self.addresses_of(key)[number - 1]
         host = self.addresses.bind_host or address.host
         if key in OPERATORS_HTTP:
             host = self.addresses.monitoring_bind_host or host
@@ -309,7 +310,7 @@ def _read_list(name: str, items: Any, folder: Path) -> tuple[Any, ...]:
     example = f'{identity} = "..."'
     if items and isinstance(items, list):
         tables = [(f"{name}[{position}]", item) for position, item in enumerate(items, 1)]
-    elif items and isinstance(items, str) and name in CSV_LISTS:
+    elif items and isinstance(items, str) and "\0" not in items and name in CSV_LISTS:
         tables = read_csv_members(folder / items, section, identity)
     else:
         in_csv = f', or {name} = "{name}.csv" above the first table' if name in CSV_LISTS else ""

@@ -70,9 +70,7 @@ def first_grants(config: Config) -> dict[str, Grant]:
         if process.client_id:
             served = clients_of(config, process)
             if process.kind is kinds.DROP_COPY:
-                served = dict.fromkeys(
-                    name for reader in served.values() for name in _copied(config, reader)
-                )
+                served = {name: one for one in served.values() for name in _copied(config, one)}
             sessions = (EVERYBODY,) if process.kind.serves_everybody else tuple(served)
             grants[process.client_id] = Grant(process.kind.role, sessions)
     return grants
@@ -114,9 +112,9 @@ def node_settings(config: Config, node_id: int) -> NodeSettings:
         node_id=node_id,
         raft_addresses=dict(enumerate(config.addresses.node_raft, 1)),
         client_addresses=node_addresses(config),
-        raft_bind=config.bind("node_raft", process.addresses["node_raft"]),
-        client_bind=config.bind("node_client", process.addresses["node_client"]),
-        http_bind=config.bind("node_http", process.addresses["node_http"]),
+        raft_bind=config.bind("node_raft", node_id),
+        client_bind=config.bind("node_client", node_id),
+        http_bind=config.bind("node_http", node_id),
         http_names=http_names(config),
         data_dir=config.data_dir / process.name,
         cluster_id=config.cluster.id,
@@ -146,7 +144,6 @@ def trading_days(config: Config) -> TradingDays | None:
     day = config.trading_day
     if not day.enabled:
         return None
-    short = phases(early_closing(day))
     readers = (config.marketdata.client_id, config.fix.drop_copy_id)
     # A due phase waits for the next tick.
     outage_ms = OUTAGE_S * 1_000 + config.cluster.clock_tick_ms
@@ -155,7 +152,7 @@ def trading_days(config: Config) -> TradingDays | None:
         day.time_zone,
         frozenset(day.weekdays),
         frozenset(day.holidays),
-        dict.fromkeys(day.early_closes, short),
+        dict.fromkeys(day.early_closes, phases(early_closing(day))),
         CallsAfterOutage(day.call_after_outage_s * 1_000_000_000, outage_ms * 1_000_000, readers),
     )
 
@@ -181,11 +178,10 @@ def _fix_client(client: FixClientSection, copies_of: tuple[str, ...] = ()) -> Fi
 
 def _gateway(settings: Any, config: Config, process: Process, section: Any) -> dict[str, Any]:
     """The settings common to all gateways, and the values of the gateway's section."""
-    door, http = process.kind.ports[0], process.kind.http
     return {
         **_same(settings, section),
-        "bind": config.bind(door, process.addresses[door]),
-        "http_bind": config.bind(http, process.http),
+        "bind": config.bind(process.kind.ports[0], process.number),
+        "http_bind": config.bind(process.kind.http, process.number),
         "http_names": http_names(config),
         "nodes": node_addresses(config),
         "data_dir": config.data_dir / process.name,
@@ -196,11 +192,10 @@ def _gateway(settings: Any, config: Config, process: Process, section: Any) -> d
 
 def _fix_gateway(config: Config, process: Process, **clients: Any) -> FixGatewaySettings:
     fix = config.fix
+    schedule = SessionSchedule(fix.session_start, fix.session_end, fix.time_zone, fix.reset_daily)
     return FixGatewaySettings(
         **_gateway(FixGatewaySettings, config, process, fix),
-        schedule=SessionSchedule(
-            fix.session_start, fix.session_end, fix.time_zone, fix.reset_daily
-        ),
+        schedule=schedule,
         market_zone=config.trading_day.time_zone if config.trading_day.enabled else None,
         sender_comp_id=fix.comp_id,
         **clients,
@@ -257,7 +252,7 @@ def operations_settings(config: Config, number: int) -> OperationsSettings:
     process = config.process(kinds.OPERATIONS, number)
     others = (kinds.NODE, kinds.MARKET_DATA, kinds.OPERATIONS)
     return OperationsSettings(
-        bind=config.bind("operations", process.http),
+        bind=config.bind("operations", number),
         nodes=node_addresses(config),
         gateways={each.name: each.http for each in config.processes() if each.kind not in others},
         marketdata=config.addresses.marketdata_http,
@@ -291,19 +286,18 @@ def line_settings(config: Config) -> LineSettings:
 
 def marketdata_settings(config: Config) -> MarketDataSettings:
     """Settings of the market-data process."""
-    addresses, marketdata = config.addresses, config.marketdata
     return MarketDataSettings(
-        **_same(MarketDataSettings, marketdata),
+        **_same(MarketDataSettings, config.marketdata),
         nodes=node_addresses(config),
         store_dir=config.data_dir / kinds.MARKET_DATA.name,
         time_zone=config.trading_day.time_zone,
         lines=line_settings(config),
-        rerequest_bind=config.bind("rerequest", addresses.rerequest),
-        http_bind=config.bind("marketdata_http", addresses.marketdata_http),
+        rerequest_bind=config.bind("rerequest"),
+        http_bind=config.bind("marketdata_http"),
         http_names=http_names(config),
         glimpse=GlimpseSettings(
-            **_same(GlimpseSettings, marketdata, "glimpse_"),
-            bind=config.bind("glimpse", addresses.glimpse),
+            **_same(GlimpseSettings, config.marketdata, "glimpse_"),
+            bind=config.bind("glimpse"),
             tls=listener_tls(config, kinds.MARKET_DATA),
         ),
     )

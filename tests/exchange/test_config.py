@@ -73,6 +73,7 @@ MISTAKES = [
     ("[tls]\ncertificate = 'x'", ["tls.certificate", "did you mean certificates?"]),
     ("[tls]\nauthority = 'a'\n[fix]\ngateway_id = '../x'", ["fix.gateway_id", "'../x'", "letters"]),
     ("[marketdata]\nfeed_session = 'much too long'", ["feed_session", "1..10 ASCII letters"]),
+    ('instruments = "\\u0000"', ["instruments", "not a list of tables", "instruments.csv"]),
     ("instruments = []", ["instruments", "not a list of tables"]),
     ("[[instruments]]\nlot_size = 1", ["instruments[1].symbol", "is missing"]),
     ("[[instruments]]\nsymbol = 'TOOLONGNAME'", ["instruments[1].symbol", "1..8"]),

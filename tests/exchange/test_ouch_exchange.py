@@ -11,12 +11,13 @@ from pathlib import Path
 import pytest
 from ouch_trader import OuchTrader
 
+from cluster.codec import batch_payload
 from cluster.replica import Replica
 from cluster.storage.disk import RealDisk
 from cluster.storage.replay import recover
 from exchange.config.sections import Addresses
 from exchange.http_client import get_json
-from exchange.journals import REGULAR_ENTRY, read_journals
+from exchange.journals import read_journals
 from exchange.service import ExchangeService
 from gateway.ouch.outbound import Outbound
 from harness.local import LocalExchange, free_base_port, local_exchange, wait_for
@@ -151,7 +152,7 @@ def messages_of_journal(folder: Path, usernames: list[str]) -> dict[str, list[by
     outbound = {name: Outbound() for name in usernames}
     messages: dict[str, list[bytes]] = {name: [] for name in usernames}
     for entry, index, term in recover(RealDisk(), folder / "wal").replay.entries:
-        if entry[0] != REGULAR_ENTRY:
+        if batch_payload(entry) is None:
             continue
         batch = replica.apply(index, term, entry[1:])
         for event in batch.events:
