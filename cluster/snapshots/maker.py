@@ -28,8 +28,6 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
-
 from cluster.build import run_module
 from cluster.interface import Derivation
 from cluster.service import Service
@@ -123,7 +121,9 @@ class MakerProcess:
                 f"the snapshot after entry {index} was not made: {lines[-1]} "
                 f"(exit code {process.returncode})"
             )
-        return msgspec.json.decode(lines[-1], type=SnapshotMade)
+        facts = json.loads(lines[-1])
+        facts["marks"] = [tuple(mark) for mark in facts["marks"]]
+        return SnapshotMade(**facts)
 
     def stop(self) -> None:
         """End the process; a snapshot that is not yet durable is discarded."""
