@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -16,32 +17,33 @@ _FILES_AHEAD: Final = 2
 logger = logging.getLogger(__name__)
 
 
+@dataclass
 class DiskSpace:
-    """Checks every ten seconds, beside the event loop, because a disk may hang."""
+    """Checks every ten seconds, beside the event loop, because a disk may hang. The first check, in
+    the constructor, may raise OSError."""
 
-    def __init__(self, disk: Disk, directory: Path, file_bytes: int, runtime: Runtime) -> None:
-        """`file_bytes`: the size of a file of the journal. Raises OSError."""
-        self._disk = disk
-        self._directory = directory
-        self._file_bytes = file_bytes
-        self._runtime = runtime
+    disk: Disk
+    directory: Path
+    file_bytes: int
+    """The size of a file of the journal."""
+    runtime: Runtime
+
+    def __post_init__(self) -> None:
         self._closed = False
-        self.free_bytes = disk.free_bytes(directory)
+        self.free_bytes = self.disk.free_bytes(self.directory)
         self.warning: str | None = None
         """The warning for operators, if any."""
         self._judge()
 
     def start(self) -> None:
-        """Start the periodic check."""
-        self._runtime.call_later(_LOOK_EVERY_S, self._look)
+        self.runtime.call_later(_LOOK_EVERY_S, self._look)
 
     def close(self) -> None:
-        """Stop the periodic check."""
         self._closed = True
 
     def _look(self) -> None:
         if not self._closed:
-            self._runtime.background(lambda: self._disk.free_bytes(self._directory), self._looked)
+            self.runtime.background(lambda: self.disk.free_bytes(self.directory), self._looked)
 
     def _looked(self, free_bytes: int | None, error: BaseException | None) -> None:
         if self._closed:
@@ -54,10 +56,10 @@ class DiskSpace:
     def _judge(self) -> None:
         warned = self.warning is not None
         self.warning = None
-        if self.free_bytes < _FILES_AHEAD * self._file_bytes:
+        if self.free_bytes < _FILES_AHEAD * self.file_bytes:
             self.warning = (
-                f"{self._directory} has {self.free_bytes >> 20} MiB free, and the next file of the "
-                f"log needs {self._file_bytes >> 20} MiB. Free space, or this node will stop"
+                f"{self.directory} has {self.free_bytes >> 20} MiB free, and the next file of the "
+                f"log needs {self.file_bytes >> 20} MiB. Free space, or this node will stop"
             )
             if not warned:
                 logger.warning("%s", self.warning)

@@ -8,10 +8,14 @@ do not belong together refuse each other with a text that names both sides.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from random import Random, SystemRandom
-from typing import Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from crc32c import crc32c
+
+if TYPE_CHECKING:
+    from cluster.storage.journal import Journal
 
 ID_LENGTH_MAX: Final = 32
 
@@ -37,8 +41,6 @@ NO_IDENTITY: Final = Identity()
 
 Position = tuple[int, int]
 """(term, index) of a log entry; the greater one is the more complete log."""
-
-
 Landmark = tuple[int, int, int]
 """(index, term, checksum) of a log entry; zeros for none."""
 
@@ -77,35 +79,19 @@ def read_introduction(value: Any) -> Introduction:
     return read
 
 
-class Log(Protocol):
-    """The part of the journal that the checks read."""
-
-    @property
-    def commit_index(self) -> int: ...
-    @property
-    def durable_index(self) -> int: ...
-    def term_at(self, index: int) -> int | None: ...
-    def entry(self, index: int) -> tuple[bytes, int, int]: ...
-
-
+@dataclass
 class Membership:
     """One member's introduction, its checks of peers, and its memory of their acknowledgements."""
 
-    def __init__(
-        self,
-        configured: Identity,
-        durability: str,
-        log: Log,
-        identity: Callable[[], Identity],
-        rules_version: int,
-    ) -> None:
-        """`identity()` returns the identity in the log; while that is empty, `configured` applies.
-        `rules_version` is the service's."""
-        self._rules = rules_version
-        self._configured_id, self._members = configured
-        self._durability = durability
-        self._log = log
-        self._identity = identity
+    configured: Identity
+    durability: str
+    log: Journal
+    identity: Callable[[], Identity]
+    """Returns the identity in the log; while that is empty, `configured` applies."""
+    rules_version: int
+    """The service's."""
+
+    def __post_init__(self) -> None:
         self._remembered: dict[int, Position] = {}
         self.met: dict[int, Introduction] = {}
         """The latest introduction of each peer."""
@@ -113,17 +99,17 @@ class Membership:
     @property
     def cluster_id(self) -> str:
         """Id of this exchange; "" until the log or the configuration names it."""
-        return self._identity().cluster_id or self._configured_id
+        return self.identity().cluster_id or self.configured.cluster_id
 
     def introduction(self, peer_id: int) -> Introduction:
         """Return the introduction for a peer."""
         return Introduction(
             self.cluster_id,
-            self._members,
-            self._rules,
-            self._durability,
-            self._landmark(self._log.commit_index),
-            self._landmark(self._log.durable_index),
+            self.configured.members,
+            self.rules_version,
+            self.durability,
+            self._landmark(self.log.commit_index),
+            self._landmark(self.log.durable_index),
             self._remembered.get(peer_id, (0, 0)),
         )
 
@@ -135,34 +121,34 @@ class Membership:
                 f"it belongs to exchange {theirs.cluster_id}, this node to exchange {ours}: see "
                 "cluster.id and addresses.node_raft in exchange.toml, and the data folders"
             )
-        if theirs.members != self._members:
+        if theirs.members != self.configured.members:
             raise PeerMismatch(
                 f"its members are nodes {listed(theirs.members)}, this node's are nodes "
-                f"{listed(self._members)}: give all nodes the same addresses.node_raft"
+                f"{listed(self.configured.members)}: give all nodes the same addresses.node_raft"
             )
-        if theirs.rules != self._rules:
+        if theirs.rules != self.rules_version:
             raise PeerMismatch(
-                f"its program has rules {theirs.rules}, this node's has rules {self._rules}: "
-                "run the same release on all nodes"
+                f"its program has rules {theirs.rules}, this node's has rules "
+                f"{self.rules_version}: run the same release on all nodes"
             )
         self._check_history(theirs.committed, is_committed=True)
         self._check_history(theirs.last, is_committed=False)
         self.met[peer_id] = theirs
 
     def _landmark(self, index: int) -> Landmark:
-        term = self._log.term_at(index)
-        return (0, 0, 0) if term is None else (index, term, crc32c(self._log.entry(index)[0]))
+        term = self.log.term_at(index)
+        return (0, 0, 0) if term is None else (index, term, crc32c(self.log.entry(index)[0]))
 
     def _check_history(self, landmark: Landmark, *, is_committed: bool) -> None:
         """Two logs of one cluster have the same entry wherever the terms are equal or both know it
         to be committed. This detects folders with the same id that have diverged, such as a copy of
         the exchange that was traded on."""
         index, term, checksum = landmark
-        our_term = self._log.term_at(index) if index else None
+        our_term = self.log.term_at(index) if index else None
         if our_term is None:
             return
-        differs = our_term != term and is_committed and index <= self._log.commit_index
-        if differs or (our_term == term and crc32c(self._log.entry(index)[0]) != checksum):
+        differs = our_term != term and is_committed and index <= self.log.commit_index
+        if differs or (our_term == term and crc32c(self.log.entry(index)[0]) != checksum):
             raise PeerMismatch(
                 f"it has another log entry {index} than this node, of term {term}, here of term "
                 f"{our_term}: one of the two folders belongs to another exchange, or is a copy "
@@ -174,9 +160,9 @@ class Membership:
         """Settings that differ between peers but are allowed."""
         return [
             f"node {peer} runs with cluster.durability = {theirs.durability}, this node with "
-            f"{self._durability}: the weaker of the two applies to acknowledgements"
+            f"{self.durability}: the weaker of the two applies to acknowledgements"
             for peer, theirs in sorted(self.met.items())
-            if theirs.durability != self._durability
+            if theirs.durability != self.durability
         ]
 
     # --- acknowledgements that somebody has forgotten ---
@@ -189,12 +175,9 @@ class Membership:
     def has_forgotten(self, peer_id: int) -> bool:
         """Whether a peer remembers an acknowledgement for an entry that this node's disk lacks: the
         disk was put back to an earlier state."""
-        return peer_id in self.met and self.met[peer_id].remembered > self._last
-
-    @property
-    def _last(self) -> Position:
-        index = self._log.durable_index
-        return self._log.term_at(index) or 0, index
+        index = self.log.durable_index
+        last = self.log.term_at(index) or 0, index
+        return peer_id in self.met and self.met[peer_id].remembered > last
 
 
 def check_identity(known: Identity, configured: Identity, where: object) -> str | None:

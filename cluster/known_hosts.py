@@ -8,6 +8,7 @@ server that answers only to its own names reveals nothing.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from ipaddress import ip_address
 
 _SHOWN_MAX = 100
@@ -23,7 +24,10 @@ class KnownHosts:
     def refusal(self, header: str) -> str | None:
         """Return the reason to refuse a request with this Host header, or None."""
         host = _host_of(header)
-        if "." not in host or host in self._names or _is_address(host):
+        if "." not in host or host in self._names:
+            return None
+        with suppress(ValueError):
+            ip_address(host.removeprefix("[").removesuffix("]"))
             return None
         return (
             f"This server does not answer to the name {host[:_SHOWN_MAX]!a}. Use its IP address, "
@@ -38,11 +42,3 @@ def _host_of(header: str) -> str:
     if not colon or not (port.isdigit() or port == ""):
         host = header.strip().lower()
     return host.removesuffix(".")
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ip_address(host.removeprefix("[").removesuffix("]"))
-    except ValueError:
-        return False
-    return True

@@ -10,14 +10,15 @@ _AT_ONCE: Final = 10
 _PER_S: Final = 1.0
 
 
-class _Allowance:
-    """Counts lines."""
+class LimitedRecords(logging.Filter):
+    """The limit as a filter, for the logger of a library."""
 
     def __init__(self) -> None:
+        super().__init__()
         self._allowed = float(_AT_ONCE)
         self._counted_s = time.monotonic()
 
-    def permits(self) -> bool:
+    def filter(self, record: logging.LogRecord | None = None) -> bool:
         """Whether one more line may be written now."""
         now_s = time.monotonic()
         self._allowed = min(_AT_ONCE, self._allowed + (now_s - self._counted_s) * _PER_S)
@@ -33,12 +34,12 @@ class LimitedLog:
 
     def __init__(self, logger: logging.Logger) -> None:
         self._logger = logger
-        self._allowance = _Allowance()
+        self._limit = LimitedRecords()
         self._left_out = 0
 
     def warning(self, text: str, *arguments: object, exc_info: BaseException | None = None) -> None:
         """As logging's, unless there were too many."""
-        if not self._allowance.permits():
+        if not self._limit.filter():
             self._left_out += 1
             return
         if self._left_out:
@@ -46,14 +47,3 @@ class LimitedLog:
             arguments += (self._left_out,)
             self._left_out = 0
         self._logger.warning(text, *arguments, exc_info=exc_info)
-
-
-class LimitedRecords(logging.Filter):
-    """The same for the logger of a library."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self._allowance = _Allowance()
-
-    def filter(self, record: logging.LogRecord) -> bool:
-        return self._allowance.permits()

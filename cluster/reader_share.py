@@ -49,7 +49,8 @@ class ReaderShare:
         self.waiting += 1
         try:
             async with self._lock:
-                await asyncio.sleep(max(0.0, self._pause_s()))
+                debt_s = self._paid_at_s - self._clock()
+                await asyncio.sleep(debt_s if debt_s >= _SHORTEST_PAUSE_S else 0.0)
                 begun_s = self._clock()
                 try:
                     yield
@@ -58,7 +59,3 @@ class ReaderShare:
                     self._paid_at_s = max(self._paid_at_s, begun_s) + used_s / self._share
         finally:
             self.waiting -= 1
-
-    def _pause_s(self) -> float:
-        debt_s = self._paid_at_s - self._clock()
-        return debt_s if debt_s >= _SHORTEST_PAUSE_S else 0.0

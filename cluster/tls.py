@@ -20,6 +20,7 @@ import socket
 import ssl
 import stat
 from collections.abc import Callable, Container
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -209,6 +210,7 @@ class PeerWarnings:
 # --- listening ------------------------------------------------------------------------------------
 
 
+@dataclass(eq=False)
 class Listener:
     """A port. `make(names)` gives the protocol of a new connection; `names` are those in the peer's
     certificate, None without TLS. It may raise PeerRefused.
@@ -218,25 +220,16 @@ class Listener:
     A failure is one line in the log.
     """
 
-    def __init__(
-        self,
-        port_name: str,
-        make: Callable[[Names | None], asyncio.Protocol],
-        context: ssl.SSLContext | None,
-        *,
-        handshakes_max: int | None = None,
-        handshake_timeout_s: float | None = None,
-    ) -> None:
-        """`port_name` is for the log. Limits that are None are those of a node's ports."""
-        self.port_name = port_name
-        self.make = make
+    port_name: str
+    """For the log."""
+    make: Callable[[Names | None], asyncio.Protocol]
+    context: ssl.SSLContext | None
+    handshakes_max: int = field(default_factory=lambda: HANDSHAKES_MAX)
+    handshake_timeout_s: float = field(default_factory=lambda: HANDSHAKE_TIMEOUT_S)
+
+    def __post_init__(self) -> None:
         self.refused = 0
-        self._context = context
-        self._handshakes_max = handshakes_max or HANDSHAKES_MAX
-        self._handshakes: ConnectionSlots[asyncio.Task[None]] = ConnectionSlots(
-            self._handshakes_max
-        )
-        self._handshake_timeout_s = handshake_timeout_s or HANDSHAKE_TIMEOUT_S
+        self._handshakes = ConnectionSlots[asyncio.Task[None]](self.handshakes_max)
         self._address: Address | None = None
         self._server: asyncio.Server | None = None
         self._accepting: asyncio.Task[None] | None = None
@@ -257,7 +250,7 @@ class Listener:
     async def start(self, bind: Address) -> None:
         """Listen. Raises OSError when the port is taken."""
         loop = asyncio.get_running_loop()
-        if self._context is None:
+        if self.context is None:
             self._server = await loop.create_server(lambda: self.make(None), bind.host, bind.port)
             self._address = Address(*self._server.sockets[0].getsockname()[:2])
         else:
@@ -265,8 +258,7 @@ class Listener:
             listening = socket.create_server((bind.host, bind.port), backlog=_BACKLOG)
             listening.setblocking(False)
             self._address = Address(*listening.getsockname()[:2])
-            name = f"accept on {bind}"
-            self._accepting = loop.create_task(self._accept(listening, self._context), name=name)
+            self._accepting = loop.create_task(self._accept(listening), name=f"accept on {bind}")
 
     def close(self) -> None:
         """Take no more connections, and break off handshakes. Protocols that were made stay."""
@@ -276,7 +268,7 @@ class Listener:
             if task is not None:
                 task.cancel()
 
-    async def _accept(self, listening: socket.socket, context: ssl.SSLContext) -> None:
+    async def _accept(self, listening: socket.socket) -> None:
         loop = asyncio.get_running_loop()
         with listening:
             while True:
@@ -287,28 +279,27 @@ class Listener:
                     self._refused("somebody", reason(error))
                     await asyncio.sleep(_ACCEPT_PAUSE_S)
                     continue
-                where = f"{peer[0]}:{peer[1]}"
-                task = loop.create_task(self._admit(accepted, where, context))
+                task = loop.create_task(self._admit(accepted, f"{peer[0]}:{peer[1]}"))
                 task.add_done_callback(self._handshakes.leave)
                 displaced = self._handshakes.enter(task, peer[0])
                 if displaced is not None:
                     displaced.cancel()
 
-    async def _admit(self, accepted: socket.socket, where: str, context: ssl.SSLContext) -> None:
+    async def _admit(self, accepted: socket.socket, where: str) -> None:
         gate = _Gate(self)
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: gate,
                 accepted,
-                ssl=context,
-                ssl_handshake_timeout=self._handshake_timeout_s,
+                ssl=self.context,
+                ssl_handshake_timeout=self.handshake_timeout_s,
                 ssl_shutdown_timeout=_SHUTDOWN_TIMEOUT_S,
             )
         except OSError as error:
             self._refused(where, reason(error))
         except asyncio.CancelledError:
             accepted.close()  # where the handshake had not begun
-            newer = f"{self._handshakes_max} newer handshakes are running, or the port closed"
+            newer = f"{self.handshakes_max} newer handshakes are running, or the port closed"
             self._refused(where, newer)
             raise
         else:

@@ -19,6 +19,7 @@ from collections import Counter
 from collections.abc import Callable, Hashable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from cluster.admission.addresses import origin
@@ -74,6 +75,7 @@ class _Check:
         return self.name, self.address
 
 
+@dataclass(eq=False)
 class PasswordChecks:
     """The checks that are under way, and the passwords that were right in the last hour.
 
@@ -81,17 +83,12 @@ class PasswordChecks:
     times a second while `under_way` is not 0.
     """
 
-    def __init__(
-        self,
-        clock_ns: Callable[[], int],
-        run_aside: RunAside,
-        *,
-        max_per_name: int = MAX_CHECKS_PER_NAME,
-    ) -> None:
-        """`max_per_name` is how many may be under way for one name from one address."""
-        self._max_per_name = max_per_name
-        self._clock_ns = clock_ns
-        self._run_aside = run_aside
+    clock_ns: Callable[[], int]
+    run_aside: RunAside
+    max_per_name: int = MAX_CHECKS_PER_NAME
+    """How many may be under way for one name from one address."""
+
+    def __post_init__(self) -> None:
         self._key = secrets.token_bytes(hashlib.blake2b.MAX_KEY_SIZE)
         self._right: dict[tuple[str, str], tuple[bytes, int]] = {}  # digest, remembered until
         self._checks: dict[Hashable, _Check] = {}
@@ -115,7 +112,7 @@ class PasswordChecks:
 
         It is known if it was recently accepted from the address of `peer` (host:port), or if it is
         `stored` in clear and this address is not being delayed."""
-        who, now_ns = (name, origin(peer)), self._clock_ns()
+        who, now_ns = (name, origin(peer)), self.clock_ns()
         digest, until_ns = self._right.get(who, (b"", 0))
         if hmac.compare_digest(digest, self._digest(stored, password)) and now_ns < until_ns:
             return True
@@ -124,7 +121,7 @@ class PasswordChecks:
             or not hmac.compare_digest(stored.encode(), password.encode())
             or not self._is_due(who, now_ns)
             or len(self._checks) >= MAX_CHECKS
-            or self._count(who) >= self._max_per_name
+            or self._count(who) >= self.max_per_name
         ):
             return False
         self._remember(who, stored, password)
@@ -141,9 +138,9 @@ class PasswordChecks:
     ) -> None:
         """Check the password that a client has sent from `peer` (host:port) for a name; `stored` is
         None when there is no such name. `tell` gets the verdict once, maybe before this returns."""
-        now_ns = self._clock_ns()
+        now_ns = self.clock_ns()
         check = _Check(name[:_LONGEST_NAME], origin(peer), stored, password, tell, now_ns)
-        if self._count(check.who) >= self._max_per_name or not self._make_room(check.address):
+        if self._count(check.who) >= self.max_per_name or not self._make_room(check.address):
             tell(TOO_MANY)
             return
         self._checks[client] = check
@@ -157,7 +154,7 @@ class PasswordChecks:
         """Start the checks that are due, in order of arrival. A check from an address that has just
         had one counts as having arrived then."""
         while self._running < AT_ONCE:
-            now_ns = self._clock_ns()
+            now_ns = self.clock_ns()
             ready = [
                 check
                 for check in self._checks.values()
@@ -165,7 +162,7 @@ class PasswordChecks:
             ]
             if not ready:
                 return
-            self._run(min(ready, key=self._waits_since_ns))
+            self._run(min(ready, key=self._waits_since_ns), now_ns)
 
     def _waits_since_ns(self, check: _Check) -> int:
         return max(check.since_ns, self._of_addresses.last_ns(check.address))
@@ -182,7 +179,7 @@ class PasswordChecks:
     def _remember(
         self, who: tuple[str, str], stored: PasswordHash | str | None, password: str
     ) -> None:
-        until_ns = self._clock_ns() + MEMORY_S * NS_PER_SECOND
+        until_ns = self.clock_ns() + MEMORY_S * NS_PER_SECOND
         self._right.pop(who, None)
         self._right[who] = self._digest(stored, password), until_ns
         bound(self._right)
@@ -202,15 +199,13 @@ class PasswordChecks:
         self._checks.pop(latest).tell(TOO_MANY)
         return True
 
-    def _run(self, check: _Check) -> None:
+    def _run(self, check: _Check, now_ns: int) -> None:
         check.is_running = True
         self._running += 1
-        now_ns = self._clock_ns()
         self._of_names.started(check.who, now_ns)
         self._of_addresses.started(check.address, now_ns)
-        stored, password = check.stored, check.password
-        self._run_aside(
-            lambda: _is_right(stored, password), lambda is_right: self._finish(check, is_right)
+        self.run_aside(
+            partial(_is_right, check.stored, check.password), partial(self._finish, check)
         )
 
     def _finish(self, check: _Check, is_right: bool) -> None:

@@ -43,9 +43,8 @@ class PasswordHash(NamedTuple):
         scheme, n, r, p, salt, digest = text.split("$")
         is_caseless = scheme == _CASELESS_SCHEME
         found = cls(int(n), int(r), int(p), bytes.fromhex(salt), bytes.fromhex(digest), is_caseless)
-        if scheme not in (_SCHEME, _CASELESS_SCHEME):
-            raise ValueError("not an scrypt hash")
-        if found.n < 2 or found.n & (found.n - 1) or found.r < 1:
+        is_power_of_two = found.n >= 2 and found.n.bit_count() == 1
+        if scheme not in (_SCHEME, _CASELESS_SCHEME) or not is_power_of_two or found.r < 1:
             raise ValueError("not an scrypt hash")
         if not (1 <= found.p <= _MAX_P and 128 * found.n * found.r <= _MAX_MEMORY_BYTES):
             raise ValueError("the cost parameters are too high")
@@ -72,14 +71,9 @@ def _without_case(password: str) -> str:
 
 
 def _scrypt(password: str, salt: bytes, n: int, r: int, p: int) -> bytes:
+    maxmem = 2 * _MAX_MEMORY_BYTES  # OpenSSL counts a little more than 128 * n * r
     return hashlib.scrypt(
-        password.encode(),
-        salt=salt,
-        n=n,
-        r=r,
-        p=p,
-        maxmem=2 * _MAX_MEMORY_BYTES,  # OpenSSL counts a little more than 128 * n * r
-        dklen=_DIGEST_BYTES,
+        password.encode(), salt=salt, n=n, r=r, p=p, maxmem=maxmem, dklen=_DIGEST_BYTES
     )
 
 
