@@ -100,8 +100,7 @@ def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> I
 
 def check_files(backup: Path, manifest: Manifest) -> None:
     """Raises BackupError with the names of damaged files."""
-    damaged = [f"{path}: {what}" for path, what in damaged_files(backup, manifest)]
-    if damaged:
+    if damaged := [f"{path}: {what}" for path, what in damaged_files(backup, manifest)]:
         raise BackupError("; ".join([*damaged, "use another backup"]))
 
 

@@ -16,12 +16,7 @@ from cluster.codec import GRANT
 from exchange.commands.approvals import rule_text
 from exchange.commands.nodes import act, act_in_parts, act_or_fail, ask, end_if_waiting, on_nodes
 from exchange.commands.options import Failed, acting_verb, cli
-from exchange.commands.sessions import (
-    check_reloaded,
-    gateways_with_clients,
-    reload_gateways,
-    reload_lines,
-)
+from exchange.commands.sessions import check_reloaded, reload_gateways, reload_lines
 from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS
 from exchange.config.file import Config, reference_data
 from exchange.config.risk import ledger_command
@@ -79,7 +74,9 @@ def apply(config: Config, changes: bool) -> None:
         lines.append(rule_text(config.operators.approvals))
     gateways = reload_gateways(config)
     lines += reload_lines(gateways)
-    others = [name for name in gateways_with_clients(config) if name not in gateways]
+    others = [
+        one.name for one in config.processes() if one.kind.clients and one.name not in gateways
+    ]
     if others and (new["sessions"] or any(result["changed"] for result in gateways.values())):
         lines.append(f"run `exchange sessions --reload` on the machines of {listed(others)}")
     facts = {what.removeprefix("new ").replace(" ", "_"): some for what, some in names.items()}

@@ -7,7 +7,7 @@ import contextlib
 import difflib
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
+from functools import partial, wraps
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -46,6 +46,7 @@ class ExitWith(Exception):
 
 
 Failed = partial(ExitWith, EXIT_PROBLEM)
+"""Makes the ExitWith of a refusal or a failed check from its sentence."""
 
 
 @click.group(
@@ -97,9 +98,10 @@ def _note_reason(ctx: click.Context, param: click.Parameter, text: str) -> None:
 
 def _name_exchange_first(command: click.Command) -> None:
     run = command.callback
+    assert run is not None, "a verb has a function"
 
+    @wraps(run)
     def checked(config: Config, **values: Any) -> Any:
-        assert run is not None, "a verb has a function"
         name_exchange(config)
         return run(config=config, **values)
 

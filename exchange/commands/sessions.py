@@ -98,7 +98,7 @@ async def _sessions(config: Config) -> dict[str, dict[str, Any]]:
         elif isinstance(answer, BaseException):
             raise answer
         else:
-            for row in map(_fix_row if address in fix_http else _ouch_row, answer):
+            for row in (_row(session, address in fix_http) for session in answer):
                 if found.get(row["comp_id"], {}).get("peer") is None:
                     found[row["comp_id"]] = row
     if len(silent) == len(asked):
@@ -108,12 +108,10 @@ async def _sessions(config: Config) -> dict[str, dict[str, Any]]:
     return found
 
 
-def _fix_row(session: dict[str, Any]) -> dict[str, Any]:
-    return {"comp_id": session["comp_id"], "protocol": "fix", **session}
-
-
-def _ouch_row(session: dict[str, Any]) -> dict[str, Any]:
-    """The user name takes the place of the CompID. OUCH has no inbound sequence number."""
+def _row(session: dict[str, Any], is_fix: bool) -> dict[str, Any]:
+    """In OUCH the user name takes the place of the CompID, and there is no inbound number."""
+    if is_fix:
+        return {"comp_id": session["comp_id"], "protocol": "fix", **session}
     row = dict.fromkeys(_COLUMNS.values()) | {"comp_id": session["username"], "protocol": "ouch"}
     return row | {key: session[key] for key in ("account", "state", "next_out", "peer")}
 
@@ -151,15 +149,10 @@ def _reload(config: Config) -> None:
     check_reloaded(results)
 
 
-def gateways_with_clients(config: Config) -> list[str]:
-    """The processes whose clients are in the file."""
-    return [process.name for process in config.processes() if process.kind.clients]
-
-
 def reload_gateways(config: Config) -> Reloads:
     """Make each gateway that answers on this machine read its file again."""
     results = {}
-    for name in gateways_with_clients(config):
+    for name in (process.name for process in config.processes() if process.kind.clients):
         try:
             results[name] = _NOTHING | asyncio.run(reload_gateway(config.data_dir / name))
         except Refused as refusal:

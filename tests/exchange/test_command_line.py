@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import json
 import os
 import subprocess
@@ -73,6 +74,16 @@ def test_every_verb_has_help_with_an_example(words: tuple[str, ...]) -> None:
     result = CliRunner().invoke(cli, [*words, "--help"])
     assert result.exit_code == 0
     assert f"Example: exchange {words[0]}" in result.output
+
+
+@pytest.mark.parametrize("words", [each for each in verbs(cli) if each[0] != "bench"], ids=" ".join)
+def test_every_verb_takes_the_values_of_its_options(words: tuple[str, ...]) -> None:
+    """The verbs of `bench` have a wrapper that takes some of the values."""
+    command: Any = cli
+    for word in words:
+        command = command.commands[word]
+    values = {param.name: None for param in command.params if param.expose_value}
+    inspect.signature(command.callback).bind(**values)
 
 
 def test_the_verbs_of_the_contract_are_there() -> None:
