@@ -10,12 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random, SystemRandom
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 
 from crc32c import crc32c
-
-if TYPE_CHECKING:
-    from cluster.storage.journal import Journal
 
 ID_LENGTH_MAX: Final = 32
 
@@ -79,13 +76,24 @@ def read_introduction(value: Any) -> Introduction:
     return read
 
 
+class Log(Protocol):
+    """The part of the journal that the checks read."""
+
+    @property
+    def commit_index(self) -> int: ...
+    @property
+    def durable_index(self) -> int: ...
+    def term_at(self, index: int) -> int | None: ...
+    def entry(self, index: int) -> tuple[bytes, int, int]: ...
+
+
 @dataclass
 class Membership:
     """One member's introduction, its checks of peers, and its memory of their acknowledgements."""
 
     configured: Identity
     durability: str
-    log: Journal
+    log: Log
     identity: Callable[[], Identity]
     """Returns the identity in the log; while that is empty, `configured` applies."""
     rules_version: int
