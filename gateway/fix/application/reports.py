@@ -564,7 +564,9 @@ def application_message(
     `transact_time`."""
     if event[0] == _REJECTED and event[2] in notes.copies and event[3]:
         # A PossResend copy of a known order gets its status (FIX, order state changes, F.1.b).
-        event = (int(EventKind.ORDER_STATUS_REPORTED), *event[1:_ORDER_FIELDS])
+        at = _Occasion(event_seq, transact_time, dialect, notes)
+        status = (int(EventKind.ORDER_STATUS_REPORTED), *event[1:_ORDER_FIELDS])
+        return EXECUTION_REPORT, _status(status, at, "")
     report = ORDER_REPORTS.get(event[0])
     if report is not None:
         return EXECUTION_REPORT, report(event, event_seq, transact_time, dialect)

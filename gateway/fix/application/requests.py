@@ -543,10 +543,11 @@ def translate(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcom
     message in REJECTS."""
     get, msg_type = message.get, message.msg_type
     if msg_type not in REQUESTS:
+        if msg_type in REJECTS:
+            return ()
         taken = " ".join(filter(sender.dialect.dictionary.supports, REQUESTS))
         text = f"MsgType(35)={msg_type} is not supported; this session accepts {taken}"
-        unsupported = business_reject(message, seq, UNSUPPORTED_MESSAGE, text)
-        return () if msg_type in REJECTS else unsupported
+        return business_reject(message, seq, UNSUPPORTED_MESSAGE, text)
     handler, lengths = REQUESTS[msg_type]
     for tag, limit in lengths:
         if (value := get(tag)) is not None and len(value) > limit:
