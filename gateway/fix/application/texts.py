@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from string import Formatter
+from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from oms.events import CancelReason, OrdStatus, RejectReason, TradingState
@@ -155,11 +155,14 @@ _FORMATS: Final[dict[str, Callable[[Any], str]]] = {
 }
 
 
-class _Formatter(Formatter):
-    """Fills a text with Facts: `{found:money}` uses the entry "money" of _FORMATS."""
+@dataclass(slots=True)
+class _Value:
+    """`found` or `limit` in a text: `{found:money}` uses the entry "money" of _FORMATS."""
 
-    def format_field(self, value: Any, format_spec: str) -> str:
-        return _FORMATS[format_spec](value)
+    value: int | str
+
+    def __format__(self, name: str) -> str:
+        return _FORMATS[name](self.value)
 
 
 class RejectCodes(NamedTuple):
@@ -333,6 +336,7 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
     },
 }
 REJECT_CODES: Final = {reason: codes for codes, texts in _REJECTIONS.items() for reason in texts}
+_TEXTS: Final = {reason: text for texts in _REJECTIONS.values() for reason, text in texts.items()}
 
 
 def reject_text(reason: int, facts: Facts) -> str:
@@ -342,7 +346,12 @@ def reject_text(reason: int, facts: Facts) -> str:
     in its own format. An unexpected value must not stop this gateway.
     """
     try:
-        text = _REJECTIONS[REJECT_CODES[reason]][reason]
-        return text(facts) if callable(text) else _Formatter().format(text, **facts._asdict())
+        text = _TEXTS[reason]
+        if callable(text):
+            return text(facts)
+        found, limit, symbol, name = facts
+        return text.format(
+            found=_Value(found), limit=_Value(limit), symbol=symbol, orig_cl_ord_id=name
+        )
     except (KeyError, TypeError, ValueError):
         return f"Rejected with reason {reason}: {facts.found}"
