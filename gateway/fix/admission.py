@@ -75,7 +75,7 @@ class ConnectionAdmission:
         self._counters.connections += 1
         if len(self.connections) >= self.settings.max_connections:
             waiting = filter(self._is_evictable, self.connections)
-            oldest = oldest_of_the_crowd(waiting, lambda each: each.peer.rpartition(":")[0])
+            oldest = oldest_of_the_crowd(waiting, lambda each: each.host)
             if oldest is None:
                 self.refuse(connection, "too many connections", now_ns)
                 return

@@ -6,10 +6,11 @@ import asyncio
 import socket
 from collections import deque
 from collections.abc import Callable
-from typing import Protocol, TypeAlias, cast
+from typing import Protocol, TypeAlias
 
 from cluster.access import Names
 from cluster.failures import reports_disk_errors
+from cluster.tcp import TcpConnection
 from cluster.tls import names_of
 from gateway.fix.session_layer.session import FixSession, Traffic
 from protocols.fix import FixDecoder, FixMessage
@@ -48,7 +49,7 @@ class Endpoint(Protocol):
         again."""
 
 
-class Connection(asyncio.Protocol):
+class Connection(TcpConnection):
     """Reads as fast as its endpoint takes messages, and writes what its session has to send.
 
     After a Logout it keeps reading until the client closes. Otherwise late data would meet a closed
@@ -71,7 +72,6 @@ class Connection(asyncio.Protocol):
         """True while the endpoint does not read from this client."""
         self._endpoint = endpoint
         self._decoder = FixDecoder(endpoint.max_message_bytes, returns_long_messages=True)
-        self._transport: asyncio.Transport | None = None
         self._inbox: Inbox = deque()
         self._unread = b""
         self._received_ns = 0
@@ -87,18 +87,17 @@ class Connection(asyncio.Protocol):
     # ---- asyncio.Protocol ----
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports do not derive from asyncio's.
-        self._transport = stream = cast(asyncio.Transport, transport)
+        super().connection_made(transport)
+        assert self.transport is not None
         name = transport.get_extra_info("peername")  # None if already disconnected
         self.peer = ":".join(map(str, name[:2])) if name else "unknown"
         self.names = names_of(transport)
         connected: socket.socket | None = transport.get_extra_info("socket")
         if connected is not None:
-            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             for option, value in _KEEPALIVE:
                 connected.setsockopt(socket.IPPROTO_TCP, option, value)
-        stream.set_write_buffer_limits(high=self._endpoint.write_buffer_bytes)
+        self.transport.set_write_buffer_limits(high=self._endpoint.write_buffer_bytes)
         self.opened_ns = self._endpoint.clock_ns()
         self._endpoint.connection_opened(self)
 
@@ -115,7 +114,7 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._inbox.clear()
         self._endpoint.connection_lost(self)
-        self._transport = None
+        self.transport = None
 
     def pause_writing(self) -> None:
         self._is_writing_paused = True
@@ -168,20 +167,20 @@ class Connection(asyncio.Protocol):
         self._inbox.extend([(message, self._received_ns) for message in messages])
 
     def _pause_reading(self, is_paused: bool) -> None:
-        if self._transport is None or self._transport.is_closing():
+        if self.transport is None or self.transport.is_closing():
             return
         self.is_reading_paused = is_paused
         if is_paused:
-            self._transport.pause_reading()
+            self.transport.pause_reading()
         else:
-            self._transport.resume_reading()
+            self.transport.resume_reading()
 
     # ---- writing ----
 
     def flush(self, now_ns: int) -> None:
         """Write what the session has to send, a piece in each turn of the loop and only as fast as
         the client reads."""
-        session, transport = self.session, self._transport
+        session, transport = self.session, self.transport
         if session is None or transport is None:
             return
         has_room = not (self._is_writing_paused or self._writes_later)
@@ -215,14 +214,13 @@ class Connection(asyncio.Protocol):
     def close(self) -> None:
         """Stop reading, and close after the written data is sent."""
         self._end()
-        if self._transport is not None:
-            self._transport.close()
+        if self.transport is not None:
+            self.transport.close()
 
     def abort(self) -> None:
         """Close at once and discard unsent data."""
         self._end()
-        if self._transport is not None:
-            self._transport.abort()
+        super().abort()
 
     def _end(self) -> None:
         self.closing_since_ns = self.closing_since_ns or 1

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import socket
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Annotated, Protocol, cast
+from typing import Annotated, Protocol
 
 from cluster.access import Names
 from cluster.failures import reports_disk_errors
 from cluster.limited_log import LimitedLog
+from cluster.tcp import TcpConnection
 from cluster.tls import names_of
 from gateway.ouch.settings import OuchGatewaySettings
 from gateway.ouch.stream import MessageStream
@@ -93,7 +93,7 @@ class Gateway(Protocol):
     def accept(self, connection: Connection, packets: list[Packet], received_ns: int) -> int: ...
 
 
-class Connection(asyncio.Protocol):
+class Connection(TcpConnection):
     """Reads packets, and writes the messages of one session from a given number on.
 
     New messages go straight to the socket while the client keeps up. Otherwise, and after a login
@@ -120,7 +120,6 @@ class Connection(asyncio.Protocol):
         self._reader = PacketReader(
             Direction.CLIENT_TO_SERVER, gateway.settings.max_message_bytes + HEADER_LENGTH
         )
-        self._transport: asyncio.Transport | None = None
         self._raw = b""
         """Received bytes not yet split into packets."""
         self._bytes_before_login = 0
@@ -141,15 +140,12 @@ class Connection(asyncio.Protocol):
     # ---- asyncio.Protocol ----
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports do not derive from asyncio's.
-        self._transport = stream = cast(asyncio.Transport, transport)
+        super().connection_made(transport)
+        assert self.transport is not None
         name = transport.get_extra_info("peername")  # None if already disconnected
         self.peer = ":".join(map(str, name[:2])) if name else "unknown"
         self.names = names_of(transport)
-        connected: socket.socket | None = transport.get_extra_info("socket")
-        if connected is not None:
-            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        stream.set_write_buffer_limits(high=self._gateway.settings.write_buffer_bytes)
+        self.transport.set_write_buffer_limits(high=self._gateway.settings.write_buffer_bytes)
         self.since_ns = self.last_received_ns = self._sent_ns = self._gateway.clock_ns()
         self._gateway.connection_opened(self)
 
@@ -220,20 +216,20 @@ class Connection(asyncio.Protocol):
             self.finish(problem)
 
     def _read_when(self, wanted: bool) -> None:
-        if self._transport is None or self._transport.is_closing():
+        if self.transport is None or self.transport.is_closing():
             return
         if wanted and self._is_reading_paused:
             self._is_reading_paused = False
             self.last_received_ns = self._gateway.clock_ns()
-            self._transport.resume_reading()
+            self.transport.resume_reading()
         elif not wanted and not self._is_reading_paused:
             self._is_reading_paused = True
-            self._transport.pause_reading()
+            self.transport.pause_reading()
 
     @reports_disk_errors
     def connection_lost(self, exc: Exception | None) -> None:
         self._stop()
-        self._transport = None
+        self.transport = None
         self._gateway.connection_lost(self)
 
     def pause_writing(self) -> None:
@@ -271,12 +267,12 @@ class Connection(asyncio.Protocol):
 
     def write_new(self, packets: bytes, count: int) -> None:
         """Send `packets`, the `count` messages just appended to the stream."""
-        if self._is_catching_up or self._transport is None or self._stream is None:
+        if self._is_catching_up or self.transport is None or self._stream is None:
             return
         self._next += count
         self._write(packets)
         limit = self._gateway.settings.write_buffer_bytes
-        if self._transport.get_write_buffer_size() > limit and not self._is_catching_up:
+        if self.transport.get_write_buffer_size() > limit and not self._is_catching_up:
             # The transport reports a full buffer one turn late.
             self._is_catching_up = True
             self._catch_up_soon()
@@ -306,7 +302,7 @@ class Connection(asyncio.Protocol):
     def _catch_up(self) -> None:
         """Write part of the backlog; the rest follows in later turns of the loop."""
         stream = self._stream
-        if stream is None or self._transport is None or not self._is_catching_up:
+        if stream is None or self.transport is None or not self._is_catching_up:
             return
         if self._is_writing_paused:
             return
@@ -321,9 +317,9 @@ class Connection(asyncio.Protocol):
             self._is_catching_up = self._is_writing_paused
 
     def _write(self, packets: bytes) -> None:
-        assert self._transport is not None, "there is a socket to write to"
+        assert self.transport is not None, "there is a socket to write to"
         self._sent_ns = self._gateway.clock_ns()
-        self._transport.write(packets)
+        self.transport.write(packets)
 
     # ---- time ----
 
@@ -378,16 +374,15 @@ class Connection(asyncio.Protocol):
             _of_strangers.warning("connection from %s refused: %s", self.peer, reason)
         self._stop()
         self.since_ns = self._gateway.clock_ns()
-        if self._transport is not None:
-            self._transport.write(packets)
-            self._transport.close()
+        if self.transport is not None:
+            self.transport.write(packets)
+            self.transport.close()
         self._gateway.connection_ends(self)
 
     def abort(self) -> None:
         """Close at once, discarding unsent data."""
         self._stop()
-        if self._transport is not None:
-            self._transport.abort()
+        super().abort()
         self._gateway.connection_ends(self)
 
     def _stop(self) -> None:

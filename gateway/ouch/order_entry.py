@@ -203,7 +203,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             self.counters.connections_refused += 1
             is_checked = self._passwords.is_under_way  # these wait for the gateway
             waiting = (each for each in self._not_logged_in if not is_checked(each))
-            oldest = oldest_of_the_crowd(waiting, lambda each: each.peer.rpartition(":")[0])
+            oldest = oldest_of_the_crowd(waiting, lambda each: each.host)
             if oldest is None:
                 connection.finish("too many connections")
                 return

@@ -60,7 +60,7 @@ async def test_a_client_whose_machine_died_does_not_keep_its_place_for_an_hour(t
     try:
         await until(lambda: gateway._fix._admission.connections, "the connection is made")
         (connection,) = gateway._fix._admission.connections
-        accepted = connection._transport.get_extra_info("socket")
+        accepted = connection.transport.get_extra_info("socket")
         assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         idle_s = accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE)
         probes = accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT)

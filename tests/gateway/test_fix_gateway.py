@@ -98,7 +98,7 @@ def kill(gateway):
     gateway._cluster.kill()
     entry.on_batch = entry.on_time = lambda *_: None
     for connection in list(entry._admission.connections):
-        transport, connection._transport = connection._transport, None
+        transport, connection.transport = connection.transport, None
         connection.session = None
         connection.closing_since_ns = 1
         transport.abort()
@@ -373,7 +373,7 @@ async def test_a_client_that_does_not_read_costs_no_memory_and_gets_everything_l
     assert session.fix.backlog > 1_000, "the socket has taken everything: the test shows nothing"
     # The limit, and what one turn of the loop can make of the orders read in one go; in all there
     # are seven megabytes of reports.
-    assert connection._transport.get_write_buffer_size() < 1_000_000
+    assert connection.transport.get_write_buffer_size() < 1_000_000
     writer.transport.resume_reading()
     decoder = FixDecoder()
     numbers = []

@@ -114,7 +114,7 @@ async def test_a_client_that_does_not_read_costs_no_memory_over_tls_either(tmp_p
         client = await Client.connect(gateway.address, lab.client())
         await client.log_on()
         (connection,) = gateway._fix._admission.connections
-        connection._transport.get_extra_info("socket").setsockopt(
+        connection.transport.get_extra_info("socket").setsockopt(
             socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 14
         )
         # Else the kernel lets it grow until it holds everything.
@@ -128,7 +128,7 @@ async def test_a_client_that_does_not_read_costs_no_memory_over_tls_either(tmp_p
         store = gateway._fix.sessions["CLIENT1"].store
         await until(lambda: store.next_out == 2 + SLOW_ORDERS, "every order is answered")
         assert gateway._fix.sessions["CLIENT1"].fix.backlog > SLOW_ORDERS // 2
-        assert connection._transport.get_write_buffer_size() < 1 << 18
+        assert connection.transport.get_write_buffer_size() < 1 << 18
         client.writer.transport.resume_reading()
         await client.receive(1 + SLOW_ORDERS)
         numbers = [int(message.get(34)) for message in client.messages]

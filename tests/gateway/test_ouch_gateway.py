@@ -54,7 +54,7 @@ class Trader(OuchTrader):
 
 def small_buffer(connection):
     """Let the system keep little for a client: on loopback it would take megabytes."""
-    server_side = connection._transport.get_extra_info("socket")
+    server_side = connection.transport.get_extra_info("socket")
     server_side.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 12)
 
 
@@ -124,7 +124,7 @@ async def test_a_client_that_does_not_read_costs_no_memory_and_holds_up_nobody(t
         await until(lambda: other.next_number == 3 + orders, "the other one has all its fills")
         assert session.stream.count == 1 + 2 * orders
         assert session.connection.backlog > 5_000
-        waiting = session.connection._transport.get_write_buffer_size()
+        waiting = session.connection.transport.get_write_buffer_size()
         assert waiting < 2 * limit + 2 * PIECE_BYTES
         slow.read_on()
         await until(lambda: slow.next_number == 2 + 2 * orders, "it gets everything when it reads")

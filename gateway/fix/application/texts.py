@@ -51,7 +51,6 @@ CANCEL_TEXTS: Final[dict[int, str]] = {
     CancelReason.HALTED_BY_STATUS: "The exchange has halted this session, its account or its firm",
 }
 
-
 _FIX_NAMES: Final = {
     "symbol": "Symbol(55)",
     "side": "Side(54)",
@@ -63,7 +62,6 @@ _FIX_NAMES: Final = {
     "POST_ONLY": "ExecInst(18) 6",
     "ALL_OR_NONE": "ExecInst(18) G",
 }
-
 
 _ORDER_TYPE: Final = re.compile(r"\border_type ([0-9]{2})\b")
 """An order type that FIX writes as a letter and the exchange as its ASCII code."""
