@@ -148,7 +148,6 @@ class InstrumentBooks(Generic[O]):
             self.displayed.cancel(order)
 
     def pool_of(self, order: O) -> OrderPool[O]:
-        """Return the pool of an undisplayed order."""
         return self.demanding if order.is_demanding else self.hidden
 
     def reduce(self, order: O, quantity: int) -> int:
@@ -395,7 +394,6 @@ class InstrumentBooks(Generic[O]):
     def _find_minimum_quantity_order(
         self, side: int, best: int, circumstances: Hashable, free_range: FreeRange | None
     ) -> O | None:
-        """Return the first minimum-quantity order of a side that can trade."""
         first = self.demanding.best_price(side)
         if first is None or not is_within(best, side, first):
             return None

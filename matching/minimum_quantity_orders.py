@@ -163,7 +163,6 @@ class MinimumQuantityOrders(OrderPool[O]):
         return shares
 
     def check_offers(self, side: int, offers: AvailableQuantity[O]) -> None:
-        """Assert that the cached available quantities of a side are correct."""
         for order in self.queue(side):
             limit, shares = self._offered.get(order.order_reference_number, (0, 0))
             if limit:

@@ -85,7 +85,6 @@ class OrderPool(Generic[O]):
         return len(self._orders)
 
     def __contains__(self, order: O) -> bool:
-        """Whether this order object is in the pool."""
         return self._orders.get(order.order_reference_number) is order
 
     def check_invariants(self) -> None:

@@ -193,7 +193,6 @@ class StopOrders(Generic[O]):
         return triggered
 
     def __contains__(self, order: O) -> bool:
-        """Whether this order object is waiting."""
         return self._side(order).orders.get(order.order_reference_number) is order
 
     def __iter__(self) -> Iterator[O]:

@@ -142,7 +142,6 @@ class BookOrder:
 
     @property
     def is_resting(self) -> bool:
-        """True while the order rests in a book."""
         return self.level is not None
 
 

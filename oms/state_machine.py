@@ -121,7 +121,6 @@ class ExchangeStateMachine:
     __slots__ = ("state",)
 
     def __init__(self, state: ExchangeState | None = None) -> None:
-        """Start with an empty exchange, or continue from `state`."""
         self.state = ExchangeState() if state is None else state
 
     @classmethod

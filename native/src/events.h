@@ -43,7 +43,7 @@ static inline Reader read_event(const Events *events, size_t place)
     return reader_of(events_between(events, place, place + 1));
 }
 
-/* The fields with which every event about an order starts (oms/events/orders.py). */
+/* The fields with which every event about an order starts (oms.events.OrderFields). */
 typedef struct {
     Text name, symbol;
     uint64_t side, quantity, price, leaves_qty, reference;

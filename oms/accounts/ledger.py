@@ -184,8 +184,6 @@ class DaySums:
 
 @dataclass(slots=True, eq=False)
 class AccountState(DaySums):
-    """One account."""
-
     _: KW_ONLY
     firm: DaySums
     touched: list[AccountState]  # Ledger.touched, which it joins when its meters must be read
@@ -224,14 +222,11 @@ class AccountState(DaySums):
         if weighs == self.weighs:
             return
         self.weighs = weighs
+        self.need, self.sectors = 0, {}
         for position in self.positions.values():
+            position.need = position.exposure = 0
             if weighs:
                 position.weigh()
-            else:
-                position.need = position.exposure = 0
-        if not weighs:
-            self.need = 0
-            self.sectors = {}
 
     def position_in(self, security: Security) -> Position:
         """The position in an instrument, created if necessary."""
@@ -242,7 +237,6 @@ class AccountState(DaySums):
         return position
 
     def count_order(self) -> None:
-        """Count an accepted order."""
         firm = self.firm
         self.order_count += 1
         firm.order_count += 1
@@ -363,8 +357,7 @@ class Position:
         account.equity -= self.quantity * self.security.mark
         quantity = share(self.quantity, new_shares, old_shares)
         parts = self.quantity * new_shares - quantity * old_shares
-        cash = share(price, abs(parts), old_shares)
-        cash = cash if parts >= 0 else -cash
+        cash = share(price * parts, 1, old_shares)
         self.quantity = quantity
         self.paid -= cash
         self.cost -= cash
@@ -380,7 +373,6 @@ class Position:
         return max(bought, sold, -bought, -sold)
 
     def need_of(self, shares: int) -> int:
-        """The margin for this many shares."""
         security = self.security
         return -(-shares * security.mark * security.rate_bps // BASIS_POINTS)
 
@@ -440,7 +432,6 @@ class Ledger:
         self.accounts[name] = account
 
     def sums_of(self, scope: int) -> Mapping[str, DaySums]:
-        """The firms or the accounts, by name."""
         return self.firms if scope == Scope.FIRM else self.accounts
 
     def set_limits(self, scope: int, name: str, setter: int, limits: Limits) -> None:

@@ -80,13 +80,8 @@ _OF_FIRMS: Final = ("max_gross_value", "max_net_value", "max_orders", "breach_ac
 
 def lowest(limits: Iterable[Limits]) -> Limits:
     """Combine several Limits: the lowest of each limit, and the strictest action."""
-    each = zip(Limits._fields, zip(NO_LIMITS, *limits, strict=True), strict=True)
-    return Limits(
-        *(
-            max(values) if name == "breach_action" else min(filter(None, values), default=0)
-            for name, values in each
-        )
-    )
+    *columns, actions = zip(NO_LIMITS, *limits, strict=True)
+    return Limits._make((*(min(filter(None, each), default=0) for each in columns), max(actions)))
 
 
 def limit_problems(scope: int, values: Sequence[int]) -> list[str]:
@@ -96,7 +91,7 @@ def limit_problems(scope: int, values: Sequence[int]) -> list[str]:
     limits = Limits(*values)
     problems = [
         f"{name} {value} is not in 0..{HIGHEST_VALUE}"
-        for name, value in zip(Limits._fields, limits, strict=True)
+        for name, value in limits._asdict().items()
         if not 0 <= value <= HIGHEST_VALUE
     ]
     if limits.breach_action not in (0, *BreachAction):
@@ -106,7 +101,7 @@ def limit_problems(scope: int, values: Sequence[int]) -> list[str]:
     if scope == Scope.FIRM:
         problems += [
             f"{name} is a limit of accounts, not of firms"
-            for name, value in zip(Limits._fields, limits, strict=True)
+            for name, value in limits._asdict().items()
             if value and name not in _OF_FIRMS
         ]
     return problems

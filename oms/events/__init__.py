@@ -17,8 +17,20 @@ events/codes.py has the enumerations that events carry.
 
 from __future__ import annotations
 
+from collections import namedtuple
+from collections.abc import Callable
 from enum import IntEnum
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import (
+    Any,
+    ClassVar,
+    Final,
+    NamedTuple,
+    TypeAlias,
+    TypeVar,
+    cast,
+    dataclass_transform,
+    get_type_hints,
+)
 
 from oms.events.codes import BustRefusal as BustRefusal
 from oms.events.codes import CancelReason as CancelReason
@@ -29,6 +41,8 @@ from oms.events.codes import RejectReason as RejectReason
 from oms.events.codes import SystemEventCode as SystemEventCode
 from oms.events.codes import TradingState as TradingState
 from oms.events.users import UsersReported as UsersReported
+
+T = TypeVar("T")
 
 Event: TypeAlias = tuple[Any, ...]
 """Any of the tuples below, or the equivalent plain tuple from the wire."""
@@ -101,8 +115,26 @@ class EventKind(IntEnum):
 # --- one order, to its session --------------------------------------------------------------------
 
 
-class OrderAccepted(NamedTuple):
-    """The order is live. If it traded at once, executions follow."""
+class _Tuple(tuple[Any, ...]):
+    """For the type checker: a class that `_named_tuple` has made."""
+
+    _fields: ClassVar[tuple[str, ...]]
+    _asdict: ClassVar[Callable[[Any], dict[str, Any]]]
+
+
+@dataclass_transform(frozen_default=True)
+def _named_tuple(cls: type[T]) -> type[T]:
+    """Make a named tuple of a class's inherited and own fields. NamedTuple cannot inherit any."""
+    hints = {name: hint for name, hint in get_type_hints(cls).items() if not name.startswith("_")}
+    defaults = [vars(cls)[name] for name in hints if name in vars(cls)]
+    made: Any = namedtuple(cls.__name__, hints, defaults=defaults)  # type: ignore[misc]
+    made.__annotations__, made.__doc__ = hints, cls.__doc__
+    return cast(type[T], made)
+
+
+@_named_tuple
+class OrderFields(_Tuple):
+    """The leading fields of every order event."""
 
     kind: int
     owner: str
@@ -120,33 +152,23 @@ class OrderAccepted(NamedTuple):
     cum_value: int  # sum of last_qty * last_price; the average price is cum_value / cum_qty
     ord_status: int
     order_reference_number: int
+
+
+ORDER_FIELDS: Final = OrderFields._fields
+
+
+@_named_tuple
+class OrderAccepted(OrderFields):
+    """The order is live. If it traded at once, executions follow."""
+
     memo: bytes = b""
     terms: tuple[Any, ...] = ()
 
 
-ORDER_FIELDS = OrderAccepted._fields[:-2]
-"""The leading fields of every order event."""
-
-
-class OrderExecuted(NamedTuple):
+@_named_tuple
+class OrderExecuted(OrderFields):
     """One side of a trade. Two of them share a match number, resting side first."""
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     last_qty: int
     last_price: int
     match_number: int
@@ -154,27 +176,12 @@ class OrderExecuted(NamedTuple):
     terms: tuple[Any, ...] = ()
 
 
-class ExecutionBusted(NamedTuple):
+@_named_tuple
+class ExecutionBusted(OrderFields):
     """One side of a voided trade, with the state of the order without that trade. `execution_seq`
     is the event number of its OrderExecuted. `days_before` is 1 for a trade of the previous day,
     whose order's number may have been reused."""
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     last_qty: int
     last_price: int
     match_number: int
@@ -183,7 +190,8 @@ class ExecutionBusted(NamedTuple):
     terms: tuple[Any, ...] = ()
 
 
-class OrderCanceled(NamedTuple):
+@_named_tuple
+class OrderCanceled(OrderFields):
     """The order was canceled; `canceled_qty` is the quantity removed. For a requested cancel,
     `cl_ord_id` identifies the request and `orig_cl_ord_id` the order. Otherwise `orig_cl_ord_id` is
     "".
@@ -192,22 +200,6 @@ class OrderCanceled(NamedTuple):
     price, the Liquidity of this side, and the SelfTradeAction.
     """
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     orig_cl_ord_id: str
     canceled_qty: int
     reason: int
@@ -215,51 +207,21 @@ class OrderCanceled(NamedTuple):
     terms: tuple[Any, ...] = ()
 
 
-class OrderReplaced(NamedTuple):
+@_named_tuple
+class OrderReplaced(OrderFields):
     """The order has the new price and quantity, and is now identified by `cl_ord_id`."""
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     orig_cl_ord_id: str
     memo: bytes = b""
     terms: tuple[Any, ...] = ()
 
 
-class OrderRejected(NamedTuple):
+@_named_tuple
+class OrderRejected(OrderFields):
     """The order was not accepted. `order_reference_number` and `order_id` are 0. For
     DUPLICATE_CL_ORD_ID, however, all fields up to these describe the original order, as long as the
     session remembers it."""
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     reason: int
     found: int | str
     limit: int | str
@@ -267,51 +229,21 @@ class OrderRejected(NamedTuple):
     terms: tuple[Any, ...] = ()
 
 
-class OrderReduced(NamedTuple):
+@_named_tuple
+class OrderReduced(OrderFields):
     """The order was reduced by `canceled_qty` and keeps its priority. `prevented` is present after
     self-trade prevention (see OrderCanceled)."""
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     canceled_qty: int
     prevented: tuple[int, ...] = ()
     terms: tuple[Any, ...] = ()
 
 
-class OrderModified(NamedTuple):
+@_named_tuple
+class OrderModified(OrderFields):
     """The order has the requested side and total, and keeps its priority. It was reduced by
     `canceled_qty`, which may be 0."""
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     canceled_qty: int
     terms: tuple[Any, ...] = ()
 
@@ -333,48 +265,18 @@ class CancelRejected(NamedTuple):
     limit: int | str
 
 
-class OrderTriggered(NamedTuple):
+@_named_tuple
+class OrderTriggered(OrderFields):
     """A trade triggered a stop order, which is now a market or limit order."""
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     terms: tuple[Any, ...] = ()
 
 
-class OrderRestated(NamedTuple):
+@_named_tuple
+class OrderRestated(OrderFields):
     """An iceberg's displayed part has traded. It now displays `shown_qty` shares, last in its
     level, under a new order reference number."""
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     shown_qty: int
     terms: tuple[Any, ...] = ()
 
@@ -490,29 +392,15 @@ class TradingDayEnded(NamedTuple):
 # --- answers to queries, which change no state ----------------------------------------------------
 
 
-class OrderStatusReported(NamedTuple):
+@_named_tuple
+class OrderStatusReported(OrderFields):
     """Answer to QueryOrder. order_id 0 and ord_status REJECTED for an unknown order."""
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     terms: tuple[Any, ...] = ()
 
 
-class OrderListed(NamedTuple):
+@_named_tuple
+class OrderListed(OrderFields):
     """One order in the answer to QueryOrders. `total` open orders currently match the query;
     `remaining` of them follow this one, in this answer or on later pages.
 
@@ -520,22 +408,6 @@ class OrderListed(NamedTuple):
     and side, ord_status REJECTED, and 0 in order_id, `total` and `remaining`.
     """
 
-    kind: int
-    owner: str
-    cl_ord_id: str
-    order_id: int
-    account: str
-    symbol: str
-    side: int
-    order_type: int
-    time_in_force: int
-    quantity: int
-    price: int
-    cum_qty: int
-    leaves_qty: int
-    cum_value: int
-    ord_status: int
-    order_reference_number: int
     request_id: str
     total: int
     remaining: int

@@ -128,8 +128,7 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
     _, rows = command
     changes: list[tuple[Position, int, int]] = []
     for name, symbol, quantity, cost in rows:
-        account = _account(state, name)
-        security = _security(state, symbol)
+        account, security = _account(state, name), _security(state, symbol)
         if max(abs(quantity) * security.mark, abs(cost)) > HIGHEST_TRANSFER:
             most = format_amount(HIGHEST_TRANSFER)
             raise RefusedError(
@@ -190,8 +189,7 @@ def set_securities(state: ExchangeState, command: Command) -> list[Event]:
 
 def locate_shares(state: ExchangeState, command: Command) -> list[Event]:
     _, name, symbol, quantity = command
-    account = _account(state, name)
-    security = _security(state, symbol)
+    account, security = _account(state, name), _security(state, symbol)
     if not 0 <= quantity <= HIGHEST_VALUE:
         raise RefusedError(f"{quantity} shares are not in 0..{HIGHEST_VALUE}")
     account.position_in(security).located = quantity

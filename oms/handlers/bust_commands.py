@@ -155,7 +155,6 @@ def _report_of_forgotten(state: ExchangeState, side: ExecutedSide, end: tuple[in
 
 
 def _take_off_statistics(listing: Listing, trade: ExecutedSide) -> None:
-    """Remove a trade from the day's volume, value and count."""
     day = listing.day
     day.volume -= trade.last_qty
     # The value may have been capped at HIGHEST_VALUE.

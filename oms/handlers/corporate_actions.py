@@ -31,10 +31,7 @@ MOST_SHARES: Final = 10_000
 
 
 def split_shares(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply SplitShares: cancel the instrument's open orders, which refer to the old shares, and
-    adjust its prices so that the next day does not start with a decline. OrdersCanceled accompanies
-    the last OrderCanceled. No events if the instrument is unknown or not closed, or if the ratio is
-    not a valid split."""
+    """Open orders refer to the old shares and are canceled. An invalid ratio has no effect."""
     _, symbol, new_shares, old_shares = command
     listing = state.listings.get(symbol)
     if listing is None or listing.trading_state not in CLOSED_STATES:
@@ -68,9 +65,9 @@ def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
         raise RefusedError(f"{ratio} is not between 0 and {MOST_SHARES:,}")
     if not 0 <= cash <= HIGHEST_PRICE or (keeps and not (cash or new_shares)):
         raise RefusedError("holders must get cash or shares")
-    if keeps and cash >= listing.auction_reference:
-        raise RefusedError("a share cannot pay out more than it is worth")
     if keeps:
+        if cash >= listing.auction_reference:
+            raise RefusedError("a share cannot pay out more than it is worth")
         tick = listing.tick_size
         payout = cash + (other.auction_reference * new_shares // old_shares if other else 0)
         _change_prices(state, listing, lambda price: max((price - payout) // tick * tick, tick))
@@ -139,8 +136,7 @@ def _convert(
 
 
 def change_instruments(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply ChangeInstruments: InstrumentAdded for each instrument, unless the day has ended (the
-    next day announces all), and OrdersCanceled for each whose tick changes; or CommandRefused."""
+    """InstrumentAdded is left out after the end of a day, because the next day announces all."""
     _, rows = command
     changed = []
     for symbol, tick_size, lot_size, price_band_bps, max_quantity in rows:

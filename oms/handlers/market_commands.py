@@ -158,14 +158,9 @@ def _start_system_hours(state: ExchangeState) -> list[Event]:
 
 
 def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply SetTradingState: TradingAction for each instrument whose state or reason changes. It
-    follows the trades of an auction that ends, and precedes the turns of waiting orders.
-
-    The schedule does not override a halt or close set here. Neither does opening all instruments,
-    because the operator may overlook those halted individually. EmergencyClosed to each session
-    comes first. An unknown symbol or trading state produces no event: an operator's mistake must
-    not stop the nodes.
-    """
+    """The schedule does not override a halt or close set here. Neither does opening all
+    instruments, because the operator may overlook those halted individually. An unknown symbol or
+    trading state produces no event: an operator's mistake must not stop the nodes."""
     _, symbol, trading_state, reason = command
     listings = state.listings_of(symbol)
     if not listings or trading_state not in tuple(TradingState):
@@ -189,8 +184,7 @@ def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def resume_trading(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply ResumeTrading: SetTradingState with the state of the current phase. That is CLOSED
-    before a scheduled day, and TRADING without a schedule."""
+    """SetTradingState with the state of the current phase; CLOSED before a scheduled day."""
     _, symbol, reason = command
     day = state.trading_day
     trading_state = day.phase
@@ -234,12 +228,11 @@ def _put(
 
 
 def schedule_trading_day(state: ExchangeState, command: Command) -> list[Event]:
-    _, date, phases, market_hours = (*command, ()) if len(command) == 3 else command  # 3: rules 3
+    # Entries of rules 3 have no market hours.
+    _, date, phases, hours = (*command, ()) if len(command) == 3 else command
     day = state.trading_day
     if day.gives_way_to(date):
-        state.trading_day = TradingDay(
-            date, phases, date_before=day.last_date, market_hours=market_hours
-        )
+        state.trading_day = TradingDay(date, phases, date_before=day.last_date, market_hours=hours)
     return []
 
 

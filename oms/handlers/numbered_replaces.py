@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.types import DAY, FOR_AUCTIONS, MARKET, PEGGED, STOPS, OrderType, TimeInForce
+from matching.types import DAY, FOR_AUCTIONS, LIMIT, MARKET, PEGGED, STOPS, TimeInForce
 from oms.commands import CHANNEL_BITS, HIGHEST_CHANNEL, Command, ReplaceNumberedOrder
 from oms.events import CancelReason, Event, RejectReason
 from oms.handlers.numbered_commands import (
@@ -41,7 +41,7 @@ _SIDE: Final = len(Terms._fields)
 _DISPLAYED: Final = Terms._fields.index("instructions") * (None,) + (
     int(Instruction.POST_ONLY | Instruction.ALL_OR_NONE) << KEPT,
 )
-_SAID_FOR_PEGS: Final = (MARKET, int(OrderType.LIMIT), PEGGED)
+_SAID_FOR_PEGS: Final = (MARKET, LIMIT, PEGGED)
 _IOC: Final = int(TimeInForce.IOC)
 _SAID_FOR_AUCTIONS: Final = (DAY, _IOC)
 _REPLACE_INVALID: Final = int(CancelReason.REPLACE_INVALID)

@@ -41,7 +41,6 @@ from oms.trading.special_trading import SpecialTrading
 from oms.trading.terms_checks import refusal_of_arrival, refusal_of_terms
 from oms.trading.turn_rules import residual_reason
 
-# Plain integers: events carry them, and looking up an enumeration member is slower.
 _USER: Final = int(CancelReason.USER)
 _ADDED: Final = int(Liquidity.ADDED)
 _REMOVED: Final = int(Liquidity.REMOVED)
@@ -55,24 +54,14 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
     plain, terms = command, None
     if len(command) > _PLAIN_FIELDS:
         plain, terms = command[:-1], command[-1]
-    (
-        _,
-        owner,
-        msg_seq_num,
-        said_account,
-        cl_ord_id,
-        symbol,
-        side,
-        order_type,
-        tif,
-        quantity,
-        price,
-    ) = plain
+    _, owner, seq_num, said_account, cl_ord_id, symbol, side, order_type, tif, quantity, price = (
+        plain
+    )
     session = state.sessions.get(owner)
     if session is None:
         return _rejected(state, command, (RejectReason.UNKNOWN_SESSION, owner, ""))
-    if msg_seq_num > session.last_msg_seq_num:  # noqa: PLR1730  calling max is slower
-        session.last_msg_seq_num = msg_seq_num
+    if seq_num > session.last_msg_seq_num:  # noqa: PLR1730  calling max is slower
+        session.last_msg_seq_num = seq_num
     # Checked first: a client must not mistake a duplicate's rejection for that of its live order.
     shard = session.names.use(cl_ord_id)
     if shard is None:
@@ -98,7 +87,8 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
         if session.guard is not None:
             refusal = refusal_of_entry_by_account(session.guard, order, listing, state.last_time_ns)
     else:
-        if has_terms := terms is not None or is_special_kind(order_type, tif):
+        has_terms = terms is not None or is_special_kind(order_type, tif)
+        if has_terms:
             order = make_special(order, () if terms is None else terms, account.firm)
         refusal = refusal_of_entry(state, order, listing, session)
     if refusal is not None:
@@ -107,7 +97,7 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
     shard[cl_ord_id] = order
     if has_terms:
         return SpecialTrading(state, listing).accept(order, None)
-    return match_new_order(state, order, session, listing)
+    return match_new_order(state, order, session, listing, None)
 
 
 def enter_late_order(state: ExchangeState, command: Command) -> list[Event]:
@@ -164,11 +154,7 @@ def _rejected(state: ExchangeState, command: Command, refusal: Refusal) -> list[
 
 
 def match_new_order(
-    state: ExchangeState,
-    order: Order,
-    session: Session,
-    listing: Listing,
-    memo: bytes | None = None,
+    state: ExchangeState, order: Order, session: Session, listing: Listing, memo: bytes | None
 ) -> list[Event]:
     """Accept and match a plain order that has passed all checks; it then rests or ends. The first
     event is OrderAccepted, with `memo` appended unless that is None."""
@@ -205,8 +191,8 @@ def cancel_order(state: ExchangeState, command: Command) -> list[Event]:
     said_order_id = ""
     if len(command) == _CANCEL_FIELDS + 1:
         command, said_order_id = command[:-1], command[-1]
-    _, session_name, msg_seq_num, cl_ord_id, orig_cl_ord_id, symbol, side = command
-    order = find_order_to_change(state, session_name, msg_seq_num, cl_ord_id, orig_cl_ord_id)
+    _, owner, msg_seq_num, cl_ord_id, orig_cl_ord_id, symbol, side = command
+    order = find_order_to_change(state, owner, msg_seq_num, cl_ord_id, orig_cl_ord_id)
     if not isinstance(order, Order):
         return change_refused(state, command, CancelRejectedResponseTo.CANCEL, order)
     is_other = said_order_id and said_order_id != str(order.order_id)
@@ -243,16 +229,16 @@ def refusal_of_choice(state: ExchangeState, symbol: str, side: int) -> Refusal |
 
 
 def find_order_to_change(
-    state: ExchangeState, session_name: str, msg_seq_num: int, cl_ord_id: str, orig_cl_ord_id: str
+    state: ExchangeState, owner: str, msg_seq_num: int, cl_ord_id: str, orig_cl_ord_id: str
 ) -> Order | Refusal:
     """Find the live order that a cancel or replace refers to, and use up the request's name.
 
     Only the order's current name matches. A client that uses a superseded name has not yet seen the
     replace and is acting on stale state.
     """
-    session = state.sessions.get(session_name)
+    session = state.sessions.get(owner)
     if session is None:
-        return RejectReason.UNKNOWN_SESSION, session_name, ""
+        return RejectReason.UNKNOWN_SESSION, owner, ""
     if msg_seq_num > session.last_msg_seq_num:  # noqa: PLR1730
         session.last_msg_seq_num = msg_seq_num
     names = session.names

@@ -11,8 +11,8 @@ from oms.trading import reports
 
 
 def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply AddReferenceData: InstrumentAdded for each new instrument, unless the day has ended
-    (the next day announces all). Existing entries are unchanged, and invalid ones are skipped."""
+    """Existing entries are unchanged, and invalid ones are skipped. InstrumentAdded is left out
+    after the end of a day, because the next day announces all."""
     _, instruments, accounts, sessions, funds = command if len(command) > 4 else (*command, ())
     added = []
     for account in map(Account._make, accounts):

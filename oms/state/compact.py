@@ -10,13 +10,14 @@ from __future__ import annotations
 import hashlib
 import sys
 from collections.abc import Iterable, Iterator, Mapping, MutableMapping, Sequence
+from dataclasses import dataclass
 from functools import partial
-from itertools import groupby, pairwise
+from itertools import chain, groupby, pairwise, takewhile
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
 from matching.order_book import MatchNumbers, OrderBook
-from matching.types import BUY, DAY, LIMIT, Executed, Side, TimeInForce
+from matching.types import BUY, DAY, LIMIT, Executed, Side, TimeInForce, is_within, opposite_side
 from oms.state.names import NAMES_NO_ORDER, Names, NamesPiece, number_name
 from oms.state.order_state import Order
 from oms.state.reference_data import Account
@@ -47,13 +48,12 @@ class CompactBook(OrderBook[Order]):
     ) -> list[Executed]:
         store, book = self._store, self._book
         sells = order.side != BUY
-        sign = -1 if sells else 1
         limit = order.price if order_type == LIMIT else collar_price
         executions: list[Executed] = []
         if time_in_force == _FOK and not self._offers(order, limit):
             return executions
         while order.leaves_qty and (price := store.best_price(book, sells)) is not None:
-            if limit is not None and sign * price > sign * limit:
+            if not is_within(price, order.side, limit):
                 break
             resting = store.first_order(book, sells, None)
             quantity = min(order.leaves_qty, resting.leaves_qty)
@@ -63,19 +63,17 @@ class CompactBook(OrderBook[Order]):
             else:
                 resting.leaves_qty -= store.take_out(book, resting)
             trade = quantity, price, self._match_numbers.next()
-            executions.append(
-                Executed(resting, order, *trade, resting.leaves_qty, order.leaves_qty)
-            )
+            leaves = resting.leaves_qty, order.leaves_qty
+            executions.append(Executed(resting, order, *trade, *leaves))
         if order.leaves_qty and order_type == LIMIT and time_in_force in _RESTING_TIMES:
             store.rest(book, order)
         return executions
 
     def _offers(self, order: Order, limit: int | None) -> bool:
         """Whether the opposite side can fill an order within a limit."""
-        sign = 1 if order.side == BUY else -1
         missing = order.leaves_qty
-        for price, quantity, _ in self.levels(Side.SELL if order.side == BUY else BUY):
-            if missing <= 0 or (limit is not None and sign * price > sign * limit):
+        for price, quantity, _ in self.levels(opposite_side(order.side)):
+            if missing <= 0 or not is_within(price, order.side, limit):
                 break
             missing -= quantity
         return missing <= 0
@@ -128,10 +126,7 @@ class CompactBook(OrderBook[Order]):
             price = level[0]
 
     def orders_at(self, side: int, price: int) -> Iterator[Order]:
-        for order in self._from(side, price):
-            if order.price != price:
-                return
-            yield order
+        return takewhile(lambda order: order.price == price, self._from(side, price))
 
     def orders(self, side: int) -> Iterator[Order]:
         return self._from(side, None)
@@ -180,8 +175,7 @@ class CompactNames(Names):
         """Position of the first name that is not yet in the digest."""
 
     def __iter__(self) -> Iterator[str]:
-        for names, _, _ in self.pieces(_PIECE):
-            yield from names
+        return chain.from_iterable(names for names, _, _ in self.pieces(_PIECE))
 
     def __len__(self) -> int:
         return self._store.name_count(self._session)
@@ -243,10 +237,7 @@ class CompactNames(Names):
             self._add_to_digest(names)
 
     def restore(
-        self,
-        names: Sequence[str],
-        meanings: Iterable[Order | int],
-        last_numbers: Mapping[int, int],
+        self, names: Sequence[str], meanings: Iterable[Order | int], last_numbers: Mapping[int, int]
     ) -> None:
         use, let_stand, session = self._store.use_name, self._store.let_stand, self._session
         for name, meaning in zip(names, meanings, strict=True):
@@ -265,14 +256,12 @@ class CompactNames(Names):
         assert all(map(self.is_text, names)), "a name is not in the index"
 
 
+@dataclass(slots=True, eq=False)
 class CompactOpenOrders(MutableMapping[int, Order]):
     """The open orders of a session by order_id, in entry order."""
 
-    __slots__ = ("_session", "_store")
-
-    def __init__(self, store: Store, session: int) -> None:
-        self._store = store
-        self._session = session
+    _store: Store
+    _session: int
 
     def __getitem__(self, order_id: int) -> Order:
         order: Order | None = self._store.open_order(self._session, order_id)
@@ -297,14 +286,12 @@ class CompactOpenOrders(MutableMapping[int, Order]):
         return self._store.open_count(self._session)
 
 
+@dataclass(slots=True, eq=False)
 class CompactClosedOrders:
     """The closed orders that a session remembers, the oldest first."""
 
-    __slots__ = ("_session", "_store")
-
-    def __init__(self, store: Store, session: int) -> None:
-        self._store = store
-        self._session = session
+    _store: Store
+    _session: int
 
     def append(self, order: Order) -> None:
         self._store.append_closed(self._session, order)
@@ -350,8 +337,5 @@ class CompactSession(Session):
             order_id = order_ids[-1]
 
     def known_order(self, order_id: int) -> Order | None:
-        store, number = self._store, self._number
-        order: Order | None = store.open_order(number, order_id) or store.find_closed(
-            number, order_id
-        )
-        return order
+        order: Order | None = self._store.open_order(self._number, order_id)
+        return order or self._store.find_closed(self._number, order_id)

@@ -165,7 +165,6 @@ class ExchangeState:
         return is_late or now_ns - first_ns < rules.wide_until_ns
 
     def remember_expiry(self, order: Order) -> None:
-        """Record an order's expire time, if it has one."""
         if isinstance(order, SpecialOrder) and order.terms.expire_time_ns:
             if len(self.expiries) >= self._expiries_limit:
                 self._forget_expiries()

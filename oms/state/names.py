@@ -113,9 +113,7 @@ class Names:
         self._has_texts = False
         self._shards: list[dict[str, Order | int]] = [{} for _ in range(SHARDS)]
         for order in live:
-            shard = self.use(order.cl_ord_id)
-            assert shard is not None, f"two orders have the name {order.cl_ord_id}"
-            shard[order.cl_ord_id] = order
+            self._add_text(order.cl_ord_id, order)
             order.number_key = 0
 
     def __iter__(self) -> Iterator[str]:
@@ -141,6 +139,11 @@ class Names:
         self._run = None
         return shard
 
+    def _add_text(self, name: str, meaning: Order | int) -> None:
+        shard = self.use(name)
+        assert shard is not None, f"the name {name} was used twice"
+        shard[name] = meaning
+
     def meaning(self, name: str) -> Order | int:
         """The meaning of a name; NAMES_NO_ORDER also for an unused name."""
         meaning = self._shards[hash(name) & LAST_SHARD].get(name)
@@ -151,14 +154,9 @@ class Names:
 
     def let_stand(self, name: str, meaning: Order | int) -> None:
         """Change the meaning of a used name."""
-        key = 0
-        shard = self._shards[hash(name) & LAST_SHARD]
-        if name in shard:
-            shard[name] = meaning
-        else:
-            key = self._key_of(name)
-            assert key, f"the name {name} was not used"
-            self._blocks[key >> _BLOCK_BITS][key & _LAST_IN_BLOCK] = meaning
+        key = self._key_of(name)
+        assert key or self.is_text(name), f"the name {name} was not used"
+        self._set(key, name, meaning)
         if isinstance(meaning, Order):
             meaning.number_key = key
 
@@ -202,15 +200,10 @@ class Names:
         """The order of a number; None if the number has no order or is unused."""
         key = number | channel << _CHANNEL_BITS if channel else number
         block = self._blocks.get(key >> _BLOCK_BITS)
-        if block is not None:
-            meaning = block[key & _LAST_IN_BLOCK]
-            if isinstance(meaning, Order):
-                return meaning
-        if self._has_texts:
-            meaning = self.meaning(number_name(channel, number))
-            if isinstance(meaning, Order):
-                return meaning
-        return None
+        if block is not None and isinstance(meaning := block[key & _LAST_IN_BLOCK], Order):
+            return meaning
+        meaning = self.meaning(number_name(channel, number)) if self._has_texts else NAMES_NO_ORDER
+        return meaning if isinstance(meaning, Order) else None
 
     # --- all of them ------------------------------------------------------------------------------
 
@@ -296,10 +289,7 @@ class Names:
             start = after
 
     def restore(
-        self,
-        names: Sequence[str],
-        meanings: Iterable[Order | int],
-        last_numbers: Mapping[int, int],
+        self, names: Sequence[str], meanings: Iterable[Order | int], last_numbers: Mapping[int, int]
     ) -> None:
         """Append names that were used after the present ones. All must be distinct.
 
@@ -314,16 +304,13 @@ class Names:
             if isinstance(each, NumberRun):
                 last_restored[each.channel] = each.last
         for name, meaning in zip(names, meanings, strict=True):
-            channel, number = (last_restored and number_of(name)) or (0, 0)
+            channel, number = number_of(name) or (0, 0)
             if last_restored.get(channel, 0) < number <= last_numbers.get(channel, 0):
                 last_restored[channel] = number
                 is_new = self.use_number(channel, number, meaning)
+                assert is_new, f"the name {name} was used twice"
             else:
-                shard = self.use(name)
-                is_new = shard is not None
-                if shard is not None:
-                    shard[name] = meaning
-            assert is_new, f"the name {name} was used twice"
+                self._add_text(name, meaning)
 
     def _restore_texts(self, names: Sequence[str], meanings: Iterable[Order | int]) -> None:
         """A faster `restore` for sessions without numbers."""
@@ -350,7 +337,6 @@ class Names:
         return freed
 
     def check_invariants(self) -> None:
-        """Assert that each name is stored once, in the right place."""
         texts = sum(map(len, self._shards))
         assert self._has_texts == (texts > 0), f"{texts} texts, {self._has_texts}"
         for place, shard in enumerate(self._shards):

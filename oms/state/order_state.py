@@ -39,6 +39,11 @@ NEXT_STATUS: Final[dict[tuple[int, int, bool], OrdStatus]] = {
 """The transitions of an order accepted as NEW. A missing key is a bug: FILLED, CANCELED, EXPIRED
 and REJECTED are final, and a cancel leaves no shares."""
 
+# The same table in plain integers, so that events do not depend on the origin of a status.
+_NEXT_STATUS: Final = {
+    (int(before), int(exec_type), is_done): int(after)
+    for (before, exec_type, is_done), after in NEXT_STATUS.items()
+}
 _NEW: Final = int(OrdStatus.NEW)
 _EXPIRED: Final = int(CancelReason.EXPIRED)
 _AUCTION_OVER: Final = int(CancelReason.AUCTION_OVER)
@@ -52,8 +57,7 @@ _ALL_THERE_ARE: Final = 2**62
 
 def _steps(exec_type: ExecType, is_done: bool) -> dict[int, int]:
     """A slice of the table, keyed by the old status."""
-    steps = NEXT_STATUS.items()
-    return {int(key[0]): int(after) for key, after in steps if key[1:] == (exec_type, is_done)}
+    return {key[0]: after for key, after in _NEXT_STATUS.items() if key[1:] == (exec_type, is_done)}
 
 
 _AFTER_TRADE: Final = _steps(ExecType.TRADE, False)
@@ -63,12 +67,12 @@ _AFTER_CANCEL: Final = _steps(ExecType.CANCELED, True)
 
 def next_status(order_id: int, status: int, exec_type: int, is_done: bool) -> int:
     """Return the OrdStatus after `exec_type`. Asserts that the transition exists."""
-    after = NEXT_STATUS.get((status, exec_type, is_done))
+    after = _NEXT_STATUS.get((status, exec_type, is_done))
     assert after is not None, (
         f"order {order_id}: no step from {OrdStatus(status).name} by {ExecType(exec_type).name}"
         f" with {'nothing' if is_done else 'something'} left"
     )
-    return int(after)  # events must not depend on the origin of a status
+    return after
 
 
 class Order(BookOrder):
@@ -117,29 +121,21 @@ class Order(BookOrder):
         price: int,
     ) -> None:
         # The base constructor is inlined: calling super().__init__ costs as much as these lines.
-        self.order_reference_number = order_reference_number
-        self.side = side
-        self.price = price
-        self.leaves_qty = quantity
-        self.level = None
-        self._prev = None
-        self._next = None
-        self.order_id = order_reference_number
+        self.order_id = self.order_reference_number = order_reference_number
+        self.quantity = self.leaves_qty = quantity
         self.owner = owner
         self.cl_ord_id = cl_ord_id
         self.account = account
         self.symbol = symbol
+        self.side = side
         self.order_type = order_type
         self.time_in_force = time_in_force
-        self.quantity = quantity
-        self.cum_qty = 0
-        self.cum_value = 0
+        self.price = price
         self.ord_status = _NEW
-        self.group_id = 0
-        self.number_key = 0
+        self.level = self._prev = self._next = None
         self.position: Position | None = None
-        self.held_qty = 0
-        self.held_price = 0
+        self.cum_qty = self.cum_value = self.held_qty = self.held_price = 0
+        self.group_id = self.number_key = 0
 
     def special_values(self) -> tuple[Any, ...]:
         """The extra snapshot values of a SpecialOrder."""
@@ -262,7 +258,6 @@ class SpecialOrder(Order):
 
     @property
     def is_pegged(self) -> bool:
-        """Whether the price follows the best displayed prices."""
         return self.order_type == PEGGED
 
     @property
@@ -285,7 +280,6 @@ class SpecialOrder(Order):
         return wanted_qty if wanted_qty < leaves_qty else leaves_qty
 
     def special_values(self) -> tuple[Any, ...]:
-        """(terms, limit, shown_qty, stop_price, is_triggered)."""
         return tuple(self.terms), self.limit, self.shown_qty, self.stop_price, self.is_triggered
 
     def set_special_values(self, values: Sequence[Any], firm: str) -> None:

@@ -76,11 +76,9 @@ def protection_problems(rules: Sequence[Any], instruments: Sequence[Sequence[Any
         return [f"protection is not {wanted} numbers and the rows of instruments"]
     problems: list[str] = []
     for name, value in zip(ProtectionRules._fields, rules, strict=True):
-        is_time = name.endswith("_ns")
         lowest = 1 if name in ("window_ns", "pause_ns", "call_ns", "breaker_halt_ns") else 0
-        highest = _DAY_NS if is_time else BASIS_POINTS - 1
-        if type(value) is not int or not lowest <= value <= highest:
-            problems.append(f"protection: {name} {_describe(value)} is not in {lowest}..{highest}")
+        highest = _DAY_NS if name.endswith("_ns") else BASIS_POINTS - 1
+        problems += _range_problems(f"protection: {name}", value, lowest, highest)
     if not problems:
         values = ProtectionRules(*rules)
         levels = values.breaker_level_1, values.breaker_level_2, values.breaker_level_3
@@ -97,16 +95,16 @@ def _row_problems(row: Sequence[Any]) -> list[str]:
     is_row = isinstance(row, tuple) and len(row) == len(InstrumentProtection._fields)
     if not is_row or type(row[0]) is not str:
         return [f"protection of an instrument: {_describe(row)} is not (symbol, three numbers)"]
-    ranges = (
-        ("luld_bps", row[1], BASIS_POINTS - 1),
-        ("volatility_bps", row[2], BASIS_POINTS - 1),
-        ("index_weight", row[3], _HIGHEST_WEIGHT),
-    )
-    return [
-        f"instrument {row[0]}: {name} {_describe(value)} is not in 0..{highest}"
-        for name, value, highest in ranges
-        if type(value) is not int or not 0 <= value <= highest
-    ]
+    problems: list[str] = []
+    for name, value in zip(InstrumentProtection._fields[1:], row[1:], strict=True):
+        highest = BASIS_POINTS - 1 if name.endswith("_bps") else _HIGHEST_WEIGHT
+        problems += _range_problems(f"instrument {row[0]}: {name}", value, 0, highest)
+    return problems
+
+
+def _range_problems(what: str, value: Any, lowest: int, highest: int) -> list[str]:
+    is_valid = type(value) is int and lowest <= value <= highest
+    return [] if is_valid else [f"{what} {_describe(value)} is not in {lowest}..{highest}"]
 
 
 def _describe(value: Any) -> str:

@@ -91,7 +91,6 @@ def is_symbol(text: str) -> bool:
 
 
 def account_problems(account: Account) -> list[str]:
-    """Return one sentence per error in an account."""
     problems = [] if account.account else ["an account has no name"]
     highest = {"max_order_quantity": HIGHEST_QUANTITY, "max_order_value": _HIGHEST_ORDER_VALUE}
     return problems + [

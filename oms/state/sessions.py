@@ -32,8 +32,6 @@ class ClosedOrders(Protocol):
 
 @dataclass(slots=True, eq=False)
 class Session:
-    """One trading session."""
-
     name: str
     account: Account
     gateway_id: str = ""  # the gateway that opened it last

@@ -17,11 +17,10 @@ as lists):
     (order_id, price)                                   of orders held at a different price
 
 The first part gives the numbers of orders and names; each later part has at most ROWS_PER_PART of
-them. Orders are stored as one list per field, which decodes faster than one row per order.
-A symbol is stored as the index of its listing. Orders appear in the sequence in which they
-came to rest or will trade, which restores their priority. The meaning of a name is one byte:
-NAMES_NO_ORDER, the final OrdStatus of a forgotten order, or AN_ORDER, which consumes the next entry
-of `order_ids`.
+them. Orders are stored as one list per field, which decodes faster than one row per order. A symbol
+is stored as the index of its listing. Orders appear in the sequence in which they came to rest or
+will trade, which restores their priority. The meaning of a name is one byte: NAMES_NO_ORDER, the
+final OrdStatus of a forgotten order, or AN_ORDER, which consumes the next entry of `order_ids`.
 
 Every iteration order is determined by the log (loading order, order of first use), so equal states
 have equal parts. Fields that rules 3 lack are left out while they have their initial values.
@@ -159,11 +158,12 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
     symbols = list(state.listings)
     unnamed: dict[int, Order] = {}
 
-    def orders_of(count: int) -> Iterator[Order]:
+    def orders_of(count: int) -> list[Order]:
+        orders: list[Order] = []
         for columns in _take(parts, count, in_columns=True):
-            orders = _restore_orders(columns, symbols)
-            unnamed.update(zip(columns[0], orders, strict=True))
-            yield from orders
+            orders += (piece := _restore_orders(columns, symbols))
+            unnamed.update(zip(columns[0], piece, strict=True))
+        return orders
 
     for listing, (*_, counts) in zip(state.listings.values(), listings, strict=True):
         _restore_places(listing, *map(orders_of, counts))
@@ -513,41 +513,35 @@ def _order_columns(orders: Sequence[Order], symbols: dict[str, int]) -> list[lis
 def _restore_orders(columns: Part, symbols: list[str]) -> list[Order]:
     """Create orders that do not rest. `_restore_names` adds owner, account, firm and name."""
     orders: list[Order] = []
-    for row in zip(*columns, strict=True):
-        order_id, number, symbol, side, order_type, tif, quantity, price = row[:8]
-        special = row[-1]
+    rows = zip(zip(*columns[:8], strict=True), zip(*columns[8:], strict=True), strict=True)
+    for (order_id, number, symbol, side, order_type, tif, quantity, price), progress in rows:
+        leaves_qty, cum_qty, cum_value, ord_status, group_id, special = progress
         order = (SpecialOrder if special else Order)(
             number, "", "", "", symbols[symbol], side, order_type, tif, quantity, price
         )
-        order.order_id = order_id
-        order.leaves_qty, order.cum_qty, order.cum_value, order.ord_status, order.group_id = row[
-            8:-1
-        ]
+        order.order_id, order.group_id, order.ord_status = order_id, group_id, ord_status
+        order.leaves_qty, order.cum_qty, order.cum_value = leaves_qty, cum_qty, cum_value
         if isinstance(order, SpecialOrder):
             order.set_special_values((Terms(*special[0]), *special[1:]), "")
         orders.append(order)
     return orders
 
 
-def _restore_places(listing: Listing, *places: Iterator[Order]) -> None:
+def _restore_places(listing: Listing, *places: list[Order]) -> None:
     """Put the orders of an instrument into the places that Listing.places lists."""
     displayed, hidden, stops, triggered, parked, collected, for_close = places
-    pegs: list[SpecialOrder] = []
+    with_terms = [order for order in chain(*places) if isinstance(order, SpecialOrder)]
+    for order in sorted(with_terms, key=attrgetter("order_reference_number")):
+        listing.remember(order)
+        if order.is_pegged:
+            listing.pegs[order.order_id] = order
 
-    def remembered(orders: Iterable[Order]) -> Iterator[Order]:
+    def special(orders: list[Order]) -> Iterator[SpecialOrder]:
         for order in orders:
-            if isinstance(order, SpecialOrder):
-                listing.remember(order)
-            yield order
-
-    def special(orders: Iterable[Order]) -> Iterator[SpecialOrder]:
-        for order in remembered(orders):
             assert isinstance(order, SpecialOrder), f"order {order.order_id} has no terms"
-            if order.is_pegged:
-                pegs.append(order)
             yield order
 
-    listing.book.add_resting(remembered(displayed))
+    listing.book.add_resting(displayed)
     for order in special(hidden):
         listing.books.pool_of(order).add(order)
     for order in special(stops):
@@ -556,12 +550,10 @@ def _restore_places(listing: Listing, *places: Iterator[Order]) -> None:
         listing.trigger(order)
     for order in special(parked):
         order.level = listing.pegs
-    for each in remembered(collected):
+    for each in collected:
         listing.collected.add(each)
     for order in special(for_close):
         listing.keep_for_close(order)
-    for order in sorted(pegs, key=attrgetter("order_reference_number")):
-        listing.pegs[order.order_id] = order
     listing.decide_whether_it_is_plain()
 
 
@@ -571,16 +563,20 @@ def _restore_names(session: Session, parts: Iterable[Part], unnamed: dict[int, O
     entered: dict[int, Order] = {}
     for names, meanings, order_ids in parts:
         orders = list(map(unnamed.pop, order_ids))
-        order_names = compress(names, map(AN_ORDER.__eq__, meanings))
+        order_names, values = names, orders
+        if meanings.count(AN_ORDER) < len(names):
+            order_names = compress(names, map(AN_ORDER.__eq__, meanings))
+            named = iter(orders)
+            values = [next(named) if each == AN_ORDER else each for each in meanings]
         for order, name in zip(orders, order_names, strict=True):
             order.cl_ord_id, order.owner, order.account = name, session.name, account.account
             if isinstance(order, SpecialOrder):
                 order.set_terms(order.terms, account.firm)
-        named = iter(orders)
-        values = [next(named) if each == AN_ORDER else each for each in meanings]
         session.names.restore(names, values, session.last_numbers)
         entered.update(zip(order_ids, orders, strict=True))
     for order in session.closed_orders:
         del entered[order.order_id]
     # A replaced order has a later name, but keeps its position in entry order.
-    session.open_orders.update({order_id: entered[order_id] for order_id in sorted(entered)})
+    if (in_order := sorted(entered)) != list(entered):
+        entered = {order_id: entered[order_id] for order_id in in_order}
+    session.open_orders.update(entered)

@@ -87,7 +87,6 @@ class Trades:
         self.remember_all([(first_event_seq, len(events), last_match_number, _packed(executed))])
 
     def remember_all(self, commands: Sequence[Made]) -> None:
-        """Store the records of several commands."""
         made = self._made
         made.extend(commands)
         count = self._count + sum(map(_event_count, commands))

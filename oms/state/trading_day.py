@@ -64,7 +64,6 @@ class TradingDay:
 
     @property
     def is_running(self) -> bool:
-        """Whether the day has started and not ended."""
         return 0 < self.begun < len(self.phases)
 
     @property
@@ -91,7 +90,6 @@ class TradingDay:
 
     @property
     def awaits_gateways(self) -> bool:
-        """Whether a future phase waits for gateways."""
         return self.awaited >= max(self.begun, 1)
 
     def take_due(self, now_ns: int) -> tuple[int, int] | None:

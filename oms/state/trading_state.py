@@ -79,7 +79,6 @@ class DayStatistics:
         self.volume, self.value, self.trade_count = values[3:]
 
     def values(self) -> tuple[int, int, int, int, int, int]:
-        """(open, high, low, volume, value, number of trades)."""
         prices = (self.open_price, self.high_price, self.low_price)
         return (*prices, self.volume, self.value, self.trade_count)
 
@@ -275,7 +274,6 @@ class Listing:
         return lambda price: protection.free_range(now_ns, price)
 
     def check_invariants(self) -> None:
-        """Assert the invariants of the instrument between two commands."""
         band = price_band(self.auction_reference, self.instrument.price_band_bps)
         assert self.has_luld or band == (self.band_low, self.band_high), f"the band is not {band}"
         if self.trading_state == TradingState.TRADING:

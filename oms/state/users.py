@@ -66,7 +66,6 @@ class Users:
             self._owners[key_id] = user.name
 
     def rows(self) -> tuple[tuple[Any, ...], ...]:
-        """Plain values of all users."""
         return tuple(map(tuple, self._by_name.values()))
 
 

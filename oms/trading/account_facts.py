@@ -3,12 +3,13 @@ never blocks a node for long."""
 
 from __future__ import annotations
 
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, Final
 
 from oms.accounts.ledger import AccountState, DaySums, Position
 from oms.accounts.limits import NO_LIMITS, AccountType, Limits, Scope, Setter, Status
 from oms.accounts.statuses import Party
+from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument
 from oms.trading.account_checks import available_cash
@@ -99,10 +100,7 @@ def positions_page(state: ExchangeState, name: str, first: int) -> dict[str, Any
     account = None if ledger is None else ledger.accounts.get(name)
     if account is None:
         return {"total": 0, "positions": []}
-    held = sorted(
-        (position for position in account.positions.values() if not position.is_empty),
-        key=lambda position: position.security.symbol,
-    )
+    held = [each for _, each in sorted(account.positions.items()) if not each.is_empty]
     rows = [
         {
             "symbol": position.security.symbol,
@@ -127,9 +125,7 @@ def positions_page(state: ExchangeState, name: str, first: int) -> dict[str, Any
 def risk_facts(state: ExchangeState, scope: int, name: str) -> dict[str, Any]:
     """The effective limits of a firm or an account, the limits of each setter, and the usage."""
     ledger = state.ledger
-    known: DaySums | None = None
-    if ledger is not None:
-        known = (ledger.firms if scope == Scope.FIRM else ledger.accounts).get(name)
+    known = None if ledger is None else ledger.sums_of(scope).get(name)
     if ledger is None or known is None:
         return {"is_counted": ledger is not None, "is_known": False}
     return {
@@ -155,16 +151,11 @@ def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
     ledger = state.ledger
     if ledger is None:
         return {"is_counted": False, "near": [], "next": 0}
-    everybody: list[tuple[Scope, dict[str, Any]]] = [
-        (Scope.FIRM, ledger.firms),
-        (Scope.ACCOUNT, ledger.accounts),
-    ]
     last = first + ACCOUNTS_LOOKED_AT
-    sums = ((scope, name, sums) for scope, by_name in everybody for name, sums in by_name.items())
     near = [
-        {"scope": scope.name.lower(), "name": name, **most_used}
-        for scope, name, of_day in islice(sums, first, last)
-        if (most_used := _most_used(of_day)) is not None
+        {"scope": Scope(sums.scope).name.lower(), "name": sums.name, **most_used}
+        for sums in islice(chain(ledger.firms.values(), ledger.accounts.values()), first, last)
+        if (most_used := _most_used(sums)) is not None
     ]
     is_more = last < len(ledger.firms) + len(ledger.accounts)
     return {"is_counted": True, "near": near, "next": last if is_more else 0}
@@ -172,18 +163,12 @@ def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
 
 def _most_used(sums: DaySums) -> dict[str, Any] | None:
     """The limit with the highest usage, if it is near."""
-    limits = sums.limits
-    used_and_most = (
-        ("max_gross_value", sums.gross_value, limits.max_gross_value),
-        ("max_net_value", abs(sums.bought_value - sums.sold_value), limits.max_net_value),
-        ("max_orders", sums.order_count, limits.max_orders),
-    )
-    shares = [
-        (used * 10_000 // most, name, used, most) for name, used, most in used_and_most if most
-    ]
-    used_bps, name, used, most = max(shares, default=(0, "", 0, 0))
+    usage = [(meter.control, sums.used(meter.control), meter.most) for meter in sums.meters]
+    shares = [(used * BASIS_POINTS // most, control, used, most) for control, used, most in usage]
+    used_bps, control, used, most = max(shares, default=(0, "", 0, 0))
     if used_bps < NEAR_BPS:
         return None
+    name = "max_" + control.replace(" ", "_")
     return {"limit": name, "used": used, "most": most, "used_bps": used_bps}
 
 
@@ -207,12 +192,7 @@ def status_rows(state: ExchangeState) -> list[dict[str, Any]]:
 def proposal_facts(state: ExchangeState) -> dict[str, Any]:
     """The number of operators required for a command that adds risk, and the pending proposals."""
     waiting = [
-        {
-            "number": number,
-            "operator": proposal.operator,
-            "time_ns": proposal.time_ns,
-            "command": command_text(proposal.command),
-        }
+        {"number": number, **proposal._asdict(), "command": command_text(proposal.command)}
         for number, proposal in state.proposals.waiting.items()
         if state.proposals.find(number, state.last_time_ns) is not None
     ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any, Final
 
 from oms.accounts.limits import AccountType, BreachAction, Limits, Scope, Setter, Status
@@ -48,49 +48,38 @@ _VERBS_WITH_NAMES: Final = {
 """Commands shown with their first field only."""
 _SETTERS: Final = {int(Setter.CLEARING_FIRM): " --as clearing-firm", int(Setter.FIRM): " --as firm"}
 _TYPES: Final = {int(each): each.name.lower() for each in AccountType}
+_WITHOUT_ROWS: Final = (CommandKind.SET_PROTECTION, CommandKind.START_LEDGER)
 _ROWS_SHOWN: Final = 5
 _MILLISECOND_NS: Final = 1_000_000
-_ROW_TEXTS: Final[dict[int, tuple[int, Callable[..., str]]]] = {
-    CommandKind.ADD_REFERENCE_DATA: (
-        4,
-        lambda name, kind, cash: f"{name} {_TYPES.get(kind, kind)} with {format_amount(cash)}",
-    ),
-    CommandKind.SET_ACCOUNT_TYPES: (1, lambda name, kind: f"{name} {_TYPES.get(kind, kind)}"),
-    CommandKind.ADJUST_POSITIONS: (
-        1,
-        lambda name, symbol, quantity, _: f"{name} {quantity:,} {symbol}",
-    ),
-    CommandKind.CHANGE_ACCOUNTS: (
-        1,
-        lambda name, quantity, value: (
-            f"{name} --max-order-quantity {quantity} --max-order-value {format_amount(value)}"
-        ),
-    ),
-    CommandKind.CHANGE_INSTRUMENTS: (
-        1,
-        lambda symbol, tick_size, lot_size, band_bps, most: (
-            f"{symbol} --tick-size {format_price(abs(tick_size))} --lot-size {lot_size} "
-            f"--price-band-bps {band_bps} --max-quantity {most}"
-        ),
-    ),
-    CommandKind.SET_SECURITIES: (
-        1,
-        lambda symbol, sector, margin_bps, volume, is_hard: (
-            f"{symbol} --sector {sector!r} --margin-bps {margin_bps} --average-volume {volume} "
-            f"--{'hard' if is_hard else 'easy'}-to-borrow"
-        ),
-    ),
-}
-"""The index and the formatter of the rows that a second operator must see."""
 
 
-def _rows_text(kind: int, command: Command) -> str:
-    place, text = _ROW_TEXTS.get(kind, (len(command), str))
-    rows: Any = command[place] if place < len(command) else ()
+def _rows_text(command: Command) -> str:
+    """The rows that a second operator must see."""
+    kind = command[0]
+    place = 4 if kind == CommandKind.ADD_REFERENCE_DATA else 1
+    rows: Any = command[place] if place < len(command) and kind not in _WITHOUT_ROWS else ()
     if isinstance(rows, int) or not rows:
         return ""
     more = f"; and {len(rows) - _ROWS_SHOWN:,} more" if len(rows) > _ROWS_SHOWN else ""
-    return " " + "; ".join(text(*row) for row in rows[:_ROWS_SHOWN]) + more
+    return " " + "; ".join(_row_text(kind, *row) for row in rows[:_ROWS_SHOWN]) + more
+
+
+def _row_text(kind: int, name: str, *fields: Any) -> str:
+    match kind, *fields:
+        case CommandKind.ADD_REFERENCE_DATA, account_type, cash:
+            return f"{name} {_TYPES.get(account_type, account_type)} with {format_amount(cash)}"
+        case CommandKind.SET_ACCOUNT_TYPES, account_type:
+            return f"{name} {_TYPES.get(account_type, account_type)}"
+        case CommandKind.ADJUST_POSITIONS, symbol, quantity, _:
+            return f"{name} {quantity:,} {symbol}"
+        case CommandKind.CHANGE_ACCOUNTS, most, value:
+            return f"{name} --max-order-quantity {most} --max-order-value {format_amount(value)}"
+        case CommandKind.CHANGE_INSTRUMENTS, tick_size, lot_size, band_bps, most:
+            sizes = f"--tick-size {format_price(abs(tick_size))} --lot-size {lot_size}"
+            return f"{name} {sizes} --price-band-bps {band_bps} --max-quantity {most}"
+    sector, margin_bps, volume, is_hard = fields
+    risk = f"--sector {sector!r} --margin-bps {margin_bps} --average-volume {volume}"
+    return f"{name} {risk} --{'hard' if is_hard else 'easy'}-to-borrow"
 
 
 def _quotes_text(account: str, symbol: str, rules: Sequence[int] | int) -> str:
@@ -160,7 +149,7 @@ def command_text(command: Command) -> str:
         return _conversion_text(*command[1:])
     if kind == CommandKind.APPROVE_CHANGE:
         return f"approvals {'approve' if command[2] else 'reject'} {command[1]}"
-    rows = _rows_text(kind, command)
+    rows = _rows_text(command)
     if kind == CommandKind.SET_SECURITIES and rows and len(command[1]) == 1:
         return f"instruments change{rows}"
     return _VERBS[kind] + rows

@@ -57,14 +57,9 @@ def _instrument(listing: Listing) -> dict[str, Any]:
     state and the schedule does not override it."""
     auction = None
     if listing.trading_state in AUCTIONS:
-        indicated = AuctionIndicated(*indicate(listing))
-        auction = {
-            "price": indicated.price,
-            "paired_qty": indicated.paired_qty,
-            "imbalance_qty": indicated.imbalance_qty,
-            "reference_price": indicated.reference_price,
-            "extensions": listing.extensions,
-        }
+        indicated = AuctionIndicated(*indicate(listing))._asdict()
+        shown = ("price", "paired_qty", "imbalance_qty", "reference_price")
+        auction = {name: indicated[name] for name in shown} | {"extensions": listing.extensions}
     day = listing.day
     return {
         "symbol": listing.symbol,

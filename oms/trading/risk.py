@@ -224,7 +224,6 @@ def is_special_kind(order_type: int, time_in_force: int) -> bool:
 def first_refusal(
     checks: tuple[Check, ...], order: Order, listing: Listing, account: Account
 ) -> Refusal | None:
-    """Return the first refusal of the checks, or None if all pass."""
     for check in checks:
         refusal = check(order, listing, account)
         if refusal is not None:

@@ -402,7 +402,7 @@ class SpecialTrading:
         listing.pegged_to = best
         # Remove them all first, so that none trades at a stale price.
         pegs = listing.pegs.values()
-        moving = [each for each in pegs if each.price != (price_of_peg(each, listing, best) or 0)]
+        moving = [each for each in pegs if each.price != price_of_peg(each, listing, *best)]
         for order in moving:
             listing.take_out(order)
         for order in moving:
@@ -414,12 +414,11 @@ class SpecialTrading:
 
     def _price_peg(self, order: SpecialOrder, best: tuple[int | None, int | None]) -> None:
         """Price a pegged order and run its turn. If there is no price to follow, it waits."""
-        price = price_of_peg(order, self.listing, best)
-        order.price = price or 0
-        if price is None:
-            order.level = self.listing.pegs
-        else:
+        order.price = price_of_peg(order, self.listing, *best)
+        if order.price:
             self._trade_and_rest(order)
+        else:
+            order.level = self.listing.pegs
 
     # --- reports ----------------------------------------------------------------------------------
 
@@ -453,7 +452,6 @@ class SpecialTrading:
             self.listing.trigger(order)
 
     def report_refresh(self, order: SpecialOrder) -> None:
-        """Report an iceberg's next displayed part."""
         self.report(reports.order_event(_RESTATED, order, order.shown_qty), order)
         self.events.append(reports.book_added(order, self.listing.stock_locate))
 

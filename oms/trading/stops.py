@@ -107,7 +107,6 @@ def _freeze(
 
 
 def thaw_is_due(state: ExchangeState, now_ns: int) -> bool:
-    """Whether a market maker may quote again."""
     ledger = state.ledger
     return ledger is not None and any(now_ns >= until for until, _ in ledger.frozen.values())
 

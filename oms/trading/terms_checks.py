@@ -221,7 +221,6 @@ def _refusal_of_peg(order: SpecialOrder, listing: Listing) -> Refusal | None:
 
 
 def _refusal_of_self_trade(order: SpecialOrder) -> Refusal | None:
-    """Require both a self-trade group and an action, or neither."""
     group, action = order.terms.self_trade_group, order.terms.self_trade_action
     if not 0 <= group <= HIGHEST_GROUP:
         return RejectReason.INVALID_SELF_TRADE, f"self_trade_group {group}", HIGHEST_GROUP

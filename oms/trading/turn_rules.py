@@ -5,8 +5,7 @@ Pure functions of an order and its listing.
 
 from __future__ import annotations
 
-from matching.peg_price import peg_price
-from matching.types import BUY, WAITING, WITHOUT_LIMIT, OrderType, TimeInForce, is_within
+from matching.types import BUY, WAITING, WITHOUT_LIMIT, OrderType, PegType, TimeInForce, is_within
 from oms.events import CancelReason
 from oms.state.order_state import Order, SpecialOrder, limit_of
 from oms.state.trading_state import Listing
@@ -36,18 +35,28 @@ def best_price_within_the_band(listing: Listing, side: int) -> int:
     return price
 
 
-def price_of_peg(
-    order: SpecialOrder, listing: Listing, best: tuple[int | None, int | None]
-) -> int | None:
-    """The price of a pegged order, bounded by a limit-up-limit-down band; None if there is no price
-    to follow."""
-    terms, limit = order.terms, order.limit
+def price_of_peg(order: SpecialOrder, listing: Listing, bid: int | None, ask: int | None) -> int:
+    """The price of a pegged order at these best displayed prices; 0 if there is none to follow.
+
+    It stays within the order's limit and a limit-up-limit-down band, and one tick short of the best
+    opposite price. A midpoint may lie between two ticks; it is rounded to 1/10,000 away from the
+    opposite side.
+    """
+    is_buy, peg = order.side == BUY, order.terms.peg
+    own, other = (bid, ask) if is_buy else (ask, bid)
+    followed = own if peg == PegType.PRIMARY else other
+    if peg == PegType.MIDPOINT:
+        followed = None if bid is None or ask is None else (bid + ask + (not is_buy)) // 2
+    if followed is None:
+        return 0
+    prices = [followed + order.terms.peg_offset]
+    if order.limit:
+        prices.append(order.limit)
     if listing.has_luld:
-        if order.side == BUY:
-            limit = min(limit or listing.band_high, listing.band_high)
-        else:
-            limit = max(limit, listing.band_low)
-    return peg_price(terms.peg, order.side, terms.peg_offset, limit, best, listing.tick_size)
+        prices.append(listing.band_high if is_buy else listing.band_low)
+    if other is not None:
+        prices.append(other - listing.tick_size if is_buy else other + listing.tick_size)
+    return max(min(prices) if is_buy else max(prices), 0)
 
 
 def start_trailing(order: SpecialOrder, listing: Listing) -> None:
