@@ -277,7 +277,7 @@ def _account_report(head: Event, status: int, account: AccountState) -> list[Eve
     sums = map(_clamped, (*money, account.bought_value, account.sold_value))
     rows = []
     for symbol, each in sorted(account.positions.items()):
-        held = each.quantity, each.cost, each.paid
+        held = each.quantity, _clamped(each.cost), _clamped(each.paid)
         active = each.open_buy, each.open_sell, each.traded_qty
         if any(held + active):  # a position may have only a locate
             rows.append((symbol, *held, each.security.mark, *active))

@@ -3,6 +3,7 @@ accounts.txt has them as stories, and random runs compare them with an independe
 
 from __future__ import annotations
 
+from cluster.codec import pack
 from oms.accounts.ledger import GROSS_VALUE, Meter
 from oms.accounts.limits import AccountType, BreachAction, Limits, Scope, Setter, Status
 from oms.commands import CommandKind
@@ -426,3 +427,12 @@ def test_a_use_below_zero_reaches_no_level():
     """Busts may take more off a sum than it has counted."""
     meter = Meter(GROSS_VALUE, 1_000)
     assert [meter.read(used) for used in (-1, 600, -1, 600)] == [0, 50, 0, 50]
+
+
+def test_an_account_report_fits_the_log_when_positions_cost_more_than_64_bits():
+    exchange = Exchange(AccountType.HOUSE)
+    exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "AAPL", 1, 10**16),) * 2_000)
+    events = exchange.do(CommandKind.QUERY_ACCOUNT, "A1", 1, "request")
+    ((_, quantity, cost, paid, *_),) = AccountReported(*events[0]).positions
+    assert (quantity, cost, paid) == (2_000, 2**63 - 1, 2**63 - 1)
+    assert pack(events)
