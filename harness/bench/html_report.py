@@ -33,22 +33,13 @@ class ReportError(Exception):
 def make_page(facts: Facts) -> str:
     """The page of one run. A plot whose measurement is not there is left out. Raises
     ReportError."""
-    try:
-        figures = import_module("matplotlib.figure")
-    except ImportError as error:
-        raise ReportError(
-            "plots need matplotlib: pip install 'replicated-exchange[bench]'"
-        ) from error
     known = {"version": facts["version"], **facts["host"], **facts["calibration"]}
     conditions = _table(["condition", ""], [[name, str(value)] for name, value in known.items()])
     parts = [f"<h1>Bench of {html.escape(facts['at'])}</h1>", conditions]
     for title, text, draw in _PLOTS:
-        plot = figures.Figure(figsize=(_WIDTH_INCHES, _HEIGHT_INCHES), layout="constrained")
-        axes = plot.subplots()
-        draw(facts, axes)
-        if axes.has_data():
+        if (axes := draw(facts)) is not None:
             document = io.StringIO()
-            plot.savefig(document, format="svg")
+            axes.figure.savefig(document, format="svg")
             svg = "<svg" + document.getvalue().partition("<svg")[2]
             parts.append(f"<h2>{html.escape(title)}</h2><p>{html.escape(text)}</p>{svg}")
     parts.append("<h2>All figures</h2>" + _table(["figure", "", "of the machine"], summary(facts)))
@@ -67,27 +58,42 @@ def _table(head: list[str], rows: list[list[str]]) -> str:
     return f"<table><tr>{cells}</tr>{''.join(lines)}</table>"
 
 
+def _new_axes() -> Any:
+    """The axes of a new plot. A page without plots does not need matplotlib."""
+    try:
+        figures = import_module("matplotlib.figure")
+    except ImportError as error:
+        raise ReportError(
+            "plots need matplotlib: pip install 'replicated-exchange[bench]'"
+        ) from error
+    plot = figures.Figure(figsize=(_WIDTH_INCHES, _HEIGHT_INCHES), layout="constrained")
+    return plot.subplots()
+
+
 def _open_loops(facts: Facts) -> list[str]:
     names = [f"ouch at {round(100 * part)} %" for part in PARTS_OF_PEAK]
     return [name for name in names if name in facts["results"]]
 
 
-def _by_load(facts: Facts, axes: Any) -> None:
+def _by_load(facts: Facts) -> Any:
     names = _open_loops(facts)
     if not names:
-        return
+        return None
+    axes = _new_axes()
     rates = [figure(facts, name, "orders_per_s") for name in names]
     for quantile in _QUANTILES:
         values = [figure(facts, name, "ack_us", quantile) for name in names]
         axes.plot(rates, values, marker="o", label=quantile)
     axes.set(xlabel="orders/s", ylabel="us to the acknowledgement", yscale="log")
     axes.legend()
+    return axes
 
 
-def _across_failover(facts: Facts, axes: Any) -> None:
+def _across_failover(facts: Facts) -> Any:
     rows = figure(facts, "ouch, leader killed", "over_time")
     if not rows:
-        return
+        return None
+    axes = _new_axes()
     for quantile in ("p50_us", "max_us"):
         values = [row[quantile] or float("nan") for row in rows]
         axes.plot([row["at_s"] for row in rows], values, label=quantile.removesuffix("_us"))
@@ -96,40 +102,44 @@ def _across_failover(facts: Facts, axes: Any) -> None:
         axes.axvline(killed_s, linestyle="--", color="gray")
     axes.set(xlabel="s", ylabel="us to the acknowledgement", yscale="log")
     axes.legend()
+    return axes
 
 
-def _by_window(facts: Facts, axes: Any) -> None:
+def _by_window(facts: Facts) -> Any:
     windows = [w for w in WINDOWS if f"ouch window {w}" in facts["results"]]
     if not windows:
-        return
+        return None
+    axes = _new_axes()
     names = [f"ouch window {window}" for window in windows]
     axes.plot(windows, [figure(facts, name, "orders_per_s") for name in names], marker="o")
     axes.set(xlabel="requests of a client without an answer", ylabel="orders/s", xscale="log")
     axes.set_xticks(windows, [str(window) for window in windows])
     axes.set_ylim(bottom=0)
+    return axes
 
 
-def _cpu(facts: Facts, axes: Any) -> None:
+def _cpu(facts: Facts) -> Any:
     costs = {
         name: {k: v for k, v in result["cpu_us_per_order"].items() if k != "total"}
         for name, result in facts["results"].items()
         if "cpu_us_per_order" in result
     }
-    _stacked(costs, "us of CPU per order", axes)
+    return _stacked(costs, "us of CPU per order")
 
 
-def _stages(facts: Facts, axes: Any) -> None:
+def _stages(facts: Facts) -> Any:
     costs = {
         name: {stage: figure(facts, name, "stages_us", stage, "mean_us") for stage in STAGES}
         for name in _open_loops(facts)
     }
-    _stacked(costs, "us", axes)
+    return _stacked(costs, "us")
 
 
-def _stacked(costs: dict[str, dict[str, float]], label: str, axes: Any) -> None:
+def _stacked(costs: dict[str, dict[str, float]], label: str) -> Any:
     """A bar for each measurement, a piece for each part."""
     if not costs:
-        return
+        return None
+    axes = _new_axes()
     names = list(costs)
     parts = dict.fromkeys(part for cost in costs.values() for part in cost)
     left = [0.0] * len(names)
@@ -141,6 +151,7 @@ def _stacked(costs: dict[str, dict[str, float]], label: str, axes: Any) -> None:
     axes.set(xlabel=label)
     axes.invert_yaxis()
     axes.legend(loc="center left", bbox_to_anchor=(1.0, 0.5), fontsize="small")
+    return axes
 
 
 _PLOTS: Final = (
@@ -154,3 +165,4 @@ _PLOTS: Final = (
     ("CPU per order", "Microseconds in each process.", _cpu),
     ("Stages", "Mean microseconds of a batch, open loops.", _stages),
 )
+"""Title, caption, and a function that returns the axes, or None without its measurement."""

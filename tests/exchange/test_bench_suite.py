@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import sys
 from collections.abc import Callable
 from importlib.util import find_spec
 from pathlib import Path
@@ -153,6 +154,14 @@ def test_a_page_needs_matplotlib_and_says_so(
 
     monkeypatch.setattr("harness.bench.html_report.import_module", absent)
     assert "replicated-exchange[bench]" in refusal(facts)
+
+
+def test_a_page_without_plots_needs_no_matplotlib(
+    facts: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(sys.modules, "matplotlib.figure", None)
+    facts["results"] = {"failover": {"gap_ms": {"p50": 41.5}}}
+    assert "<td>failover: gap p50 ms</td><td>41.5</td>" in make_page(facts)
 
 
 def test_a_history_that_is_none_is_refused_with_a_sentence(
