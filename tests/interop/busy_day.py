@@ -168,7 +168,12 @@ async def end_of_day(
     """
     kept: list[Datagram] = []
     settings = FeedSettings(
-        folder, lines.session, lines.line_a, lines.line_b, lines.interface, heartbeat_ms=10
+        store_dir=folder,
+        session=lines.session,
+        line_a=lines.line_a,
+        line_b=lines.line_b,
+        interface=lines.interface,
+        heartbeat_ms=10,
     )
     publisher = ItchPublisher(settings, _RecordingSender(kept))
     publisher.restore({"next_sequence_number": next_number, "ended": False, "instruments": []})
