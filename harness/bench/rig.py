@@ -41,9 +41,9 @@ async def temporary_exchange(
 
 
 def per_process(exchange: LocalExchange, measure: Callable[[int], float]) -> dict[str, float]:
-    """`measure(pid)` of each process by its name; 0 for one that is down."""
+    """`measure(pid)` of each running process, by its name."""
     pids = {process.name: exchange.pid(process.name) for process in exchange.config.processes()}
-    return {name: 0 if pid is None else measure(pid) for name, pid in pids.items()}
+    return {name: measure(pid) for name, pid in pids.items() if pid is not None}
 
 
 async def ask_node(exchange: LocalExchange, node_id: int, subject: str, question: str) -> Any:

@@ -257,15 +257,15 @@ async def _rates(
 async def _look(exchange: LocalExchange) -> Facts:
     """Sample the leader, the term, and all sizes that might grow."""
     statuses = await exchange.statuses()
-    memory_bytes = per_process(exchange, resident_bytes)
+    names = [process.name for process in exchange.config.processes()]
     return {
         "leader": leader_of(statuses),
         "term": max((int(status["term"]) for status in statuses.values()), default=0),
-        "memory_bytes": memory_bytes,
+        "memory_bytes": per_process(exchange, resident_bytes),
         "journal_bytes": {
             f"node-{node_id}": int(status["journal_bytes"]) for node_id, status in statuses.items()
         },
-        "disk_bytes": {name: _disk_bytes(exchange.config.data_dir / name) for name in memory_bytes},
+        "disk_bytes": {name: _disk_bytes(exchange.config.data_dir / name) for name in names},
     }
 
 

@@ -98,7 +98,8 @@ async def _watch(
     """The CPU seconds of each process in the measured time, and when the leader was killed."""
 
     def used_s() -> dict[str, float]:
-        return per_process(exchange, cpu_seconds) | {"clients": cpu_seconds(os.getpid())}
+        down = {process.name: 0.0 for process in exchange.config.processes()}
+        return down | per_process(exchange, cpu_seconds) | {"clients": cpu_seconds(os.getpid())}
 
     leader = f"node-{await exchange.leader()}"
     await _sleep_until(begun_ns)

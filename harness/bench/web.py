@@ -52,9 +52,14 @@ class Result:
 
     latencies_ns: list[int] = field(default_factory=list)
     answers: Counter[str] = field(default_factory=Counter)  # by HTTP status
-    order_ids: int = 0  # different ones
+    order_ids: int = 0  # different ones, of the answers 201
     sent: int = 0
     took_s: float = 0.0
+
+    @property
+    def duplicated(self) -> int:
+        """Accepted orders that got the id of an earlier one."""
+        return self.answers["201"] - self.order_ids
 
 
 async def run_web(load: WebLoad) -> Facts:
@@ -81,7 +86,7 @@ def _measure(exchange: LocalExchange, keys: list[NewKey], load: WebLoad) -> Fact
         after = per_process(exchange, cpu_seconds)
         heard = 0 if readers is None else readers.result()
     count = len(result.latencies_ns)
-    used = {name: after[name] - before[name] for name in after}
+    used = {name: after[name] - before.get(name, 0) for name in after}
     used["nodes"] = sum(value for name, value in used.items() if name.startswith("node-"))
     p95 = sorted(result.latencies_ns)[int(0.95 * count)] / NS_PER_MS if count else None
     problems = [
@@ -103,7 +108,7 @@ def _measure(exchange: LocalExchange, keys: list[NewKey], load: WebLoad) -> Fact
             name: round(1e6 * value / max(1, count), 1) for name, value in used.items()
         },
         "lost": result.sent - result.answers.total(),
-        "duplicated": result.answers.total() - result.order_ids - len(problems),
+        "duplicated": result.duplicated,
         "problems": problems,
         "durability": load.durability,
         "host": host_facts(),
@@ -185,7 +190,8 @@ class _Orders:
         """A connection has its answer, and is free."""
         self._result.latencies_ns.append(time.perf_counter_ns() - due_ns)
         self._result.answers[status] += 1
-        self._order_ids.add(body.partition(b'"orderId":"')[2].partition(b'"')[0])
+        if status == "201":
+            self._order_ids.add(body.partition(b'"orderId":"')[2].partition(b'"')[0])
         self.free.append(client)
         self.send()
         if len(self._result.latencies_ns) == self._result.sent:

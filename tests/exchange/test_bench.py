@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import subprocess
@@ -10,15 +11,18 @@ from array import array
 from collections.abc import Callable
 from itertools import islice
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from harness.bench import soak
+from cluster.settings import Address
+from harness.bench import soak, web
 from harness.bench.fanout import Heard, delays
 from harness.bench.figures import PIECES, over_time, percentiles
 from harness.bench.floor import ROUNDS, measure_floor_ns, measure_group_ns
 from harness.bench.soak import OPEN_ORDERS, SoakSession, requests
+from harness.local import new_local_exchange
 from harness.machines import missing
 from protocols.fix import FixDecoder, encode
 
@@ -41,6 +45,39 @@ def message(msg_type: str, seq: int, *fields: tuple[int, object]) -> bytes:
         msg_type, fields, begin_string="FIX.4.4", sender="EXCH", target="CLIENT1", seq=seq,
         sending_time="20260101-09:30:00.000",
     )  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("answers", "duplicated"),
+    [
+        (["201 a", "201 b"], 0),
+        (["201 a", "429 "], 0),
+        (["429 ", "429 ", "429 ", "503 "], 0),
+        (["201 a", "201 a", "429 "], 1),
+    ],
+)
+def test_over_rest_only_a_repeated_order_id_is_a_duplicate(
+    answers: list[str], duplicated: int
+) -> None:
+    key: Any = SimpleNamespace(key_id="id", secret="secret")
+    orders = web._Orders(Address("127.0.0.1", 1), [key, key], rate=100 * len(answers))
+    waiting = iter(answers)
+
+    def send(due_ns: int, request: bytes) -> None:
+        status, order_id = next(waiting).split(" ")
+        body = f'{{"orderId":"{order_id}"}}' if order_id else '{"error":"refused"}'
+        asyncio.get_running_loop().call_soon(orders.answered, client, due_ns, status, body.encode())
+
+    client: Any = SimpleNamespace(send=send)
+    orders.free.append(client)
+    result = asyncio.run(orders.send_for(0.0101))
+    assert (result.answers.total(), result.duplicated) == (len(answers), duplicated)
+
+
+def test_a_process_that_is_down_has_files_but_no_memory(tmp_path: Path) -> None:
+    seen = asyncio.run(soak._look(new_local_exchange(tmp_path)))
+    assert seen["memory_bytes"] == {}
+    assert "node-1" in seen["disk_bytes"]
 
 
 def test_percentiles_are_nearest_ranks_in_the_unit_asked_for() -> None:
