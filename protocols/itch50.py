@@ -141,6 +141,10 @@ def decode(data: bytes) -> Message:
     return tuple.__new__(layout.message_class, fields)
 
 
+decode_by_table = decode
+"""A name of the first release."""
+
+
 def body_decoder(message_type: str) -> Callable[[bytes], tuple[Any, ...]]:
     """A function from a message of this type to a tuple: the stock locate and the fields after the
     timestamp, with text as padded bytes. It raises LayoutError for a wrong length and checks

@@ -88,8 +88,7 @@ def session_field(session: str) -> bytes:
 
 
 def frame(messages: Sequence[bytes]) -> bytes:
-    """Messages as blocks, one after the other. Raises BlockError for a message
-    beyond 65,535 bytes."""
+    """Messages as blocks, one after the other. Raises BlockError for one beyond 65,535 bytes."""
     if native.IS_COMPILED and (framed := native.core.frame_blocks(messages, b"")) is not None:
         return framed
     parts = [b""] * (2 * len(messages))
@@ -211,7 +210,10 @@ def decode_downstream(data: bytes) -> DownstreamPacket:
         if len(data) != HEADER_LENGTH:
             raise MoldUDP64Error(f"{len(data) - HEADER_LENGTH} bytes after a packet of no messages")
         return (EndOfSession if count else Heartbeat)(session, sequence_number)
-    messages = unframe(data, HEADER_LENGTH)
+    try:
+        messages = unframe(data, HEADER_LENGTH)
+    except BlockError as error:
+        raise MoldUDP64Error(f"packet {sequence_number}: {error}") from error
     if len(messages) != count:
         raise MoldUDP64Error(f"packet declares {count} messages but contains {len(messages)}")
     if sequence_number + count - 1 > MAX_SEQUENCE_NUMBER:

@@ -138,14 +138,14 @@ class _Layout:
         assert fixed.size + (2 if appended is ALWAYS else 0) == length, f"OUCH {code}: length"
 
 
-_INBOUND_LAYOUTS = {row[1].encode(): _Layout(*row) for row in _INBOUND}
-_OUTBOUND_LAYOUTS = {row[1].encode(): _Layout(*row) for row in _OUTBOUND}
+_INBOUND_LAYOUTS = {ord(row[1]): _Layout(*row) for row in _INBOUND}
+_OUTBOUND_LAYOUTS = {ord(row[1]): _Layout(*row) for row in _OUTBOUND}
 _LAYOUT_BY_CLASS = {row[0]: _Layout(*row) for row in (*_INBOUND, *_OUTBOUND)}
 
 
 def outbound_packer(code: bytes) -> Callable[..., bytes]:
     """A function from this type and its fields, with text as padded bytes, to the fixed part."""
-    return _OUTBOUND_LAYOUTS[code].pack
+    return _OUTBOUND_LAYOUTS[ord(code)].pack
 
 
 def encode(message: InboundMessage | OutboundMessage) -> bytes:
@@ -180,17 +180,17 @@ def decode_outbound(data: bytes) -> OutboundMessage:
     Ouch50Error.
     """
     if len(data) == _EARLY_AIQ_LENGTH and data[:1] == b"D":
-        data += b" "
+        data = bytes(data) + b" "
     message: OutboundMessage = _decode(data, _OUTBOUND_LAYOUTS)
     return message
 
 
-def _decode(data: bytes, layouts: dict[bytes, _Layout]) -> Any:
-    layout = layouts.get(data[:1])
+def _decode(data: bytes, layouts: dict[int, _Layout]) -> Any:
+    if not data:
+        raise Ouch50Error("empty message: at least the type byte is needed")
+    layout = layouts.get(data[0])
     if layout is None:
-        if not data:
-            raise Ouch50Error("empty message: at least the type byte is needed")
-        known = b" ".join(layouts).decode()
+        known = " ".join(map(chr, layouts))
         raise Ouch50Error(f"message type {data[:1]!r}: must be one of {known}")
     if len(data) < layout.length or (layout.appended is NEVER and len(data) > layout.length):
         allowed = f"at least {layout.length}" if len(data) < layout.length else layout.length

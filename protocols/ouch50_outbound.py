@@ -13,7 +13,6 @@ Source: Nasdaq OUCH 5.0, section 3.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable
 
 from protocols.ouch50 import outbound_packer
 from protocols.ouch50_appendage import user_ref_idx_element
@@ -22,7 +21,11 @@ from protocols.ouch50_appendage import user_ref_idx_element
 _pack_accepted = struct.Struct(">cQIcI8sQ2sQ3sc").pack
 _pack_replaced = struct.Struct(">cQIIcI8sQ2sQ3sc").pack
 _pack_canceled = outbound_packer(b"C")
+_pack_aiq_canceled = outbound_packer(b"D")
 _pack_executed = outbound_packer(b"E")
+_pack_broken = outbound_packer(b"B")
+_pack_rejected = outbound_packer(b"J")
+_pack_modified = outbound_packer(b"M")
 
 # u16 length and the element UserRefIdx, by its value.
 _INDEXED = tuple(b"\x00\x03" + user_ref_idx_element(index) for index in range(256))
@@ -32,74 +35,126 @@ _ALWAYS = (b"\x00\x00", *_INDEXED[1:])
 
 def encode_order_accepted(
     timestamp: int,
-    number: int,
+    user_ref_num: int,
     side: bytes,
     quantity: int,
     symbol: bytes,
     price: int,
-    reference: int,
-    state: bytes,
+    order_reference_number: int,
+    order_state: bytes,
     tail: bytes,
 ) -> bytes:
-    """A, with UserRefNum `number`. The tail is that of the Enter Order."""
-    start, flags = tail[:2], tail[2:5]
+    """A. The tail is that of the Enter Order."""
     head = _pack_accepted(
-        b"A", timestamp, number, side, quantity, symbol, price, start, reference, flags, state
+        b"A",
+        timestamp,
+        user_ref_num,
+        side,
+        quantity,
+        symbol,
+        price,
+        tail[:2],
+        order_reference_number,
+        tail[2:5],
+        order_state,
     )
     return head + tail[5:]
 
 
 def encode_order_replaced(
     timestamp: int,
-    original: int,
-    number: int,
+    orig_user_ref_num: int,
+    user_ref_num: int,
     side: bytes,
     quantity: int,
     symbol: bytes,
     price: int,
-    reference: int,
-    state: bytes,
+    order_reference_number: int,
+    order_state: bytes,
     tail: bytes,
 ) -> bytes:
     """U. The tail comes from ouch50_tails.replaced_tail; `quantity` is the open quantity."""
     head = _pack_replaced(
         b"U",
         timestamp,
-        original,
-        number,
+        orig_user_ref_num,
+        user_ref_num,
         side,
         quantity,
         symbol,
         price,
         tail[:2],
-        reference,
+        order_reference_number,
         tail[2:5],
-        state,
+        order_state,
     )
     return head + tail[5:]
 
 
 def encode_order_canceled(
-    timestamp: int, number: int, quantity: int, reason: bytes, user_ref_idx: int = 0
+    timestamp: int, user_ref_num: int, quantity: int, reason: bytes, user_ref_idx: int = 0
 ) -> bytes:
     """C. `quantity` is the decrement."""
-    return _pack_canceled(b"C", timestamp, number, quantity, reason) + _OPTIONAL[user_ref_idx]
+    return _pack_canceled(b"C", timestamp, user_ref_num, quantity, reason) + _OPTIONAL[user_ref_idx]
+
+
+def encode_aiq_canceled(
+    timestamp: int,
+    user_ref_num: int,
+    quantity: int,
+    reason: bytes,
+    quantity_prevented: int,
+    execution_price: int,
+    liquidity_flag: bytes,
+    aiq_strategy: bytes,
+    user_ref_idx: int = 0,
+) -> bytes:
+    """D. `quantity` is the decrement."""
+    prevented = (quantity_prevented, execution_price, liquidity_flag, aiq_strategy)
+    fixed = _pack_aiq_canceled(b"D", timestamp, user_ref_num, quantity, reason, *prevented)
+    return fixed + _OPTIONAL[user_ref_idx]
 
 
 def encode_order_executed(
-    timestamp: int, number: int, quantity: int, price: int, flag: bytes, match: int, index: int = 0
+    timestamp: int,
+    user_ref_num: int,
+    quantity: int,
+    price: int,
+    liquidity_flag: bytes,
+    match_number: int,
+    user_ref_idx: int = 0,
 ) -> bytes:
-    """E, with its liquidity flag, match number and UserRefIdx."""
-    return _pack_executed(b"E", timestamp, number, quantity, price, flag, match) + _ALWAYS[index]
+    """E."""
+    fixed = _pack_executed(
+        b"E", timestamp, user_ref_num, quantity, price, liquidity_flag, match_number
+    )
+    return fixed + _ALWAYS[user_ref_idx]
 
 
-def _encoder(code: bytes) -> Callable[..., bytes]:
-    """An encoder of the fields of a message in wire order, followed by `user_ref_idx`."""
-    pack = outbound_packer(code)
-    return lambda *fields: pack(code, *fields[:-1]) + _OPTIONAL[fields[-1]]
+def encode_broken_trade(
+    timestamp: int,
+    user_ref_num: int,
+    match_number: int,
+    reason: bytes,
+    cl_ord_id: bytes,
+    user_ref_idx: int = 0,
+) -> bytes:
+    """B. `cl_ord_id` is the 14 bytes of the order's tail."""
+    fixed = _pack_broken(b"B", timestamp, user_ref_num, match_number, reason, cl_ord_id)
+    return fixed + _OPTIONAL[user_ref_idx]
 
 
-encode_aiq_canceled = _encoder(b"D")
-encode_broken_trade = _encoder(b"B")
-encode_rejected = _encoder(b"J")
-encode_order_modified = _encoder(b"M")
+def encode_rejected(
+    timestamp: int, user_ref_num: int, reason: int, cl_ord_id: bytes, user_ref_idx: int = 0
+) -> bytes:
+    """J. `cl_ord_id` is the 14 bytes from the tail of the rejected request."""
+    return (
+        _pack_rejected(b"J", timestamp, user_ref_num, reason, cl_ord_id) + _OPTIONAL[user_ref_idx]
+    )
+
+
+def encode_order_modified(
+    timestamp: int, user_ref_num: int, side: bytes, quantity: int, user_ref_idx: int = 0
+) -> bytes:
+    """M. `quantity` is the open quantity."""
+    return _pack_modified(b"M", timestamp, user_ref_num, side, quantity) + _OPTIONAL[user_ref_idx]

@@ -131,6 +131,7 @@ def test_every_type_has_its_published_length_and_survives_the_round_trip(
     assert wire[:1] == kind.encode()
     assert itch50.decode(wire) == message
     assert type(itch50.decode(wire)) is itch50.MESSAGE_CLASSES[kind]
+    assert itch50.decode_by_table(wire) == message
 
 
 def test_an_add_order_is_laid_out_as_published() -> None:

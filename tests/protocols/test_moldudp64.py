@@ -136,6 +136,12 @@ def test_a_session_name_that_cannot_be_sent_is_refused(session: str) -> None:
         moldudp64.session_field(session)
 
 
+def test_a_packet_that_is_cut_short_is_named_by_its_number() -> None:
+    [datagram] = moldudp64.encode_data(moldudp64.session_field("A"), 17, [b"message"])
+    with pytest.raises(MoldUDP64Error, match="packet 17: message cut short"):
+        moldudp64.decode_downstream(datagram[:-1])
+
+
 def test_a_short_session_name_is_padded_on_the_right() -> None:
     datagram = moldudp64.encode_heartbeat(moldudp64.session_field("DAY1"), 1)
     assert datagram[:10] == b"DAY1      "

@@ -310,6 +310,11 @@ def test_an_aiq_canceled_of_an_early_edition_has_no_strategy() -> None:
         ouch50.decode_outbound(wire[:30])
 
 
+def test_a_bytearray_is_decoded_like_bytes() -> None:
+    cancel = m.CancelOrder(7, 100, Appendage(user_ref_idx=3))
+    assert ouch50.decode_inbound(bytearray(ouch50.encode(cancel))) == cancel
+
+
 def test_unknown_and_missing_types_are_named_in_the_error() -> None:
     for decode in (ouch50.decode_inbound, ouch50.decode_outbound):
         with pytest.raises(Ouch50Error, match="message type b'Z'"):

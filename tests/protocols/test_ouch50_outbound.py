@@ -276,6 +276,6 @@ def test_numbers_out_of_range_are_not_sent() -> None:
     with pytest.raises(struct.error):
         ouch50_outbound.encode_order_canceled(1, 2**32, 3, b"U")
     with pytest.raises(struct.error):
-        ouch50_outbound.encode_rejected(1, 1, 2**16, b"A" * 14, 0)
+        ouch50_outbound.encode_rejected(1, 1, 2**16, b"A" * 14)
     with pytest.raises(IndexError):
         ouch50_outbound.encode_order_canceled(1, 1, 3, b"U", 256)
