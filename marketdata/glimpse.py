@@ -281,8 +281,10 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Handle the client's packets; a protocol violation disconnects it."""
+        if self._ended:
+            return
         try:
-            for packet_type, payload in () if self._ended else self._reader.feed(data):
+            for packet_type, payload in self._reader.feed(data):
                 if not self._ended and packet_type != soupbintcp.DEBUG:
                     self._take(packet_type, payload)
         except SoupBinTCPError:

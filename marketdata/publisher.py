@@ -17,6 +17,7 @@ import errno
 import socket
 import time
 from collections import Counter
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -91,6 +92,7 @@ class ItchPublisher:
         self._settings = settings
         self._session = moldudp64.session_field(settings.session)
         self._given_sender = sender
+        self._opened = ExitStack()
         self._role = NodeRole.FOLLOWER
         self._line: Address | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -108,6 +110,7 @@ class ItchPublisher:
         """Open the socket and the store. Raises OSError if either fails."""
         settings = self._settings
         self._sender = self._given_sender or LineSender(settings.interface, settings.ttl)
+        self._opened.callback(self._sender.close)
         self._store = MessageStore(
             settings.store_dir,
             settings.session,
@@ -115,6 +118,7 @@ class ItchPublisher:
             max_bytes=settings.store_bytes,
             resume_at=self.feed.next_sequence_number,
         )
+        self._opened.callback(self._store.close)
         self._on_timer()
 
     async def close(self) -> None:
@@ -122,8 +126,7 @@ class ItchPublisher:
         self._line = None
         if self._timer is not None:
             self._timer.cancel()
-            self._sender.close()
-            self._store.close()
+        self._opened.close()
 
     def on_batch(self, batch: AppliedBatch) -> None:
         """Number, publish and store the messages of a batch."""

@@ -178,9 +178,17 @@ class Pages:
             ("gaps", "Gaps that neither line filled", counters.gaps),
             ("gap_requests", "Requests to the nodes for missing messages", counters.requests),
             ("filled_messages", "Messages received by request", counters.filled),
-            ("overflowed_messages", "Early messages dropped at a full buffer", counters.overflowed),
+            (
+                "overflowed_messages",
+                "Out-of-order messages dropped because the buffer was full",
+                counters.overflowed,
+            ),
             ("query_failures", "Queries to nodes that got no answer", live.nodes.failures),
-            ("refused_readers", "HTTP requests refused at a full queue", self.share.refused),
+            (
+                "refused_readers",
+                "HTTP requests refused because the queue was full",
+                self.share.refused,
+            ),
             ("dropped_tick_readers", "WebSocket readers that were too slow", self.ticks.dropped),
         ):
             yield CounterMetricFamily(_PREFIX + name, text, value)

@@ -76,6 +76,16 @@ def test_it_is_an_event_sink(tmp_path: Path) -> None:
     assert sink.query(["position"], NO_STATE) == 1
 
 
+def test_close_releases_the_socket_after_a_failed_start(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    sender = LineSender("127.0.0.1", 0)
+    publisher = ItchPublisher(FeedSettings(store_dir=tmp_path / "file" / "store"), sender)
+    with pytest.raises(FileExistsError):
+        asyncio.run(publisher.start())
+    asyncio.run(publisher.close())
+    assert sender._socket.fileno() == -1
+
+
 def test_the_leader_publishes_on_line_a_the_standby_on_line_b_a_follower_nowhere(
     tmp_path: Path,
 ) -> None:

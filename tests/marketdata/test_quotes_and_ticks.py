@@ -16,7 +16,9 @@ from order_flow import START_NS, SYMBOLS
 
 from marketdata import history, ticks
 from marketdata.live_books import dated
+from marketdata.quotes import time_text
 from marketdata.server import MarketDataServer
+from oms.events import EventKind, Liquidity, OrderExecuted
 from oms.price import format_price
 from protocols.itch50 import NS_PER_DAY
 
@@ -148,6 +150,51 @@ def test_candles_go_on_after_a_restart_with_all_trades_in_between(
                 assert float(candle["low"]) <= float(candle["vwap"]) <= float(candle["high"])
                 _, page = await get(server, "/v1/history/AAPL?from=2026-01-02&interval=1d")
                 assert page["candles"] == []
+
+    run(test)
+
+
+def test_every_trade_is_in_the_candle_of_its_minute_and_date(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(history, "INTERVAL_S", 0.05)
+    expected = defaultdict(lambda: (0, 0))
+
+    async def trade_for_two_days(lab: Lab) -> None:
+        for _ in range(7):
+            lab.flow._time_ns += NS_PER_DAY // 3
+            batch = lab.flow.batch(60)
+            for publisher in lab.publishers.values():
+                publisher.on_batch(batch)
+            minute = time_text(batch.time_ns)[:16] + ":00Z"
+            executions = [each for each in batch.events if each[0] == EventKind.ORDER_EXECUTED]
+            for event in (OrderExecuted(*each) for each in executions):
+                if event.liquidity == Liquidity.ADDED:
+                    trades, volume = expected[event.symbol, minute]
+                    expected[event.symbol, minute] = trades + 1, volume + event.last_qty
+            await asyncio.sleep(0.01)
+
+    async def stored(server: MarketDataServer) -> dict[tuple[str, str], tuple[int, int]]:
+        _, page = await get(server, "/v1/history?interval=1m")
+        return {
+            (each["symbol"], candle["timestamp"]): (candle["trades"], candle["volume"])
+            for each in page["history"]
+            for candle in each["candles"]
+        }
+
+    async def test() -> None:
+        async with a_lab(tmp_path) as lab:
+            lab.publish(0)
+            for _ in range(2):
+                await trade_for_two_days(lab)  # while the process is down
+                async with a_server(lab) as server:
+                    _, quote = await get(server, "/v1/quotes/AAPL")
+                    assert quote["timestamp"] == time_text(lab.flow._time_ns)
+                    await trade_for_two_days(lab)
+                    for _ in range(100):
+                        if await stored(server) == expected:
+                            break
+                        await asyncio.sleep(0.1)
+                    assert await stored(server) == expected
+        assert len({minute[:10] for _, minute in expected}) == 10
 
     run(test)
 
