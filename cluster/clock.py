@@ -158,7 +158,8 @@ class NodeClock:
         self.error_ms = 0.0
         """How far the wall clock is ahead of the cluster's time."""
         self.knows_time = False
-        """Whether the log has a time to continue from, or the known clocks settle on one."""
+        """Whether the log has a time to continue from, or the known clocks settle on one. Stays
+        true after the first `now_ns`."""
         self._node_id = node_id
         self._network = network
         self._limit_ns = max_difference_ms * 1_000_000
@@ -179,7 +180,7 @@ class NodeClock:
     # --- the time of the log ---
 
     def now_ns(self) -> int:
-        """The time for the next log entry."""
+        """The time for the next log entry. Call it only if `knows_time`."""
         steady_ns = self._steady_clock_ns()
         if self.agrees:
             offset_ns = self._wall_clock_ns() - steady_ns

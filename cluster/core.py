@@ -263,7 +263,9 @@ class NodeCore:
 
     @property
     def is_ready(self) -> bool:
-        return self.raft.is_ready
+        """Whether this node takes clients. Its role follows the consensus by one tick, and only a
+        node that had the role drops its clients and their commands when it is deposed."""
+        return self.role is NodeRole.LEADER and self.raft.is_ready
 
     @property
     def leader_id(self) -> int | None:
@@ -410,6 +412,7 @@ class NodeCore:
 
     def _became_ready(self) -> None:
         logger.info("taking orders as leader of term %d", self.raft.term)
+        self.clock.now_ns()  # a new log continues from this time, even if the clocks split now
         self._in_flight = False
         service = self.service
         if not self.replica.identity.cluster_id:

@@ -204,11 +204,11 @@ class Consensus:
     @property
     def is_ready(self) -> bool:
         """Whether this node leads, has applied all that earlier leaders committed, and knows which
-        time to write. Once true, it stays so until the node stops leading."""
+        time to write."""
         core = self._core
         noop = core.noop_index
         has_applied = core.is_leader and noop is not None and core.applied_index >= noop
-        return has_applied and (self._was_ready or self.clock.knows_time)
+        return has_applied and self.clock.knows_time
 
     @property
     def is_leader(self) -> bool:

@@ -291,6 +291,36 @@ def test_a_new_exchange_with_two_clocks_that_differ_waits_for_the_third():
         assert abs(log_behind_s(run)) < 1
 
 
+def test_clocks_that_split_between_the_role_and_the_first_entry_change_nothing():
+    with as_it_was():
+        run = Run(1, with_limit(Options()))
+        run.world.run_until(1.0, lambda: all(member.is_voter for member in run.members))
+        for member in run.members:
+            member.crash(power_loss=False)
+        two = run.members[:2]
+        for member in two:
+            member.start()
+        run.world.run_until(2.0, lambda: any(m.core.role is NodeRole.LEADER for m in two))
+        assert run.checks.log == []
+        other, leader = sorted(two, key=lambda member: member.core.role is NodeRole.LEADER)
+        other.clock_offset_ns = behind_ns = -30 * 86_400 * 10**9
+        now_ns = int(run.world.time() * 1e9)
+        answer = {"type": "clock", "asked_ns": now_ns, "agrees": True}
+        leader.core.clock.handle(other.node_id, answer | {"time_ns": EPOCH_NS + behind_ns})
+        run.world.run_until(run.world.now_s + 0.05)
+        assert run.checks.log[0].time_ns > EPOCH_NS
+        assert leader.core.clock.knows_time, "or it would take no orders after its next election"
+
+
+def test_a_leader_takes_no_client_before_it_has_its_role(quiet: Run):
+    """Only a node with that role drops its queue and its clients when it is deposed."""
+    leader = leader_of(quiet)
+    cores = [member.core for member in quiet.nemesis.others(leader)]
+    leader.crash(power_loss=False)
+    quiet.world.run_until(2.0, lambda: any(core.is_ready for core in cores))
+    assert [core.role for core in cores if core.is_ready] == [NodeRole.LEADER]
+
+
 def test_time_continues_from_a_snapshot_that_no_entry_follows():
     with as_it_was():
         run = Run(1, with_limit(Options()))
