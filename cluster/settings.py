@@ -16,6 +16,24 @@ from cluster.service import Command
 HTTP_IDLE_S: Final = 15.0
 """An idle HTTP connection is closed after this time, because it uses a file descriptor."""
 
+# Annotations of the settings that are keys of exchange.toml; exchange/config/keys.py reads them.
+SECRET: Final = "secret"
+"""The value is never shown."""
+CASELESS: Final = "caseless"
+"""The hash of a password of SoupBinTCP."""
+BY_NAME: Final = "by name"
+"""The file has the lower-case name of the Enum's member, instead of its value."""
+NO_KEY: Final = "no key"
+"""The field is not a key of the file."""
+
+
+class Text(NamedTuple):
+    """Annotates a key that is printable ASCII without `=`, which is valid in any message."""
+
+    longest: int
+    example: str
+    may_be_empty: bool = False
+
 
 class Address(NamedTuple):
     """A TCP or UDP address."""

@@ -11,13 +11,12 @@ import resource
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 from typing import Any, Generic, Protocol, TypeAlias, TypeVar
 
 from prometheus_client import generate_latest
 
 from cluster.admission.password_checks import CheckThreads
-from cluster.admission.tls import ListenerTls, client_listener
+from cluster.admission.tls import client_listener
 from cluster.client import ClusterClient, ConnectionState, EventBatch
 from cluster.codec import NOT_KEPT, NOT_YET
 from cluster.failures import handle_failures
@@ -33,6 +32,7 @@ from gateway.metrics import GatewayMetrics
 from gateway.order_entry import BaseOrderEntry
 from gateway.outage import TICKS_PER_S
 from gateway.reload import Reloader
+from gateway.settings import ProcessSettings
 
 logger = logging.getLogger(__name__)
 
@@ -91,25 +91,6 @@ class OrderEntry(Protocol):
 
     def session_facts(self) -> list[dict[str, Any]]:
         """The content of /sessions: one JSON object per session."""
-
-
-class ProcessSettings(Protocol):
-    """The settings that all gateways have; each settings.py describes them."""
-
-    @property
-    def bind(self) -> Address: ...
-    @property
-    def http_bind(self) -> Address: ...
-    @property
-    def tls(self) -> ListenerTls | None: ...
-    @property
-    def http_names(self) -> tuple[str, ...]: ...
-    @property
-    def nodes(self) -> dict[int, Address]: ...
-    @property
-    def data_dir(self) -> Path: ...
-    @property
-    def gateway_id(self) -> str: ...
 
 
 Settings = TypeVar("Settings", bound=ProcessSettings)

@@ -97,15 +97,15 @@ class GlimpseServer:
         self.listener = client_listener(
             "GLIMPSE port",
             lambda names: _Connection(self, names or frozenset()),
-            settings.tls,
-            settings.login_timeout_s,
+            settings.glimpse_tls,
+            settings.glimpse_login_timeout_s,
         )
         self._books = books
         self._threads = CheckThreads()
         self._passwords = PasswordChecks(
             time.monotonic_ns,
             self._threads.run_aside,
-            max_per_name=settings.max_connections,  # all clients have the same name
+            max_per_name=settings.glimpse_max_connections,  # all clients have the same name
         )
         self._passwords_timer = _Timer()
         self._connections: dict[_Connection, None] = {}
@@ -128,7 +128,7 @@ class GlimpseServer:
         does not read, else one whose address would still have as many as the new client's; among
         these the oldest of the address with the most. False if there is none."""
         others = self._connections
-        if len(others) >= self.settings.max_connections:
+        if len(others) >= self.settings.glimpse_max_connections:
             self.counters.too_many += 1
             held = Counter(each.origin for each in others)
             candidates = (
@@ -153,11 +153,11 @@ class GlimpseServer:
     def log_in(self, connection: _Connection, payload: bytes) -> None:
         """Serve or refuse a client that has sent this Login Request. Raises SoupBinTCPError."""
         login, settings = soupbintcp.decode_login_request(payload), self.settings
-        name, given, password = map(
-            soupbintcp.normalized_credential, (login.username, login.password, settings.password)
-        )
-        problem = objection(settings.allowed_addresses, "", connection.peer, connection.names)
-        if name != soupbintcp.normalized_credential(settings.username):
+        credentials = login.username, login.password, settings.glimpse_password
+        name, given, password = map(soupbintcp.normalized_credential, credentials)
+        allowed = settings.glimpse_allowed_addresses
+        problem = objection(allowed, "", connection.peer, connection.names)
+        if name != soupbintcp.normalized_credential(settings.glimpse_username):
             problem = "there is no such user"
 
         def decide(verdict: str) -> None:
@@ -170,7 +170,7 @@ class GlimpseServer:
             else:
                 self._queue(connection)
 
-        stored, peer = settings.password_hash or password, connection.peer
+        stored, peer = settings.glimpse_password_hash or password, connection.peer
         if not problem and self._passwords.knows(name, peer, stored, given):
             decide(RIGHT)
             return
@@ -259,7 +259,7 @@ class _Connection(asyncio.Protocol):
             self.abort()
             return
         self._transport.set_write_buffer_limits(high=PIECE_BYTES)
-        self._timer.set(self._server.settings.login_timeout_s, self._on_timeout)
+        self._timer.set(self._server.settings.glimpse_login_timeout_s, self._on_timeout)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._ended = True
@@ -310,7 +310,7 @@ class _Connection(asyncio.Protocol):
 
     def refuse(self, reason: LoginRejectReason) -> None:
         """Send Login Rejected and end."""
-        self._timer.set(self._server.settings.login_timeout_s, self._on_timeout)
+        self._timer.set(self._server.settings.glimpse_login_timeout_s, self._on_timeout)
         if reason is LoginRejectReason.NOT_AUTHORIZED:
             self._server.counters.not_authorized += 1
         else:
@@ -320,7 +320,7 @@ class _Connection(asyncio.Protocol):
 
     def send(self, packets: bytes) -> None:
         """Send these in pieces, as fast as the client reads them, and end."""
-        self._timer.set(self._server.settings.send_timeout_s, self._on_timeout)
+        self._timer.set(self._server.settings.glimpse_send_timeout_s, self._on_timeout)
         self._rest = memoryview(packets)
         self._write_on()
 

@@ -47,7 +47,7 @@ class MarketDataServer:
         """Open all sockets; the nodes may start later. Raises OSError if an address is in use."""
         settings, session = self._settings, self._settings.lines.session
         handle_failures(asyncio.get_running_loop(), self._stop_with)
-        self.glimpse = GlimpseServer(settings.glimpse, session, self._complete_books)
+        self.glimpse = GlimpseServer(settings, session, self._complete_books)
         self.books = books = LiveBooks(settings, self._cluster, self._stop_with)
         self.rerequests = ReRequestServer(session, books.store, settings, books.fetch_older)
         self.ticks = TickStream(books)
@@ -59,7 +59,7 @@ class MarketDataServer:
         self._parts.callback(self.rerequests.close)
         try:
             self.rerequests.start(settings.rerequest_bind)
-            await self.glimpse.listener.start(settings.glimpse.bind)
+            await self.glimpse.listener.start(settings.glimpse_bind)
             await self.http.start(settings.http_bind)
             await books.start()
         except OSError:

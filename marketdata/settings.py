@@ -12,7 +12,7 @@ from msgspec import Meta
 from cluster.admission.addresses import Network
 from cluster.admission.passwords import PasswordHash
 from cluster.admission.tls import ListenerTls
-from cluster.settings import Address
+from cluster.settings import CASELESS, SECRET, Address, Text
 from protocols import itch50, moldudp64
 
 DEFAULT_SESSION = "EXCH000001"
@@ -104,23 +104,39 @@ class FeedSettings(PublisherSettings, LineSettings):
 
 @dataclass(frozen=True)
 class GlimpseSettings:
-    """Snapshots over SoupBinTCP, with the keys marketdata.glimpse_* of exchange.toml. User name and
-    password are compared ignoring case and surrounding blanks."""
+    """The keys of [marketdata] for snapshots over SoupBinTCP. User name and password are compared
+    ignoring case and surrounding blanks."""
 
-    bind: Address = GLIMPSE
-    username: str = "GLIMPS"
-    password: str = "password"
-    password_hash: PasswordHash | None = None
-    allowed_addresses: tuple[Network, ...] = ()
-    tls: ListenerTls | None = None
-    """None: clients use plain TCP."""
-    max_connections: int = 16
-    login_timeout_s: int = 10
-    send_timeout_s: int = 60
+    glimpse_username: Annotated[str, Text(6, "GLIMPS")] = "GLIMPS"
+    """User name of the GLIMPSE login."""
+    glimpse_password: Annotated[str, Text(10, "secret"), SECRET] = "password"
+    """Password of the GLIMPSE login, in clear."""
+    glimpse_password_hash: Annotated[PasswordHash | None, CASELESS, SECRET] = None
+    """Its hash, as `exchange hash-password --ouch` prints it; it replaces `glimpse_password`."""
+    glimpse_allowed_addresses: tuple[Network, ...] = ()
+    """Networks or addresses that GLIMPSE clients may connect from; []: any."""
+    glimpse_tls_certificate: Path | None = None
+    """PEM certificate that GLIMPSE presents to clients, followed by the intermediate ones; "":
+    clients use plain TCP."""
+    glimpse_tls_key: Path | None = None
+    """Its private key (PEM, mode 0600)."""
+    glimpse_max_connections: Annotated[int, Meta(ge=1, le=10_000)] = 16
+    """GLIMPSE connections open at once. At the limit a new one replaces the oldest without a login,
+    or one that does not read."""
+    glimpse_login_timeout_s: Annotated[int, Meta(ge=1, le=600)] = 10
+    """A GLIMPSE connection is closed if its login takes longer than this."""
+    glimpse_send_timeout_s: Annotated[int, Meta(ge=1, le=3_600)] = 60
+    """A client that takes longer than this to read its snapshot is disconnected."""
+
+    @property
+    def glimpse_tls(self) -> ListenerTls | None:
+        """None: clients use plain TCP."""
+        certificate, key = self.glimpse_tls_certificate, self.glimpse_tls_key
+        return ListenerTls(certificate, key) if certificate and key else None
 
 
 @dataclass(frozen=True, kw_only=True)
-class MarketDataSettings(ServerSettings):
+class MarketDataSettings(GlimpseSettings, ServerSettings):
     """The market-data process."""
 
     nodes: dict[int, Address]
@@ -133,6 +149,6 @@ class MarketDataSettings(ServerSettings):
     http_bind: Address = HTTP
     http_names: tuple[str, ...] = ()
     """Host names accepted in HTTP requests: see cluster/known_hosts.py."""
-    glimpse: GlimpseSettings = field(default_factory=GlimpseSettings)
+    glimpse_bind: Address = GLIMPSE
     time_zone: tzinfo = UTC
     """The exchange's time zone, which determines the date of a trade."""

@@ -15,12 +15,13 @@ from cluster.settings import Address
 from cluster.tls import is_open_to_others
 from exchange.config.file import LISTS, TABLES, Config, is_loopback
 from exchange.config.keys import ConfigError, keys_of, several
-from exchange.config.members import FixClientSection, OuchUserSection
 from exchange.config.process_table import MARKET_DATA, OPERATIONS, OPERATORS_HTTP, OUCH, Process
 from exchange.config.settings import clients_of, listener_tls, tls_settings
+from gateway.fix.session_layer.settings import FixClientSettings
+from gateway.ouch.settings import OuchUserSettings
 
 _BETWEEN_PROCESSES: Final = ("node_raft", "node_client")
-_KNOWN_PASSWORD: Final = OuchUserSection().password
+_KNOWN_PASSWORD: Final = OuchUserSettings().password
 """The default password of OUCH and GLIMPSE clients."""
 
 
@@ -156,13 +157,13 @@ def _at_client_port(config: Config, server: _Server) -> Iterator[Finding]:
         )
 
 
-def _has_proof(client: FixClientSection | OuchUserSection) -> bool:
+def _has_proof(client: FixClientSettings | OuchUserSettings) -> bool:
     """Whether a client needs more than its name and any valid certificate."""
     proofs = client.password_hash, client.allowed_addresses, client.certificate_name
     return any(proofs) or _has_password_in_clear(client)
 
 
-def _has_password_in_clear(client: FixClientSection | OuchUserSection) -> bool:
+def _has_password_in_clear(client: FixClientSettings | OuchUserSettings) -> bool:
     return client.password_hash is None and client.password not in ("", _KNOWN_PASSWORD)
 
 

@@ -21,16 +21,18 @@ from msgspec import Meta
 
 from cluster.access import EVERYBODY
 from cluster.codec import MAX_OWNERS
-from cluster.settings import Address
+from cluster.settings import NO_KEY, Address
 from exchange.config import keys, members, sections
 from exchange.config.csv_file import read_csv_members
-from exchange.config.keys import HIGHEST_PORT, NO_KEY, ConfigError, keys_of, several, toml_text
+from exchange.config.keys import HIGHEST_PORT, ConfigError, keys_of, several, toml_text
 from exchange.config.process_table import LISTENERS, OPERATORS_HTTP, PROCESSES, Process, ProcessKind
 from exchange.config.protection import Protection, check_protection
 from exchange.config.risk import Operators, Risk
 from exchange.config.sections import Addresses
 from exchange.config.text_file import read_text_file, toml_problem
 from exchange.config.trading_day import TradingDaySection, check_trading_day
+from gateway.fix.session_layer.settings import FixSessionSettings
+from gateway.ouch.settings import OuchUserSettings
 from oms.state.reference_data import (
     HIGHEST_STOCK_LOCATE,
     Account,
@@ -75,9 +77,9 @@ class Config:
     operators: Operators = field(default_factory=Operators)
     instruments: tuple[members.InstrumentSection, ...] = members.DEFAULT_INSTRUMENTS
     accounts: tuple[members.AccountSection, ...] = members.DEFAULT_ACCOUNTS
-    fix_sessions: tuple[members.FixSessionSection, ...] = members.DEFAULT_FIX_SESSIONS
+    fix_sessions: tuple[FixSessionSettings, ...] = members.DEFAULT_FIX_SESSIONS
     drop_copy_sessions: tuple[members.DropCopySessionSection, ...] = ()
-    ouch_users: tuple[members.OuchUserSection, ...] = members.DEFAULT_OUCH_USERS
+    ouch_users: tuple[OuchUserSettings, ...] = members.DEFAULT_OUCH_USERS
     source: Annotated[Path | None, NO_KEY] = None
     """The file it was read from; None: built-in defaults."""
 
@@ -165,9 +167,9 @@ TABLES: dict[str, type[Any]] = {
 LISTS: dict[str, tuple[type[Any], str]] = {
     "instruments": (members.InstrumentSection, "symbol"),
     "accounts": (members.AccountSection, "account"),
-    "fix_sessions": (members.FixSessionSection, "comp_id"),
+    "fix_sessions": (FixSessionSettings, "comp_id"),
     "drop_copy_sessions": (members.DropCopySessionSection, "comp_id"),
-    "ouch_users": (members.OuchUserSection, "username"),
+    "ouch_users": (OuchUserSettings, "username"),
 }
 """Arrays of tables, and the key that identifies each member."""
 CSV_LISTS = ("instruments", "accounts")
@@ -188,10 +190,10 @@ def reference_data(config: Config) -> ReferenceData:
     return tuple(instruments), tuple(accounts), tuple(sessions)
 
 
-def same_names(names: Iterable[str], section: Any, prefix: str = "") -> dict[str, Any]:
-    """The values that a section has for some of the names, as keys with a prefix."""
+def same_names(names: Iterable[str], section: Any) -> dict[str, Any]:
+    """The values that a section has for those of the names that are its keys."""
     known = keys_of(type(section))
-    return {name: getattr(section, prefix + name) for name in names if prefix + name in known}
+    return {name: getattr(section, name) for name in names if name in known}
 
 
 def tcp_addresses(config: Config) -> list[tuple[Address, str]]:

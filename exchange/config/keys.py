@@ -3,7 +3,8 @@
 Each key is declared once, as a dataclass field: its type, its default, and below it the text for
 docs/configuration.md. The type defines the allowed values, alone or as `Annotated[int, Meta(ge=1,
 le=60)]` or `Annotated[int, PRICE]`. The reader, `exchange init`, the error messages and the
-reference page all use that declaration.
+reference page all use that declaration. The settings classes of other packages declare keys, too,
+with the annotations of cluster/settings.py.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from msgspec import Meta
 
 from cluster.admission.passwords import PasswordHash
 from cluster.identity import ID_LENGTH_MAX
-from cluster.settings import Address
+from cluster.settings import BY_NAME, CASELESS, NO_KEY, SECRET, Address, Text
 from oms.price import HIGHEST_PRICE, format_price, parse_price
 from oms.state.reference_data import LONGEST_SYMBOL, is_symbol
 
@@ -181,13 +182,6 @@ def _read_zone(value: Any) -> tzinfo:
 # --- kinds ----------------------------------------------------------------------------------------
 
 
-def text(longest: int, example: str, *, may_be_empty: bool = False) -> Kind:
-    """Printable ASCII without SOH and `=`, which is valid in any message."""
-    least = 0 if may_be_empty else 1
-    allowed = f"a text of {least}..{longest} printable ASCII characters without '='"
-    return Kind(matching(f"(?!.*=)[ -~]{{{least},{longest}}}"), allowed, f'"{example}"')
-
-
 def choice(by_name: Mapping[str, object]) -> Kind:
     """One of several values, by its name in the file."""
     read_name = _reader(str, lambda name: name in by_name)
@@ -275,11 +269,6 @@ ZONE = Kind(
 
 # --- declarations ---------------------------------------------------------------------------------
 
-SECRET: Final = "secret"
-"""Annotates a key whose value is never shown."""
-NO_KEY: Final = "no key"
-"""Annotates a field that is not a key of the file."""
-
 _OF_TYPE: Final[dict[Any, Kind]] = {
     bool: FLAG,
     Path: PATH,
@@ -327,6 +316,12 @@ def _kind(value_type: Any, annotations: Sequence[Any], default: Any) -> Kind | N
         case [Meta(ge=int(low), le=int(high), examples=examples), *_]:
             read = _reader(int, lambda number: low <= number <= high)
             return Kind(read, f"a whole number {low}..{high}", str((examples or [default])[0]))
+        case [Text(longest, example, may_be_empty), *_]:
+            least = 0 if may_be_empty else 1
+            allowed = f"a text of {least}..{longest} printable ASCII characters without '='"
+            return Kind(matching(f"(?!.*=)[ -~]{{{least},{longest}}}"), allowed, f'"{example}"')
+    if BY_NAME in annotations:
+        return choice({member.name.lower(): member for member in value_type})
     if isinstance(value_type, type) and issubclass(value_type, Enum):
         return choice({str(member.value): member for member in value_type})
-    return _OF_TYPE.get(value_type)
+    return CASELESS_HASH if CASELESS in annotations else _OF_TYPE.get(value_type)

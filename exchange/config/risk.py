@@ -10,9 +10,11 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from cluster.settings import Text
 from exchange.config.csv_file import AVERAGE_PRICE
-from exchange.config.keys import SYMBOL, text
-from exchange.config.members import ACCOUNT, AccountSection
+from exchange.config.keys import SYMBOL
+from exchange.config.members import AccountSection
+from gateway.settings import ACCOUNT
 from oms.commands import CommandKind, StartLedger
 
 _SECOND_NS = 1_000_000_000
@@ -61,7 +63,7 @@ class SecurityRow:
     """A line of a file of securities: what risk control needs to know."""
 
     symbol: Annotated[str, SYMBOL] = ""
-    sector: Annotated[str, text(32, "Energy", may_be_empty=True)] = ""
+    sector: Annotated[str, Text(32, "Energy", may_be_empty=True)] = ""
     margin_bps: Annotated[int, Meta(ge=0, le=1_000_000, examples=[2_500])] = 2_500
     """Margin in 1/100 percent of the value."""
     average_volume: Annotated[int, Meta(ge=0, le=10**15, examples=[1_000_000])] = 0

@@ -15,12 +15,9 @@ from typing import Annotated
 from msgspec import Meta
 
 from cluster.access import OPERATOR
-from cluster.admission.addresses import Network
-from cluster.admission.passwords import PasswordHash
-from cluster.settings import Address, ReplicationSettings
+from cluster.settings import Address, ReplicationSettings, Text
 from exchange.config import keys
-from exchange.config.keys import SECRET, text
-from gateway.fix.session_layer.settings import FixSettings
+from gateway.fix.session_layer.settings import COMP_ID, FixSettings
 from gateway.ouch.settings import OuchSettings
 from gateway.web.settings import WebSettings
 from marketdata import settings as feed
@@ -40,7 +37,6 @@ class LogLevel(StrEnum):
 _OPENING_STATE = keys.choice(
     {"open": TradingState.TRADING, "halted": TradingState.HALTED, "closed": TradingState.CLOSED}
 )
-COMP_ID = text(20, "CLIENT1")
 
 
 def _node_addresses(first_port: int) -> tuple[Address, ...]:
@@ -51,10 +47,10 @@ def _node_addresses(first_port: int) -> tuple[Address, ...]:
 class Addresses:
     """Where the processes listen and find each other. `base_port` is added to each port."""
 
-    bind_host: Annotated[str, text(255, "0.0.0.0", may_be_empty=True)] = ""
+    bind_host: Annotated[str, Text(255, "0.0.0.0", may_be_empty=True)] = ""
     """Host every TCP port is bound to; "" means the host of its address below. Containers set
     "0.0.0.0"."""
-    monitoring_bind_host: Annotated[str, text(255, "127.0.0.1", may_be_empty=True)] = ""
+    monitoring_bind_host: Annotated[str, Text(255, "127.0.0.1", may_be_empty=True)] = ""
     """Host that the pages for operators (node_http, fix_http, drop_copy_http, ouch_http, web_http)
     are bound to; "" means the same as other ports. The pages show the addresses and message counts
     of members."""
@@ -126,7 +122,7 @@ class Tls:
     certificates: Path = Path("tls")
     """Folder with NAME.pem and NAME.key (mode 0600) of each process on this machine; NAME is node-1
     ..., client-GATEWAY_ID, client-CLIENT_ID of market data, client-operator."""
-    operator: Annotated[str, text(20, "alice")] = OPERATOR
+    operator: Annotated[str, Text(20, "alice")] = OPERATOR
     """The operator commands of `exchange` use the certificate client-NAME.pem; this is NAME."""
     roles: bool = False
     """true: a client certificate permits only what its role needs, and nothing without a role
@@ -137,10 +133,10 @@ class Tls:
 class Fix(FixSettings):
     """FIX order entry and drop copies."""
 
-    gateway_id: Annotated[str, text(20, "fix-1")] = "fix-1"
+    gateway_id: Annotated[str, Text(20, "fix-1")] = "fix-1"
     """Name under which the first gateway connects to the nodes; the second has -2 at its end:
     fix-2."""
-    drop_copy_id: Annotated[str, text(20, "drop-copy")] = "drop-copy"
+    drop_copy_id: Annotated[str, Text(20, "drop-copy")] = "drop-copy"
     """Name under which the drop copy gateway connects to the nodes."""
     comp_id: Annotated[str, COMP_ID] = "EXCH"
     """CompID of the exchange: TargetCompID(56) of clients."""
@@ -168,12 +164,12 @@ class Fix(FixSettings):
 class Ouch(OuchSettings):
     """OUCH 5.0 order entry over SoupBinTCP."""
 
-    gateway_id: Annotated[str, text(16, "ouch")] = "ouch"
+    gateway_id: Annotated[str, Text(16, "ouch")] = "ouch"
     """Name under which the gateways connect to the nodes, followed by the number of each:
     ouch-1."""
     session: Annotated[str, keys.COUNTED_SESSION] = "EXCH000001"
     """SoupBinTCP session of the first trading day; its number grows by one each trading day."""
-    firm: Annotated[str, text(4, "ABCD", may_be_empty=True)] = ""
+    firm: Annotated[str, Text(4, "ABCD", may_be_empty=True)] = ""
     """Value accepted in the field Firm, besides blanks."""
     tls_certificate: Path | None = None
     """PEM certificate that the gateways present to clients, followed by the intermediate ones; "":
@@ -189,7 +185,7 @@ class Ouch(OuchSettings):
 class Web(WebSettings):
     """REST, WebSocket and the page."""
 
-    gateway_id: Annotated[str, text(16, "web")] = "web"
+    gateway_id: Annotated[str, Text(16, "web")] = "web"
     """Name under which the gateways connect to the nodes, followed by the number of each: web-1."""
     tls_certificate: Path | None = None
     """PEM certificate that the gateways present to clients, followed by the intermediate ones; "":
@@ -202,7 +198,7 @@ class Web(WebSettings):
 class Operations:
     """The operations page."""
 
-    client_id: Annotated[str, text(20, "operations")] = "operations"
+    client_id: Annotated[str, Text(20, "operations")] = "operations"
     """Name under which the page connects to the nodes."""
     tls_certificate: Path | None = None
     """PEM certificate that the page presents to browsers, followed by the intermediate ones; "":
@@ -212,7 +208,7 @@ class Operations:
 
 
 @dataclass(frozen=True)
-class MarketData(ServerSettings):
+class MarketData(GlimpseSettings, ServerSettings):
     """ITCH 5.0 over MoldUDP64, and the market-data process."""
 
     feed_session: Annotated[str, keys.SESSION] = feed.DEFAULT_SESSION
@@ -222,25 +218,5 @@ class MarketData(ServerSettings):
         LineSettings.receive_buffer_bytes
     )
     """Socket buffer of each line at the receiver."""
-    client_id: Annotated[str, text(20, "md-1")] = "md-1"
+    client_id: Annotated[str, Text(20, "md-1")] = "md-1"
     """Name under which the market-data process connects to the nodes."""
-    glimpse_username: Annotated[str, text(6, "GLIMPS")] = GlimpseSettings.username
-    """User name of the GLIMPSE login."""
-    glimpse_password: Annotated[str, text(10, "secret"), SECRET] = GlimpseSettings.password
-    """Password of the GLIMPSE login, in clear."""
-    glimpse_password_hash: Annotated[PasswordHash | None, keys.CASELESS_HASH, SECRET] = None
-    """Its hash, as `exchange hash-password --ouch` prints it; it replaces `glimpse_password`."""
-    glimpse_allowed_addresses: tuple[Network, ...] = ()
-    """Networks or addresses that GLIMPSE clients may connect from; []: any."""
-    glimpse_tls_certificate: Path | None = None
-    """PEM certificate that GLIMPSE presents to clients, followed by the intermediate ones; "":
-    clients use plain TCP."""
-    glimpse_tls_key: Path | None = None
-    """Its private key (PEM, mode 0600)."""
-    glimpse_max_connections: Annotated[int, Meta(ge=1, le=10_000)] = GlimpseSettings.max_connections
-    """GLIMPSE connections open at once. At the limit a new one replaces the oldest without a login,
-    or one that does not read."""
-    glimpse_login_timeout_s: Annotated[int, Meta(ge=1, le=600)] = GlimpseSettings.login_timeout_s
-    """A GLIMPSE connection is closed if its login takes longer than this."""
-    glimpse_send_timeout_s: Annotated[int, Meta(ge=1, le=3_600)] = GlimpseSettings.send_timeout_s
-    """A client that takes longer than this to read its snapshot is disconnected."""

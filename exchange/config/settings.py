@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterator
-from dataclasses import fields
+from dataclasses import fields, replace
 from typing import Any, Final
 
 from cluster.access import EVERYBODY, OPERATOR, Grant, Role
@@ -14,7 +14,7 @@ from cluster.tls import TlsError, client_context, client_name
 from exchange.config import process_table as kinds
 from exchange.config.file import LISTENER_KEYS, Config, reference_data, same_names, tcp_addresses
 from exchange.config.keys import ConfigError
-from exchange.config.members import DropCopySessionSection, FixClientSection
+from exchange.config.members import DropCopySessionSection
 from exchange.config.process_table import Process, ProcessKind
 from exchange.config.protection import protection_command
 from exchange.config.risk import ledger_command
@@ -24,9 +24,9 @@ from exchange.trading_day import TradingDays
 from gateway.fix.session_layer.schedule import SessionSchedule
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.operations.settings import OperationsSettings
-from gateway.ouch.settings import OuchGatewaySettings, OuchUserSettings
+from gateway.ouch.settings import OuchGatewaySettings
 from gateway.web.settings import WebGatewaySettings
-from marketdata.settings import FeedSettings, GlimpseSettings, LineSettings, MarketDataSettings
+from marketdata.settings import FeedSettings, LineSettings, MarketDataSettings
 from oms.commands import Command, CommandKind, LoadReferenceData, SetApprovals, SetTradingState
 from oms.events import TradingState
 from oms.state.protection_rules import NO_PROTECTION
@@ -37,9 +37,9 @@ MEMBERS: Final = "members"
 """Base name of the certificate and key that are presented to members."""
 
 
-def _same(settings: Any, section: Any, prefix: str = "") -> dict[str, Any]:
+def _same(settings: Any, section: Any) -> dict[str, Any]:
     """The values of a section for the fields of a settings class that have the same names."""
-    return same_names((item.name for item in fields(settings)), section, prefix)
+    return same_names((item.name for item in fields(settings)), section)
 
 
 def http_names(config: Config) -> tuple[str, ...]:
@@ -169,13 +169,6 @@ def has_https(config: Config, process: Process) -> bool:
     return kind.http == kind.ports[0] and listener_tls(config, kind) is not None
 
 
-def _fix_client(client: FixClientSection, copies_of: tuple[str, ...] = ()) -> FixSessionSettings:
-    values = _same(FixSessionSettings, client)
-    values |= {name: values[name] or None for name in ("username", "password")}
-    values["version"] = client.version.value
-    return FixSessionSettings(**values, copies_of=copies_of)
-
-
 def _gateway(settings: Any, config: Config, process: Process, section: Any) -> dict[str, Any]:
     """The settings common to all gateways, and the values of the gateway's section."""
     return {
@@ -205,7 +198,7 @@ def _fix_gateway(config: Config, process: Process, **clients: Any) -> FixGateway
 def fix_gateway_settings(config: Config, number: int = 1) -> FixGatewaySettings:
     """Settings of one FIX gateway. Raises ConfigError for one that is not configured."""
     process = config.process(kinds.FIX, number)
-    sessions = {name: _fix_client(item) for name, item in clients_of(config, process).items()}
+    sessions = clients_of(config, process)
     gateways = [f"{each.name} ({each.addresses['fix']})" for each in config.processes(kinds.FIX)]
     others = (item for item in config.fix_sessions if item.gateway != number)
     elsewhere = {item.comp_id: gateways[item.gateway - 1] for item in others}
@@ -221,7 +214,8 @@ def _copied(config: Config, reader: DropCopySessionSection) -> tuple[str, ...]:
 def drop_copy_settings(config: Config) -> FixGatewaySettings:
     """Settings of the drop copy gateway. Raises ConfigError if it has no sessions."""
     readers = {
-        item.comp_id: _fix_client(item, _copied(config, item)) for item in config.drop_copy_sessions
+        name: FixSessionSettings(**_same(FixSessionSettings, item), copies_of=_copied(config, item))
+        for name, item in config.by_name("drop_copy_sessions").items()
     }
     return _fix_gateway(config, config.process(kinds.DROP_COPY), sessions=readers)
 
@@ -229,10 +223,7 @@ def drop_copy_settings(config: Config) -> FixGatewaySettings:
 def ouch_gateway_settings(config: Config, number: int) -> OuchGatewaySettings:
     """Settings of one OUCH gateway. Raises ConfigError for one that is not configured."""
     ouch, process = config.ouch, config.process(kinds.OUCH, number)
-    users = {
-        name: OuchUserSettings(**_same(OuchUserSettings, item), firm=ouch.firm)
-        for name, item in clients_of(config, process).items()
-    }
+    users = {user.username: replace(user, firm=ouch.firm) for user in config.ouch_users}
     return OuchGatewaySettings(**_gateway(OuchGatewaySettings, config, process, ouch), users=users)
 
 
@@ -295,9 +286,5 @@ def marketdata_settings(config: Config) -> MarketDataSettings:
         rerequest_bind=config.bind("rerequest"),
         http_bind=config.bind("marketdata_http"),
         http_names=http_names(config),
-        glimpse=GlimpseSettings(
-            **_same(GlimpseSettings, config.marketdata, "glimpse_"),
-            bind=config.bind("glimpse"),
-            tls=listener_tls(config, kinds.MARKET_DATA),
-        ),
+        glimpse_bind=config.bind("glimpse"),
     )

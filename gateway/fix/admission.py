@@ -54,7 +54,7 @@ class Counters(Traffic):
 
 def _password_of(session: ClientSession) -> PasswordHash | str | None:
     """The stored password or hash; None: the password is not checked."""
-    return session.settings.password_hash or session.settings.password
+    return session.settings.password_hash or session.settings.password or None
 
 
 @dataclass(eq=False)

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import StrEnum
-from pathlib import Path
 from typing import Annotated
 
 from msgspec import Meta
 
 from cluster.admission.addresses import Network
 from cluster.admission.passwords import PasswordHash
-from cluster.admission.tls import ListenerTls
-from cluster.settings import Address
+from cluster.settings import BY_NAME, CASELESS, NO_KEY, SECRET, Text
+from gateway.settings import ACCOUNT, ProcessSettings
 
 
 class SelfTrades(StrEnum):
@@ -24,23 +23,33 @@ class SelfTrades(StrEnum):
     DECREMENT = "D"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class OuchUserSettings:
-    """One client, with the keys of [[ouch_users]] in exchange.toml and ouch.firm.
+    """OUCH clients, one session each."""
 
-    SoupBinTCP compares user name and password ignoring case and trailing blanks.
-    """
-
-    username: str
-    password: str
-    account: str
-    firm: str = ""
-    cancel_on_disconnect: bool = False
-    silence_ms: int = 0
-    self_trades: SelfTrades = SelfTrades.ALLOWED
-    password_hash: PasswordHash | None = None
+    # SoupBinTCP compares user name and password ignoring case and trailing blanks.
+    username: Annotated[str, Text(6, "OUCH1")] = ""
+    """User name of the client, and name of its trading session."""
+    password: Annotated[str, Text(10, "password"), SECRET] = "password"
+    """Password of the Login Request, in clear: only for tests on one machine."""
+    password_hash: Annotated[PasswordHash | None, CASELESS, SECRET] = None
+    """Hash of the password, as `exchange hash-password --ouch` prints it; it replaces
+    `password`."""
     allowed_addresses: tuple[Network, ...] = ()
-    certificate_name: str = ""
+    """Networks or addresses that the client may connect from; []: any."""
+    certificate_name: Annotated[str, Text(253, "broker-a.example", may_be_empty=True)] = ""
+    """DNS name that the client's certificate must have; "": any certificate that
+    ouch.tls_client_authority has signed."""
+    account: Annotated[str, ACCOUNT] = ""
+    """Account that its orders are booked on."""
+    cancel_on_disconnect: bool = False
+    """Cancel the session's open orders when its connection ends."""
+    silence_ms: Annotated[int, Meta(ge=0, le=600_000, examples=[3_000])] = 0
+    """The client is disconnected when it sends nothing for this long; 0: ouch.silence_ms."""
+    self_trades: Annotated[SelfTrades, BY_NAME] = SelfTrades.ALLOWED
+    """Action for a trade between two orders of the same firm when the order has no AIQ Strategy."""
+    firm: Annotated[str, NO_KEY] = ""
+    """The value of ouch.firm."""
 
 
 @dataclass(frozen=True)
@@ -67,21 +76,11 @@ class OuchSettings:
 
 
 @dataclass(frozen=True, kw_only=True)
-class OuchGatewaySettings(OuchSettings):
-    """One OUCH gateway."""
+class OuchGatewaySettings(OuchSettings, ProcessSettings):
+    """One OUCH gateway. Its folder holds the outbound messages of this and the previous day."""
 
-    bind: Address
-    http_bind: Address
-    nodes: dict[int, Address]
-    """Client protocol addresses of all nodes."""
-    data_dir: Path
-    """Holds the outbound messages of the current and the previous day."""
-    http_names: tuple[str, ...] = ()
-    """Host names accepted in HTTP requests: see cluster/known_hosts.py."""
     users: dict[str, OuchUserSettings] = field(default_factory=dict)
     """By user name."""
-    tls: ListenerTls | None = None
-    """None: clients use plain TCP."""
     gateway_id: str = "ouch-1"
     session: str = "EXCH000001"
     """SoupBinTCP session of the first trading day, the same at every OUCH gateway. Its trailing

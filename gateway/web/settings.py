@@ -8,8 +8,8 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from cluster.admission.tls import ListenerTls
 from cluster.settings import Address
+from gateway.settings import ProcessSettings
 
 
 @dataclass(frozen=True)
@@ -33,25 +33,13 @@ class WebSettings:
 
 
 @dataclass(frozen=True, kw_only=True)
-class WebGatewaySettings(WebSettings):
-    """One web gateway."""
+class WebGatewaySettings(WebSettings, ProcessSettings):
+    """One web gateway. Its folder holds the journal of events."""
 
-    bind: Address
-    """Where members connect."""
-    http_bind: Address
-    """Where operators read /metrics and the like."""
-    nodes: dict[int, Address]
-    """Client protocol addresses of all nodes."""
-    data_dir: Path
-    """Holds the journal of events."""
     token_key: Path
     """File with the key that signs logins, the same at all web gateways."""
     marketdata: Address
     """HTTP of the market-data process."""
     sessions: dict[str, str]
     """Account of each session in exchange.toml: orders over FIX and OUCH are shown, too."""
-    http_names: tuple[str, ...] = ()
-    """Host names under which both ports are asked: see cluster/known_hosts.py."""
-    tls: ListenerTls | None = None
-    """None: clients speak plain HTTP."""
     gateway_id: str = "web-1"

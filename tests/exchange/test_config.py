@@ -359,7 +359,7 @@ def test_a_single_gateway_needs_no_list() -> None:
 
 def test_an_empty_password_means_that_none_is_checked() -> None:
     session = fix_gateway_settings(Config()).sessions["CLIENT1"]
-    assert (session.username, session.password) == (None, None)
+    assert (session.username, session.password, session.password_hash) == ("", "", None)
 
 
 ONE_SESSION = "[[fix_sessions]]\ncomp_id = 'A'\naccount = 'ACC1'\n"

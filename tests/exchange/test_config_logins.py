@@ -70,14 +70,15 @@ def test_glimpse_gets_its_own() -> None:
         '[marketdata]\nglimpse_tls_certificate = "g.pem"\nglimpse_tls_key = "/keys/g.key"\n'
         f'glimpse_password_hash = "{CASELESS}"\nglimpse_allowed_addresses = ["192.0.2.7"]\n'
     )
-    glimpse = marketdata_settings(resolved(document, Path("/etc/exchange"))).glimpse
-    assert glimpse.tls == ListenerTls(Path("/etc/exchange/g.pem"), Path("/keys/g.key"))
-    assert str(glimpse.password_hash) == CASELESS
-    assert glimpse.allowed_addresses == (ip_network("192.0.2.7"),)
+    settings = marketdata_settings(resolved(document, Path("/etc/exchange")))
+    assert settings.glimpse_tls == ListenerTls(Path("/etc/exchange/g.pem"), Path("/keys/g.key"))
+    assert str(settings.glimpse_password_hash) == CASELESS
+    assert settings.glimpse_allowed_addresses == (ip_network("192.0.2.7"),)
 
 
 def test_without_these_keys_clients_log_in_as_before() -> None:
     user = ouch_gateway_settings(read(USER), 1).users["OUCH1"]
     assert (user.password, user.password_hash, user.allowed_addresses) == ("password", None, ())
-    glimpse = marketdata_settings(read("")).glimpse
-    assert (glimpse.password, glimpse.password_hash, glimpse.tls) == ("password", None, None)
+    settings = marketdata_settings(read(""))
+    assert (settings.glimpse_password, settings.glimpse_password_hash) == ("password", None)
+    assert settings.glimpse_tls is None

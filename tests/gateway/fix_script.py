@@ -117,7 +117,9 @@ class ScriptPlayer:
             nodes={},
             data_dir=data_dir,
             sessions={
-                f"CLIENT{number}": FixSessionSettings(f"CLIENT{number}", f"ACC{number}")
+                f"CLIENT{number}": FixSessionSettings(
+                    comp_id=f"CLIENT{number}", account=f"ACC{number}"
+                )
                 for number in (1, 2)
             },
         )

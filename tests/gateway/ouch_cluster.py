@@ -110,7 +110,7 @@ def as_the_client_has_them(numbered):
 def users_of(count, **changes):
     """OUCH1 .. with the accounts that FakeCluster gives them."""
     return {
-        f"OUCH{n}": OuchUserSettings(f"OUCH{n}", "password", f"ACC{n}", "FIRM", **changes)
+        f"OUCH{n}": OuchUserSettings(username=f"OUCH{n}", account=f"ACC{n}", firm="FIRM", **changes)
         for n in range(1, count + 1)
     }
 

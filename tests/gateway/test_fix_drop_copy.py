@@ -45,8 +45,8 @@ class Reader:
 
 def drop_copy_settings(data_dir, bind=ANY_PORT):
     readers = (
-        FixSessionSettings("RISK", "", copies_of=(*TRADERS, SECRET)),
-        FixSessionSettings("CLEAR2", "", copies_of=("CLIENT2",)),
+        FixSessionSettings(comp_id="RISK", copies_of=(*TRADERS, SECRET)),
+        FixSessionSettings(comp_id="CLEAR2", copies_of=("CLIENT2",)),
     )
     return FixGatewaySettings(
         bind=bind,

@@ -35,7 +35,7 @@ def settings_for(data_dir, bind=ANY_PORT, **changes):
         nodes={},
         data_dir=data_dir,
         sessions={
-            comp_id: FixSessionSettings(comp_id, f"ACC{number}")
+            comp_id: FixSessionSettings(comp_id=comp_id, account=f"ACC{number}")
             for number, comp_id in enumerate(COMP_IDS, 1)
         },
         **changes,

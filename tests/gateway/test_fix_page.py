@@ -9,16 +9,17 @@ from pathlib import Path
 import pytest
 from stories import read_stories
 
-from exchange.config.members import DropCopySessionSection, FixSessionSection
+from exchange.config.members import DropCopySessionSection
 from exchange.config.sections import Addresses, Fix
 from exchange.config.trading_day import TradingDaySection
+from gateway.fix.session_layer.settings import FixSessionSettings
 
 ROOT = Path(__file__).parents[2]
 STORIES = {story.name: story for story in read_stories("fix")}
 PAGE = (ROOT / "docs" / "fix.md").read_text(encoding="utf-8")
 EXAMPLES = re.findall(r"<!-- (\w+) -->\n```\n(.*?)```", PAGE, re.DOTALL)
 assert EXAMPLES, "docs/fix.md marks each example with the name of its story"
-SECTIONS = (Addresses, Fix, TradingDaySection, FixSessionSection, DropCopySessionSection)
+SECTIONS = (Addresses, Fix, TradingDaySection, FixSessionSettings, DropCopySessionSection)
 
 
 @pytest.mark.parametrize(("name", "example"), EXAMPLES, ids=[name for name, _ in EXAMPLES])

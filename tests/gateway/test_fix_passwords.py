@@ -131,3 +131,13 @@ async def test_a_password_in_clear_cannot_be_guessed_quickly_either(tmp_path, mo
         waiting.cancel()
     finally:
         await gateway.close()
+
+
+async def test_a_session_without_a_password_accepts_any(tmp_path) -> None:
+    gateway = FixGateway(settings_for(tmp_path), cluster=FakeCluster(is_automatic=True).client)
+    await gateway.start()
+    try:
+        for comp_id, password in (("CLIENT1", None), ("CLIENT2", "anything")):
+            assert b"\x0135=A\x01" in await answer_to_logon(gateway.address, comp_id, password)
+    finally:
+        await gateway.close()

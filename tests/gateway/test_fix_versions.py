@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from exchange.config.members import FixVersion
 from gateway.fix.application.dialects import DIALECTS
+from gateway.fix.session_layer.settings import FixVersion
 from protocols.fix_dictionary import VERSIONS
 
 

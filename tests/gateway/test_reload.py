@@ -24,7 +24,7 @@ from gateway.ouch.server import OuchGateway
 from harness.trading.fix_client import FixClient, FixClientError
 from oms.commands import AddReferenceData, CommandKind, EndDay
 
-NEW = FixSessionSettings("NEW", "ACC1")
+NEW = FixSessionSettings(comp_id="NEW", account="ACC1")
 
 
 class Running:
@@ -118,7 +118,7 @@ async def test_a_new_fix_session_trades_and_the_others_stay(tmp_path):
 async def test_the_old_password_stops_working_although_it_was_remembered(tmp_path, is_hashed):
     def with_password(text):
         stored = {"password_hash": hash_password(text)} if is_hashed else {"password": text}
-        return FixSessionSettings("CLIENT1", "ACC1", **stored)
+        return FixSessionSettings(comp_id="CLIENT1", account="ACC1", **stored)
 
     async def logs_on(password):
         client = FixClient(fix.address, "CLIENT1", lambda *_: None, password=password)

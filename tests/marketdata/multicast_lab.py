@@ -21,7 +21,6 @@ from marketdata.publisher import SINK_NAME, ItchPublisher, LineSender
 from marketdata.server import MarketDataServer
 from marketdata.settings import (
     FeedSettings,
-    GlimpseSettings,
     LineSettings,
     MarketDataSettings,
 )
@@ -194,9 +193,7 @@ async def a_lab(folder: Path, seed: int = 1, heartbeat_ms: int = 50) -> AsyncIte
 
 
 @asynccontextmanager
-async def a_server(
-    lab: Lab, glimpse: dict[str, Any] | None = None, **settings: Any
-) -> AsyncIterator[MarketDataServer]:
+async def a_server(lab: Lab, **settings: Any) -> AsyncIterator[MarketDataServer]:
     """It has its first books, unless no node can be reached."""
     server = MarketDataServer(
         MarketDataSettings(
@@ -205,7 +202,7 @@ async def a_server(
             lines=lab.lines,
             rerequest_bind=Address(LOOPBACK, 0),
             http_bind=Address(LOOPBACK, 0),
-            glimpse=GlimpseSettings(bind=Address(LOOPBACK, 0), **(glimpse or {})),
+            glimpse_bind=Address(LOOPBACK, 0),
             **settings,
         ),
         lab.cluster,

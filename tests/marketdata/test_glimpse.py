@@ -65,7 +65,8 @@ async def a_client(server: MarketDataServer) -> AsyncIterator[Client]:
 @asynccontextmanager
 async def trading(folder: Path, **glimpse: Any) -> AsyncIterator[tuple[Lab, MarketDataServer]]:
     """A lab with some trading behind it, and a market-data process that is ready."""
-    async with a_lab(folder) as lab, a_server(lab, glimpse) as server:
+    settings = {f"glimpse_{name}": value for name, value in glimpse.items()}
+    async with a_lab(folder) as lab, a_server(lab, **settings) as server:
         lab.publish(0)
         await lab.publish_many(60)
         await until(lambda: server.books.not_ready() is None, "ready")

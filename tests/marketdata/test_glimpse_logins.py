@@ -41,7 +41,7 @@ def test_16_clients_that_do_not_read_block_nobody(
             await many_orders(lab, server, 50_000)
             slow: list[socket.socket] = []
             try:
-                for _ in range(server.glimpse.settings.max_connections):
+                for _ in range(server.glimpse.settings.glimpse_max_connections):
                     slow.append(slow_socket(server))
                     slow[-1].send(LOGIN)
                 counters = server.glimpse.counters
@@ -121,7 +121,8 @@ def test_hash_and_addresses_decide(
 
 def test_a_snapshot_travels_over_tls(tmp_path: Path, lab: ClientCertificates) -> None:
     async def test() -> None:
-        async with trading(tmp_path, tls=lab.tls) as (feed, server):
+        files = {"tls_certificate": lab.tls.certificate, "tls_key": lab.tls.private_key}
+        async with trading(tmp_path, **files) as (feed, server):
             await many_orders(feed, server, 50_000)
             names = {"tls": lab.client(), "server_hostname": NAME}
             address = server.glimpse.listener.address

@@ -64,9 +64,9 @@ def logon_problem(
 
 def _are_credentials_right(logon: FixMessage, client: FixSessionSettings) -> bool:
     has_username = logon.begin_string != FIX42.begin_string
-    if client.username is not None and has_username and logon.get(553) != client.username:
+    if client.username and has_username and logon.get(553) != client.username:
         return False
-    if client.password is None:
+    if not client.password:
         return True
     given = password_of(logon) or ""
     return hmac.compare_digest(given.encode(), client.password.encode())

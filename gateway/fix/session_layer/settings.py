@@ -4,38 +4,64 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import tzinfo
-from pathlib import Path
-from typing import Annotated
+from enum import StrEnum
+from typing import Annotated, Final
 
 from msgspec import Meta
 
 from cluster.admission.addresses import Network
 from cluster.admission.passwords import PasswordHash
-from cluster.admission.tls import ListenerTls
-from cluster.settings import Address
+from cluster.settings import NO_KEY, SECRET, Text
 from gateway.fix.session_layer.schedule import SessionSchedule
+from gateway.settings import ACCOUNT, ProcessSettings
+
+COMP_ID: Final = Text(20, "CLIENT1")
 
 
-@dataclass(frozen=True, slots=True)
-class FixSessionSettings:
-    """One client, with the keys of [[fix_sessions]] or [[drop_copy_sessions]] in exchange.toml.
+class FixVersion(StrEnum):
+    """The versions of FIX, by their names in protocols/fix_dictionary.py."""
 
-    `comp_id` is the SenderCompID(49) of the client and the name of the trading session. A
-    `username` or `password` of None is not checked.
-    """
+    FIX_4_2 = "FIX.4.2"
+    FIX_4_4 = "FIX.4.4"
+    FIX_5_0SP2 = "FIX.5.0SP2"
 
-    comp_id: str
-    account: str = ""
-    username: str | None = None
-    version: str = "FIX.4.4"
-    password: str | None = None
-    password_hash: PasswordHash | None = None
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FixClientSettings:
+    """The identity and credentials of a FIX client."""
+
+    comp_id: Annotated[str, COMP_ID] = ""
+    """CompID of the client: its SenderCompID(49)."""
+    username: Annotated[str, Text(64, "trader1", may_be_empty=True)] = ""
+    """Username(553) that the Logon must have; "": any."""
+    password: Annotated[str, Text(64, "secret", may_be_empty=True), SECRET] = ""
+    """Password(554) that the Logon must have, in clear: only for tests on one machine."""
+    password_hash: Annotated[PasswordHash | None, SECRET] = None
+    """Hash of the password, as `exchange hash-password` prints it; use it instead of `password`. A
+    Logon with a wrong password is not answered."""
     allowed_addresses: tuple[Network, ...] = ()
-    certificate_name: str = ""
+    """Networks or addresses that the client may connect from; []: any."""
+    certificate_name: Annotated[str, Text(253, "broker-a.example", may_be_empty=True)] = ""
+    """DNS name that the client's certificate must have; "": any certificate that
+    fix.tls_client_authority has signed."""
+    version: FixVersion = FixVersion.FIX_4_4
+    """FIX version of messages that are stored before the client's first Logon. Each Logon chooses
+    the version of its connection."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FixSessionSettings(FixClientSettings):
+    """FIX clients that trade, one session each."""
+
+    account: Annotated[str, ACCOUNT] = ""
+    """Account that its orders are booked on."""
     cancel_on_disconnect: bool = False
-    """Applies unless the Logon specifies it."""
-    max_messages_per_s: int = 0
-    copies_of: tuple[str, ...] = ()
+    """Cancel the session's open orders when its connection ends."""
+    max_messages_per_s: Annotated[int, Meta(ge=0, le=1_000_000, examples=[100])] = 0
+    """Application messages that the session may send per second; 0: no limit."""
+    gateway: Annotated[int, Meta(ge=1, le=100)] = 1
+    """Number of the gateway in addresses.fix that the client connects to."""
+    copies_of: Annotated[tuple[str, ...], NO_KEY] = ()
     """For a drop copy session: the trading sessions whose reports it receives."""
 
 
@@ -81,23 +107,13 @@ class FixSettings:
 
 
 @dataclass(frozen=True, kw_only=True)
-class FixGatewaySettings(FixSettings):
-    """One FIX gateway."""
+class FixGatewaySettings(FixSettings, ProcessSettings):
+    """One FIX gateway. Its folder holds one store per session and the progress file."""
 
-    bind: Address
-    http_bind: Address
-    nodes: dict[int, Address]
-    """Client protocol addresses of all nodes."""
-    data_dir: Path
-    """Holds one store per session and the progress file."""
-    http_names: tuple[str, ...] = ()
-    """Host names that the HTTP server accepts: see cluster/known_hosts.py."""
     sessions: dict[str, FixSessionSettings] = field(default_factory=dict)
     """By CompID of the client."""
     elsewhere: dict[str, str] = field(default_factory=dict)
     """CompID -> a description of its gateway, for the clients of other FIX gateways."""
-    tls: ListenerTls | None = None
-    """None: clients use plain TCP."""
     schedule: SessionSchedule = field(default_factory=SessionSchedule)
     """Session hours, and whether numbers restart every day."""
     market_zone: tzinfo | None = None

@@ -1,0 +1,32 @@
+"""The settings that all gateways have, built by exchange/config/settings.py."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from cluster.admission.tls import ListenerTls
+from cluster.settings import Address, Text
+
+ACCOUNT: Final = Text(12, "ACC1")
+
+
+@dataclass(frozen=True, kw_only=True)
+class ProcessSettings:
+    """One gateway of any protocol."""
+
+    bind: Address
+    """Where members connect."""
+    http_bind: Address
+    """Where operators read /metrics and the like."""
+    nodes: dict[int, Address]
+    """Client protocol addresses of all nodes."""
+    data_dir: Path
+    """The gateway's own folder."""
+    gateway_id: str
+    """Its name at the nodes."""
+    http_names: tuple[str, ...] = ()
+    """Host names that its HTTP servers accept: see cluster/known_hosts.py."""
+    tls: ListenerTls | None = None
+    """None: clients use plain TCP."""
