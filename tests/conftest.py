@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import socket
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 import pytest
@@ -56,6 +57,16 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> ClientCertificates:
     from client_certificates import ClientCertificates  # noqa: PLC0415  it takes long to load
 
     return ClientCertificates(tmp_path_factory.mktemp("certificates"))
+
+
+@pytest.fixture
+def refusing_ports() -> Iterator[list[int]]:
+    """Three TCP ports of 127.0.0.1 that refuse connections. They are bound without listening, so no
+    other program can have them during the test."""
+    with socket.socket() as first, socket.socket() as second, socket.socket() as third:
+        for each in (first, second, third):
+            each.bind(("127.0.0.1", 0))
+        yield [each.getsockname()[1] for each in (first, second, third)]
 
 
 @pytest.fixture

@@ -135,6 +135,14 @@ def test_a_wrong_config_ends_with_2_and_the_sentence(tmp_path: Path) -> None:
         assert "Traceback" not in result.stderr
 
 
+def test_help_does_not_read_the_configuration(tmp_path: Path) -> None:
+    path = tmp_path / "exchange.toml"
+    path.write_text("[[[")
+    result = CliRunner().invoke(cli, ["market", "halt", "--config", str(path), "--help"])
+    assert result.exit_code == 0
+    assert "Example: exchange market halt" in result.output
+
+
 @pytest.mark.parametrize(
     "words",
     [
@@ -199,8 +207,8 @@ def test_verify_of_a_folder_without_a_journal_ends_with_1(tmp_path: Path) -> Non
     assert run("verify", str(tmp_path)).returncode == 1
 
 
-def test_healthcheck_of_nobody_ends_with_1(nobody: str) -> None:
-    assert run("healthcheck", "http://127.0.0.1:1/healthz").returncode == 1
+def test_healthcheck_of_nobody_ends_with_1(refusing_ports: list[int]) -> None:
+    assert run("healthcheck", f"http://127.0.0.1:{refusing_ports[0]}/healthz").returncode == 1
     assert run("healthcheck", "ftp://127.0.0.1").returncode == 2
 
 

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from exchange.config.file import load
 from exchange.config.keys import toml_text
 from harness.local import LocalExchange, local_exchange
 
@@ -18,15 +19,16 @@ def shown(config: Path, *words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(line, capture_output=True, text=True, timeout=30, check=False)
 
 
-def as_a_monitoring_host_sees_it(exchange: LocalExchange) -> Path:
+def as_a_monitoring_host_sees_it(exchange: LocalExchange, refusing_ports: list[int]) -> Path:
     """A configuration for a host that may reach the HTTP ports of the nodes only."""
     source = exchange.config.source
     assert source is not None
-    nobody = toml_text([f"127.0.0.1:{port}" for port in (1, 2, 3)])
+    nobody = toml_text([f"127.0.0.1:{port - exchange.config.base_port}" for port in refusing_ports])
     text, count = re.subn("(?m)^node_client = .*$", f"node_client = {nobody}", source.read_text())
     assert count == 1
     path = source.with_name("monitoring.toml")
     path.write_text(text)
+    assert [address.port for address in load(path).addresses.node_client] == refusing_ports
     return path
 
 
@@ -41,11 +43,14 @@ def columns_of(table: str) -> dict[str, str]:
     }
 
 
-def test_the_verbs_that_look_show_what_was_answered_under_its_heading(tmp_path: Path) -> None:
+def test_the_verbs_that_look_show_what_was_answered_under_its_heading(
+    tmp_path: Path, refusing_ports: list[int]
+) -> None:
     async def run() -> None:
         async with local_exchange(tmp_path) as exchange:
             assert exchange.config.source is not None
-            source, monitoring = exchange.config.source, as_a_monitoring_host_sees_it(exchange)
+            source = exchange.config.source
+            monitoring = as_a_monitoring_host_sees_it(exchange, refusing_ports)
 
             status = await asyncio.to_thread(shown, monitoring, "status")
             assert status.returncode == 0, status.stderr

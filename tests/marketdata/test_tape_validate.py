@@ -107,14 +107,18 @@ def test_a_capture_writes_over_nothing(tmp_path: Path, messages: list[bytes]) ->
     assert len(list(read_capture(Path(path)))) == len(messages)
 
 
-def test_the_live_stream_is_checked_from_its_first_message(tmp_path: Path, capsys: Any) -> None:
+def test_the_live_stream_is_checked_from_its_first_message(
+    tmp_path: Path, capsys: Any, refusing_ports: list[int]
+) -> None:
+    nobody = json.dumps([f"127.0.0.1:{port}" for port in refusing_ports])
+
     async def test() -> None:
         async with a_lab(tmp_path) as lab, a_server(lab) as server:
             file = tmp_path / "exchange.toml"
             file.write_text(
                 f'[addresses]\nline_a = "{lab.lines.line_a}"\nline_b = "{lab.lines.line_b}"\n'
                 f'rerequest = "{server.rerequests.address}"\n'
-                'node_http = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]\n'
+                f"node_http = {nobody}\n"
                 f'[marketdata]\nfeed_session = "{lab.lines.session}"\n'
             )
             lab.publish(0)
