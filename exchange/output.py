@@ -27,10 +27,11 @@ LONGEST_LIST: Final = 20
 
 
 class Table(NamedTuple):
-    """Rows with their cells by column. Without `columns`, all those of the first row are shown."""
+    """Rows with their cells by column. Without `columns`, all those of the first row are shown.
+    `rows` may be lazy: with --json they are not read."""
 
     title: str
-    rows: Sequence[Mapping[str, Any]]
+    rows: Iterable[Mapping[str, Any]]
     columns: Sequence[str] = ()
 
     @classmethod
@@ -53,8 +54,9 @@ def report(facts: Any, *parts: str | Table) -> None:
         if isinstance(part, str):
             tell(part)
         else:
-            columns = list(part.columns or (part.rows[0] if part.rows else ()))
-            print_table(part.title, columns, [[row[name] for name in columns] for row in part.rows])
+            rows = list(part.rows)
+            columns = list(part.columns or (rows[0] if rows else ()))
+            print_table(part.title, columns, [[row[name] for name in columns] for row in rows])
 
 
 def print_json(facts: Any) -> None:

@@ -45,13 +45,16 @@ def accounts() -> None:
 def list_accounts(config: Config) -> None:
     """Show each account: cash, equity, result of the day, status."""
     facts = ask_all(config, "accounts")
-    title, columns = "accounts; cash and positions are not counted", ["account", "firm", "status"]
-    rows = [_shown(one) | {"status": str(one["status"]).lower()} for one in facts["accounts"]]
+    title, keys = "accounts; cash and positions are not counted", ["account", "firm"]
     if facts["is_counted"]:
         title = "accounts"
-        columns = ["account", "firm", "type", "cash", "available", "equity", "day", "status"]
-        rows = [row | {"day": row["day_result"]} for row in rows]
-    report(facts, Table(title, rows, columns))
+        keys += ["type", "cash", "available", "equity", "day_result"]
+    rows = (
+        {key.removesuffix("_result"): _text(key, one[key]) for key in keys}
+        | {"status": one["status"].lower()}
+        for one in facts["accounts"]
+    )
+    report(facts, Table(title, rows))
 
 
 @config_verb(accounts, "show", "exchange accounts show ACC1")
@@ -68,7 +71,8 @@ def show(config: Config, account: str) -> None:
         | {name.replace("_", " "): f"{one[name]:,}" for name in counts}
         for one in positions
     ]
-    tables = Table.of_values(account, _shown(found)), Table("positions", rows)
+    shown = {name: _text(name, value) for name, value in found.items()}
+    tables = Table.of_values(account, shown), Table("positions", rows)
     report(found | {"positions": positions}, *tables)
 
 
@@ -256,10 +260,6 @@ def _account(config: Config, name: str) -> dict[str, Any]:
     if found is None:
         raise Failed(no_such("account", name))
     return found
-
-
-def _shown(account: dict[str, Any]) -> dict[str, str]:
-    return {name: _text(name, value) for name, value in account.items()}
 
 
 def _text(name: str, value: Any) -> str:

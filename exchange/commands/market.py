@@ -340,7 +340,7 @@ def status(config: Config, symbols: tuple[str, ...]) -> None:
         "next_phase": coming,
         "instruments": instruments,
     }
-    report(described, Table(_title(described), [*map(_row, instruments)]))
+    report(described, Table(_title(described), map(_row, instruments)))
 
 
 def _described(one: dict[str, Any]) -> dict[str, Any]:

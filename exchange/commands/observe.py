@@ -54,7 +54,7 @@ def status(config: Config) -> int:
             lines.append(f"WARNING: node {node['node_id']}: {node['disk_warning']}")
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
         lines += [f"WARNING: {sentence}" for sentence in node.get("warnings", ())]
-    report(facts, Table(title, [*map(_status_row, facts["nodes"])]), *lines)
+    report(facts, Table(title, map(_status_row, facts["nodes"])), *lines)
     if not answering:
         return EXIT_UNREACHABLE
     return EXIT_OK if facts["quorum"] else EXIT_NO_QUORUM

@@ -78,7 +78,7 @@ def show(config: Config, name: str, scope: Scope) -> None:
     if facts["restricted"]:
         parts.append(f"restricted: {listed(facts['restricted'])}")
     if facts["quote_protection"]:
-        parts.append(Table("protection of quotes", [*map(_quotes, facts["quote_protection"])]))
+        parts.append(Table("protection of quotes", map(_quotes, facts["quote_protection"])))
     report(facts, *parts)
 
 
