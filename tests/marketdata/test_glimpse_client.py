@@ -306,11 +306,13 @@ def test_heartbeats_and_debug_packets_may_stand_anywhere() -> None:
     run(test)
 
 
-def test_a_server_that_is_not_there_is_an_error(tmp_path: Path) -> None:
+def test_a_server_that_is_not_there_is_an_error(tmp_path: Path, refusing_ports) -> None:
+    port = refusing_ports[0]
+
     async def test() -> None:
         async with ready(tmp_path) as (lab, server):
-            books = BooksFromSnapshot(lab.lines, Address("127.0.0.1", 1), *USER)
-            with pytest.raises(GlimpseError, match=r"127\.0\.0\.1:1"):
+            books = BooksFromSnapshot(lab.lines, Address("127.0.0.1", port), *USER)
+            with pytest.raises(GlimpseError, match=rf"127\.0\.0\.1:{port}"):
                 await books.start()
             await books.close()
             assert server.glimpse.counters.served == 0
