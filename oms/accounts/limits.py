@@ -10,6 +10,17 @@ HIGHEST_VALUE: Final = 2**62
 """An upper bound on all sums of money and shares: events, snapshots and databases carry 63 bits."""
 
 
+def clamped(value: int) -> int:
+    """Clamp a sum of money or shares to the signed 64-bit range of an event or an answer. Splits,
+    transfers and auctions can take the ledger's sums beyond it."""
+    return max(min(value, 2**63 - 1), -(2**63))
+
+
+def stored(value: int) -> int | str:
+    """Return a sum as a snapshot carries it: as text if it is beyond 63 bits."""
+    return value if abs(value) < 2**63 else str(value)
+
+
 class AccountType(IntEnum):
     """How an account pays for its purchases."""
 

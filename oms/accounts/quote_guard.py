@@ -9,6 +9,8 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
+from oms.accounts.limits import stored
+
 _PARTS: Final = 10
 
 
@@ -28,10 +30,10 @@ class QuoteGuard:
 
     __slots__ = ("_parts", "_quantity", "_value", "rules")
 
-    def __init__(self, rules: Sequence[int], parts: Iterable[Sequence[int]] = ()) -> None:
+    def __init__(self, rules: Sequence[int], parts: Iterable[Sequence[Any]] = ()) -> None:
         self.rules = QuoteRules(*rules)
         self._quantity = self._value = 0
-        self._parts = deque((number, quantity, value) for number, quantity, value in parts)
+        self._parts = deque((number, quantity, int(value)) for number, quantity, value in parts)
 
     def count(self, quantity: int, value: int) -> None:
         """Count a trade. `is_exceeded` must follow within the same command."""
@@ -62,7 +64,8 @@ class QuoteGuard:
 
     def values(self) -> tuple[Any, ...]:
         """The arguments of __init__."""
-        return tuple(self.rules), tuple(self._parts)
+        parts = tuple((number, quantity, stored(value)) for number, quantity, value in self._parts)
+        return tuple(self.rules), parts
 
 
 def quote_problems(values: Sequence[int]) -> str:

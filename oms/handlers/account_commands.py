@@ -17,6 +17,7 @@ from oms.accounts.limits import (
     Scope,
     Setter,
     Status,
+    clamped,
     limit_problems,
 )
 from oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
@@ -260,25 +261,20 @@ def query_positions(state: ExchangeState, command: Command) -> list[Event]:
     for place, name in enumerate(held, 1):
         position = of_account.positions[name]
         prices = (position.security.mark, state.listings[name].previous_close)
-        facts = (name, position.quantity, _clamped(position.cost), *prices)
+        facts = (name, clamped(position.quantity), clamped(position.cost), *prices)
         events.append((*head, kind, *facts, total, total - place))
     return events
-
-
-def _clamped(value: int) -> int:
-    """Clamp a sum to the signed 64-bit range of an event field."""
-    return max(min(value, 2**63 - 1), -(2**63))
 
 
 def _account_report(head: Event, status: int, account: AccountState) -> list[Event]:
     # Exposure limits also compute an account's need, but only this account type must cover it.
     margin = account.need if account.account_type == AccountType.MARGIN else 0
     money = account.cash, available_cash(account), account.equity, account.equity_before, margin
-    sums = map(_clamped, (*money, account.bought_value, account.sold_value))
+    sums = map(clamped, (*money, account.bought_value, account.sold_value))
     rows = []
     for symbol, each in sorted(account.positions.items()):
-        held = each.quantity, _clamped(each.cost), _clamped(each.paid)
-        active = each.open_buy, each.open_sell, each.traded_qty
+        held = clamped(each.quantity), clamped(each.cost), clamped(each.paid)
+        active = each.open_buy, each.open_sell, clamped(each.traded_qty)
         if any(held + active):  # a position may have only a locate
             rows.append((symbol, *held, each.security.mark, *active))
     facts = account.account_type, status, True, *sums, account.order_count

@@ -13,6 +13,7 @@ from oms.commands import Command, ExecutedSide
 from oms.events import BustRefusal, Event, EventKind, OrderExecuted, OrdStatus
 from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
+from oms.state.reference_data import HIGHEST_QUANTITY
 from oms.state.trades import Bust
 from oms.state.trading_state import HIGHEST_VALUE, Listing
 from oms.trading import reports
@@ -88,6 +89,8 @@ def _is_possible(state: ExchangeState, side: ExecutedSide) -> bool:
     if side.owner not in state.sessions or side.symbol not in state.listings:
         return False
     if state.ledger is not None and side.account != state.sessions[side.owner].account.account:
+        return False
+    if side.last_qty > HIGHEST_QUANTITY:  # a few such busts would overflow the day's volume
         return False
     value = side.last_qty * side.last_price
     cum_qty, cum_value = side.cum_qty, side.cum_value

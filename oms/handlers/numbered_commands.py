@@ -129,7 +129,8 @@ def with_end_of_life(fields: Sequence[Any], now_ns: int) -> Terms:
     also ends with the trading day, because numbers restart on the next one."""
     terms = as_terms(fields)
     lifetime_ns = terms.expire_time_ns
-    return terms._replace(expire_time_ns=now_ns + lifetime_ns if lifetime_ns else 0)
+    end_ns = min(now_ns + lifetime_ns, _HIGHEST_NUMBER)  # a rejection repeats it
+    return terms._replace(expire_time_ns=end_ns if lifetime_ns else 0)
 
 
 def would_trade_as_post_only(state: ExchangeState, refused: Refusal) -> bool:

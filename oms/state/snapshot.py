@@ -38,7 +38,7 @@ from operator import attrgetter
 from typing import Any, Final, TypeAlias, TypeVar
 
 from oms.accounts.ledger import DaySums, Ledger, Security
-from oms.accounts.limits import NO_LIMITS, Limits
+from oms.accounts.limits import NO_LIMITS, Limits, stored
 from oms.accounts.quote_guard import QuoteGuard
 from oms.accounts.statuses import Statuses
 from oms.state.cancels import Cancels
@@ -86,7 +86,7 @@ _SESSION: Final = _Fields(
     "gateway_id", "is_open", "cancel_on_disconnect", "last_msg_seq_num", "order_entry_enabled"
 )
 _BAND: Final = _Fields("phase_ends_ns", "previous_close", "index_weight", "band_low", "band_high")
-_SECURITY: Final = _Fields("mark", "marked_ns", "sector", "rate_bps", "volume", "is_hard_to_borrow")
+_SECURITY: Final = _Fields("mark", "marked_ns", "sector", "rate_bps")
 _GUARD: Final = _Fields("free_ns", "last_order", "repeats", "repeated_ns")
 
 
@@ -402,13 +402,13 @@ def _held_prices(state: ExchangeState) -> list[tuple[int, int]]:
 
 
 def _ledger_values(ledger: Ledger) -> tuple[Any, ...]:
-    securities = tuple(
-        (each.symbol, *_SECURITY.of(each), tuple(each.splits))
-        for each in ledger.securities.values()
-    )
+    securities = []
+    for each in ledger.securities.values():
+        terms = stored(each.volume), each.is_hard_to_borrow, tuple(each.splits)
+        securities.append((each.symbol, *_SECURITY.of(each), *terms))
     accounts = []
     for name, account in ledger.accounts.items():
-        money = _sum(account.cash), _sum(account.equity_before), *_day_sums(account)
+        money = stored(account.cash), stored(account.equity_before), *_day_sums(account)
         quotes = tuple((symbol, guard.values()) for symbol, guard in account.quotes.items())
         accounts.append((name, account.firm.name, int(account.account_type), *money, quotes))
     firms = tuple((name, *_day_sums(firm)) for name, firm in ledger.firms.items())
@@ -419,16 +419,17 @@ def _ledger_values(ledger: Ledger) -> tuple[Any, ...]:
         if limits != NO_LIMITS
     )
     frozen = tuple((*whose, *pause) for whose, pause in ledger.frozen.items())
-    return ledger.revalue_ns, securities, tuple(accounts), firms, limits, frozen
+    return ledger.revalue_ns, tuple(securities), tuple(accounts), firms, limits, frozen
 
 
 def _restore_ledger(
     revalue_ns: int, securities: Part, accounts: Part, firms: Part, limits: Part, frozen: Part
 ) -> Ledger:
     ledger = Ledger(revalue_ns)
-    for symbol, *fields, splits in securities:
+    for symbol, *fields, volume, is_hard_to_borrow, splits in securities:
         ledger.securities[symbol] = security = Security(symbol, 0, splits=list(map(tuple, splits)))
         _SECURITY.restore(security, fields)
+        security.volume, security.is_hard_to_borrow = int(volume), is_hard_to_borrow
     for name, firm_name, account_type, cash, *_ in accounts:
         ledger.add_account(name, firm_name, account_type, int(cash))
     for scope, name, setter, fields in limits:
@@ -444,14 +445,9 @@ def _restore_ledger(
     return ledger
 
 
-def _sum(value: int) -> int | str:
-    """A snapshot carries a sum beyond 63 bits as text."""
-    return value if abs(value) < 2**63 else str(value)
-
-
 def _day_sums(sums: DaySums) -> tuple[Any, ...]:
     levels = tuple(meter.level for meter in sums.meters)
-    return _sum(sums.bought_value), _sum(sums.sold_value), sums.order_count, levels
+    return stored(sums.bought_value), stored(sums.sold_value), sums.order_count, levels
 
 
 def _restore_day_sums(sums: DaySums, values: Part) -> None:
@@ -466,17 +462,18 @@ def _restore_day_sums(sums: DaySums, values: Part) -> None:
 
 def _position_rows(ledger: Ledger) -> Iterator[tuple[Any, ...]]:
     for each in ledger.positions():
-        shares = each.quantity, _sum(each.paid), _sum(each.cost), each.located, each.traded_qty
-        yield each.account.name, each.security.symbol, *shares
+        held = stored(each.quantity), stored(each.paid), stored(each.cost)
+        of_day = stored(each.located), stored(each.traded_qty)
+        yield each.account.name, each.security.symbol, *held, *of_day
 
 
 def _restore_positions(ledger: Ledger, rows: Iterable[Part]) -> None:
     for name, symbol, quantity, paid, cost, located, traded_qty in rows:
         account = ledger.accounts[name]
         position = account.position_in(ledger.securities[symbol])
-        position.quantity, position.paid, position.cost = quantity, int(paid), int(cost)
-        position.located, position.traded_qty = located, traded_qty
-        account.equity += quantity * position.security.mark
+        position.quantity, position.paid, position.cost = int(quantity), int(paid), int(cost)
+        position.located, position.traded_qty = int(located), int(traded_qty)
+        account.equity += position.quantity * position.security.mark
         if account.weighs:
             position.weigh()
 
@@ -563,8 +560,10 @@ def _restore_names(session: Session, parts: Iterable[Part], unnamed: dict[int, O
     entered: dict[int, Order] = {}
     for names, meanings, order_ids in parts:
         orders = list(map(unnamed.pop, order_ids))
+        named_count = meanings.count(AN_ORDER)
+        assert named_count == len(orders), f"{named_count} names mean {len(orders)} orders"
         order_names, values = names, orders
-        if meanings.count(AN_ORDER) < len(names):
+        if named_count < len(names):
             order_names = compress(names, map(AN_ORDER.__eq__, meanings))
             named = iter(orders)
             values = [next(named) if each == AN_ORDER else each for each in meanings]

@@ -7,7 +7,7 @@ from itertools import chain, islice
 from typing import Any, Final
 
 from oms.accounts.ledger import AccountState, DaySums, Position
-from oms.accounts.limits import NO_LIMITS, AccountType, Limits, Scope, Setter, Status
+from oms.accounts.limits import NO_LIMITS, AccountType, Limits, Scope, Setter, Status, clamped
 from oms.accounts.statuses import Party
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
@@ -38,15 +38,22 @@ def account_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
     facts = _account_row(state, state.accounts[name])
     if state.ledger is not None:
         results = [_results(each) for each in state.ledger.accounts[name].positions.values()]
-        facts["realized"] = sum(realized for realized, _ in results)
-        facts["unrealized"] = sum(unrealized for _, unrealized in results)
+        facts["realized"] = clamped(sum(realized for realized, _ in results))
+        facts["unrealized"] = clamped(sum(unrealized for _, unrealized in results))
     return facts
 
 
 def _account_row(state: ExchangeState, account: Account) -> dict[str, Any]:
     status, _ = state.statuses.strictest(account.firm, account.account, "", "")
     row = {**account._asdict(), "status": Status(status).name}
-    return row if state.ledger is None else row | _sums(state.ledger.accounts[account.account])
+    if state.ledger is not None:
+        row |= _fitting(_sums(state.ledger.accounts[account.account]))
+    return row
+
+
+def _fitting(row: dict[str, Any]) -> dict[str, Any]:
+    """Clamp the integers of a row: an answer cannot carry more than 64 bits."""
+    return {name: clamped(value) if type(value) is int else value for name, value in row.items()}
 
 
 def _results(position: Position) -> tuple[int, int]:
@@ -69,7 +76,7 @@ def _instrument_row(state: ExchangeState, instrument: Instrument) -> dict[str, A
         security = state.ledger.securities[instrument.symbol]
         row["sector"] = security.sector
         row["margin_bps"] = security.rate_bps
-        row["average_volume"] = security.volume
+        row["average_volume"] = clamped(security.volume)
         row["hard_to_borrow"] = security.is_hard_to_borrow
     return row
 
@@ -119,7 +126,7 @@ def positions_page(state: ExchangeState, name: str, first: int) -> dict[str, Any
         }
         for position in held[first : first + POSITIONS_PER_PAGE]
     ]
-    return {"total": len(held), "positions": rows}
+    return {"total": len(held), "positions": list(map(_fitting, rows))}
 
 
 def risk_facts(state: ExchangeState, scope: int, name: str) -> dict[str, Any]:
@@ -137,7 +144,7 @@ def risk_facts(state: ExchangeState, scope: int, name: str) -> dict[str, Any]:
             for setter, limits in ledger.limits.get((scope, name), {}).items()
             if limits != NO_LIMITS
         },
-        "used": _of_day(known),
+        "used": _fitting(_of_day(known)),
         "quote_protection": [
             {"symbol": symbol, **guard.rules._asdict()}
             for symbol, guard in (known.quotes if isinstance(known, AccountState) else {}).items()
@@ -169,7 +176,7 @@ def _most_used(sums: DaySums) -> dict[str, Any] | None:
     if used_bps < NEAR_BPS:
         return None
     name = "max_" + control.replace(" ", "_")
-    return {"limit": name, "used": used, "most": most, "used_bps": used_bps}
+    return _fitting({"limit": name, "used": used, "most": most, "used_bps": used_bps})
 
 
 def _limits(limits: Limits) -> dict[str, int]:

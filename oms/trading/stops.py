@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import Final
 
 from oms.accounts.ledger import NET_VALUE, AccountState, DaySums, Ledger
-from oms.accounts.limits import BreachAction, Scope, Status
+from oms.accounts.limits import BreachAction, Scope, Status, clamped
 from oms.accounts.statuses import Party
 from oms.events import CancelReason, Event, EventKind
 from oms.state.cancels import Cancel
@@ -81,7 +81,7 @@ def watch_limits(state: ExchangeState) -> list[Event]:
                 level = meter.read(used)
                 if level:
                     head = (int(EventKind.LIMIT_NEARED), sums.session, sums.scope, sums.name)
-                    events.append((*head, meter.control, used, meter.most, level))
+                    events.append((*head, meter.control, clamped(used), meter.most, level))
                 if meter.control == NET_VALUE and used >= meter.most and (level or has_risen):
                     events += _act_on_breach(state, ledger, sums)
             sums.set_quiet_range()

@@ -402,6 +402,15 @@ class TestSnapshot:
                     with pytest.raises(ValueError, match=r"the snapshot cannot be restored: \S"):
                         ExchangeStateMachine.restore(wrong)
 
+    def test_a_name_without_its_order_is_refused_in_words(self):
+        machine = open_exchange()
+        machine.apply(enter("A1"), 3)
+        machine.apply((3, "S1", 1, "A2", "A1", "AAPL", 1), 3)
+        parts = list(machine.snapshot_parts())
+        wrong = [(*part[:2], ()) if part[0] == ("A1", "A2") else part for part in parts]
+        with pytest.raises(ValueError, match="1 names mean 0 orders"):
+            ExchangeStateMachine.restore(wrong)
+
     def test_only_parts_of_the_machine_are_taken_of_a_longer_stream(self):
         stream = iter([*open_exchange().snapshot_parts(), "next"])
         ExchangeStateMachine.restore(stream)

@@ -1,0 +1,143 @@
+"""Sums beyond 64 bits. An event or a snapshot that cannot be encoded would stop every node."""
+
+from __future__ import annotations
+
+from cluster.codec import pack, unpack
+from oms.accounts.limits import Limits, Scope, Setter
+from oms.commands import CommandKind, ExecutedSide
+from oms.events import (
+    AccountReported,
+    BustRefusal,
+    EventKind,
+    LimitNeared,
+    OrderRejected,
+    PositionListed,
+    RejectReason,
+    TradingState,
+)
+from oms.price import HIGHEST_PRICE
+from oms.state.reference_data import HIGHEST_QUANTITY
+from oms.state_machine import ExchangeStateMachine
+from oms.terms import Terms
+from oms.trading import account_facts
+
+MOST = 2**63 - 1
+NAMES = "ABCDEFG"
+BUY, SELL = 1, 2
+LIMIT, DAY, GTD = 2, 0, 6
+
+
+class Exchange:
+    """House accounts, each with its own firm and session. After each command its events, a snapshot
+    and the operator's views go through the codec."""
+
+    def __init__(self, price: int) -> None:
+        self.machine = ExchangeStateMachine()
+        self._orders = 0
+        rules = (1, 1, price, 10_000, HIGHEST_QUANTITY)
+        accounts = tuple((name, name, HIGHEST_QUANTITY, MOST) for name in NAMES)
+        instruments = (("X", 1, *rules), ("Y", 2, *rules))
+        sessions = tuple((name, name) for name in NAMES)
+        self.do(CommandKind.LOAD_REFERENCE_DATA, instruments, accounts, sessions)
+        self.do(CommandKind.START_LEDGER, 0, ())
+
+    def do(self, *command) -> tuple:
+        events = unpack(pack(self.machine.apply(command, 10**18)))
+        restored = ExchangeStateMachine.restore(unpack(pack(list(self.machine.snapshot_parts()))))
+        restored.check_invariants()
+        assert restored.state_hash() == self.machine.state_hash()
+        self.machine, state = restored, restored.state
+        pack(account_facts.accounts_page(state, 0))
+        pack(account_facts.account_facts(state, "A"))
+        pack(account_facts.instruments_page(state, 0))
+        pack(account_facts.positions_page(state, "A", 0))
+        pack(account_facts.risk_facts(state, Scope.ACCOUNT, "A"))
+        pack(account_facts.near_limits(state, 0))
+        return events
+
+    def put(self, trading_state: TradingState) -> tuple:
+        return self.do(CommandKind.SET_TRADING_STATE, "", trading_state, "")
+
+    def order(self, session: str, side: int, quantity: int, price: int) -> None:
+        self._orders += 1
+        fields = (f"N{self._orders}", "X", side, LIMIT, DAY, quantity, price)
+        events = self.do(CommandKind.ENTER_ORDER, session, 1, "", *fields)
+        assert events[0][0] == EventKind.ORDER_ACCEPTED
+
+    def shares(self) -> tuple[int, int]:
+        """The last position of A, according to both queries."""
+        (report,) = self.do(CommandKind.QUERY_ACCOUNT, "A", 1, "")
+        *_, listed = self.do(CommandKind.QUERY_POSITIONS, "A", 1, "", "")
+        return AccountReported(*report).positions[-1][1], PositionListed(*listed).quantity
+
+
+def test_transfers_of_many_cheap_shares():
+    exchange = Exchange(1)
+    exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "X", -(10**16), 0),) * 1_000)
+    assert exchange.shares() == (-(2**63), -(2**63))
+    assert exchange.machine.state.ledger.accounts["A"].positions["X"].quantity == -(10**19)
+
+
+def test_a_conversion_into_many_shares():
+    exchange = Exchange(1)
+    exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "X", 10**16, 0),))
+    exchange.do(CommandKind.CONVERT_SHARES, "X", "Y", 10_000, 1, 0, False)
+    assert exchange.shares() == (MOST, MOST)
+
+
+def test_a_split_of_the_largest_locate_and_volume():
+    exchange = Exchange(100_0000)
+    exchange.do(CommandKind.LOCATE_SHARES, "A", "X", 2**62)
+    exchange.do(CommandKind.SET_SECURITIES, (("X", "", 2_500, 2**62, True),))
+    exchange.do(CommandKind.SPLIT_SHARES, "X", 4, 1)
+    security = exchange.machine.state.ledger.securities["X"]
+    assert (security.volume, security.positions["A"].located) == (2**64, 2**64)
+
+
+def test_sales_that_trade_far_above_their_limits():
+    exchange = Exchange(1_000)
+    exchange.do(CommandKind.PROTECT_QUOTES, "A", "", (10**9, MOST, 0, 0))
+    exchange.put(TradingState.TRADING)
+    price = 1_000
+    while price < HIGHEST_PRICE:  # each trade moves the band
+        price = min(2 * price, HIGHEST_PRICE)
+        exchange.order("B", SELL, 1, price)
+        exchange.order("C", BUY, 1, price)
+    exchange.put(TradingState.AUCTION_CALL)
+    for buyer in NAMES[1:]:
+        exchange.order("A", SELL, 2**31, 1)
+        exchange.order(buyer, BUY, 2**31, price)
+    exchange.put(TradingState.TRADING)
+    assert exchange.machine.state.ledger.accounts["A"].sold_value > 2**64
+    limits = tuple(Limits(max_gross_value=1))
+    _, neared = exchange.do(CommandKind.SET_LIMITS, Setter.EXCHANGE, Scope.ACCOUNT, "A", limits)
+    assert LimitNeared(*neared).used == MOST
+
+
+def test_the_longest_lifetime_of_a_numbered_order():
+    exchange = Exchange(100)
+    exchange.put(TradingState.TRADING)
+    terms = tuple(Terms(expire_time_ns=2**64 - 1))
+    enter = (CommandKind.ENTER_NUMBERED_ORDER, "A", 0)
+    (event,) = exchange.do(*enter, 1, "X", BUY, LIMIT, GTD, 1, 100, 0, 0, "", b"", terms)
+    assert OrderRejected(*event).reason == RejectReason.INVALID_EXPIRE_TIME
+    exchange.do(*enter, 2, "X", BUY, LIMIT, DAY, 1, 100, 0, 0, "", b"")
+    replace = (CommandKind.REPLACE_NUMBERED_ORDER, "A", 0, 2, 3, GTD, 1, 100, LIMIT, 0, "", b"")
+    (event,) = exchange.do(*replace, terms)
+    assert event[0] == EventKind.NUMBER_REJECTED
+
+
+def test_busts_of_more_shares_than_an_order_can_have():
+    exchange = Exchange(100)
+    exchange.put(TradingState.TRADING)
+    for _ in range(2):
+        exchange.order("A", SELL, 1, 100)
+        exchange.order("B", BUY, 1, 100)
+    for number in (1, 2):
+        order = ("X", BUY, LIMIT, DAY, MOST, 1, MOST, MOST, 1, number)
+        sides = tuple(
+            tuple(ExecutedSide(1, name, "N", 100 * number + place, name, *order, MOST, 1, number))
+            for place, name in enumerate("AB")
+        )
+        events = exchange.do(CommandKind.BUST_TRADES, sides, (), "")
+        assert events == ((EventKind.BUST_REFUSED, "", number, BustRefusal.UNKNOWN_TRADE),)
