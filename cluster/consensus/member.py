@@ -326,7 +326,9 @@ class Consensus:
         core, started_s = self._core, self._time()
         core.apply_committed()
         self._discount_apply(self._time() - started_s)
-        if core.applied_index < core.commit_index or not self._was_ready:
+        is_chosen = core.standby_id == self._settings.node_id
+        awaits_role = not self._was_ready if core.is_leader else is_chosen != self.is_standby
+        if awaits_role or core.applied_index < core.commit_index:
             self._schedule_tick()
         if core.has_unannounced_commit and not self._announcement_scheduled:
             self._announcement_scheduled = True

@@ -350,6 +350,18 @@ def test_garbage_is_collected_once_per_so_many_events(quiet: Run, monkeypatch: p
     assert all(100 <= after - before < 130 for before, after in pairwise(events))
 
 
+def test_in_the_normal_case_no_entry_ticks_a_follower(quiet: Run):
+    ticks: list[int] = []
+    for member in quiet.nemesis.others(leader_of(quiet)):
+        core = member.core.raft._core
+        core.doTick = lambda timeout, tick=core.doTick: (ticks.append(1), tick(timeout))
+    before = quiet.checks.newest_committed
+    quiet.world.run_until(7.0)
+    entries = quiet.checks.newest_committed - before
+    assert entries > 100
+    assert len(ticks) < entries / 10, (len(ticks), entries)
+
+
 def test_the_leader_knows_how_many_entries_each_follower_lacks(quiet: Run):
     leader = leader_of(quiet)
     slow, level = (member for member in quiet.members if member is not leader)

@@ -24,7 +24,7 @@ NOTICED_BY = {
     "A1 cap": 405,
     "A13": 6,
     "A18, with A13 out": 42,
-    "A19, with disk first out": 248,
+    "A19, with disk first out": 1064,
     "A20": 36,
     "A4": 238,
     "C2": 9,
