@@ -16,8 +16,9 @@ from cluster.storage.journal import FlushJob, Journal
 
 _DISK_HANGS_S: Final = 1.0
 """A flush that takes longer counts as a disk that hangs."""
-_SLOW_S: Final = 0.002
-"""After a slower flush, the thread runs one further flush for each millisecond that it took."""
+_SLOW_S: Final = 0.005
+"""After a slower flush, the thread runs one further flush for each millisecond that it took. The
+time includes waiting for a core: with a lower limit, a busy machine would keep the thread busy."""
 _THREAD_FLUSHES_MAX: Final = 100
 _WAITING_BYTES_MAX: Final = 32 << 20
 """A follower takes no more entries while this much waits for the disk."""

@@ -29,7 +29,7 @@ from cluster.consensus.election import STALL_S, Elections, ElectionTimer
 from cluster.consensus.raft import RaftCore
 from cluster.consensus.snapshot_link import SnapshotLink
 from cluster.identity import Membership
-from cluster.runtime import Message, Runtime
+from cluster.runtime import Message, Runtime, Timer
 from cluster.settings import Durability, NodeSettings
 from cluster.snapshots.keeper import MakeSnapshot
 from cluster.snapshots.node_storage import NodeStorage
@@ -103,7 +103,8 @@ class Consensus:
         self._led_term = 0
         """The term that this node led at the last `_note_changes`; 0 if it did not lead."""
         self._beat_due_s = self._time()
-        self._was_ready = self._tick_scheduled = self._announcement_scheduled = False
+        self._was_ready = self._tick_scheduled = False
+        self._announcement: Timer | None = None
         self._ticking = self._failed = self._stopped = False
         self.network = network = runtime.network(
             settings,
@@ -252,6 +253,7 @@ class Consensus:
         """On the leader: append one batch to the log. It may be lost with the leadership."""
         assert self._core.is_leader, "only the leader proposes"
         self._core.append(payload)
+        self._cancel_announcement()  # the entry has announced the commit index
         self._gate.flush(at_once=True)
 
     def _received(self, peer_id: int, epoch: int, message: Message) -> None:
@@ -330,12 +332,16 @@ class Consensus:
         awaits_role = not self._was_ready if core.is_leader else is_chosen != self.is_standby
         if awaits_role or core.applied_index < core.commit_index:
             self._schedule_tick()
-        if core.has_unannounced_commit and not self._announcement_scheduled:
-            self._announcement_scheduled = True
-            self._runtime.call_later(_ANNOUNCE_AFTER_S, self._announce_commit)
+        if core.has_unannounced_commit:
+            self._cancel_announcement()
+            self._announcement = self._runtime.call_later(_ANNOUNCE_AFTER_S, self._announce_commit)
+
+    def _cancel_announcement(self) -> None:
+        if self._announcement is not None:
+            self._announcement.cancel()
+            self._announcement = None
 
     def _announce_commit(self) -> None:
-        self._announcement_scheduled = False
         if self._core.has_unannounced_commit and not self._stopped:
             self._core.send_entries()
 

@@ -362,6 +362,20 @@ def test_in_the_normal_case_no_entry_ticks_a_follower(quiet: Run):
     assert len(ticks) < entries / 10, (len(ticks), entries)
 
 
+def test_followers_learn_of_a_commit_that_no_entry_follows(quiet: Run):
+    leader = leader_of(quiet)
+    quiet.gateways[0].trading = False
+    quiet.world.run_until(1.5)
+    for _ in range(10):  # at different moments between two heartbeats
+        before = quiet.checks.newest_committed
+        quiet.gateways[0].enter()
+        while quiet.checks.newest_committed == before:
+            quiet.world.run_until(quiet.world.now_s + 0.0005)
+        quiet.world.run_until(quiet.world.now_s + 0.004)
+        for member in quiet.members:
+            assert member.core.raft.applied_index == leader.core.raft.commit_index
+
+
 def test_the_leader_knows_how_many_entries_each_follower_lacks(quiet: Run):
     leader = leader_of(quiet)
     slow, level = (member for member in quiet.members if member is not leader)
