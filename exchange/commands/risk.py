@@ -108,7 +108,11 @@ def _limit_options(function: Function) -> Function:
 @acting_verb(risk, "set", "exchange risk set ACC1 --max-long 10000 --max-gross-value 5000000")
 @_whose
 @click.option(
-    "--as", "setter", type=click.Choice(list(_SETTERS)), default="exchange", help="Who sets it."
+    "--as",
+    "setter",
+    type=click.Choice(list(_SETTERS)),
+    default="exchange",
+    help="The party that sets it.",
 )
 @click.option(
     "--breach-action",

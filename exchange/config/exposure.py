@@ -119,7 +119,7 @@ def _between_processes(
 
 
 def _at_client_port(config: Config, server: _Server) -> Iterator[Finding]:
-    """Who can read the traffic of members, or log on in their name."""
+    """Find settings that let others read the traffic of members, or log on in their name."""
     kind = server.process.kind
     if not kind.listener or server.key != kind.ports[0]:
         return
@@ -168,7 +168,7 @@ def _has_password_in_clear(client: FixClientSettings | OuchUserSettings) -> bool
 
 
 def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]:
-    """Who can read the reports of others, the books, or the pages for operators."""
+    """Find settings that expose the reports of others, the books, or the pages for operators."""
     by_key = {server.key: server for server in servers}
     for reader in config.drop_copy_sessions if "drop_copy" in by_key else ():
         if not reader.sessions:  # if it was forgotten, a broker sees the orders of its competitors

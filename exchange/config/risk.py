@@ -50,11 +50,11 @@ class PositionRow:
     quantity: Annotated[int, Meta(ge=-(10**12), le=10**12, examples=[100])] = 0
     """Shares; below 0 for shares that are owed."""
     price: Annotated[Decimal, AVERAGE_PRICE] = Decimal(0)
-    """What a share has cost on average."""
+    """Average cost of a share."""
 
     @property
     def cost(self) -> int:
-        """What all shares have cost, in 1/10,000."""
+        """Cost of all shares, in 1/10,000."""
         return round(self.quantity * self.price * _UNIT)
 
 

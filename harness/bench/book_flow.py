@@ -31,7 +31,7 @@ _ORDERS_PER_STEP: Final = 1_000
 
 
 class MessageKind(IntEnum):
-    """What is asked of the book."""
+    """A request to the book."""
 
     ENTER = 1
     CANCEL = 2

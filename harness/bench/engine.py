@@ -199,7 +199,7 @@ def measure_commands(commands: int, open_orders: int, instruments: int) -> Facts
 
 
 def measure_kinds(account_type: int = 0) -> dict[str, float]:
-    """What each kind of plain order costs in a small book, from command to events, in us: the best
+    """Cost of each kind of plain order in a small book, from command to events, in us: the best
     of some rounds, so nothing but the instructions. With an `account_type` cash and positions are
     counted."""
     gc.disable()

@@ -44,7 +44,7 @@ _NEW_TERM: Final = b"\x01"
 
 
 class History(NamedTuple):
-    """What there is to recover: in all folders the same."""
+    """The data to recover, which is the same in all folders."""
 
     snapshot_index: int
     snapshot_bytes: int

@@ -1,4 +1,4 @@
-"""What the dearest command costs that ordinary clients can bring about.
+"""The cost of the most expensive commands that ordinary clients can cause.
 
 Every node applies every command, and all others wait meanwhile: nobody may make one that takes
 long by a few cheap ones before it. Each case is a book that clients have made, and then one more
