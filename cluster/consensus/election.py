@@ -3,7 +3,7 @@
 pysyncobj starts an election only when this module asks for one:
 
 * The connection to the leader broke (its process died): at once, staggered by rank, so that the
-  members do not split their votes.
+  members do not split their votes. A member does not wait for one that has a shorter log.
 * The leader is connected but silent for `suspect_after_s` (it hangs, or the network is cut). The
   timeout grows up to eightfold where pauses are usual, as on an overloaded machine.
 * There has been no leader since the start.
@@ -84,7 +84,7 @@ class ElectionTimer:
         self._longest_pause_s = self._longest_stall_s = self._discounted_s = 0.0
         self._busy_until_s = 0.0
         self._may_be_busy = False
-        self._is_asking = False
+        self._is_asking = self._awaits_turn = False
         self._granted: set[int] = set()
         self._grants_end_s = 0.0
         self._round_doublings = self._campaign_doublings = 0
@@ -111,7 +111,7 @@ class ElectionTimer:
         """Only a stable leader resets the doublings, which exist for leaders that are deposed right
         after their election. `expect_silence` does not carry over to another leader."""
         self.led_until_s = now_s
-        self._is_asking = False
+        self._is_asking = self._awaits_turn = False
         self._longest_stall_s = self._discounted_s = 0.0
         if leader_id != self.leader_id:
             self.leader_id, self._leader_since_s = leader_id, now_s
@@ -124,6 +124,7 @@ class ElectionTimer:
         if peer_id == self.leader_id:
             self._deadline_s = min(self._deadline_s, now_s + self._stagger_s())
             self.leader_id = None
+            self._awaits_turn = True
             self._busy_until_s = 0.0
             self.cause = f"the connection to the leader, node {peer_id}, broke"
 
@@ -166,7 +167,7 @@ class ElectionTimer:
             silence_ms = 1000 * (now_s - self._last_heard_s)
             self.cause = f"the leader, node {self.leader_id}, was silent for {silence_ms:.0f} ms"
         self._granted = {self._node_id}
-        self._is_asking = True
+        self._is_asking, self._awaits_turn = True, False
         factor = 1 << self._round_doublings
         self._round_doublings = min(self._round_doublings + 1, _ROUND_DOUBLINGS_MAX)
         self._grants_end_s = now_s + GRANT_S * factor
@@ -185,11 +186,13 @@ class ElectionTimer:
         if self.leader_id == self._node_id or hears_leader:
             return False
         theirs = _log_end(message)
+        if theirs < last and self._awaits_turn:
+            self._deadline_s = now_s
         if theirs < last or message["term"] <= term:
             return False
         if self._is_asking and theirs == last and self._node_id < peer_id:
             return False
-        self._is_asking = False
+        self._is_asking = self._awaits_turn = False
         self._deadline_s = max(self._deadline_s, now_s + GRANT_S * (1 << self._round_doublings))
         return True
 
@@ -267,6 +270,19 @@ class Elections:
         self._abstained_at: int | None = None
         self._cut_off_until_s = 0.0
         """When too few members were last connected for any of them to win."""
+        self._denied: tuple[int, Message, float] | None = None
+        """The last pre-vote, if it was denied: the sender, the question, and when it arrived."""
+
+    def lost_connection(self, peer_id: int, now_s: float) -> None:
+        """A leader's connections break one after another. If this member has just denied a pre-vote
+        because its own was still open, it answers again, so the sender need not ask again."""
+        was_leader = peer_id == self._timer.leader_id
+        self._timer.lost_connection(peer_id, now_s)
+        if was_leader and self._denied is not None:
+            sender_id, question, asked_s = self._denied
+            if sender_id != peer_id and now_s - asked_s < GRANT_S:
+                self._answer_pre_vote(sender_id, question, now_s)
+        self.stand_if_due(now_s)
 
     def stand_if_due(self, now_s: float) -> None:
         """Ask for pre-votes if the timeout has expired and the disk can store this node's vote."""
@@ -286,17 +302,12 @@ class Elections:
 
     def handle(self, peer_id: int, message: Message, now_s: float) -> None:
         """Process a message about elections. An exception must stop the node."""
-        core, journal, timer = self._core, self._journal, self._timer
+        core, timer = self._core, self._timer
         match message["type"]:
             case "pre_vote":
-                last = (journal.last_term, journal.last_index)
-                granted = (
-                    self._may_elect(message)
-                    and not self._gate.hangs
-                    and timer.grants(peer_id, message, now_s=now_s, term=core.term, last=last)
-                )
-                answer = {"type": "response_pre_vote", "term": core.term, "granted": granted}
-                self._network.send(peer_id, answer | {"round": message["round"]})
+                self._answer_pre_vote(peer_id, message, now_s)
+                if timer.leader_id is None:
+                    self.stand_if_due(now_s)
             case "response_pre_vote":
                 if not message["granted"] and message["term"] > core.term and not core.is_leader:
                     core.adopt_term(peer_id, message["term"])  # or it would be denied for ever
@@ -317,6 +328,17 @@ class Elections:
             case "position" if not self.may_vote:
                 # The first answer counts: later entries cannot rest on a forgotten promise.
                 self._positions.setdefault(peer_id, (message["term"], _log_end(message)))
+
+    def _answer_pre_vote(self, peer_id: int, question: Message, now_s: float) -> None:
+        term, last = self._core.term, (self._journal.last_term, self._journal.last_index)
+        granted = (
+            self._may_elect(question)
+            and not self._gate.hangs
+            and self._timer.grants(peer_id, question, now_s=now_s, term=term, last=last)
+        )
+        self._denied = None if granted else (peer_id, question, now_s)
+        answer = {"type": "response_pre_vote", "term": term, "granted": granted}
+        self._network.send(peer_id, answer | {"round": question["round"]})
 
     def _campaign(self, now_s: float) -> None:
         if self._may_stand(now_s):

@@ -7,7 +7,7 @@ The normal case takes the direct path:
 All other messages take the general path: `_handle` passes them through guard.py to pysyncobj.
 
 When the leader is killed, its successor goes through this file and election.py:
-1. `_disconnected` expires the election timeout, and `Elections.stand_if_due` asks for pre-votes.
+1. `_disconnected` calls `Elections.lost_connection`, which asks for pre-votes at once.
 2. `Elections.handle` counts a majority; the next `_tick` raises the term and asks for votes.
 3. `Elections.handle` passes the votes to pysyncobj, which appends the empty entry of the new term.
 4. `_advance` commits that entry, and `_note_changes` reports `is_ready`: the node takes orders.
@@ -427,8 +427,7 @@ class Consensus:
             self._remember_acknowledged(peer_id)
         self._core.disconnected(peer_id)
         if not self.is_leader and not self._stopped:
-            self._timer.lost_connection(peer_id, self._time())
-            self._or_fail(self.elections.stand_if_due, self._time())
+            self._or_fail(self.elections.lost_connection, peer_id, self._time())
         self._schedule_tick()
 
     def _remember_acknowledged(self, peer_id: int) -> None:

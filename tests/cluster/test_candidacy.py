@@ -1,4 +1,4 @@
-"""A member that loses its right to vote in the middle of an election."""
+"""A member that loses its leader, or its right to vote, in the middle of an election."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster.consensus.election import Elections, ElectionTimer
+from cluster.consensus.election import GRANT_S, Elections, ElectionTimer
 
 TERM = 7
 
@@ -32,13 +32,16 @@ class Core:
 class Member:
     """Node 1 of three, long after its leader was heard last."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, stands: bool = True) -> None:
         self.core = Core()
+        self.timer = ElectionTimer(
+            1, (1, 2, 3), suspect_after_s=0.1, now_s=0.0, rng=random.Random(1)
+        )
         self.sent: list[dict[str, Any]] = []
         nothing = lambda *_: None  # noqa: E731
         network = SimpleNamespace(connected=[2, 3], send=lambda _, sent: self.sent.append(sent))
         self.elections = Elections(
-            ElectionTimer(1, (1, 2, 3), suspect_after_s=0.1, now_s=0.0, rng=random.Random(1)),
+            self.timer,
             SimpleNamespace(last_index=5, last_term=TERM),  # type: ignore[arg-type]
             self.core,  # type: ignore[arg-type]
             SimpleNamespace(hangs=False, holds_vote_request=False),  # type: ignore[arg-type]
@@ -48,7 +51,8 @@ class Member:
             set_voter=nothing,
             schedule_tick=nothing,
         )
-        self.elections.stand_if_due(10.0)
+        if stands:
+            self.elections.stand_if_due(10.0)
 
     def hears(self, kind: str, **fields: Any) -> None:
         message = {"type": kind, "term": TERM, **fields}
@@ -75,3 +79,19 @@ def test_who_has_lost_the_right_to_vote_wins_no_election(is_revoked: bool) -> No
         member.elections.revoke_vote()
     member.hears("response_vote")
     assert len(member.core.delivered) == (not is_revoked)
+
+
+@pytest.mark.parametrize(
+    ("lost", "after_s", "answers"),
+    [(3, 0.001, [False, True]), (3, GRANT_S + 0.001, [False]), (2, 0.001, [False])],
+)
+def test_a_pre_vote_that_overtook_the_end_of_the_leader_is_answered_again(
+    lost: int, after_s: float, answers: list[bool]
+) -> None:
+    """Node 2 notices first that the leader, node 3, was killed."""
+    member = Member(stands=False)
+    member.timer.heard_leader(3, 10.0)
+    member.hears("pre_vote", term=TERM + 1, last_log_term=TERM, last_log_index=5, round=4)
+    member.elections.lost_connection(lost, 10.0 + after_s)
+    sent = [each for each in member.sent if each["type"] == "response_pre_vote"]
+    assert [(each["round"], each["granted"]) for each in sent] == [(4, each) for each in answers]

@@ -27,6 +27,16 @@ def test_a_broken_connection_to_the_leader_is_acted_on_at_once_by_the_first_in_r
     assert third.starts_round(10.02 + STAGGER_S)
 
 
+def test_a_member_with_a_longer_log_does_not_wait_for_the_first_in_rank():
+    third = member(3)
+    third.heard_leader(1, 10.0)
+    third.lost_connection(1, 10.02)
+    assert not third.grants(2, ask(last=(1, 5)), now_s=10.021, term=1, last=(1, 6))
+    assert third.starts_round(10.021)
+    assert not third.grants(2, ask(last=(1, 5), number=2), now_s=10.022, term=1, last=(1, 6))
+    assert not third.starts_round(10.022), "a repeated question does not end its round"
+
+
 def test_a_broken_connection_to_another_follower_means_nothing():
     second = member(2)
     second.heard_leader(1, 10.0)
