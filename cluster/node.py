@@ -258,6 +258,7 @@ class Node:
             journal.durable_index,
             replica.next_event_seq - 1,
             replica.applied_commands,
+            raft.network.connected,
         )
 
     def condition(self) -> Condition:
@@ -282,7 +283,6 @@ class Node:
             "leader_changes": raft.leader_changes,
             "disk_free_bytes": self._space.free_bytes,
             "disk_warning": self._space.warning,
-            "peers_connected": peers,
             "clients": self._port.clients,
             "batches": core.sequencer.batches,
             "clock_error_ms": clock.error_ms,

@@ -20,7 +20,7 @@ transit."""
 
 
 class Progress(NamedTuple):
-    """A node's position in the log."""
+    """A node's position in the log and in the cluster."""
 
     role: str
     ready: bool
@@ -36,6 +36,7 @@ class Progress(NamedTuple):
     durable_index: int
     event_seq: int
     applied_commands: int
+    peers_connected: Sequence[int]
 
 
 class Condition(NamedTuple):

@@ -21,7 +21,7 @@ from cluster.status import Condition, Progress, not_ready
 from cluster.timings import Pauses
 from exchange.service import ExchangeService
 
-LEADING = Progress("leader", True, True, 3, 1, 10, 10, 0, 10, 10, 5, 5)
+LEADING = Progress("leader", True, True, 3, 1, 10, 10, 0, 10, 10, 5, 5, (2, 3))
 
 
 class FakeNode:
@@ -78,7 +78,8 @@ def test_the_pages_say_what_the_node_says():
             assert '"peer_lag_entries": {"2": 7}' in status
             assert '"clock_offset_ms": {"2": 1.5}' in status
             assert '"warnings": ["the clock is wrong"]' in status
-            node.now = LEADING._replace(leader_id=None)
+            node.now = LEADING._replace(leader_id=None, peers_connected=(3,))
+            assert '"peers_connected": [3]' in await ask(address, "GET /status")
             answer = await ask(address)
             assert answer.startswith("HTTP/1.1 503 ")
             assert answer.endswith("\r\n\r\nnot ready: no leader\n")
