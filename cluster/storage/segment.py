@@ -369,6 +369,16 @@ def _mark_behind(data: bytes, offset: int, number: int) -> int | None:
     return None
 
 
+def _end_of_content(data: bytes) -> int:
+    """Offset behind the last byte that is not zero. `rstrip` alone takes 0.2 s for an empty
+    segment; comparing whole blocks is many times faster."""
+    zeros, end = bytes(64 << 10), len(data)
+    while data.endswith(zeros, 0, end):
+        end -= len(zeros)
+    start = max(0, end - len(zeros))
+    return start + len(data[start:end].rstrip(b"\0"))
+
+
 def scan_segment(data: bytes, number: int) -> SegmentScan:
     """Read a whole segment file whose name says that it is number `number`.
 
@@ -381,7 +391,7 @@ def scan_segment(data: bytes, number: int) -> SegmentScan:
         raise SegmentError(
             len(data), f"the file was {header.reserved_bytes} bytes long and was shortened"
         )
-    content_end = len(data.rstrip(b"\0"))
+    content_end = _end_of_content(data)
     records = list(_records(data, start, content_end))
     end = records[-1].offset + RECORD_BYTES + len(records[-1].payload) if records else start
     for record in records:

@@ -15,7 +15,7 @@ from crc32c import crc32c
 
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal, JournalError
-from cluster.storage.segment import scan_segment
+from cluster.storage.segment import EMPTY, SegmentHeader, encode_header, scan_segment
 from harness.simulation.disk import PowerLoss, SimulatedDisk
 
 WAL = Path("wal")
@@ -422,3 +422,14 @@ def test_every_segment_on_a_real_disk_ends_with_zeros(tmp_path: Path) -> None:
     assert scan.damage is None
     assert scan.end == journal.bytes_on_disk
     journal._destroy()
+
+
+@pytest.mark.parametrize("from_end", [1, 65_535, 65_536, 65_537, 131_072, 131_073, 199_000])
+def test_one_stray_byte_among_the_zeros_of_a_segment_is_found(from_end: int) -> None:
+    header = encode_header(SegmentHeader(1, 200_000, EMPTY))
+    data = bytearray(header.ljust(200_000, b"\0"))
+    assert scan_segment(bytes(data), 1).damage is None
+    data[-from_end] = 1
+    scan = scan_segment(bytes(data), 1)
+    assert (scan.end, scan.dirty_end) == (len(header), 200_001 - from_end)
+    assert scan.damage is not None
