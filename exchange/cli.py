@@ -3,27 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import pkgutil
 import sys
 import traceback
-from importlib import import_module
 
 import click
 
 from cluster.admin import NoQuorum, Unreachable
-from exchange import commands
 from exchange.commands import options
 from exchange.commands.options import EXIT_USAGE, ExitWith, cli
 from exchange.config.exposure import Unsafe
 from exchange.config.keys import ConfigError
 from exchange.output import say
 
-for part in pkgutil.iter_modules(commands.__path__):
-    import_module(f"exchange.commands.{part.name}")  # adds its verbs to `cli`
-# These verbs test an exchange from outside. They are imported by name, because no module of the
-# program may depend on the harness.
-for tool in ("demo", "bench", "simulate"):
-    import_module(f"harness.verbs.{tool}").register(cli)
+__all__ = ["cli", "main"]
 
 
 def main() -> None:

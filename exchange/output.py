@@ -14,9 +14,6 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import click
-from rich import box, table
-from rich.console import Console
-from rich.text import Text
 
 from cluster.plain_text import plain
 from exchange.config.file import FILE_NAME, Config
@@ -90,6 +87,10 @@ def config_words(config: Config) -> str:
 def print_table(title: str, columns: list[str], rows: list[list[Any]]) -> None:
     """Print a table on stdout, or one line if it has no rows. Long cells wrap. Cells may hold
     untrusted text, so markup in them is not interpreted."""
+    from rich import box, table
+    from rich.console import Console
+    from rich.text import Text
+
     if not rows:
         tell(f"{title}: none")
         return

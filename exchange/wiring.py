@@ -35,7 +35,6 @@ from exchange.config.process_table import FIX, NODE, OUCH, Process
 from exchange.config.warnings import exchange_warnings
 from exchange.exchange_ids import configured_exchange, exchange_of_gateway, note_exchange_once
 from exchange.node_queries import configuration
-from gateway.control import Refused
 from oms.state.replicated_configuration import replicated_configuration
 
 EXIT_OK = 0
@@ -164,6 +163,8 @@ def reread_settings(
 ) -> _Settings:
     """The settings that the file has now for a running gateway. Raises Refused if the file is wrong
     or unsafe."""
+    from gateway.control import Refused
+
     if started.source is None:
         raise Refused(f"the gateway was started without an {FILE_NAME}: restart it with one")
     try:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import difflib
+import pkgutil
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial, wraps
+from functools import cache, partial, wraps
+from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -16,6 +18,7 @@ import click
 import native
 from cluster.admin import Unreachable
 from cluster.codec import REASON_LENGTH
+from exchange import commands
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.settings import node_addresses
 from exchange.output import LONGEST_LIST, joined, say
@@ -49,7 +52,33 @@ Failed = partial(ExitWith, EXIT_PROBLEM)
 """Makes the ExitWith of a refusal or a failed check from its sentence."""
 
 
+class _Verbs(click.Group):
+    """Imports the verbs that run a process first, and the others only if one of them is wanted. A
+    smaller node starts sooner, and after a kill the kernel closes its connections sooner."""
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        import_module("exchange.commands.run")
+        if cmd_name not in self.commands:
+            _import_all_verbs()
+        return super().get_command(ctx, cmd_name)
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        _import_all_verbs()
+        return super().list_commands(ctx)
+
+
+@cache
+def _import_all_verbs() -> None:
+    for part in pkgutil.iter_modules(commands.__path__):
+        import_module(f"exchange.commands.{part.name}")  # adds its verbs to `cli`
+    # These verbs test an exchange from outside. They are imported by name, because no module of the
+    # program may depend on the harness.
+    for tool in ("demo", "bench", "simulate"):
+        import_module(f"harness.verbs.{tool}").register(cli)
+
+
 @click.group(
+    cls=_Verbs,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     epilog="Example: exchange init here && exchange up --dir here",
 )

@@ -51,7 +51,8 @@ from protocols.itch50_messages import OrderDelete
 def verbs(group: click.Group, path: tuple[str, ...] = ()) -> list[tuple[str, ...]]:
     """Every verb, and every group of verbs, as the words that name it."""
     found = []
-    for name, command in group.commands.items():
+    for name in group.list_commands(click.Context(group)):
+        command = group.commands[name]
         found.append((*path, name))
         if isinstance(command, click.Group):
             found += verbs(command, (*path, name))
@@ -84,6 +85,21 @@ def test_every_verb_takes_the_values_of_its_options(words: tuple[str, ...]) -> N
         command = command.commands[word]
     values = {param.name: None for param in command.params if param.expose_value}
     inspect.signature(command.callback).bind(**values)
+
+
+def test_a_node_loads_neither_other_verbs_nor_their_libraries(tmp_path: Path) -> None:
+    """After a kill the kernel frees a node's memory first, and closes its connections then."""
+    path = write_exchange_folder(tmp_path, base_port=free_base_port())
+    line = [sys.executable, "-v", "-m", "exchange", "node", "--id", "1", "--config", str(path)]
+    loaded = set()
+    with subprocess.Popen(line, stderr=subprocess.PIPE, text=True) as node:
+        for said in node.stderr:
+            if said.startswith("import '"):
+                loaded.add(said.split("'")[1])
+            if "node 1 is up" in said:
+                node.kill()
+    assert "cluster.consensus.member" in loaded
+    assert not loaded & {"aiohttp", "rich", "harness", "exchange.commands.market"}
 
 
 def test_the_verbs_of_the_contract_are_there() -> None:
