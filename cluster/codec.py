@@ -247,7 +247,7 @@ class ClientFrame(NamedTuple):
     commands: bytes
 
 
-_CLIENT_FRAME_TYPES: Final = (str, int, int, bytes)
+_decode_batch = msgspec.msgpack.Decoder(tuple[int, int, int, tuple[ClientFrame, ...]]).decode
 
 
 def opening_frame(client_id: str, incarnation: int, first_number: int) -> ClientFrame:
@@ -278,21 +278,18 @@ def encode_batch(time_ns: int, frames: list[ClientFrame], rules_version: int) ->
 def decode_batch(payload: bytes, service: type[Service]) -> Batch:
     """Decode a log entry. Raises CodecError, also for an unsupported format or rules version: a
     node must stop rather than skip an entry or apply it differently."""
-    value = unpack(payload)
-    if type(value) is not tuple or not value:
-        raise CodecError("a log entry must be an array that begins with its version")
-    version, *fields = value
+    try:
+        version, rules, time_ns, frames = _decode_batch(payload)
+    except (msgspec.MsgspecError, ValueError) as error:
+        value = unpack(payload)
+        if type(value) is tuple and value and value[0] != BATCH_VERSION:
+            raise _of_another_program("format", value[0], BATCH_VERSION) from error
+        raise CodecError(f"a log entry must be (version, rules, time, frames): {error}") from error
     if version != BATCH_VERSION:
         raise _of_another_program("format", version, BATCH_VERSION)
-    if tuple(map(type, fields)) != (int, int, tuple):
-        raise CodecError("a log entry must be (version, rules, time, frames)")
-    rules, time_ns, frames = fields
     if not service.oldest_rules_version <= rules <= service.rules_version:
         raise _of_another_program("rules", rules, service.rules_version)
-    for fields in frames:
-        if type(fields) is not tuple or tuple(map(type, fields)) != _CLIENT_FRAME_TYPES:
-            raise CodecError("a frame in a log entry must be (client, incarnation, number, bytes)")
-    return Batch(time_ns, tuple(ClientFrame._make(fields) for fields in frames), rules)
+    return Batch(time_ns, frames, rules)
 
 
 def _of_another_program(what: str, found: Any, known: int) -> CodecError:
