@@ -58,6 +58,10 @@ _KIND_INDEX_TERM_BYTES: Final = _BODY.size - 4
 RECORD_BYTES: Final = _RECORD.size
 """Size of a record without its payload."""
 MARK_BYTES: Final = RECORD_BYTES + len(MARK_PAYLOAD)
+AHEAD_BYTES: Final = 256 << 10
+"""Zeros that a small flush writes behind its records when it reaches unwritten space. The first
+write to a reserved block also changes the file system's tables, which doubles the sync's time."""
+_SMALL_FLUSH_BYTES: Final = AHEAD_BYTES // 4
 
 
 class JournalError(Exception):
@@ -221,6 +225,8 @@ class SegmentWriter:
         self.segment_bytes = segment_bytes
         self._segments: list[SegmentFile] = []
         self._file: DiskFile | None = None
+        self._written_end = 0
+        """Offset in the newest segment from which its blocks are only reserved."""
 
     @property
     def bytes_on_disk(self) -> int:
@@ -247,12 +253,12 @@ class SegmentWriter:
         self._create(last.path, last.reserved_bytes, content)
 
     def only_writes(self, length: int, first_index: int) -> bool:
-        """Whether a flush of so many bytes is a write and a sync, and neither makes nor removes a
-        file."""
+        """Whether a flush of so many bytes is a write and a sync, and neither writes ahead nor
+        makes or removes a file."""
         segments = self._segments
         return (
             bool(segments)
-            and segments[-1].used_bytes + length + MARK_BYTES <= segments[-1].reserved_bytes
+            and segments[-1].used_bytes + length + MARK_BYTES <= self._written_end
             and (len(segments) == 1 or segments[0].highest_index >= first_index)
         )
 
@@ -265,7 +271,11 @@ class SegmentWriter:
             self._begin_segment(before, needed)
         segment = self._segments[-1]
         assert self._file is not None
-        self._file.write_at(segment.used_bytes, data)
+        ahead = b""
+        if segment.used_bytes + needed > self._written_end and needed <= _SMALL_FLUSH_BYTES:
+            self._written_end = min(segment.used_bytes + AHEAD_BYTES, segment.reserved_bytes)
+            ahead = bytes(self._written_end - segment.used_bytes - len(data))
+        self._file.write_at(segment.used_bytes, data + ahead)
         self._file.sync_data()
         segment.used_bytes += len(data)
         segment.highest_index = max(segment.highest_index, highest_index)
@@ -300,6 +310,7 @@ class SegmentWriter:
                     self._disk.remove(temporary)
             raise
         self._file.write_at(0, content)
+        self._written_end = len(content)
         self._file.sync_data()
         self._disk.rename(temporary, path)
         self._disk.sync_directory(self._directory)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import subprocess
 import sys
 import threading
@@ -15,7 +16,7 @@ from crc32c import crc32c
 
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal, JournalError
-from cluster.storage.segment import EMPTY, SegmentHeader, encode_header, scan_segment
+from cluster.storage.segment import AHEAD_BYTES, EMPTY, SegmentHeader, encode_header, scan_segment
 from harness.simulation.disk import PowerLoss, SimulatedDisk
 
 WAL = Path("wal")
@@ -433,3 +434,30 @@ def test_one_stray_byte_among_the_zeros_of_a_segment_is_found(from_end: int) -> 
     scan = scan_segment(bytes(data), 1)
     assert (scan.end, scan.dirty_end) == (len(header), 200_001 - from_end)
     assert scan.damage is not None
+
+
+@pytest.mark.parametrize(("entry_bytes", "writes_ahead"), [(3_000, 4), (100_000, 0)])
+def test_small_flushes_find_their_space_written_ahead(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, entry_bytes: int, writes_ahead: int
+) -> None:
+    """The event loop never writes the zeros, and the file keeps its size."""
+    sizes, pwrite = [], os.pwrite
+    monkeypatch.setattr(
+        os, "pwrite", lambda fd, data, at: sizes.append(len(data)) or pwrite(fd, data, at)
+    )
+    journal = Journal(tmp_path, segment_bytes=3 * AHEAD_BYTES + 150_000)
+    entries = [(b"x" * entry_bytes, at + 1, 1) for at in range(900_000 // entry_bytes)]
+    on_thread = 0
+    for entry in entries:
+        journal.add(*entry)
+        job = journal.flush_begin()
+        on_thread += not journal.only_writes(job)
+        journal.flush_run(job)
+        journal.flush_end(job)
+    journal._destroy()
+    assert sum(size > 140_000 for size in sizes) == writes_ahead
+    assert on_thread == (writes_ahead or len(entries))
+    assert [path.stat().st_size for path in tmp_path.glob("*.seg")] == [3 * AHEAD_BYTES + 150_000]
+    again = Journal(tmp_path)
+    assert again[:] == entries
+    again._destroy()
