@@ -282,14 +282,18 @@ def decode_batch(payload: bytes, service: type[Service]) -> Batch:
         version, rules, time_ns, frames = _decode_batch(payload)
     except (msgspec.MsgspecError, ValueError) as error:
         value = unpack(payload)
-        if type(value) is tuple and value and value[0] != BATCH_VERSION:
-            raise _of_another_program("format", value[0], BATCH_VERSION) from error
+        if type(value) is tuple and len(value) > 1:
+            _check_versions(value[0], value[1], service)  # another program may have other fields
         raise CodecError(f"a log entry must be (version, rules, time, frames): {error}") from error
+    _check_versions(version, rules, service)
+    return Batch(time_ns, frames, rules)
+
+
+def _check_versions(version: Any, rules: Any, service: type[Service]) -> None:
     if version != BATCH_VERSION:
         raise _of_another_program("format", version, BATCH_VERSION)
-    if not service.oldest_rules_version <= rules <= service.rules_version:
+    if type(rules) is int and not service.oldest_rules_version <= rules <= service.rules_version:
         raise _of_another_program("rules", rules, service.rules_version)
-    return Batch(time_ns, frames, rules)
 
 
 def _of_another_program(what: str, found: Any, known: int) -> CodecError:

@@ -289,6 +289,7 @@ def test_a_batch_of_another_format_or_of_other_rules_is_refused():
         ((codec.BATCH_VERSION + 1, 0, ()), newer),
         ((codec.BATCH_VERSION - 1, 0, ()), older),
         ((codec.BATCH_VERSION, RULES_VERSION + 1, 0, ()), newer),
+        ((codec.BATCH_VERSION, RULES_VERSION + 1, 0, (("a", 1, 1, b"x", 5),)), newer),
         ((codec.BATCH_VERSION, OLDEST_RULES_VERSION - 1, 0, ()), older),
     ):
         with pytest.raises(CodecError, match=advice):
