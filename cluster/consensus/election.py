@@ -3,7 +3,7 @@
 pysyncobj starts an election only when this module asks for one:
 
 * The connection to the leader broke (its process died): at once, staggered by rank, so that the
-  members do not split their votes. A member does not wait for one that has a shorter log.
+  members do not split their votes. A member does not wait for one that cannot win.
 * The leader is connected but silent for `suspect_after_s` (it hangs, or the network is cut). The
   timeout grows up to eightfold where pauses are usual, as on an overloaded machine.
 * There has been no leader since the start.
@@ -186,8 +186,8 @@ class ElectionTimer:
         if self.leader_id == self._node_id or hears_leader:
             return False
         theirs = _log_end(message)
-        if theirs < last and self._awaits_turn:
-            self._deadline_s = now_s
+        if theirs < last and self._awaits_turn and self.majority == len(self.others):
+            self._deadline_s = now_s  # the sender cannot win without this member's vote
         if theirs < last or message["term"] <= term:
             return False
         if self._is_asking and theirs == last and self._node_id < peer_id:

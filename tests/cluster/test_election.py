@@ -37,6 +37,17 @@ def test_a_member_with_a_longer_log_does_not_wait_for_the_first_in_rank():
     assert not third.starts_round(10.022), "a repeated question does not end its round"
 
 
+def test_of_five_members_one_with_a_longer_log_waits_because_the_first_may_win_without_it():
+    third = ElectionTimer(
+        3, (1, 2, 3, 4, 5), suspect_after_s=SUSPECT_S, now_s=0.0, rng=random.Random(3)
+    )
+    third.heard_leader(1, 10.0)
+    third.lost_connection(1, 10.02)
+    assert not third.grants(2, ask(last=(1, 5)), now_s=10.021, term=1, last=(1, 6))
+    assert not third.starts_round(10.021)
+    assert third.starts_round(10.02 + STAGGER_S)
+
+
 def test_a_broken_connection_to_another_follower_means_nothing():
     second = member(2)
     second.heard_leader(1, 10.0)
