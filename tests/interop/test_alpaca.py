@@ -198,12 +198,14 @@ def test_trade_updates_come_over_the_stream(venue: Venue) -> None:
         return any(update.event == "fill" for update in updates)
 
     eventually(trade_until_heard)
+    venue.trade(11, 100.01)  # the updates of earlier trades may still be on their way
+    eventually(lambda: updates[-1].qty == 11)
     stream.stop()
     running.join(10)
     events = [update.event for update in updates[-2:]]
     assert events == ["new", "fill"]
     assert (updates[-2].order.status, updates[-1].order.status) == ("new", "filled")
-    assert (updates[-1].qty, updates[-1].price) == (10, 100.01)
+    assert (updates[-1].qty, updates[-1].price) == (11, 100.01)
 
 
 def test_market_data_comes_over_rest_and_stream(venue: Venue) -> None:

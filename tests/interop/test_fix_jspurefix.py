@@ -71,7 +71,7 @@ def test_it_trades_loses_its_line_and_finds_nothing_to_reject(
                 await buyer.answer(ClOrdID="rest", CumQty="250")
 
                 buyer.send("D", **order(version, "rest", BUY, 300))
-                await buyer.answer(ClOrdID="rest", OrdStatus="8", OrdRejReason="6")
+                await buyer.answer(ClOrdID="rest", ExecType="8", OrdStatus="1", OrdRejReason="6")
                 buyer.send("D", **order(version, "far", BUY, 300, Price=500))
                 await buyer.answer(ClOrdID="far", OrdStatus="8")
                 buyer.send("F", **order(version, "lost", BUY, 300), OrigClOrdID="never")
