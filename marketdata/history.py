@@ -13,7 +13,7 @@ import sqlite3
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from datetime import tzinfo
+from datetime import date, datetime, tzinfo
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
@@ -62,6 +62,11 @@ class TradeHistory:
         self._dated = 0
         """The number after the last message whose date is known."""
         self._written_s = 0.0
+
+    @property
+    def today(self) -> date:
+        """The date of the daily candles that are not finished."""
+        return datetime.fromtimestamp(time.time(), self._zone).date()
 
     async def start(self) -> None:
         """Open the file. File errors do not stop trading; `failed` reports them."""

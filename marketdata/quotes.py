@@ -116,7 +116,8 @@ class QuotePages:
         if len(books) * limit > 10 * MAX_CANDLES:
             limit = max(1, 10 * MAX_CANDLES // len(books))
         rows = [await self._history(book.symbol, interval, first, end, limit) for book in books]
-        return _json(b'{"interval": "%s", "history": [%s]}' % (interval.encode(), b", ".join(rows)))
+        head = f'"interval": "{interval}", "today": "{self._view.history.today}"'
+        return _json(b'{%s, "history": [%s]}' % (head.encode(), b", ".join(rows)))
 
     async def _history(
         self, symbol: str, interval: str, first: int | None, end: int | None, limit: int

@@ -235,6 +235,7 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
         token_key=config.data_dir / "web-logins.key",
         marketdata=config.addresses.marketdata_http,
         sessions=config.sessions,
+        time_zone=config.trading_day.time_zone,
     )
 
 

@@ -182,7 +182,7 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
             *alpaca_orders.OrderHandlers(trading).routes(),
             *alpaca_account.AccountHandlers(trading, instruments).routes(),
             *alpaca_market.MarketHandlers(
-                self._market_data, instruments, self._market_status
+                self._market_data, instruments, self._market_status, self.settings.time_zone
             ).routes(),
             *self._trade_updates.routes(),
             *self._data_stream.routes(),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import UTC, tzinfo
 from pathlib import Path
 from typing import Annotated
 
@@ -42,4 +43,6 @@ class WebGatewaySettings(WebSettings, ProcessSettings):
     """HTTP of the market-data process."""
     sessions: dict[str, str]
     """Account of each session in exchange.toml: orders over FIX and OUCH are shown, too."""
+    time_zone: tzinfo = UTC
+    """Of the exchange: it decides which date is today."""
     gateway_id: str = "web-1"

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
-from web_lab import Site
+from web_lab import Site, web_lab
 
-from gateway.web.alpaca.market import BarsQuery, MarketHandlers, SymbolsQuery
+from gateway.web.alpaca.market import BarsQuery, CalendarQuery, MarketHandlers, SymbolsQuery
 from harness.local import wait_for
 
 DAYS = [f"2030-01-0{day}T00:00:00Z" for day in range(1, 6)]
@@ -41,10 +44,24 @@ class FiveDays:
         return {"history": [page]} if path == "/v1/history" else page
 
 
-def ask(handler: str, query: Any) -> Any:
+def ask(handler: str, query: Any, zone: str = "UTC") -> Any:
     stub: Any = FiveDays()
-    handlers = MarketHandlers(stub, stub, stub)
+    handlers = MarketHandlers(stub, stub, stub, ZoneInfo(zone))
     return asyncio.run(getattr(handlers, handler)(SimpleNamespace(query=query)))
+
+
+@pytest.mark.parametrize(
+    ("zone", "now", "day", "first_hour"),
+    [("America/New_York", "2030-01-03T02:00Z", 2, 3), ("Asia/Tokyo", "2030-01-02T23:00Z", 3, 3)],
+)
+def test_today_is_the_date_at_the_exchange(
+    monkeypatch: pytest.MonkeyPatch, zone: str, now: str, day: int, first_hour: int
+) -> None:
+    monkeypatch.setattr("time.time", datetime.fromisoformat(now).timestamp)
+    for timeframe, close in (("1Day", day), ("1Hour", first_hour)):
+        bars = ask("bars", BarsQuery(symbols="AAPL", timeframe=timeframe), zone)["bars"]
+        assert bars["AAPL"][0]["c"] == close
+    assert ask("calendar", CalendarQuery(), zone)[0]["date"] == f"2030-01-0{day}"
 
 
 @pytest.mark.parametrize(("sort", "closes"), [("asc", [2, 3, 4]), ("desc", [4, 3, 2])])
@@ -143,3 +160,17 @@ def test_the_data_stream_reports_no_trade_from_before_the_subscription(site: Sit
 def test_the_calendar_ends_with_the_last_date(site: Site) -> None:
     answer = site.run(site.lab.ask(site.ann, "GET", "/v2/calendar?start=9999-12-31"))
     assert [day["date"] for day in answer.body] == ["9999-12-31"]
+
+
+def test_pages_and_programs_are_told_the_date_at_the_exchange(tmp_path: Path) -> None:
+    """The zone is one whose date differs from that in UTC for the next hour."""
+    zone = "Etc/GMT+12" if datetime.now(UTC).hour < 11 else "Etc/GMT-14"
+    today = str(datetime.now(ZoneInfo(zone)).date())
+
+    async def run() -> None:
+        async with web_lab(tmp_path, {"trading_day.time_zone": f'"{zone}"'}) as lab:
+            ann = await lab.add_user("ann")
+            assert (await lab.ask(ann, "GET", "/v1/history?interval=1d")).body["today"] == today
+            assert (await lab.ask(ann, "GET", "/v2/calendar")).body[0]["date"] == today
+
+    asyncio.run(run())

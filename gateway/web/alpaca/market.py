@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
@@ -64,14 +64,17 @@ class CalendarQuery(Struct):
 
 
 class MarketHandlers:
-    """Public market data. `ask_market` returns the market status of a node."""
+    """Public market data. `ask_market` returns the market status of a node; `zone` is the
+    exchange's time zone."""
 
     def __init__(
         self,
         market_data: MarketData,
         instruments: Instruments,
         ask_market: Callable[[], Awaitable[Any]],
+        zone: tzinfo,
     ) -> None:
+        self._zone = zone
         self._market_data = market_data
         self._instruments = instruments
         self._ask_market = ask_market
@@ -132,8 +135,7 @@ class MarketHandlers:
 
     async def calendar(self, call: Call) -> list[dict[str, Any]]:
         """GET /v2/calendar. The exchange publishes its hours daily, so each day is listed whole."""
-        today = datetime.now(UTC).date()
-        first = _date("start", call.query.start, today)
+        first = _date("start", call.query.start, self._today())
         last = _date("end", call.query.end, first + min(timedelta(days=30), date.max - first))
         count = min((last - first).days + 1, _CALENDAR_DAYS_MAX)
         days = (first + timedelta(days=number) for number in range(count))
@@ -146,8 +148,9 @@ class MarketHandlers:
         if interval is None:
             known = "1Min, 5Min, 15Min, 1Hour, 1Day"
             raise ApiError(Code.INVALID_FIELD, f"timeframe must be one of {known}")
-        today_ns = time.time_ns() // _DAY_NS * _DAY_NS
-        start_ns = time_of("start", query.start, today_ns)
+        zone = UTC if interval == "1d" else self._zone  # a daily candle is dated midnight UTC
+        midnight = datetime.combine(self._today(), datetime.min.time(), zone)
+        start_ns = time_of("start", query.start, int(midnight.timestamp()) * _NS)
         end_ns = time_of("end", query.end, _LATEST_NS - _NS) // _NS * _NS + _NS
         token_symbol, _, token_time = (query.page_token or "").partition("@")
         is_descending = query.sort == "desc"
@@ -171,6 +174,9 @@ class MarketHandlers:
                     found.setdefault(symbol, []).extend(bars)
                 left -= len(bars)
         return {"bars": found, "next_page_token": None}
+
+    def _today(self) -> date:
+        return datetime.fromtimestamp(time.time(), self._zone).date()
 
     async def _newer_bars(
         self, symbol: str, interval: str, from_ns: int, to_ns: int, limit: int

@@ -178,7 +178,7 @@ export function selectNext(steps) {
 
 async function loadCloses() {
   const answer = await request("GET", "/v1/history?interval=1d&limit=2").catch(() => null);
-  const today = new Date().toISOString().slice(0, 10);
+  const today = answer?.today;
   /** @type {Record<string, number>} */
   const closes = {};
   for (const { symbol, reference } of Object.values(store.state.instruments)) {

@@ -134,9 +134,10 @@ class History(Candles):
 
 
 class HistoryList(Struct):
-    """Candles of several instruments."""
+    """Candles of several instruments. `today` is the date in the exchange's time zone."""
 
     interval: Interval
+    today: str
     history: list[Candles]
 
 
