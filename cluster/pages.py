@@ -13,8 +13,9 @@ import os
 import signal
 import socket
 import sys
+import time
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from cluster.codec import unpack
 from cluster.http import CONDITION, LINE_BYTES_MAX, QUESTION
@@ -27,12 +28,21 @@ from cluster.timings import Pauses, Timings, histograms
 ANSWER_S: Final = 1.0
 """A node that takes longer counts as one that hangs."""
 _QUESTION_EVERY_S: Final = 0.05
+_ELECTION_S: Final = 0.1
 _NICENESS: Final = 5
 _ANSWER_BYTES_MAX: Final = 256 << 10
 
 
 def _not_ready(why: str = f"the node has not answered for {ANSWER_S:g} s") -> web.HTTPException:
     return web.HTTPServiceUnavailable(text=f"not ready: {why}\n")
+
+
+def _end() -> NoReturn:
+    """The node has ended. Free its port and all connections at once, but the memory later: that
+    takes a core for some milliseconds, and other nodes on this machine may be electing a leader."""
+    os.closerange(0, max(map(int, os.listdir("/proc/self/fd"))) + 1)
+    time.sleep(_ELECTION_S)
+    os._exit(0)
 
 
 class NodeLink:
@@ -75,8 +85,7 @@ class NodeLink:
         except OSError:
             data = b""
         if not data:
-            # The node has ended and needs the port when it restarts, so exit at once.
-            os._exit(0)
+            _end()
         values = unpack(data[1:])
         if data[:1] == CONDITION:
             self.condition = Condition(*values)
