@@ -175,7 +175,8 @@ MISTAKES: Final = {
 
 def _knows_its_own(member: Member) -> bool:
     """Whether a node has enough committed entries to recognise another exchange; the first ones are
-    the same everywhere. A node with a damaged disk will restart with an empty one."""
+    the same everywhere. Only those on its disk count, because it may restart. A node with a damaged
+    disk will restart with an empty one."""
     if member.flipped or not member.is_voter or member.journal is None:
         return False
-    return member.journal.commit_index > 6
+    return min(member.journal.commit_index, member.journal.durable_index) > 6
