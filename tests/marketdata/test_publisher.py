@@ -262,9 +262,11 @@ def test_a_restored_publisher_goes_on_with_the_same_numbers_and_bytes(
     flow = OrderFlow(seed)
     batches = [flow.opening(), *(flow.batch(size) for size in sizes)]
     at_the_end = snapshot_of(batches)
-    taken_at = data.draw(st.integers(0, len(batches)), "batches in the snapshot")
-    flushed_at = data.draw(st.integers(taken_at, len(batches)), "when the files were flushed")
-    killed_at = data.draw(st.integers(flushed_at, len(batches)), "when the process was killed")
+    taken_at = data.draw(st.integers(0, len(batches)), label="batches in the snapshot")
+    flushed_at = data.draw(st.integers(taken_at, len(batches)), label="when the files were flushed")
+    killed_at = data.draw(
+        st.integers(flushed_at, len(batches)), label="when the process was killed"
+    )
     folder = tmp_path_factory.mktemp("itch")
 
     async def before() -> None:
