@@ -23,7 +23,7 @@ from cluster.build import run_module
 from cluster.codec import pack
 from cluster.limited_log import LimitedLog
 from cluster.settings import Address
-from cluster.status import Condition
+from cluster.status import Condition, Progress
 
 QUESTION: Final = b"?"
 """Everything else that the process sends is a line for the log."""
@@ -33,6 +33,7 @@ CONDITION: Final = b"C"
 CONDITION_S: Final = 1.0
 """How old the condition in a page may be."""
 LINE_BYTES_MAX: Final = 400
+_PEERS: Final = Progress._fields.index("peers_connected")
 _TIMED: Final = 10
 """One answer in this many is timed: reading the thread's clock costs a tenth of an answer."""
 _PORT_FREE_S: Final = 1.0
@@ -69,6 +70,7 @@ class NodeHttp:
         self._node = node
         self._bind = bind
         self._names = names
+        self._peers: Sequence[int] = []
         self._port: socket.socket | None = None
         self._process: subprocess.Popen[bytes] | None = None
         self._socket: socket.socket | None = None
@@ -121,7 +123,7 @@ class NodeHttp:
         if data == QUESTION:
             self._again_s = _AGAIN_S
             self.answers += 1
-            self._tell(PROGRESS, self._node.progress)
+            self._tell(PROGRESS, self._progress)
             if is_timed:
                 ended_s = time.thread_time()
                 clock_s = time.thread_time() - ended_s
@@ -130,6 +132,14 @@ class NodeHttp:
             logger.warning("HTTP: %s", data.decode("utf-8", "replace"))
         else:
             self._ended()
+
+    def _progress(self) -> tuple[Any, ...]:
+        """A page that shows a new peer also shows its lag and the warnings about it."""
+        progress = self._node.progress()
+        if progress[_PEERS] != self._peers:
+            self._peers = progress[_PEERS]
+            self.tell_condition()
+        return progress
 
     def tell_condition(self) -> None:
         """Send the condition now and once a second."""

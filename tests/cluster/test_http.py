@@ -37,7 +37,8 @@ class FakeNode:
 
     def condition(self) -> Condition:
         status = {"node_id": 1, "warnings": ["the clock is wrong"]}
-        return Condition(status, 0.0, [(2, 7)], [(2, 1_500_000)], [], {}, Pauses().counted)
+        lags = [(self.now.peers_connected[0], 7)]
+        return Condition(status, 0.0, lags, [(2, 1_500_000)], [], {}, Pauses().counted)
 
 
 def free_port() -> int:
@@ -79,7 +80,9 @@ def test_the_pages_say_what_the_node_says():
             assert '"clock_offset_ms": {"2": 1.5}' in status
             assert '"warnings": ["the clock is wrong"]' in status
             node.now = LEADING._replace(leader_id=None, peers_connected=(3,))
-            assert '"peers_connected": [3]' in await ask(address, "GET /status")
+            status = await ask(address, "GET /status")
+            assert '"peers_connected": [3]' in status
+            assert '"peer_lag_entries": {"3": 7}' in status
             answer = await ask(address)
             assert answer.startswith("HTTP/1.1 503 ")
             assert answer.endswith("\r\n\r\nnot ready: no leader\n")
