@@ -403,6 +403,9 @@ class Disaster:
     async def happens(self) -> None:
         cluster, load = self.cluster, await trading(self.cluster)
         self.survivor = await follower_of(cluster, load)
+        for _ in range(3):  # a commit reaches its disk only with a later entry
+            await load.new_order_is_answered()
+            await cluster.caught_up(self.survivor)
         cluster.send_signal(self.survivor, signal.SIGSTOP)
         await load.new_order_is_answered()
         await load.new_order_is_answered()
