@@ -40,9 +40,11 @@ def _not_ready(why: str = f"the node has not answered for {ANSWER_S:g} s") -> we
 def _end() -> NoReturn:
     """The node has ended. Free its port and all connections at once, but the memory later: that
     takes a core for some milliseconds, and other nodes on this machine may be electing a leader."""
-    os.closerange(0, max(map(int, os.listdir("/proc/self/fd"))) + 1)
-    time.sleep(_ELECTION_S)
-    os._exit(0)
+    try:
+        os.closerange(0, max(map(int, os.listdir("/proc/self/fd"))) + 1)
+        time.sleep(_ELECTION_S)
+    finally:  # listing fails when no descriptor is left
+        os._exit(0)
 
 
 class NodeLink:

@@ -3,6 +3,8 @@
 import asyncio
 import signal
 import socket
+import subprocess
+import sys
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -254,3 +256,11 @@ def test_a_node_that_replays_its_journal_answers(
         await node.close()
 
     uvloop.run(run())
+
+
+def test_the_process_ends_even_if_it_has_no_descriptor_left():
+    program = (
+        "import resource; from cluster.pages import _end; "
+        "resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3)); _end()"
+    )
+    assert subprocess.run([sys.executable, "-c", program], timeout=30, check=False).returncode == 0
