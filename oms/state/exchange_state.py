@@ -301,6 +301,11 @@ class ExchangeState:
         order.position = guard.account.position_in(guard.ledger.securities[order.symbol])
         order.hold(order.leaves_qty, price)
 
+    def note_busy(self) -> None:
+        """Mark the instruments that have jobs, after a restore."""
+        for _, symbol in self.work.of_instruments():
+            self.listings[symbol].busy_jobs += 1
+
     def note_leaving(self) -> None:
         """Record in each listing which orders are being canceled because their owner is halted."""
         everywhere: dict[str, int] = {}

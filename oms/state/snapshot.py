@@ -217,6 +217,7 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
         _restore_records(state, parts, *records)
     _restore_sections(state, parts, sections)
     state.note_leaving()
+    state.note_busy()
     return state
 
 

@@ -152,6 +152,7 @@ class Listing:
     """The sessions whose orders are being canceled because they are halted, each with the last
     affected order_id. These orders no longer trade."""
     is_plain: bool = True  # no special orders, auction or protection, so `book` alone decides
+    busy_jobs: int = 0  # the jobs that work on its orders (oms.state.work.OF_AN_INSTRUMENT)
 
     def __post_init__(self, new_containers: Callable[[Listing], Containers]) -> None:
         self.symbol, self.stock_locate = self.instrument.symbol, self.instrument.stock_locate
@@ -271,6 +272,11 @@ class Listing:
         return self.books.reduce(order, quantity)
 
     @property
+    def is_busy(self) -> bool:
+        """Whether a job is in the middle of its work on the orders. Others must leave them alone."""
+        return self.busy_jobs > 0
+
+    @property
     def is_held(self) -> bool:
         """Whether an operator has halted or closed the instrument. A timed pause does not count."""
         return self.held is not None and not self.phase_ends_ns
@@ -285,7 +291,7 @@ class Listing:
     def check_invariants(self) -> None:
         band = price_band(self.auction_reference, self.instrument.price_band_bps)
         assert self.has_luld or band == (self.band_low, self.band_high), f"the band is not {band}"
-        if self.trading_state == TradingState.TRADING:
+        if self.trading_state == TradingState.TRADING and not self.is_busy:
             self.books.check_invariants(is_bounded=self.has_range)
             assert not self.triggered, "triggered orders have not had their turn"
             assert not len(self.collected), "orders are collected while others trade"

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from oms.commands import as_tuples
 
@@ -32,6 +32,16 @@ class JobKind(IntEnum):
     LIQUIDATE = 5
     STATE_OPENING = 10
     STATE_CLOSING = 11
+    SETTLE = 20
+
+
+OF_AN_INSTRUMENT: Final = frozenset(
+    {
+        JobKind.SETTLE,
+    }
+)
+"""The jobs whose subject is a symbol, and which keep that instrument busy until they are done.
+Nothing else changes its orders meanwhile, so the pieces have the result of one command."""
 
 
 class Work:
@@ -58,6 +68,10 @@ class Work:
 
     def has(self, kind: JobKind, subject: str = "") -> bool:
         return (kind, subject) in self.waiting
+
+    def of_instruments(self) -> list[tuple[int, str]]:
+        """The waiting jobs that keep an instrument busy."""
+        return [job for job in self.waiting if job[0] in OF_AN_INSTRUMENT]
 
     def spent(self, now_ns: int) -> int:
         return self._spent if now_ns == self._time_ns else 0

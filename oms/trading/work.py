@@ -21,7 +21,7 @@ from typing import Final, TypeAlias
 from oms.events import Event
 from oms.state import work
 from oms.state.exchange_state import ExchangeState
-from oms.state.work import Cursor, JobKind
+from oms.state.work import OF_AN_INSTRUMENT, Cursor, JobKind
 
 Piece: TypeAlias = tuple[list[Event], Cursor | None]
 Step: TypeAlias = Callable[[ExchangeState, str, Cursor, int], Piece]
@@ -61,6 +61,8 @@ def start_job(
     """Perform the first piece of a job if the entry has room; for a small job it is the only one.
     A waiting job of the same kind and subject is replaced."""
     job = int(kind), subject
+    if kind in OF_AN_INSTRUMENT and job not in state.work.waiting:
+        state.listings[subject].busy_jobs += 1
     state.work.waiting[job] = cursor
     room = room_left(state)
     return _take_turn(state, job, room) if room > 0 else []
@@ -83,11 +85,21 @@ def finish_job(state: ExchangeState, kind: JobKind, subject: str = "") -> list[E
     return events
 
 
+def finish_instrument(state: ExchangeState, symbol: str) -> list[Event]:
+    """Complete the jobs that keep an instrument busy now, however long they take."""
+    events: list[Event] = []
+    while kinds := [kind for kind in sorted(OF_AN_INSTRUMENT) if state.work.has(kind, symbol)]:
+        events += finish_job(state, kinds[0], symbol)
+    return events
+
+
 def _take_turn(state: ExchangeState, job: tuple[int, str], room: int) -> list[Event]:
     kind, subject = job
     cursor = state.work.waiting.pop(job)
     spend(state, 1)  # a turn that finds nothing to do takes time, too
     events, following = STEPS[kind](state, subject, cursor, room)
-    if following is not None:
-        state.work.waiting.setdefault(job, following)
+    if following is not None and job not in state.work.waiting:
+        state.work.waiting[job] = following
+    elif kind in OF_AN_INSTRUMENT:
+        state.listings[subject].busy_jobs -= 1
     return events
