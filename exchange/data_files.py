@@ -1,0 +1,258 @@
+"""Every kind of file in the data folder, with its treatment in backup, restore, rescue and reset.
+
+These commands and `exchange verify` act by this table, and docs/backups.md shows it. A process that
+writes a new kind of file needs a row here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import Enum, auto
+from fnmatch import fnmatchcase
+from pathlib import Path, PurePath
+from typing import Final, NamedTuple
+
+ASIDE: Final = "aside"
+"""The folder in DATA into which commands move what they replace. Nothing is deleted."""
+
+
+class Backup(Enum):
+    """How a file gets into a backup."""
+
+    LEFT_OUT = "left out"
+    OF_ONE_NODE = "of one node, up to the position"
+    BEFORE = "copied before the position"
+    """In the order of the table. The file is replaced atomically or only grows, or each of its
+    records has a checksum."""
+    DATABASE_BEFORE = "copied by SQLite before the position"
+    DATABASE_CUT_BACK = "copied by SQLite, and cut back to the position"
+    WITH_DATABASE = "part of the database's copy"
+
+
+class Restore(Enum):
+    """What a restore does about a file."""
+
+    FROM_BACKUP = "from the backup"
+    FROM_BACKUP_OR_CUT_BACK = "from the backup, or else cut back"
+    WRITTEN = "written"
+    ABSENT = "starts without it"
+    SET_ASIDE = "set aside"
+    KEPT = "kept"
+
+
+class Rescue(Enum):
+    """What a rescue does about a file of the survivor, or of another process on its machine."""
+
+    COPIED = "copied"
+    WRITTEN = "written"
+    NOT_COPIED = "not copied"
+    KEPT_UNLESS_AHEAD = "kept, unless it is ahead"
+    CUT_BACK = "cut back"
+    KEPT = "kept"
+
+
+class Reset(Enum):
+    """What a reset does about a file."""
+
+    SET_ASIDE = "set aside"
+    KEPT = "kept"
+
+
+class Format(Enum):
+    """Selects the function that opens a file for `exchange verify` (backups/contents.py)."""
+
+    UNCHECKED = auto()
+    """No process relies on its content, or it is opened together with another file."""
+    OF_NODE = auto()
+    FIX_PROGRESS = auto()
+    FIX_STORE = auto()
+    OUCH_POSITIONS = auto()
+    OUCH_SESSION = auto()
+    WEB_JOURNAL = auto()
+    CANDLES = auto()
+    EXCHANGE_ID = auto()
+    LOGIN_KEY = auto()
+
+
+class Kind(NamedTuple):
+    """One kind of file. A pattern is a path below DATA with the wildcards of a shell; `**` at its
+    end stands for everything below a folder."""
+
+    content: str
+    patterns: tuple[str, ...]
+    format: Format
+    backup: Backup
+    restore: Restore
+    rescue: Rescue
+    reset: Reset
+
+
+_LOG: Final = Backup.OF_ONE_NODE, Restore.FROM_BACKUP, Rescue.COPIED, Reset.SET_ASIDE
+_SESSIONS: Final = Backup.BEFORE, Restore.FROM_BACKUP, Rescue.KEPT_UNLESS_AHEAD, Reset.SET_ASIDE
+_TRANSIENT: Final = Format.UNCHECKED, Backup.LEFT_OUT, Restore.ABSENT, Rescue.KEPT, Reset.SET_ASIDE
+_OF_MACHINE: Final = Format.UNCHECKED, Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.KEPT
+_FIX: Final = ("gateway-fix*", "gateway-drop-copy")
+_OUCH: Final = "gateway-ouch-*/sessions"
+_JOURNAL: Final = "gateway-web-*/events.db"
+_CANDLES: Final = "marketdata/candles-*.sqlite3"
+
+KINDS: Final = (
+    Kind(
+        "a node's journal",
+        ("node-*/wal/*.seg",),
+        Format.OF_NODE,
+        *(Backup.LEFT_OUT, Restore.WRITTEN, Rescue.COPIED, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "a node's right to vote",
+        ("node-*/wal/voter",),
+        Format.OF_NODE,
+        *(Backup.LEFT_OUT, Restore.WRITTEN, Rescue.WRITTEN, Reset.SET_ASIDE),
+    ),
+    Kind("snapshots", ("node-*/snapshots/*.snapshot",), Format.OF_NODE, *_LOG),
+    Kind("events", ("node-*/events/events-*.evt",), Format.OF_NODE, *_LOG),
+    Kind("feed messages", ("node-*/itch/itch-*.messages",), Format.OF_NODE, *_LOG),
+    Kind(
+        "a node's unfinished and damaged files",
+        ("node-*/incoming/*", "node-*/*/*.tmp", "node-*/snapshots/*.damaged"),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.NOT_COPIED, Reset.SET_ASIDE),
+    ),
+    # A position precedes the files that it describes: they may be ahead of it, but not behind.
+    Kind(
+        "a FIX gateway's position",
+        tuple(f"{folder}/progress" for folder in _FIX),
+        Format.FIX_PROGRESS,
+        *_SESSIONS,
+    ),
+    Kind(
+        "FIX sequence numbers and sent messages",
+        tuple(f"{folder}/*.store" for folder in _FIX),
+        Format.FIX_STORE,
+        *_SESSIONS,
+    ),
+    Kind("an OUCH gateway's positions", (f"{_OUCH}/positions",), Format.OUCH_POSITIONS, *_SESSIONS),
+    Kind("OUCH sessions", (f"{_OUCH}/*.session",), Format.OUCH_SESSION, *_SESSIONS),
+    Kind(
+        "OUCH messages of two days",
+        (f"{_OUCH}/*.ends", f"{_OUCH}/*.messages"),
+        Format.UNCHECKED,
+        *_SESSIONS,
+    ),
+    Kind(
+        "order history and statements",
+        (_JOURNAL,),
+        Format.WEB_JOURNAL,
+        *(Backup.DATABASE_BEFORE, Restore.FROM_BACKUP, Rescue.KEPT_UNLESS_AHEAD, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "candles and recent trades",
+        (_CANDLES,),
+        Format.CANDLES,
+        Backup.DATABASE_CUT_BACK,
+        *(Restore.FROM_BACKUP_OR_CUT_BACK, Rescue.CUT_BACK, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "the latest transactions of a database",
+        (f"{_JOURNAL}-*", f"{_CANDLES}-*"),
+        Format.UNCHECKED,
+        *(Backup.WITH_DATABASE, Restore.ABSENT, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "the mark of a damaged database",
+        (f"{_JOURNAL}.damaged", f"{_CANDLES}.damaged"),
+        *_TRANSIENT,
+    ),
+    Kind("feed messages for re-requests", ("marketdata/itch-*.messages",), *_TRANSIENT),
+    Kind(
+        "the exchange of a folder",
+        ("gateway-*/exchange-id", "operations*/exchange-id"),
+        Format.EXCHANGE_ID,
+        *(Backup.LEFT_OUT, Restore.WRITTEN, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "keys that sign logins",
+        ("web-logins.key", "operations-logins.key"),
+        Format.LOGIN_KEY,
+        *(Backup.LEFT_OUT, Restore.SET_ASIDE, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "sockets, unfinished files, and files of earlier releases",
+        (
+            *("gateway-*/control.sock", "gateway-*/*.tmp", "gateway-*/*.new", f"{_OUCH}/*.tmp"),
+            *("operations*/*.tmp", "*.key.tmp", "gateway-ouch-*/day"),
+        ),
+        *_TRANSIENT,
+    ),
+    Kind(
+        "the work of a backup, restore or rescue",
+        ("*.partial/**",),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind("logs and pid files", ("log/*", "run/*"), *_OF_MACHINE),
+    Kind("what was set aside", (f"{ASIDE}/**",), *_OF_MACHINE),
+)
+
+
+def kind_of(name: PurePath | str) -> Kind | None:
+    """The kind of a file, by its path below DATA; None if no process writes such a file."""
+    parts = PurePath(name).parts
+    if parts[0].endswith(".partial"):  # such as node-2.partial, which is no node's folder yet
+        parts = (".partial", *parts[1:])
+    return next((kind for kind in KINDS if any(_fits(parts, p) for p in kind.patterns)), None)
+
+
+def _fits(parts: tuple[str, ...], pattern: str) -> bool:
+    wanted = pattern.split("/")
+    if wanted[-1] == "**":
+        return len(parts) > 1 and fnmatchcase(parts[0], wanted[0])
+    return len(parts) == len(wanted) and all(map(fnmatchcase, parts, wanted))
+
+
+def files_of(kind: Kind, data: Path) -> Iterator[Path]:
+    """The files of a kind in a data folder. Each pattern is looked up when its turn has come."""
+    for pattern in kind.patterns:
+        for path in sorted(data.glob(f"{pattern}/*" if pattern.endswith("**") else pattern)):
+            if not path.is_dir() and kind_of(path.relative_to(data)) is kind:
+                yield path
+
+
+def unknown_files(data: Path) -> Iterator[Path]:
+    """The files in a data folder that have no kind. A folder that no pattern leads into is reported
+    as a whole. Raises OSError if a folder cannot be read."""
+
+    def below(folder: Path) -> Iterator[Path]:
+        try:
+            paths = sorted(folder.iterdir())
+        except FileNotFoundError:  # it has just been removed
+            return
+        for path in paths:
+            name = path.relative_to(data)
+            if not path.is_dir():
+                if kind_of(name) is None:
+                    yield path
+            elif _has_kinds(name.parts):
+                yield from below(path)
+            elif kind_of(name / "any") is None and name.parts != ("lost+found",):
+                yield path
+
+    return below(data)
+
+
+def _has_kinds(folder: tuple[str, ...]) -> bool:
+    """Whether patterns name single files in or below a folder."""
+    patterns = (each.split("/") for kind in KINDS for each in kind.patterns if "**" not in each)
+    return any(
+        len(wanted) > len(folder) and all(map(fnmatchcase, folder, wanted)) for wanted in patterns
+    )
+
+
+def as_markdown() -> str:
+    """The table for the manual."""
+    lines = ["| content | below `DATA` | backup | restore | rescue | reset |", "|---" * 6 + "|"]
+    for kind in KINDS:
+        treatments = (kind.backup.value, kind.restore.value, kind.rescue.value, kind.reset.value)
+        patterns = ", ".join(f"`{each}`" for each in kind.patterns)
+        lines.append(f"| {' | '.join((kind.content, patterns, *treatments))} |")
+    return "\n".join(lines) + "\n"
