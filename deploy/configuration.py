@@ -12,7 +12,7 @@ from cluster.server.small_files import write_file
 from exchange.config.keys import toml_text
 from exchange.config.process_table import NODE
 from exchange.config.text import default_text
-from exchange.new_folder import new_config
+from exchange.new_folder import RETENTIONS, new_config
 
 PATH: Final = Path(__file__).with_name("exchange.toml")
 _HEADER: Final = """\
@@ -26,6 +26,7 @@ _HEADER: Final = """\
 #
 """
 _VALUES: Final[dict[str, Any]] = {
+    **RETENTIONS,
     "data_dir": "/data",
     "allow_plaintext_on_network": True,
     "tls.authority": "tls/ca.pem",

@@ -131,6 +131,17 @@ KINDS: Final = (
         Format.FIX_STORE,
         *_SESSIONS,
     ),
+    Kind(
+        "earlier sent FIX messages",
+        tuple(f"{folder}/*.sent/*.messages" for folder in _FIX),
+        Format.UNCHECKED,
+        *_SESSIONS,
+    ),
+    Kind(
+        "their indexes",
+        tuple(f"{folder}/*.sent/*.index*" for folder in _FIX),
+        *_TRANSIENT,
+    ),
     Kind("an OUCH gateway's positions", (f"{_OUCH}/positions",), Format.OUCH_POSITIONS, *_SESSIONS),
     Kind("OUCH sessions", (f"{_OUCH}/*.session",), Format.OUCH_SESSION, *_SESSIONS),
     Kind(

@@ -28,6 +28,10 @@ _CASH: Final = 1_000_000
 PASSWORDS: Final = "passwords.csv"
 """The members' passwords; exchange.toml has only their hashes."""
 _FIX_PASSWORD_LENGTH: Final = 20
+RETENTIONS: Final[dict[str, object]] = {
+    "fix.kept_days": 30,
+}
+"""Written into a new file. Without such a key, a file keeps all that its release kept."""
 
 
 def new_config(*, with_pages: bool) -> Config:
@@ -81,6 +85,7 @@ def write_exchange_folder(
         if is_made and (folder / name).exists():
             raise ConfigError(str(folder / name), "already exists", "exchange init other-folder")
     values: dict[str, object] = {
+        **RETENTIONS,
         "cluster.id": new_cluster_id(),
         # Random, so that exchanges in one network differ.
         "marketdata.feed_session": _random_text(10).upper(),

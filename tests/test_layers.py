@@ -41,7 +41,7 @@ FORBIDDEN = {
 # pysyncobj, and who measures it as it comes. And the only way to aiohttp that does not slow down
 # the start of a process.
 HOMES = {
-    "struct": {"protocols", "cluster", "gateway.fix.session_layer.store"},
+    "struct": {"protocols", "cluster", "gateway.fix.session_layer"},
     "msgpack": {"cluster.codec", "native.events"},
     "msgspec": {
         "cluster.codec",

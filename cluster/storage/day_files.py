@@ -23,6 +23,9 @@ Only a snapshot, which needs complete files, waits with them.
 
 A file that is not the last is never changed, and the last one only grows; copied as they are they
 are the files of another node.
+
+A start checks the newest file that it needs, and of the others only the headers. Their blocks are
+checked when they are read, so the time of a start does not grow with the files.
 """
 
 from __future__ import annotations
@@ -71,6 +74,7 @@ _BLOCK = struct.Struct("<IIQI")
 _DIGITS: Final = 20
 _LABEL_BYTES: Final = 16
 _PROBLEMS_TOLD: Final = 3
+_UNUSABLE: Final = "%s: the oldest item is now %d; unusable files are removed: %s"
 _ANY_KIND: Final = re.compile(r"[a-z]+-[0-9]+\.[a-z]+")
 
 logger = logging.getLogger(__name__)
@@ -131,6 +135,8 @@ class _Segment:
     # 16 bytes of memory for some 64 KiB of file
     block_firsts: array[int] = field(default_factory=lambda: array("Q"))
     block_offsets: array[int] = field(default_factory=lambda: array("Q"))
+    unindexed: tuple[int, int] | None = None
+    """Number and offset of the first block that the arrays lack; None: they have all."""
 
     def add(self, first: int, end: int, size: int) -> None:
         """Record a block, with which the file has this size."""
@@ -138,15 +144,31 @@ class _Segment:
         self.block_offsets.append(self.size)
         self.end, self.size = end, size
 
+    def index_through(self, number: int, read_at: _ReadAt) -> None:
+        """Follow the heads of the blocks up to that of item `number`. Raises DayFileError."""
+        while self.unindexed is not None and self.unindexed[0] <= number:
+            first, offset = self.unindexed
+            head = read_at(offset, _BLOCK.size)
+            if len(head) < _BLOCK.size:
+                raise DayFileError(f"{self.path}: ends with item {first - 1}, not {self.end - 1}")
+            _, length, found, count = _BLOCK.unpack(head)
+            if found != first:
+                text = f"item {found} follows {first - 1}"
+                raise DayFileError(f"{self.path} at byte {offset}: {text}")
+            self.block_firsts.append(first)
+            self.block_offsets.append(offset)
+            self.unindexed = first + count, offset + _BLOCK.size + length
+
 
 @dataclass
 class DayFiles:
     """The files of one kind in one folder. One thread only; every method may raise OSError.
 
     Opening drops everything from item `resume_at` on (1: everything there is) and keeps the files
-    that lead up to it without a gap; a warning names damaged or missing ones. Raises
-    ForeignDayFile, and changes nothing, if the files to continue have another `label` (at most 16
-    bytes). Beyond `max_bytes` in all, the oldest files are removed.
+    that lead up to it. When the start or a read finds a damaged or missing file, a warning names
+    it, and the items begin behind it. Raises ForeignDayFile, and changes nothing, if the files to
+    continue have another `label` (at most 16 bytes). Beyond `max_bytes` in all, the oldest files
+    are removed.
     """
 
     kind: FileKind
@@ -166,6 +188,8 @@ class DayFiles:
         self._waiting: deque[Block] = deque()
         """Blocks that found the disk full, in order."""
         self._reading: tuple[_Segment, DiskFile] | None = None
+        self._given_up: deque[Path] = deque()
+        """Files up to a damaged one. They go one by one, because each removal stalls the node."""
         self.next_number = self.resume_at
         """Number of the next item to be appended."""
         self.disk.make_directory(self.directory)
@@ -251,11 +275,23 @@ class DayFiles:
         assert self.first_number <= number < self.next_number, (
             f"item {number}: {self.first_number} to {self.next_number - 1} are here"
         )
-        segment = self._segments[bisect_right(self._segments, number, key=lambda s: s.first) - 1]
-        at = bisect_right(segment.block_firsts, number) - 1
+        place = bisect_right(self._segments, number, key=lambda s: s.first) - 1
+        try:
+            return self._read_in(self._segments[place], number)
+        except DayFileError as error:
+            if place + 1 < len(self._segments):
+                self._stop_reading()
+                self._given_up += (segment.path for segment in self._segments[: place + 1])
+                del self._segments[: place + 1]
+                logger.warning(_UNUSABLE, self.directory, self.first_number, error)
+            raise
+
+    def _read_in(self, segment: _Segment, number: int) -> Block:
         read_at = self._file_of(segment).read_at
+        segment.index_through(number, read_at)
+        at = bisect_right(segment.block_firsts, number) - 1
         block, _ = _read_block(read_at, segment.path, segment.block_offsets[at], segment.size)
-        if block.first != segment.block_firsts[at]:
+        if not block.first == segment.block_firsts[at] <= number < block.end:
             raise DayFileError(f"{segment.path}: item {number} is not where it should be")
         return block._replace(end=min(block.end, segment.end))
 
@@ -303,13 +339,15 @@ class DayFiles:
         self._writing = file
         self._handed_over = 0
         self._segments.append(_Segment(first, path, first))
+        if self._given_up:
+            self.disk.remove(self._given_up.popleft())
         while self.total_bytes > self.max_bytes and len(self._segments) > 1:
             self._stop_reading()
             self.disk.remove(self._segments[0].path)
             del self._segments[0]
 
     def _resume(self, firsts: list[int]) -> list[_Segment]:
-        """From the newest file to the oldest: those that lead up to `next_number` without a gap."""
+        """From the newest file to the oldest: those that lead up to `next_number`."""
         end = self.next_number
         found: list[_Segment] = []
         problems: list[str] = []
@@ -320,7 +358,12 @@ class DayFiles:
             size = self.disk.file_size(path)
             try:
                 with closing(self.disk.open(path)) as file:
-                    segment = _scan(self.kind, file, path, size, range(first, end), self.label)
+                    if found and not problems:
+                        header = file.read_at(0, _HEADER.size)
+                        _check_header(header, path, self.kind, first=first, label=self.label)
+                        segment = _Segment(first, path, end, size, unindexed=(first, _HEADER.size))
+                    else:
+                        segment = _scan(self.kind, file, path, size, range(first, end), self.label)
                     if segment.size < size:
                         file.truncate(segment.size)
             except ForeignDayFile:
@@ -334,8 +377,7 @@ class DayFiles:
             why = "; ".join(problems[:_PROBLEMS_TOLD]) or "there are no files"
             if len(problems) > _PROBLEMS_TOLD:
                 why += f"; and {len(problems) - _PROBLEMS_TOLD} more"
-            text = "%s: the oldest item is now %d; unusable files are removed: %s"
-            logger.warning(text, self.directory, end, why)
+            logger.warning(_UNUSABLE, self.directory, end, why)
         return found[::-1]
 
 

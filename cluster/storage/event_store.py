@@ -230,8 +230,8 @@ class EventStore:
             block = self._files.read(seq)
         except (OSError, DayFileError) as error:
             raise EventStoreError(
-                f"{error}. Restart this node: it checks its files and continues without the "
-                "damaged ones; other nodes have the events"
+                f"{error}. Restart this node if the error repeats: it continues without the "
+                "damaged file and the older ones; other nodes have the events"
             ) from error
         payload, at = block.payload, 0
         while seq < block.end:

@@ -68,6 +68,10 @@ _SHOWN: Final[dict[str, dict[str, str]]] = {
     "ouch_users": {"username": "", "password": "in clear: only for tests", "account": ""},
 }
 """The keys in the file and their comments, by table; of a list, those of its first member."""
+_RETENTIONS: Final = {
+    "kept_days": "for which sent messages can be resent; 0: no limit",
+}
+"""Comments of keys that are written only for a new exchange."""
 _NEW_EXCHANGE: Final = """
 # A new exchange starts with these; `exchange apply` adds later entries.
 """
@@ -117,5 +121,6 @@ def _lines(section: Any, shown: dict[str, str], changed: dict[str, str]) -> str:
     lines = []
     for name in dict.fromkeys([*shown, *changed, *others]):
         value = changed.get(name) or keys[name].kind.write(getattr(section, name))
-        lines.append(f"{name} = {value}" + (f"  # {shown[name]}\n" if shown.get(name) else "\n"))
+        comment = shown.get(name) or _RETENTIONS.get(name)
+        lines.append(f"{name} = {value}" + (f"  # {comment}\n" if comment else "\n"))
     return "".join(lines)

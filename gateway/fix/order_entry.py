@@ -59,6 +59,7 @@ from gateway.fix.client_session import ClientSession, TimedEvent, Times
 from gateway.fix.connection import Connection
 from gateway.fix.inbox import Inbox
 from gateway.fix.session_layer.logon import logon_problem, version_of
+from gateway.fix.session_layer.retention import Retention
 from gateway.fix.session_layer.schedule import Periods
 from gateway.fix.session_layer.session import (
     LOGOUT,
@@ -139,6 +140,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Trading session -> the client sessions that receive its events."""
         self._set_clients(settings)
         self._periods = Periods(settings.schedule)
+        self._retention = Retention()
         self._admission = ConnectionAdmission(
             settings, self.sessions, self.removed, self._passwords, self.counters, self.clock_ns
         )
@@ -151,7 +153,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             for comp_id in settings.sessions:
                 if comp_id not in self.sessions:
                     path = settings.data_dir / f"{quote(comp_id, safe='')}.store"
-                    stores[comp_id] = SessionStore(path, sync=settings.store_sync)
+                    stores[comp_id] = SessionStore(
+                        path, sync=settings.store_sync, clock_ns=self.clock_ns
+                    )
         except StoreError:
             for store in stores.values():
                 store.close()
@@ -628,6 +632,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if self.last_event_seq > self._progress.event_seq and not is_holding:
             self._progress.write(self.last_event_seq)
         self._follow_cluster(now_ns)
+        self._retention.tick(self.sessions.values(), self.settings, now_ns)
 
     def _follow_schedule(self, now_ns: int) -> None:
         """End sessions with their hours, and restart their numbers with a new period. To be called

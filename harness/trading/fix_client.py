@@ -47,6 +47,10 @@ class SentMessages:
         self._kept = kept
         self._messages: list[StoredMessage] = []
 
+    @property
+    def oldest_seq(self) -> int:
+        return self.next_out - len(self._messages)
+
     def append_sent(
         self, seq: int, frame: bytes, *, event_seq: int, answered_seq: int, is_admin: bool
     ) -> None:
@@ -57,7 +61,7 @@ class SentMessages:
 
     def read_sent(self, first_seq: int, last_seq: int) -> Iterator[StoredMessage]:
         """The messages first_seq .. last_seq. A resend fills the gap of those that are not kept."""
-        oldest = self.next_out - len(self._messages)
+        oldest = self.oldest_seq
         for seq in range(first_seq, min(last_seq + 1, self.next_out)):
             yield self._messages[seq - oldest] if seq >= oldest else StoredMessage(seq, True, b"")
 

@@ -87,7 +87,7 @@ void write_record_head(uint8_t *record, size_t message_size, uint64_t seq, uint6
     store_little(store_little(record, payload.size, 4), crc32c(payload), 4);
 }
 
-/* store._payload_at */
+/* records.payload_at */
 static Text payload_of(Text record)
 {
     if (record.size <= PAYLOAD_AT || load_little(record.at, 4) > record.size - PAYLOAD_AT)

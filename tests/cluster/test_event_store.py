@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import logging
+from contextlib import suppress
 from pathlib import Path
 from random import Random
 
@@ -354,7 +355,12 @@ def test_a_damaged_file_is_noticed_and_nothing_is_skipped(tmp_path: Path) -> Non
     store.close()
 
 
-def test_every_flipped_bit_is_found_when_the_files_are_opened(
+def read_all_once(store: EventStore) -> None:
+    with suppress(EventStoreError):
+        list(store.read_from(store.first_event_seq))
+
+
+def test_every_flipped_bit_is_found_at_the_start_or_by_the_first_read(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.WARNING)
@@ -372,10 +378,14 @@ def test_every_flipped_bit_is_found_when_the_files_are_opened(
             for other, its_content in files.items():
                 other.write_bytes(damaged if other == path else its_content)
             caplog.clear()
-            again = EventStore(tmp_path, resume_at=store.next_event_seq)
+            again = EventStore(tmp_path, resume_at=store.next_event_seq, segment_bytes=1)
+            read_all_once(again)
             assert path.name in caplog.text
             assert again.first_event_seq == first_after, "what comes behind the damage is kept"
             assert list(again.read_from(first_after)) == expected(batches, first_after, None)
+            for _ in range(at + 1):
+                filled(again, [1])
+                again.flush()
             assert len(again.files()) == len(list(tmp_path.iterdir())), "the rest is removed"
             again.close()
 
@@ -389,12 +399,37 @@ def test_a_missing_file_is_told_and_what_comes_behind_it_is_kept(
     names = [name for name, _ in store.files()]
     (tmp_path / names[4]).unlink()
     store = EventStore(tmp_path, resume_at=31)
+    read_all_once(store)
     first = EVENT_FILES.first(names[5])
     assert store.first_event_seq == first
     assert f"{names[3]}: ends with item" in caplog.text
     assert list(store.read_from(first)) == expected(batches, first, None)
-    assert [path.name for path in sorted(tmp_path.iterdir())] == names[5:]
+    assert [name for name, _ in store.files()] == names[5:]
     store.close()
+
+
+@pytest.mark.parametrize("files", [10, 100])
+def test_a_start_reads_the_newest_file_and_the_headers_of_the_others(tmp_path, monkeypatch, files):
+    store = EventStore(tmp_path, block_bytes=1, segment_bytes=20_000)
+    batches = filled(store, [50] * 20 * files)
+    store.close()
+    sizes = [size for _, size in store.files()]
+    assert len(sizes) >= files
+    read, read_at = [], RealDiskFile.read_at
+
+    def counted(file, offset, size):
+        read.append(size)
+        return read_at(file, offset, size)
+
+    monkeypatch.setattr(RealDiskFile, "read_at", counted)
+    again = EventStore(tmp_path, resume_at=store.next_event_seq)
+    assert sum(read) == sizes[-1] + (len(sizes) - 1) * day_files.HEADER_BYTES
+    for batch in Random(files).sample(batches, 50):
+        read.clear()
+        assert list(again.read_from(batch.first_event_seq + 7, 1)) == [batch]
+        assert sum(read) < 3_000, "one block, and the heads of those before it in its file"
+    assert list(again.read_from(1)) == batches
+    again.close()
 
 
 def test_what_a_newer_program_wrote_is_refused_and_left_as_it_is(tmp_path: Path) -> None:

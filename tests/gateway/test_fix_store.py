@@ -170,7 +170,7 @@ def test_a_last_record_whose_sectors_never_reached_the_disk_is_cut_off(tmp_path)
     assert facts(SessionStore(path)) == before
 
 
-def test_a_file_of_format_version_2_goes_on_as_version_3(tmp_path, monkeypatch):
+def test_a_file_of_format_version_2_goes_on_as_version_4(tmp_path, monkeypatch):
     path = tmp_path / "s.store"
     with monkeypatch.context() as patch:
         patch.setattr(store_module, "FORMAT_VERSION", 2)
@@ -182,16 +182,16 @@ def test_a_file_of_format_version_2_goes_on_as_version_3(tmp_path, monkeypatch):
         store = SessionStore(path)
         assert facts(store) == (2, 0, 7, [], 0, [(1, False, b"report", 7)], NUMBERING, 0)
         store.close()
-    assert path.read_bytes()[8] == 3
+    assert path.read_bytes()[8] == 4
 
 
 def test_a_newer_version_is_refused(tmp_path):
     path = tmp_path / "s.store"
     SessionStore(path).close()
     data = bytearray(path.read_bytes())
-    data[8] = 4
+    data[8] = 5
     path.write_bytes(data)
-    with pytest.raises(StoreError, match="format version 4, this program reads 2 to 3"):
+    with pytest.raises(StoreError, match="format version 5, this program reads 2 to 4"):
         SessionStore(path)
 
 

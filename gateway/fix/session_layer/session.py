@@ -133,10 +133,12 @@ earliest and the latest SendingTime in ns, the most orders and replaces, and the
 
 class MessageStore(Protocol):
     """Keeps a session's sent messages: a file in the gateway (store.py), memory in a client.
-    `next_out` is the next MsgSeqNum."""
+    `next_out` is the next MsgSeqNum, and `oldest_seq` that of the oldest message kept."""
 
     next_out: int
 
+    @property
+    def oldest_seq(self) -> int: ...
     def append_sent(
         self, seq: int, frame: bytes, *, event_seq: int, answered_seq: int, is_admin: bool
     ) -> None: ...
@@ -447,7 +449,8 @@ class FixSession:
         if resends:
             first, last = resends.popleft()
             last = min(last, self._sent_through)
-            piece_last = min(first + _RESENT_PER_PIECE - 1, last)
+            # One gap fill covers all that is no longer kept.
+            piece_last = min(max(first, self._store.oldest_seq) + _RESENT_PER_PIECE - 1, last)
             if piece_last < last:
                 resends.appendleft((piece_last + 1, last))
             data = self._sent_again(first, piece_last, format_utc_timestamp(now_ns))

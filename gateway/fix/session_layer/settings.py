@@ -75,6 +75,9 @@ class FixSettings:
     store_sync: bool = False
     """true: session stores are synced to disk (fdatasync) and survive a power failure. false: they
     survive a killed process, but the last messages may be lost in a power failure."""
+    kept_days: Annotated[int, Meta(ge=0, le=36_500, examples=[30])] = 0
+    """Days for which a sent message can be resent; a request for an older one gets a gap fill.
+    Reports that a client has not received yet stay longer. 0: until the numbers are reset."""
     heartbeat_min_s: Annotated[int, Meta(ge=1, le=3_600)] = 1
     """Smallest HeartBtInt(108) accepted at logon, in seconds."""
     heartbeat_max_s: Annotated[int, Meta(ge=1, le=86_400)] = 3_600

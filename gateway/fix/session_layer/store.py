@@ -1,9 +1,13 @@
 """The state of a FIX session that survives a killed gateway.
 
-`SessionStore` is one append-only file per session. It holds every sent message with its MsgSeqNum
-and event number, the last received number that needs no resend, and which messages were made while
-the client was disconnected. `ProgressFile` records how far the gateway has read the events, so idle
+`SessionStore` appends to one file per session. It holds the sent messages with their MsgSeqNums and
+event numbers, the last received number that needs no resend, and which messages were made while the
+client was disconnected. `ProgressFile` records how far the gateway has read the events, so idle
 sessions do not force it to read the whole day again.
+
+Once a day, and at FILE_BYTES, the file is closed: it gets a second name (closed_files.py), and a
+new file that begins with the state of the session replaces it atomically. A start reads only that
+file. A copy of a running store takes that file first, and the closed ones afterwards.
 
 Records are written with write(2) before their bytes go on a socket. That survives a killed process;
 with `sync` also a power failure. Format of a store file, integers little-endian:
@@ -17,8 +21,10 @@ with `sync` also a power failure. Format of a store file, integers little-endian
                             is pending, 2: the version may still be chosen
         4 unsent            u64 seq: messages from this one on have not been on a socket; 0: the
                             client is logged on and gets them at once
+        5 continued         u64 seq of the file's first message; without this record it is 1
+        6 answered          u64 seq that a message of a closed file has answered
 
-Version 2 of the format has no record of kind 4.
+Version 2 of the format has the kinds 1 to 3, and version 3 the kinds 1 to 4.
 
 A crash may interrupt the write(2) of the last record. That record was not sent, so it is cut off.
 It has one of two forms:
@@ -33,8 +39,9 @@ from __future__ import annotations
 import mmap
 import os
 import struct
+import time
 from array import array
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
@@ -43,26 +50,49 @@ from crc32c import crc32c
 
 import native
 from cluster.server.small_files import is_missing_or_empty, write_file
+from gateway.fix.session_layer import closed_files
+from gateway.fix.session_layer.closed_files import ClosedFile, ClosedFiles
+from gateway.fix.session_layer.records import (
+    FIRST_RECORD_AT,
+    KIND_SENT,
+    MAX_PAYLOAD,
+    OWNER_ONLY,
+    RECORD,
+    SENT,
+    StoredMessage,
+    StoreError,
+    is_torn,
+    messages_at,
+    payload_at,
+    record,
+)
 
-FORMAT_VERSION = 3
+__all__ = [
+    "Numbering",
+    "ProgressFile",
+    "SessionStore",
+    "StoreError",
+    "StoredMessage",
+    "check_store",
+]
+
+FORMAT_VERSION = 4
+FILE_BYTES = 16 << 20
+"""A file is closed at this size, which therefore bounds what a start reads of a session."""
 _FIRST_VERSION = 2
 _PROGRESS_VERSION = 1
 _MAGIC = b"FIXSTORE"
 _HEADER = struct.Struct("<8sHHIQ")
-_HEADER_SIZE = _HEADER.size + 4
-_RECORD = struct.Struct("<II")
-_SENT = struct.Struct("<BQQQB")
 _SEQ = struct.Struct("<BQ")
 _NUMBERING = struct.Struct("<BQB")
 _U32 = struct.Struct("<I")
-_KIND_SENT = 1
 _KIND_RECEIVED = 2
 _KIND_NUMBERING = 3
 _KIND_UNSENT = 4
-_MAX_PAYLOAD = 1 << 21
-_OWNER_ONLY = 0o600
-_READ_CHUNK = _RECORD.size + _MAX_PAYLOAD  # holds any record
-_SECTOR = 512
+_KIND_CONTINUED = 5
+_KIND_ANSWERED = 6
+_NS_PER_SECOND = 10**9
+_DAY_S = 86_400
 
 _PROGRESS_MAGIC = b"FIXPROGR"
 _PROGRESS_HEADER = struct.Struct("<8sHHI")
@@ -71,20 +101,6 @@ _PROGRESS_SLOT = struct.Struct("<QQI")
 
 Reports: TypeAlias = Iterable[tuple[int, bytes]]
 """(event, frame) of messages."""
-
-
-class StoreError(OSError):
-    """A store file cannot be used: the message names the file, what was found and what to do."""
-
-
-class StoredMessage(NamedTuple):
-    """A sent message. A resend replaces admin messages, except Reject(3), with a gap fill.
-    `event_seq` is the event that it reports; 0: none."""
-
-    seq: int
-    is_admin: bool
-    frame: bytes
-    event_seq: int = 0
 
 
 class Numbering(NamedTuple):
@@ -112,26 +128,58 @@ class SessionStore:
     while the client is logged on. `size` is that of the file after the next flush.
     """
 
-    def __init__(self, path: Path, *, sync: bool = False) -> None:
+    def __init__(
+        self,
+        path: Path,
+        *,
+        sync: bool = False,
+        clock_ns: Callable[[], int] = time.time_ns,
+        is_read_only: bool = False,
+    ) -> None:
         """Open or create. Raises StoreError when the file is damaged or of a newer version."""
         self._path = path
         self._sync = sync
+        self._clock_ns = clock_ns
+        self._is_read_only = is_read_only
         self._pending: list[bytes] = []
-        if is_missing_or_empty(path):
-            self._create(0, 0, Numbering())
-        self._file = os.open(path, os.O_RDWR | os.O_APPEND)
-        with suppress(PermissionError):  # another user owns the file and has set its mode
-            os.fchmod(self._file, _OWNER_ONLY)
+        if not is_read_only and is_missing_or_empty(path):
+            self._start_without_file()
+        self._file = os.open(path, os.O_RDONLY if is_read_only else os.O_RDWR | os.O_APPEND)
+        written_s = int(os.fstat(self._file).st_mtime)
+        self._day = min(written_s, self._now_s()) // _DAY_S
+        """The UTC day at whose end the file is closed."""
         try:
             self._load()
-        except StoreError:
+            if not is_read_only:
+                with suppress(PermissionError):  # another user owns the file and has set its mode
+                    os.fchmod(self._file, OWNER_ONLY)
+                if self.size >= FILE_BYTES:
+                    self.skip_to(self.next_out)
+        except OSError:
             os.close(self._file)
             raise
 
+    def _start_without_file(self) -> None:
+        """A file that was moved away resets the session. An empty one is left by a power failure,
+        which has then lost only what followed the last closed file."""
+        files = closed_files.files_of(self._path)
+        if files and self._path.exists():
+            temporary = self._path.with_name(f"{self._path.name}.tmp")
+            temporary.unlink(missing_ok=True)
+            os.link(self._path.with_suffix(closed_files.FOLDER_SUFFIX) / files[-1].name, temporary)
+            temporary.replace(self._path)
+            return
+        for file in files:
+            closed_files.remove(self._path, file)
+        self._create(0, 0, Numbering())
+
+    def _now_s(self) -> int:
+        return self._clock_ns() // _NS_PER_SECOND
+
     def _load(self) -> None:
         """Take the whole state from the file."""
-        header = os.pread(self._file, _HEADER_SIZE, 0)
-        if len(header) < _HEADER_SIZE or not header.startswith(_MAGIC):
+        header = os.pread(self._file, FIRST_RECORD_AT, 0)
+        if len(header) < FIRST_RECORD_AT or not header.startswith(_MAGIC):
             raise StoreError(f"{self._path} is not a FIX session store; move it away")
         _, version, _, resets, event_seq_at_reset = _HEADER.unpack_from(header)
         if not _FIRST_VERSION <= version <= FORMAT_VERSION:
@@ -143,24 +191,27 @@ class SessionStore:
             raise StoreError(f"{self._path}: the header is damaged; move the file away")
         self.resets: int = resets
         self.last_event_seq: int = event_seq_at_reset
-        self.next_out = 1
+        self.next_out = self._first_seq = 1
         self.received_through = 0
         self.unsent_from = 0
         self.answered: set[int] = set()
         self.numbering = Numbering()
-        self._offsets = array("Q")  # of the record of message 1, 2, ...
-        self.size = _HEADER_SIZE
+        self._offsets = array("Q")  # of the record of each message, from `_first_seq` on
+        self.size = FIRST_RECORD_AT
         with mmap.mmap(self._file, 0, access=mmap.ACCESS_READ) as data:
-            while payload := _payload_at(data, self.size):
+            while payload := payload_at(data, self.size):
                 self._load_record(payload, self.size)
-                self.size += _RECORD.size + len(payload)
+                self.size += RECORD.size + len(payload)
             has_rest = self.size < len(data)
-            if has_rest and not _is_torn(data, self.size):
+            if has_rest and not is_torn(data, self.size):
                 raise StoreError(
                     f"{self._path}: the record at byte {self.size} is damaged; move the file away "
                     "to reset the session (the client must then log on with ResetSeqNumFlag(141)=Y)"
                 )
         self.highest_answered: int = max(self.answered, default=0)
+        self._closed = ClosedFiles(self._path, resets, self._first_seq, sync=self._sync)
+        if self._is_read_only:
+            return
         if has_rest:
             os.ftruncate(self._file, self.size)
         if version < FORMAT_VERSION:  # the current format only adds record kinds
@@ -189,7 +240,7 @@ class SessionStore:
         if answered_seq:
             self.answered.add(answered_seq)
             self.highest_answered = max(self.highest_answered, answered_seq)
-        payload = _SENT.pack(_KIND_SENT, seq, event_seq, answered_seq, is_admin) + frame
+        payload = SENT.pack(KIND_SENT, seq, event_seq, answered_seq, is_admin) + frame
         self._offsets.append(self.size)
         self._append(payload)
 
@@ -222,10 +273,10 @@ class SessionStore:
         self._append(_SEQ.pack(_KIND_UNSENT, from_seq))
 
     def _append(self, payload: bytes) -> None:
-        assert len(payload) <= _MAX_PAYLOAD, f"{self._path}: a record of {len(payload)} bytes"
-        self._pending.append(_RECORD.pack(len(payload), crc32c(payload)))
+        assert len(payload) <= MAX_PAYLOAD, f"{self._path}: a record of {len(payload)} bytes"
+        self._pending.append(RECORD.pack(len(payload), crc32c(payload)))
         self._pending.append(payload)
-        self.size += _RECORD.size + len(payload)
+        self.size += RECORD.size + len(payload)
 
     def flush(self) -> None:
         """Write all added records to the file, in one go."""
@@ -238,28 +289,80 @@ class SessionStore:
             written += os.write(self._file, data[written:])
         if self._sync:
             os.fdatasync(self._file)
+        if self.size >= FILE_BYTES:
+            self.skip_to(self.next_out)
+
+    def skip_to(self, next_out: int) -> None:
+        """Close the file, and continue in a new one with this MsgSeqNum. A resend of the numbers
+        between is a gap fill."""
+        assert next_out >= self.next_out, f"{self._path}: {next_out} is below {self.next_out}"
+        self.flush()
+        now_s = self._now_s()
+        closed = ClosedFile(self.resets, self._first_seq, self.next_out - 1, now_s)
+        self._closed.add(closed, self._offsets)
+        state = (
+            _numbering_payload(self.numbering),
+            _SEQ.pack(_KIND_CONTINUED, next_out),
+            _SEQ.pack(_KIND_RECEIVED, self.received_through),
+            _SEQ.pack(_KIND_UNSENT, self.unsent_from),
+            *(_SEQ.pack(_KIND_ANSWERED, seq) for seq in sorted(self.answered)),
+        )
+        content = _header(self.resets, self.last_event_seq) + b"".join(map(record, state))
+        write_file(self._path, content, OWNER_ONLY, is_synced=self._sync)
+        self._open_again()
+        self.next_out = self._first_seq = next_out
+        self._offsets, self.size = array("Q"), len(content)
+
+    def _open_again(self) -> None:
+        replaced, self._file = self._file, os.open(self._path, os.O_RDWR | os.O_APPEND)
+        os.close(replaced)
+        self._day = self._now_s() // _DAY_S
+
+    def tidy(self, kept_days: int, needed_from: int) -> bool:
+        """Close the file if its day has ended, or else remove a closed file that is of earlier
+        numbers, or older than `kept_days` (0: no limit) and before message `needed_from`. Returns
+        whether there was such work."""
+        now_s = self._now_s()
+        if not self._offsets:
+            self._day = now_s // _DAY_S
+        elif self._day < now_s // _DAY_S:
+            self.skip_to(self.next_out)
+            return True
+        return self._closed.remove_one(kept_days and now_s - kept_days * _DAY_S, needed_from)
+
+    @property
+    def oldest_seq(self) -> int:
+        """The oldest message that is kept; `next_out` if there is none."""
+        return self._closed.first_seq or self._first_seq
 
     def read_sent(self, first_seq: int, last_seq: int) -> Iterator[StoredMessage]:
-        """The messages first_seq .. last_seq in order, read from the file in chunks. Raises
-        StoreError if the file was damaged after it was opened."""
+        """The messages first_seq .. last_seq in order. Of a run that is not kept, only the first
+        and the last come, as admin messages without a frame. Raises StoreError if the current file
+        was damaged after it was opened."""
+        assert 1 <= first_seq <= last_seq < self.next_out, f"{first_seq}..{last_seq} were not sent"
         self.flush()
+        if first_seq < self._first_seq:
+            last_closed = min(last_seq, self._first_seq - 1)
+            for message in self._closed.read(first_seq, last_closed):
+                if message.seq > first_seq:
+                    yield from _not_kept(first_seq, message.seq - 1)
+                yield message
+                first_seq = message.seq + 1
+            yield from _not_kept(first_seq, last_closed)
+            first_seq = last_closed + 1
+        if first_seq > last_seq:
+            return
         _, end = self._span(first_seq, last_seq)
-        chunk, chunk_at = b"", 0
-        for position in self._offsets[first_seq - 1 : last_seq]:
-            payload = _payload_at(chunk, position - chunk_at)
-            if not payload:  # it ends beyond the chunk
-                chunk_at = position
-                chunk = os.pread(self._file, min(_READ_CHUNK, end - position), position)
-                payload = _payload_at(chunk, 0)
-            if not payload:
+        positions = self._offsets[first_seq - self._first_seq : last_seq + 1 - self._first_seq]
+        for position, found in zip(positions, messages_at(self._file, positions, end), strict=True):
+            if found is None:
                 raise StoreError(f"{self._path}: the record at byte {position} is damaged")
-            _, seq, event_seq, _, is_admin = _SENT.unpack_from(payload)
-            yield StoredMessage(seq, bool(is_admin), payload[_SENT.size :], event_seq)
+            yield found
 
     def read_frames(self, first_seq: int, last_seq: int) -> bytes:
         """The same messages as they go on a socket, one behind the other."""
-        if native.IS_COMPILED:
-            self.flush()
+        self.flush()
+        if native.IS_COMPILED and first_seq >= self._first_seq:
             start, end = self._span(first_seq, last_seq)
             records = os.pread(self._file, end - start, start)
             if frames := native.core.fix_stored_frames(records, last_seq + 1 - first_seq):
@@ -268,39 +371,39 @@ class SessionStore:
 
     def _span(self, first_seq: int, last_seq: int) -> tuple[int, int]:
         """The part of the file from the first of these messages to the one after the last."""
-        assert 1 <= first_seq <= last_seq < self.next_out, f"{first_seq}..{last_seq} are not stored"
-        end = self._offsets[last_seq] if last_seq < len(self._offsets) else self.size
-        return self._offsets[first_seq - 1], end
+        first, behind = first_seq - self._first_seq, last_seq + 1 - self._first_seq
+        assert 0 <= first < behind <= len(self._offsets), f"{first_seq}..{last_seq} are not here"
+        end = self._offsets[behind] if behind < len(self._offsets) else self.size
+        return self._offsets[first], end
 
     def reset(self, event_seq: int, numbering: Numbering, reports: Reports = ()) -> None:
         """Restart the numbers at 1 in both directions and discard the stored messages.
 
         Events up to `event_seq` are not reported again. `reports` become the first
         messages of the new numbers and may be read from this store. The new file replaces the old
-        one atomically.
+        one atomically, and tidy() removes the closed files.
         """
         self._create(self.resets + 1, max(event_seq, self.last_event_seq), numbering, reports)
         self._pending.clear()
-        replaced, self._file = self._file, os.open(self._path, os.O_RDWR | os.O_APPEND)
-        os.close(replaced)
+        self._open_again()
         self._load()
 
     def _create(
         self, resets: int, last_event_seq: int, numbering: Numbering, reports: Reports = ()
     ) -> None:
         def records() -> Iterator[bytes]:
-            yield _header(resets, last_event_seq) + _record(_numbering_payload(numbering))
+            yield _header(resets, last_event_seq) + record(_numbering_payload(numbering))
             for seq, (event_seq, frame) in enumerate(reports, 1):
                 if seq == 1:
-                    yield _record(_SEQ.pack(_KIND_UNSENT, seq))
-                yield _record(_SENT.pack(_KIND_SENT, seq, event_seq, 0, False) + frame)
+                    yield record(_SEQ.pack(_KIND_UNSENT, seq))
+                yield record(SENT.pack(KIND_SENT, seq, event_seq, 0, False) + frame)
 
-        write_file(self._path, records(), _OWNER_ONLY, is_synced=self._sync)
+        write_file(self._path, records(), OWNER_ONLY, is_synced=self._sync)
 
     def _load_record(self, payload: bytes, position: int) -> None:
         kind = payload[0]
-        if kind == _KIND_SENT:
-            _, seq, event_seq, answered_seq, _ = _SENT.unpack_from(payload)
+        if kind == KIND_SENT:
+            _, seq, event_seq, answered_seq, _ = SENT.unpack_from(payload)
             if seq != self.next_out:
                 raise StoreError(f"{self._path}: message {seq} follows {self.next_out - 1}")
             self.next_out = seq + 1
@@ -317,8 +420,26 @@ class SessionStore:
             self.numbering = Numbering(version, period_s, bool(flags & 1), bool(flags & 2))
         elif kind == _KIND_UNSENT:
             self.unsent_from = _SEQ.unpack_from(payload)[1]
+        elif kind == _KIND_CONTINUED and not self._offsets:
+            self.next_out = self._first_seq = _SEQ.unpack_from(payload)[1]
+        elif kind == _KIND_ANSWERED:
+            self.answered.add(_SEQ.unpack_from(payload)[1])
         else:
             raise StoreError(f"{self._path}: unknown kind {kind} of the record at byte {position}")
+
+
+def check_store(path: Path) -> int:
+    """Read a store and its closed files without changing them, and return the newest event that
+    they report. Raises StoreError for damage."""
+    store = SessionStore(path, is_read_only=True)
+    store.close()
+    store._closed.check()
+    return store.last_event_seq
+
+
+def _not_kept(first_seq: int, last_seq: int) -> list[StoredMessage]:
+    ends = sorted({first_seq, last_seq}) if first_seq <= last_seq else ()
+    return [StoredMessage(seq, True, b"") for seq in ends]
 
 
 def _header(resets: int, last_event_seq: int) -> bytes:
@@ -330,47 +451,6 @@ def _numbering_payload(numbering: Numbering) -> bytes:
     version, period_s, reset_pending, is_version_open = numbering
     flags = reset_pending | is_version_open << 1
     return _NUMBERING.pack(_KIND_NUMBERING, period_s, flags) + version.encode("ascii")
-
-
-def _record(payload: bytes) -> bytes:
-    return _RECORD.pack(len(payload), crc32c(payload)) + payload
-
-
-def _payload_at(data: mmap.mmap | bytes, position: int) -> bytes:
-    """The payload of the record at `position`; empty if no intact record starts there."""
-    start = position + _RECORD.size
-    if start >= len(data):
-        return b""
-    length, checksum = _RECORD.unpack_from(data, position)
-    payload = data[start : start + length] if length <= _MAX_PAYLOAD else b""
-    return payload if len(payload) == length and crc32c(payload) == checksum else b""
-
-
-def _is_torn(data: mmap.mmap, position: int) -> bool:
-    """Whether the data from `position` on is an interrupted write rather than damage: see the
-    module docstring."""
-    start = position + _RECORD.size
-    if start >= len(data):
-        return True
-    length, checksum = _RECORD.unpack_from(data, position)
-    if length > _MAX_PAYLOAD:
-        return False
-    if start + length > len(data):
-        # The record is truncated, unless its length field is damaged: then its payload is complete,
-        # or other records follow it.
-        following = (_payload_at(data, at) for at in range(start, len(data)))
-        return crc32c(data[start:]) != checksum and not any(following)
-    return not _payload_at(data, start + length) and _misses_a_sector(data, position)
-
-
-def _misses_a_sector(data: mmap.mmap, position: int) -> bool:
-    """Whether the part of some sector after `position` reads as zeros."""
-    while position < len(data):
-        end = min(position - position % _SECTOR + _SECTOR, len(data))
-        if not any(data[position:end]):
-            return True
-        position = end
-    return False
 
 
 class ProgressFile:
