@@ -120,6 +120,11 @@ class Store:
     def open_ids(self, session: int, after: int, most: int, symbol: str, side: int, /) -> list[int]:
         """Rising order_ids above `after`; "" and 0 choose all symbols and sides."""
 
+    def open_window(
+        self, session: int, after: int, through: int, most: int, symbol: str, side: int, /
+    ) -> tuple[list[int], int, int]:
+        """Session.look_through."""
+
     def append_closed(self, session: int, order: Any, /) -> None: ...
     def closed_order(self, session: int, place: int, /) -> Any: ...
     def find_closed(self, session: int, order_id: int, /) -> Any: ...

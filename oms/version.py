@@ -34,6 +34,8 @@ class Rules:
         """A market order that finds no shares at all has a reason of its own."""
         self.cancels_in_parts = since_4
         """Cancels of many orders proceed in parts (ContinueWork), also after an emergency close."""
+        self.bounds_cancels = since_5
+        """A part of a mass cancel is bounded by what it visits, and sessions take turns."""
         self.replace_may_omit_time_in_force = since_5
         """A ReplaceOrder with SAME_TIME_IN_FORCE keeps the order's time in force."""
 

@@ -177,6 +177,7 @@ REJECT_REASONS: Final[dict[RejectReason, int]] = {
     RejectReason.STATUS_SUSPENDED: ouch50_codes.RejectReason.FIRM_NOT_AUTHORIZED,
     RejectReason.RESTRICTED: ouch50_codes.RejectReason.RISK_RESTRICTED_STOCK,
     RejectReason.STATUS_REDUCING: ouch50_codes.RejectReason.FIRM_NOT_AUTHORIZED,
+    RejectReason.TOO_MANY_MASS_CANCELS: ouch50_codes.RejectReason.RISK_PORT_MESSAGE_RATE,
     RejectReason.NO_POSITION: ouch50_codes.RejectReason.INVALID_QUANTITY,
     RejectReason.CLOSES_TOO_MUCH: ouch50_codes.RejectReason.INVALID_QUANTITY,
 }

@@ -62,6 +62,8 @@ _TEXTS: Final[dict[int, str]] = {
     RejectReason.STATUS_SUSPENDED: "{found} is suspended from trading",
     RejectReason.RESTRICTED: "the instrument is on the restricted list: {found}",
     RejectReason.STATUS_REDUCING: "{found} may only enter orders that reduce a position",
+    RejectReason.TOO_MANY_MASS_CANCELS: "{found} mass cancels of the account are waiting, and "
+    "{limit} are allowed: send the request again when some have been answered",
     RejectReason.NO_POSITION: "there is no position of {found} that this order would reduce",
     RejectReason.CLOSES_TOO_MUCH: "the order would close more than the position ({found}): "
     "{limit} shares are available. Lower the quantity, or cancel open orders",

@@ -337,6 +337,32 @@ OF_SESSION(open_ids, 4)
     return found;
 }
 
+/* Session.look_through */
+OF_SESSION(open_window, 5)
+{
+    uint64_t after, through, most, side;
+    Text symbol;
+    PyObject *keeper;
+    if (!as_number(args[0], UINT64_MAX, &after) || !as_number(args[1], UINT64_MAX, &through) ||
+        !as_number(args[2], UINT64_MAX, &most) || !as_number(args[4], SELL + 1, &side) ||
+        !text_of_str(args[3], &symbol, &keeper))
+        return NULL;
+    PyObject *found = allocated(PyList_New(0));
+    unsigned long long visited = 0, last = 0;
+    for (size_t i = open_place_of(session, after + 1);
+         i < session->open_used && visited < most && session->open[i].order_id <= through; i++) {
+        OpenOrder entry = session->open[i];
+        if (entry.slot == NO_SLOT)
+            continue;
+        visited++;
+        last = entry.order_id;
+        if (fits_choice(store, record_at(store, entry.slot), args[3], symbol, side))
+            give_to_list(found, new_unsigned(entry.order_id));
+    }
+    Py_XDECREF(keeper);
+    return Py_BuildValue("NKK", found, visited, last);
+}
+
 OF_SESSION(append_closed, 1)
 {
     if (!as_order(args[0]))
@@ -724,6 +750,7 @@ PyTypeObject StoreType = {
         FAST(use_name), FAST(has_name), FAST(target), FAST(bind), FAST(name_count),
         FAST(target_bytes), FAST(names_from), FAST(next_day),
         FAST(open_order), FAST(set_open), FAST(pop_open), FAST(open_count), FAST(open_ids),
+        FAST(open_window),
         FAST(append_closed), FAST(closed_order), FAST(find_closed), FAST(pop_closed),
         FAST(closed_count),
         FAST(rest), FAST(take_out), FAST(lower), FAST(rests), FAST(resting_count), FAST(best_price),

@@ -117,6 +117,7 @@ class RejectReason(IntEnum):
     RESTRICTED = 64  # suspended in this instrument only
     NO_POSITION = 65  # ClosePosition; found: e.g. "ACC1 in AAPL"
     CLOSES_TOO_MUCH = 66  # ClosePosition; found: the facts; limit: the shares that can be closed
+    TOO_MANY_MASS_CANCELS = 67  # found: the session's unanswered ones; limit: the maximum
 
 
 class CancelRejectedResponseTo(IntEnum):

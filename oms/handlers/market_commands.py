@@ -98,7 +98,7 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
     phase = state.trading_day.next_phase
     if phase is not None and phase[0] <= now_ns:
         return True
-    if state.expiries and state.expiries[0][0] <= now_ns:
+    if state.expiries.is_due(now_ns):
         return True
     duties = watch_is_due, revaluation_is_due, unfreeze_is_due, liquidation_is_due
     if any(is_due(state, now_ns) for is_due in duties):
@@ -108,7 +108,7 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
 
 def continue_work(state: ExchangeState, command: Command) -> list[Event]:
     (_,) = command
-    return continue_cancels(state) + continue_jobs(state)
+    return continue_cancels(state, is_owed=True) + continue_jobs(state)
 
 
 def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:

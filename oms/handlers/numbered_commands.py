@@ -32,7 +32,7 @@ from oms.trading.account_checks import (
     refusal_of_mark,
     refusal_of_session,
 )
-from oms.trading.cancels import cancel_open_order, start_cancel
+from oms.trading.cancels import cancel_open_order, refusal_of_one_more, start_cancel
 from oms.trading.risk import Refusal, is_plain_order, is_special_kind
 from oms.trading.special_trading import SpecialTrading
 
@@ -212,7 +212,8 @@ def mass_cancel(state: ExchangeState, command: Command) -> list[Event]:
         group_id = ALL_GROUPS
     if refusal:
         return number_rejected(command, number, gateways_refusal(refusal, found), memo)
-    if refused := refusal_of_choice(state, symbol, SELL if is_exact else side):
+    refused = refusal_of_choice(state, symbol, SELL if is_exact else side)
+    if refused := refused or refusal_of_one_more(state, owner):
         return number_rejected(command, number, refused, memo)
     head = (int(EventKind.MASS_CANCELED), owner, channel & HIGHEST_CHANNEL, number)
     return start_cancel(

@@ -28,7 +28,7 @@ from oms.state.trading_state import Listing
 from oms.terms import as_terms
 from oms.trading import reports
 from oms.trading.account_checks import refusal_of_entry_by_account, refusal_of_session
-from oms.trading.cancels import cancel_open_order, start_cancel
+from oms.trading.cancels import cancel_open_order, refusal_of_one_more, start_cancel
 from oms.trading.charges import charged
 from oms.trading.marks import note_trade
 from oms.trading.odd_lots import checks_for
@@ -223,7 +223,7 @@ def cancel_order(state: ExchangeState, command: Command) -> list[Event]:
 def cancel_orders(state: ExchangeState, command: Command) -> list[Event]:
     _, owner, msg_seq_num, cl_ord_id, symbol, side = command
     session = state.session_that_asks(owner, msg_seq_num)
-    refusal = refusal_of_choice(state, symbol, side)
+    refusal = refusal_of_choice(state, symbol, side) or refusal_of_one_more(state, owner)
     if session is None:
         refusal = RejectReason.UNKNOWN_SESSION, owner, ""
     elif session.names.use(cl_ord_id) is None:

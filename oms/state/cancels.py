@@ -1,23 +1,34 @@
 """Pending mass cancels. Each log entry processes one part of them.
 
 One request, a disconnect or the end of a day may cancel 100,000 orders. Canceling them at once
-would stall every node, and so every client. The number of cancels per timestamp is therefore
-bounded, and the remainder of each mass cancel is part of the replicated state.
+would stall every node, and so every client. The orders that are canceled and those that are
+visited per timestamp are therefore bounded, and the remainder of each mass cancel is part of the
+replicated state.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterable
+from collections import OrderedDict, deque
+from collections.abc import Hashable, Iterable, Iterator
+from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from matching.types import BUY, LASTING, SALES, SELL
 from oms.commands import ALL_GROUPS, as_tuples
-from oms.events import Event
+from oms.events import CancelReason, Event
 from oms.state.order_state import Order
 
 CANCELED_TOGETHER = 200
 """Most orders that mass cancels remove per timestamp, that is, per log entry."""
+
+SEARCH_UNITS = 800
+"""The units (oms.state.work) that mass cancels use per timestamp to find their orders."""
+
+WINDOW = 256
+"""The orders that a search visits at a time."""
+
+WAITING_MAX = 1_000
+"""Most mass cancels that one session may have requested and that are not yet answered."""
 
 SIDES_OF: Final = {0: (), BUY: (BUY,), SELL: SALES}
 """Maps the side in a request (0: all) to `Cancel.sides`."""
@@ -31,6 +42,11 @@ class Cancel(NamedTuple):
     follow. `expired_by_ns` selects the orders expired by then and overrides the other filters.
     `reason` is a CancelReason, `canceled` counts the orders so far, and `answer` is the final
     event, or (). With `ends_day`, the trading day ends when the last order is canceled.
+
+    `has_lane` is false for a cancel that was accepted under rules 4.
+    Expiry continues after (`after_ns`, `after`), and the search for pegged and minimum-quantity
+    orders after `turns_after`. `skipped` is (symbol, session, after_ns, after) for the first order
+    that was left because its instrument was busy.
     """
 
     reason: int
@@ -47,6 +63,26 @@ class Cancel(NamedTuple):
     after: int = 0
     canceled: int = 0
     answer: Event = ()
+    has_lane: bool = False
+    after_ns: int = 0
+    turns_after: int = 0
+    skipped: tuple[Any, ...] = ()
+
+    @property
+    def lane(self) -> tuple[int, str | None, str]:
+        """The cancels of one lane share one turn. All requests of a session have one lane."""
+        symbol = "" if self.reason == CancelReason.MASS_CANCEL else self.symbol
+        return self.reason, None if self.is_for_all else self.session, symbol
+
+    @property
+    def is_request(self) -> bool:
+        """Whether it needs an answer of its own, so that no later cancel can replace it."""
+        return self.is_for_all or self.reason == CancelReason.MASS_CANCEL
+
+    def values(self) -> tuple[Any, ...]:
+        """The fields; those since rules 5 only if one of them is in use."""
+        of_rules_4 = self._fields.index("has_lane")
+        return tuple(self) if any(self[of_rules_4:]) else self[:of_rules_4]
 
     def fits(self, order: Order) -> bool:
         return (
@@ -65,29 +101,116 @@ def is_of_channel(order: Order, channel: int) -> bool:
     return head == str(channel) if colon else channel == 0
 
 
+class CancelQueue:
+    """The pending cancels, in lanes that take turns. Within a lane they run one after the other, so
+    a session with many requests delays only itself. All operations but iteration are O(1).
+
+    The queue is bounded: a session has at most WAITING_MAX requests, and a cancel that the exchange
+    starts for a session replaces the earlier one with the same reason and symbol."""
+
+    __slots__ = ("_count", "_lanes", "without_lane")
+
+    def __init__(self, cancels: Iterable[Cancel] = ()) -> None:
+        self._lanes: OrderedDict[Hashable, deque[Cancel]] = OrderedDict()
+        self._count = 0
+        self.without_lane = 0
+        """The cancels of rules 4. Each has turns of its own."""
+        for cancel in cancels:
+            self._add(cancel)
+
+    def __iter__(self) -> Iterator[Cancel]:
+        return chain.from_iterable(self._lanes.values())
+
+    def __len__(self) -> int:
+        return self._count
+
+    @property
+    def lanes(self) -> int:
+        return len(self._lanes)
+
+    def in_lane(self, reason: int, session: str | None, symbol: str = "") -> deque[Cancel]:
+        """The cancels of a lane. The session None stands for all."""
+        return self._lanes.get((reason, session, symbol)) or deque()
+
+    def put_first(self, cancel: Cancel) -> bool:
+        """Give a new cancel the next turn, unless it must wait for earlier requests in its lane.
+        Return whether it has the turn."""
+        lane = self._lanes.get(cancel.lane) if cancel.has_lane else None
+        if lane is not None and cancel.is_request:
+            self._add(cancel)
+            return False
+        if lane is not None:
+            self._count -= len(lane)
+            lane.clear()
+        self._lanes.move_to_end(self._add(cancel), last=False)
+        return True
+
+    @property
+    def first(self) -> Cancel:
+        """The cancel that has the next turn."""
+        return next(iter(self._lanes.values()))[0]
+
+    def end_turn(self, rest: Cancel | None) -> None:
+        """Replace the first cancel by its remainder, if it has one, and put its lane last."""
+        key, lane = self._lanes.popitem(last=False)
+        if rest is not None:
+            lane[0] = rest
+        else:
+            self._count -= 1
+            self.without_lane -= not lane.popleft().has_lane
+        if lane:
+            self._lanes[key] = lane
+
+    def take_answers(self, reason: int, session: str) -> list[Cancel]:
+        """Return the cancels of a session with this reason that have an answer. They continue
+        without it."""
+        taken = []
+        for lane in self._lanes.values() if self.without_lane else [self.in_lane(reason, session)]:
+            if lane and lane[0].answer and (lane[0].reason, lane[0].session) == (reason, session):
+                taken.append(lane[0])
+                lane[0] = lane[0]._replace(answer=())
+        return taken
+
+    def _add(self, cancel: Cancel) -> Hashable:
+        key = cancel.lane if cancel.has_lane else object()
+        self._lanes.setdefault(key, deque()).append(cancel)
+        self._count += 1
+        self.without_lane += not cancel.has_lane
+        return key
+
+
 class Cancels:
-    """The queue of pending mass cancels, and the count of orders that they removed at the latest
+    """The queue of pending mass cancels, and the work that they have done at the latest
     timestamp."""
 
-    __slots__ = ("_taken", "_time_ns", "waiting")
+    __slots__ = ("_searched", "_taken", "_time_ns", "waiting")
 
-    def __init__(self, time_ns: int = 0, taken: int = 0, waiting: Iterable[Any] = ()) -> None:
-        self._time_ns, self._taken = time_ns, taken
-        self.waiting = deque(Cancel(*as_tuples(fields)) for fields in waiting)
+    def __init__(
+        self, time_ns: int = 0, taken: int = 0, waiting: Iterable[Any] = (), searched: int = 0
+    ) -> None:
+        self._time_ns, self._taken, self._searched = time_ns, taken, searched
+        self.waiting = CancelQueue(Cancel(*as_tuples(fields)) for fields in waiting)
 
     def values(self) -> tuple[Any, ...]:
         """The arguments of __init__; () before the first cancel, as in states of rules 3."""
-        if not self._time_ns:
+        if not self._time_ns and not self.waiting:
             return ()
-        return self._time_ns, self._taken, tuple(map(tuple, self.waiting))
+        searched = (self._searched,) if self._searched else ()
+        return self._time_ns, self._taken, tuple(map(Cancel.values, self.waiting)), *searched
 
     def room(self, now_ns: int) -> int:
         """How many more orders may be canceled at this timestamp."""
         return CANCELED_TOGETHER - self.taken(now_ns)
 
+    def units(self, now_ns: int) -> int:
+        """How many more units searches may use at this timestamp."""
+        return SEARCH_UNITS - (self._searched if now_ns == self._time_ns else 0)
+
     def taken(self, now_ns: int) -> int:
         return self._taken if now_ns == self._time_ns else 0
 
-    def count(self, now_ns: int, orders: int) -> None:
-        self._taken = orders + self.taken(now_ns)
-        self._time_ns = now_ns
+    def count(self, now_ns: int, orders: int, units: int) -> None:
+        if now_ns != self._time_ns:
+            self._time_ns, self._taken, self._searched = now_ns, 0, 0
+        self._taken += orders
+        self._searched += units

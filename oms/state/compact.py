@@ -15,8 +15,8 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
-from matching.types import BUY, Side
 from oms.state.names import NAMES_NO_ORDER, Names, NamesPiece, number_name
+from oms.state.open_orders import Window
 from oms.state.order_state import Order
 from oms.state.reference_data import Account
 from oms.state.sessions import Session
@@ -24,7 +24,6 @@ from oms.state.sessions import Session
 if TYPE_CHECKING:
     from native.core import Store
 
-_SIDES: Final = (0, BUY, int(Side.SELL))
 _PIECE: Final = 256
 """Names or order_ids fetched at a time."""
 
@@ -193,15 +192,8 @@ class CompactSession(Session):
         self.last_numbers = {}
         return before
 
-    def order_ids_that_fit(self, symbol: str, side: int) -> list[int]:
-        if side not in _SIDES:
-            return []
-        return self._store.open_ids(self._number, 0, sys.maxsize, symbol, side)
-
-    def open_orders_after(self, order_id: int, symbol: str) -> Iterator[Order]:
-        while order_ids := self._store.open_ids(self._number, order_id, _PIECE, symbol, 0):
-            yield from map(partial(self._store.open_order, self._number), order_ids)
-            order_id = order_ids[-1]
+    def look_through(self, after: int, through: int, most: int, symbol: str, side: int) -> Window:
+        return Window(*self._store.open_window(self._number, after, through, most, symbol, side))
 
     def known_order(self, order_id: int) -> Order | None:
         order: Order | None = self._store.open_order(self._number, order_id)

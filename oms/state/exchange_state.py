@@ -6,7 +6,6 @@ from bisect import insort
 from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from heapq import heapify, heappush
 from typing import TYPE_CHECKING, Final
 
 import native
@@ -30,7 +29,9 @@ from oms.state.cancels import Cancels
 from oms.state.closes import Closes
 from oms.state.compact import CompactSession
 from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
+from oms.state.expiries import Expiries
 from oms.state.firm_actions import FirmActions
+from oms.state.leaving import Leaving
 from oms.state.mark_rules import MarkRules
 from oms.state.names import NAMES_FREED, Names
 from oms.state.order_set import OrderSet
@@ -59,8 +60,6 @@ _INCREMENT: Final = 1_442_695_040_888_963_407
 """Knuth's MMIX linear congruential generator, modulo 2**64. Only its high bits are of good
 quality."""
 
-_EXPIRIES_SPARE: Final = 1_000
-
 
 def _new_store() -> Store | None:
     return native.core.Store() if native.IS_COMPILED else None
@@ -84,9 +83,7 @@ class ExchangeState:
     last_order_reference_number: int = 0
     match_numbers: MatchNumbers = field(default_factory=MatchNumbers)
     random_state: int = 0  # of the generator that varies iceberg display sizes
-    expiries: list[tuple[int, int, int, SpecialOrder]] = field(default_factory=list)
-    """A heap of (time, order_id, order reference number, order) of GTD orders. Entries of closed
-    orders are removed lazily."""
+    expiries: Expiries = field(default_factory=Expiries)
     trading_day: TradingDay = field(default_factory=TradingDay)
     days_before: int = 0  # the number of days before the one that started last
     system_hours_ended: bool = False  # a day has ended and the next has not started
@@ -126,7 +123,11 @@ class ExchangeState:
     retired_names: deque[Names] = field(default_factory=deque)  # of past days, until they are freed
     store: Store | None = field(default_factory=_new_store)
     """The compiled core's books, names and orders. Without it they are Python objects."""
-    _expiries_limit: int = _EXPIRIES_SPARE
+    session_list: list[Session] = field(default_factory=list)  # `sessions` by place
+    leaving: Leaving = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.leaving = Leaving(self.listings)
 
     def add_account(self, account: Account) -> None:
         self.accounts[account.account] = account
@@ -139,6 +140,8 @@ class ExchangeState:
         account, store = self.accounts[account_name], self.store
         session = Session(name, account) if store is None else CompactSession(name, account, store)
         self.sessions[name] = session
+        session.place, session.expiries = len(self.session_list), self.expiries
+        self.session_list.append(session)
         self.spellings["session"].add(name)
         self.sessions_of.setdefault(account_name, []).append(name)
         return session
@@ -146,6 +149,8 @@ class ExchangeState:
     def add_listing(self, instrument: Instrument) -> Listing:
         self.listings[instrument.symbol] = listing = Listing(instrument, self._new_containers)
         self.spellings["instrument"].add(instrument.symbol)
+        listing.leaving = self.leaving.everywhere
+        listing.is_plain = not listing.leaving
         return listing
 
     def _new_containers(self, listing: Listing) -> Containers:
@@ -211,24 +216,8 @@ class ExchangeState:
         return is_late or now_ns - first_ns < rules.wide_until_ns
 
     def remember_expiry(self, order: Order) -> None:
-        if isinstance(order, SpecialOrder) and order.terms.expire_time_ns:
-            if len(self.expiries) >= self._expiries_limit:
-                self._forget_expiries()
-            number = order.order_reference_number
-            heappush(self.expiries, (order.terms.expire_time_ns, order.order_id, number, order))
-
-    def _forget_expiries(self) -> None:
-        """Drop entries of closed orders, outdated times and duplicates. Otherwise a client could
-        exhaust memory by canceling or replacing orders that expire far in the future."""
-        valid = {
-            order.order_id: (expire_time_ns, order_id, number, order)
-            for expire_time_ns, order_id, number, order in self.expiries
-            if self.sessions[order.owner].open_orders.get(order.order_id) is order
-            and order.terms.expire_time_ns == expire_time_ns
-        }
-        self.expiries = list(valid.values())
-        heapify(self.expiries)
-        self._expiries_limit = 2 * len(self.expiries) + _EXPIRIES_SPARE
+        if isinstance(order, SpecialOrder):
+            self.expiries.remember(order)
 
     def session_that_asks(self, name: str, msg_seq_num: int) -> Session | None:
         """Return the session and record its highest message number; None if it is undefined."""
@@ -308,21 +297,8 @@ class ExchangeState:
 
     def note_leaving(self) -> None:
         """Record in each listing which orders are being canceled because their owner is halted."""
-        everywhere: dict[str, int] = {}
-        by_symbol: dict[str, dict[str, int]] = {}
-        for cancel in self.cancels.waiting:
-            if cancel.reason == CancelReason.HALTED_BY_STATUS:
-                leaving = by_symbol.setdefault(cancel.symbol, {}) if cancel.symbol else everywhere
-                leaving[cancel.session] = max(cancel.through, leaving.get(cancel.session, 0))
-        for symbol, listing in self.listings.items():
-            leaving = everywhere
-            if symbol in by_symbol:
-                leaving = dict(everywhere)
-                for session, through in by_symbol[symbol].items():
-                    leaving[session] = max(through, leaving.get(session, 0))
-            if leaving or listing.leaving:
-                listing.leaving = leaving
-                listing.decide_whether_it_is_plain()
+        halted = CancelReason.HALTED_BY_STATUS
+        self.leaving.note_all(each for each in self.cancels.waiting if each.reason == halted)
 
 
 if native.IS_COMPILED:

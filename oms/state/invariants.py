@@ -11,7 +11,7 @@ from oms.accounts.ledger import Ledger, Position
 from oms.events import OrdStatus
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import NAMES_NO_ORDER
-from oms.state.order_state import Order, limit_of
+from oms.state.order_state import Order, SpecialOrder, limit_of
 from oms.state.sessions import Session
 from oms.state.trading_state import Listing
 
@@ -31,6 +31,13 @@ def check_invariants(state: ExchangeState) -> None:
     resting = sum(len(list(listing.open_orders())) for listing in state.listings.values())
     open_orders = sum(len(session.open_orders) for session in state.sessions.values())
     assert resting == open_orders, f"{resting} orders rest, sessions know {open_orders}"
+    expiring = sorted(
+        (order.terms.expire_time_ns, order.order_id)
+        for session in state.sessions.values()
+        for order in session.open_orders.values()
+        if isinstance(order, SpecialOrder) and order.terms.expire_time_ns
+    )
+    assert expiring == list(state.expiries), f"{expiring} expire, not {list(state.expiries)}"
     if state.store is not None:
         known = open_orders + sum(len(each.closed_orders) for each in state.sessions.values())
         stored, _ = state.store.record_counts()

@@ -5,19 +5,26 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator, MutableMapping
 from dataclasses import dataclass, field
-from typing import Final, Protocol
+from typing import Final, Protocol, cast
 
 from matching.types import BUY, SELL
 from oms.accounts.ledger import SessionGuard
 from oms.events import OrdStatus
+from oms.state.expiries import Expiries
 from oms.state.names import Names
-from oms.state.order_state import Order
+from oms.state.open_orders import OpenOrders, Window
+from oms.state.order_state import Order, SpecialOrder
 from oms.state.reference_data import Account
 
 CLOSED_ORDERS_KEPT = 1_000
 """Closed orders per session that QueryOrder can still describe. Older orders keep only their name
 and final OrdStatus, so for the whole day a cancel is TOO_LATE and the name stays used."""
 
+VISITS_PER_UNIT: Final = 25
+"""The orders that `look_through` visits in one unit of work (oms.state.work)."""
+
+_PIECE: Final = 256
+_HIGHEST_ID: Final = 2**63 - 1
 _FINAL: Final = (int(OrdStatus.FILLED), int(OrdStatus.CANCELED), int(OrdStatus.EXPIRED))
 
 
@@ -46,9 +53,11 @@ class Session:
     last_numbers: dict[int, int] = field(default_factory=dict)
     """Today's last used number of each channel, in order of first use."""
     names: Names = field(default_factory=Names)
-    open_orders: MutableMapping[int, Order] = field(default_factory=dict)
+    open_orders: MutableMapping[int, Order] = field(default_factory=OpenOrders)
     """By order_id, in entry order."""
     closed_orders: ClosedOrders = field(default_factory=deque[Order])
+    place: int = 0  # in ExchangeState.session_list
+    expiries: Expiries | None = None  # those of the exchange
 
     @property
     def is_locked(self) -> bool:
@@ -78,25 +87,24 @@ class Session:
         self.last_numbers = {}
         return before
 
+    def look_through(self, after: int, through: int, most: int, symbol: str, side: int) -> Window:
+        """Visit up to `most` open orders with an order_id above `after` and at most `through`, and
+        select those for `symbol` ("": all) and `side`: 0 (both), BUY, or SELL (every kind of sale).
+        O(log(open orders) + most)."""
+        return cast(OpenOrders, self.open_orders).window(after, through, most, symbol, side)
+
     def order_ids_that_fit(self, symbol: str, side: int) -> list[int]:
-        """Return the order_ids of the open orders for `symbol` ("": all) and `side`, in entry
-        order. `side` is 0 (both), BUY, or SELL (every kind of sale); other values match nothing.
-        O(open orders)."""
-        if symbol == "" and side == 0:
-            return list(self.open_orders)
+        """Return the order_ids that `look_through` selects from all open orders; none for another
+        side. O(open orders)."""
         if side not in (0, BUY, SELL):
             return []
-        return [
-            order.order_id
-            for order in self.open_orders.values()
-            if symbol in ("", order.symbol) and (not side or (order.side == BUY) == (side == BUY))
-        ]
+        return self.look_through(0, _HIGHEST_ID, _HIGHEST_ID, symbol, side).order_ids
 
     def open_orders_after(self, order_id: int, symbol: str) -> Iterator[Order]:
         """Yield the open orders for `symbol` ("": all) that were entered after `order_id`."""
-        for later_id, order in self.open_orders.items():
-            if later_id > order_id and symbol in ("", order.symbol):
-                yield order
+        while (window := self.look_through(order_id, _HIGHEST_ID, _PIECE, symbol, 0)).visited:
+            yield from map(self.open_orders.__getitem__, window.order_ids)
+            order_id = window.last
 
     def known_order(self, order_id: int) -> Order | None:
         """Return an order that is open, or closed and still remembered."""
@@ -106,6 +114,8 @@ class Session:
     def close(self, order: Order) -> None:
         """Move an order that has left its book from the open to the closed ones."""
         del self.open_orders[order.order_id]
+        if isinstance(order, SpecialOrder) and self.expiries is not None:
+            self.expiries.discard(order)
         self.remember_closed(order)
 
     def remember_closed(self, order: Order) -> None:

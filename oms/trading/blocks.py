@@ -16,11 +16,10 @@ from oms.accounts.ledger import AccountState, Ledger
 from oms.accounts.limits import BreachAction, Scope, Status, clamped
 from oms.accounts.statuses import Party
 from oms.accounts.sums import CHECKED_AFTERWARDS, DAY_LOSS, DaySums
-from oms.events import CancelReason, Event, EventKind
-from oms.state.cancels import Cancel
+from oms.events import Event, EventKind
 from oms.state.exchange_state import ExchangeState
 from oms.state.sessions import Session
-from oms.trading.cancels import continue_cancels
+from oms.trading.cancels import continue_cancels, queue_halts
 from oms.trading.margin_calls import count_prices, review
 
 _STATUS_SET: Final = int(EventKind.STATUS_SET)
@@ -86,12 +85,11 @@ def announce_status(
 def withdraw_orders(state: ExchangeState, sessions: list[Session], symbol: str) -> list[int]:
     """Keep the open orders of these sessions in an instrument ("": all) from trading, and queue
     their cancels. Return their number for each session. `continue_cancels` must follow."""
-    counts = [len(session.order_ids_that_fit(symbol, 0)) for session in sessions]
-    reason, through = int(CancelReason.HALTED_BY_STATUS), state.last_order_reference_number
-    halted = [session.name for session in compress(sessions, counts)]
-    cancels = [Cancel(reason, through, name, symbol=symbol) for name in halted]
-    state.cancels.waiting.extendleft(reversed(cancels))
-    state.note_leaving()
+    counts = [
+        len(session.order_ids_that_fit(symbol, 0) if symbol else session.open_orders)
+        for session in sessions
+    ]
+    queue_halts(state, [session.name for session in compress(sessions, counts)], symbol)
     return counts
 
 

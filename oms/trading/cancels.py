@@ -6,25 +6,29 @@ See docs/trading-rules.md, "Cancel".
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator
-from heapq import heappop
-from itertools import dropwhile, islice
+from collections.abc import Iterable
 from operator import attrgetter
 from typing import Any, Final
 
-from oms.events import CancelReason, Event, EventKind
+from oms.events import CancelReason, Event, EventKind, RejectReason
+from oms.state import cancels
 from oms.state.cancels import Cancel
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, SpecialOrder
+from oms.state.order_state import Order
 from oms.state.sessions import Session
-from oms.state.trading_state import TRADING
 from oms.trading import reports
+from oms.trading.cancel_search import all_orders_of, next_part, next_part_of_rules_4
 from oms.trading.end_of_day import end_trading_day
 from oms.trading.special_trading import SpecialTrading
+from oms.trading.work import CANCEL_UNITS, finish_instrument, spend
 
 _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
 _CANCELED: Final = 5
 """Index of `canceled` in MassCanceled and OrdersCanceled. In SessionClosed it is the last field."""
+
+_OWED_SHARE: Final = 4
+"""The waiting cancels get this fraction of an entry's room, whatever new ones have used."""
+_LISTINGS_PER_UNIT: Final = 2
 
 _order_id: Final = attrgetter("order_id")
 
@@ -70,16 +74,23 @@ def cancel_open_orders(state: ExchangeState, orders: Iterable[Order], reason: in
     return events
 
 
+def refusal_of_one_more(state: ExchangeState, session: str) -> tuple[RejectReason, int, int] | None:
+    """Reject the request of a session that has too many mass cancels waiting."""
+    waiting = len(state.cancels.waiting.in_lane(CancelReason.MASS_CANCEL, session))
+    if waiting < cancels.WAITING_MAX:
+        return None
+    return RejectReason.TOO_MANY_MASS_CANCELS, waiting, cancels.WAITING_MAX
+
+
 def start_cancel(state: ExchangeState, reason: CancelReason, **choice: Any) -> list[Event]:
     """Accept a mass cancel and process its first part, which is often the only one. `choice` has
     the fields of a Cancel. Rules 3 cancel all orders at once, in entry order."""
-    cancel = Cancel(int(reason), state.last_order_reference_number, **choice)
+    cancel = _new_cancel(state, reason, **choice)
     if not state.rules.cancels_in_parts:
-        orders = sorted(_fitting(state, cancel), key=_order_id)
+        orders = sorted(all_orders_of(state, cancel), key=_order_id)
         events = cancel_open_orders(state, orders, cancel.reason)
         return _finished(state, cancel._replace(canceled=len(orders)), events)
-    state.cancels.waiting.appendleft(cancel)
-    return _cancel_part(state, state.cancels.room(state.last_time_ns))
+    return _start(state, cancel)
 
 
 def cancel_for_everybody(state: ExchangeState, reason: CancelReason, symbol: str) -> list[Event]:
@@ -88,81 +99,118 @@ def cancel_for_everybody(state: ExchangeState, reason: CancelReason, symbol: str
     return start_cancel(state, reason, is_for_all=True, symbol=symbol, answer=answer)
 
 
+def queue_halts(state: ExchangeState, sessions: list[str], symbol: str) -> None:
+    """Keep the open orders of these sessions in an instrument ("": all) from trading, and queue
+    their cancels. `continue_cancels` must follow."""
+    for name in reversed(sessions):
+        cancel = _new_cancel(state, CancelReason.HALTED_BY_STATUS, session=name, symbol=symbol)
+        state.cancels.waiting.put_first(cancel)
+        if cancel.has_lane:
+            _note_leaving(state, cancel, cancel.through)
+    if sessions and not state.rules.bounds_cancels:
+        state.note_leaving()
+
+
 def expire(state: ExchangeState, time_ns: int) -> list[Event]:
-    """Cancel all orders that expire by `time_ns`."""
-    orders, _ = _take_expired(state, time_ns, sys.maxsize)
-    return cancel_open_orders(state, orders, int(CancelReason.EXPIRED))
+    """Cancel all orders that expire by `time_ns` now, however many they are. The jobs that keep
+    their instruments busy are completed first."""
+    events: list[Event] = []
+    for symbol in dict.fromkeys(order.symbol for order in state.expiries.due(time_ns)):
+        events += finish_instrument(state, symbol)
+    due = [each for each in state.expiries.due(time_ns) if not state.listings[each.symbol].is_busy]
+    return events + cancel_open_orders(state, due, int(CancelReason.EXPIRED))
 
 
 def expire_in_parts(state: ExchangeState, time_ns: int) -> list[Event]:
     """Like `expire`, for when no following phase needs the orders to be gone."""
     if not state.rules.cancels_in_parts:
         return expire(state, time_ns)
-    _, is_none_due = _take_expired(state, time_ns, 0)
-    if is_none_due:
+    if not state.expiries.is_due(time_ns):
         return []
-    state.cancels.waiting.appendleft(Cancel(int(CancelReason.EXPIRED), 0, expired_by_ns=time_ns))
-    return _cancel_part(state, state.cancels.room(state.last_time_ns))
+    cancel = Cancel(int(CancelReason.EXPIRED), 0, has_lane=state.rules.bounds_cancels)
+    if earlier := state.cancels.waiting.in_lane(*cancel.lane):
+        cancel = earlier[0]
+    return _start(state, cancel._replace(expired_by_ns=max(time_ns, cancel.expired_by_ns)))
 
 
-def continue_cancels(state: ExchangeState) -> list[Event]:
-    """Process the next part of the pending mass cancels, round robin."""
+def continue_cancels(state: ExchangeState, *, is_owed: bool = False) -> list[Event]:
+    """Give the pending mass cancels their turns, while the entry has room. With `is_owed`, the
+    first gets a small part in any case, so that a stream of new cancels cannot keep it waiting."""
     events: list[Event] = []
-    cancels = state.cancels
-    while cancels.waiting and (room := cancels.room(state.last_time_ns)) > 0:
-        events += _cancel_part(state, room)
+    pending, now_ns = state.cancels, state.last_time_ns
+    share = _OWED_SHARE if is_owed and state.rules.bounds_cancels else sys.maxsize
+    least_room, least_units = cancels.CANCELED_TOGETHER // share, cancels.SEARCH_UNITS // share
+    blocked = 0
+    while blocked < pending.waiting.lanes:
+        room, units = max(pending.room(now_ns), least_room), max(pending.units(now_ns), least_units)
+        if room <= 0 or units <= 0:
+            break
+        made, awaits = _take_turn(state, room, units)
+        events += made
+        blocked = blocked + 1 if awaits else 0
+        least_room = least_units = 0
     return events
 
 
 def finish_cancels(state: ExchangeState) -> list[Event]:
-    """Finish all pending mass cancels now, for steps that must not find any of their orders."""
+    """Finish all pending mass cancels now, for steps that must not find any of their orders. The
+    jobs that they wait for are completed, too. Only the instrument of a job that calls this keeps
+    its orders."""
     events: list[Event] = []
-    while state.cancels.waiting:
-        events += _cancel_part(state, sys.maxsize)
+    blocked = 0
+    while blocked < state.cancels.waiting.lanes:
+        made, awaits = _take_turn(state, sys.maxsize, sys.maxsize)
+        events += made
+        if awaits:
+            events += finish_instrument(state, awaits)
+        blocked = blocked + 1 if awaits and state.listings[awaits].is_busy else 0
     return events
 
 
 def answer_now(state: ExchangeState, session: Session) -> list[Event]:
     """SessionClosed, with the count so far, for a session whose cancels are still pending. The
     session is being reopened and must not receive that event later."""
-    events: list[Event] = []
-    waiting = state.cancels.waiting
-    for place, cancel in enumerate(waiting):
-        if cancel.session == session.name and cancel.answer[:1] == (_SESSION_CLOSED,):
-            events += _finished(state, cancel, [])
-            waiting[place] = cancel._replace(answer=())
-    return events
+    pending = state.cancels.waiting.take_answers(CancelReason.SESSION_CLOSED, session.name)
+    return [event for cancel in pending for event in _finished(state, cancel, [])]
 
 
-def _cancel_part(state: ExchangeState, room: int) -> list[Event]:
-    """Cancel `room` orders of the first pending mass cancel, then requeue or answer it."""
-    waiting = state.cancels.waiting
-    cancel = waiting.popleft()
-    if room <= 0:
-        waiting.append(cancel)
+def _new_cancel(state: ExchangeState, reason: CancelReason, **choice: Any) -> Cancel:
+    through = state.last_order_reference_number
+    return Cancel(int(reason), through, has_lane=state.rules.bounds_cancels, **choice)
+
+
+def _start(state: ExchangeState, cancel: Cancel) -> list[Event]:
+    pending, now_ns = state.cancels, state.last_time_ns
+    if not pending.waiting.put_first(cancel):
         return []
-    orders: list[Order]
-    if cancel.expired_by_ns:
-        orders, is_done = _take_expired(state, cancel.expired_by_ns, room)
+    room, units = pending.room(now_ns), pending.units(now_ns)
+    if room <= 0 or units <= 0:
+        pending.waiting.end_turn(cancel)
+        return []
+    return _take_turn(state, room, units)[0]
+
+
+def _take_turn(state: ExchangeState, room: int, units: int) -> tuple[list[Event], str]:
+    """Cancel up to `room` orders of the first pending mass cancel, then requeue or answer it.
+    Return the events, and the busy instrument for which the cancel waits, if any."""
+    cancel = state.cancels.waiting.first
+    if state.rules.bounds_cancels:
+        part = next_part(state, cancel, room, units)
+        spend(state, part.units + CANCEL_UNITS * len(part.orders))
     else:
-        orders, following = _next_orders(state, cancel, room)
-        is_done = following is None
-        if following is not None:
-            cancel = cancel._replace(session=following.owner, after=following.order_id - 1)
-    state.cancels.count(state.last_time_ns, len(orders))
-    cancel = cancel._replace(canceled=cancel.canceled + len(orders))
-    events = cancel_open_orders(state, orders, cancel.reason)
-    if not is_done:
-        waiting.append(cancel)
-        return events
-    return _finished(state, cancel, events)
+        part = next_part_of_rules_4(state, cancel, room)
+    state.cancels.count(state.last_time_ns, len(part.orders), part.units)
+    cancel = part.rest._replace(canceled=cancel.canceled + len(part.orders))
+    state.cancels.waiting.end_turn(None if part.is_last else cancel)
+    events = cancel_open_orders(state, part.orders, cancel.reason)
+    return (_finished(state, cancel, events) if part.is_last else events), part.awaits
 
 
 def _finished(state: ExchangeState, cancel: Cancel, events: list[Event]) -> list[Event]:
     """Complete the events of the last part. The answer comes first, except SessionClosed, which
     follows the session's last cancel."""
     if cancel.reason == CancelReason.HALTED_BY_STATUS:
-        state.note_leaving()
+        _note_leaving(state, cancel, 0)
     answer = cancel.answer
     if answer[:1] == (_SESSION_CLOSED,):
         events.append((*answer[:-1], cancel.canceled))
@@ -171,65 +219,9 @@ def _finished(state: ExchangeState, cancel: Cancel, events: list[Event]) -> list
     return events + end_trading_day(state) if cancel.ends_day else events
 
 
-def _next_orders(
-    state: ExchangeState, cancel: Cancel, room: int
-) -> tuple[list[Order], Order | None]:
-    """Return the next orders of a cancel, in entry order per session, and the order after them, or
-    None if they are the last.
-
-    If more follow, pegged and minimum-quantity orders go first. They may trade when other orders
-    leave, and a cancel must not cause one of its own orders to trade.
-    """
-    fitting = _fitting(state, cancel)
-    found = list(islice(fitting, room))
-    following = next(fitting, None)
-    if following is None or cancel.is_for_all:
-        return found, following
-    first = {order.order_id: order for order in _with_turns(state, cancel)}
-    chosen = sorted(first.values(), key=_order_id)[:room]
-    others = [order for order in found if order.order_id not in first]
-    left = room - len(chosen)
-    following = others[left] if left < len(others) else following
-    return sorted(chosen + others[:left], key=_order_id), following
-
-
-def _fitting(state: ExchangeState, cancel: Cancel) -> Iterator[Order]:
-    """Yield the remaining orders of a cancel. No order may be added or removed meanwhile."""
-    sessions: Iterable[Session] = state.sessions.values()
-    if not cancel.is_for_all:
-        sessions = (state.sessions[cancel.session],)
-    elif cancel.session:
-        sessions = dropwhile(lambda session: session.name != cancel.session, sessions)
-    for session in sessions:
-        after = cancel.after if session.name == cancel.session else 0
-        for order in session.open_orders_after(after, cancel.symbol):
-            if order.order_id > cancel.through:
-                break
-            if cancel.fits(order):
-                yield order
-
-
-def _with_turns(state: ExchangeState, cancel: Cancel) -> Iterator[SpecialOrder]:
-    """The orders of a cancel that may get a turn when others leave. May contain duplicates."""
-    for listing in state.listings.values():
-        if listing.trading_state == TRADING and (listing.pegs or listing.minimum_quantity):
-            for order in (*listing.pegs, *listing.minimum_quantity):
-                is_its_own = order.owner == cancel.session and order.order_id <= cancel.through
-                if is_its_own and cancel.fits(order):
-                    yield order
-
-
-def _take_expired(state: ExchangeState, time_ns: int, room: int) -> tuple[list[Order], bool]:
-    """Return up to `room` orders that expire by `time_ns`, by expire time and then entry order, and
-    whether they are the last. The caller cancels them."""
-    due: dict[tuple[int, int], Order] = {}
-    expiries = state.expiries
-    while expiries and expiries[0][0] <= time_ns:
-        expire_time_ns, order_id, _, order = expiries[0]
-        # A replace may since have set another expire time, or the same one again.
-        if order.level is not None and order.terms.expire_time_ns == expire_time_ns:
-            if len(due) == room and (expire_time_ns, order_id) not in due:
-                return list(due.values()), False
-            due[expire_time_ns, order_id] = order
-        heappop(expiries)
-    return list(due.values()), True
+def _note_leaving(state: ExchangeState, cancel: Cancel, through: int) -> None:
+    if cancel.has_lane and not state.cancels.waiting.without_lane:
+        visited = state.leaving.note(cancel.session, cancel.symbol, through)
+        spend(state, 1 + visited // _LISTINGS_PER_UNIT)
+    else:
+        state.note_leaving()

@@ -27,7 +27,7 @@ Piece: TypeAlias = tuple[list[Event], Cursor | None]
 Step: TypeAlias = Callable[[ExchangeState, str, Cursor, int], Piece]
 
 CANCEL_UNITS: Final = 10
-"""The cost of canceling one order. Mass cancels use at most two thirds of an entry's budget."""
+"""The cost of canceling one order."""
 
 STEPS: Final[dict[int, Step]] = {}
 
@@ -50,9 +50,7 @@ def spend(state: ExchangeState, units: int) -> None:
 
 def room_left(state: ExchangeState) -> int:
     """The units that jobs may still use in the current entry."""
-    now_ns = state.last_time_ns
-    canceled = state.cancels.taken(now_ns)
-    return work.UNITS_TOGETHER - state.work.spent(now_ns) - CANCEL_UNITS * canceled
+    return work.UNITS_TOGETHER - state.work.spent(state.last_time_ns)
 
 
 def start_job(

@@ -575,7 +575,7 @@ class NaiveAccounts:
             events.append((84, owner, scope, name, symbol, status, out.count(owner)))
         for owner in reversed(concerned):
             if owner in out:
-                self.requests.insert(0, self.request(30, [owner], is_out))
+                self.put_first(self.request(30, [owner], is_out, symbol=symbol))
         return events + self.more()
 
     def securities(self, rows):

@@ -137,6 +137,8 @@ class NaiveActions:
             list(self.sessions),
             lambda order: order["symbol"] == symbol,
             before=lambda count: [(17, "", "", symbol, 0, count, 0, "", "")],
+            whose="all",
+            symbol=symbol,
         )
 
     def worth_of(self, instrument):

@@ -12,8 +12,21 @@ class NaiveCancels:
     def begin_cancel(self, reason, owners, fits, before=None, after=None, **marks):
         """`before` and `after` make the events that the last part begins and ends with of the
         number of orders that are out."""
-        self.requests.insert(0, self.request(reason, owners, fits, before, after, **marks))
-        return self.cancel_part(self.room())
+        has_turn = self.put_first(self.request(reason, owners, fits, before, after, **marks))
+        return self.cancel_part(self.room()) if has_turn else []
+
+    def put_first(self, request):
+        """A request of a client or an operator waits for the earlier ones of its kind. Any other
+        takes their place."""
+        for earlier in self.requests:
+            if all(earlier.get(key) == request.get(key) for key in ("reason", "whose", "symbol")):
+                if request["reason"] == 8 or request["whose"] == "all":
+                    earlier["behind"].append(request)
+                    return False
+                self.requests.remove(earlier)
+                break
+        self.requests.insert(0, request)
+        return True
 
     def request(self, reason, owners, fits, before=None, after=None, **marks):
         return {
@@ -24,6 +37,8 @@ class NaiveCancels:
             "after": after or (lambda count: []),
             "last": self.last_number,
             "out": 0,
+            "whose": owners,
+            "behind": [],
             **marks,
         }
 
@@ -64,6 +79,9 @@ class NaiveCancels:
         if len(left) > room:
             self.requests.append(request)
             return events
+        if request["behind"]:
+            following, *others = request["behind"]
+            self.requests.append(following | {"behind": others})
         return [*request["before"](request["out"]), *events, *request["after"](request["out"])]
 
     def may_have_a_turn(self, order):

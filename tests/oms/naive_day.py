@@ -90,6 +90,8 @@ class NaiveDay:
                 everybody,
                 lambda order: symbol in ("", order["symbol"]),
                 before=lambda count: [(17, "", "", symbol, 0, count, 0, "", "")],
+                whose="all",
+                symbol=symbol,
             )
         return events
 
@@ -182,6 +184,7 @@ class NaiveDay:
             lambda order: order["tif"] not in (1, 6),
             after=lambda count: self.day_is_over(),
             day=True,
+            whose="all",
         )
         return events + asked
 

@@ -25,9 +25,9 @@ def test_scripts_can_describe_every_event():
 def test_scripts_show_every_reason_to_refuse():
     shown = "\n".join(line for story in STORIES for line in story.expected)
     # What a script cannot say (other sides, types, times in force) is in test_risk.py; a hundred
-    # orders of a kind are no story (test_random_runs.py).
+    # orders of a kind are no story (test_random_runs.py), nor are a thousand mass cancels.
     wrong = {"INVALID_SIDE", "INVALID_ORDER_TYPE", "INVALID_TIME_IN_FORCE"}
-    unspeakable = wrong | {"TOO_MANY_OF_A_KIND"}
+    unspeakable = wrong | {"TOO_MANY_OF_A_KIND", "TOO_MANY_MASS_CANCELS"}
     missing = {
         reason.name for reason in RejectReason if f"{reason.name}: found" not in shown
     } - unspeakable

@@ -429,6 +429,7 @@ def test_runs_meet_every_event_and_every_reason():
     # test_fees.py has these.
     never |= {"FEE_RATES_SET", "FEE_TIERS_SET", "FEES_REPORTED", "canceled FEES_RAISED"}
     never.add("RIGHTS_EXERCISED")  # test_rights.py
+    never.add("rejected TOO_MANY_MASS_CANCELS")  # test_bounded_cancels.py
     # orders_by_id.txt and closing_positions.txt have these.
     never |= {"ACCOUNT_DESCRIBED", "rejected NO_POSITION", "rejected CLOSES_TOO_MUCH"}
     assert sorted(expected - never - met) == []

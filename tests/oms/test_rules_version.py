@@ -28,7 +28,7 @@ DIGESTS = {
     ),
     5: (
         "8a51e9e338073f0e38f174de2657eaf728ad195275b98a02284f72def46238b9",
-        "56d2ff43761eb91057f5ad2e808903fc4fbdb75b0584c5a0fa9fbde6349ac19b",
+        "c42e5bf9c2c26ecd70b0c5eab92e76298455f7b2d34e402d4ec659a5e864fec1",
     ),
 }
 

@@ -327,7 +327,7 @@ def test_orders_good_till_a_far_day_that_are_gone_fill_no_memory():
     for number in range(5_000):
         machine.apply(enter_until(f"A{number}", 10**18), 3)
         machine.apply((3, "S1", 1, f"C{number}", f"A{number}", "AAPL", 1), 3)
-    assert len(machine.state.expiries) < 2_000
+    assert len(machine.state.expiries) == 1
     machine.check_invariants()
     events = machine.apply((20,), 9_000)
     assert [event[2] for event in events if event[0] == EventKind.ORDER_CANCELED] == ["STAYS"]

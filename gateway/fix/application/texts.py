@@ -215,6 +215,10 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
         RejectReason.STATUS_REDUCING: (
             "Only orders that reduce a position are accepted from {found}"
         ),
+        RejectReason.TOO_MANY_MASS_CANCELS: (
+            "{found} mass cancels of this session are waiting, and {limit} are allowed; send the "
+            "request again when some have been answered"
+        ),
         RejectReason.NO_POSITION: "Side(54) reduces no position of {found}",
         RejectReason.CLOSES_TOO_MUCH: (
             "OrderQty(38) would close more than the position: {found}; {limit} can be closed"

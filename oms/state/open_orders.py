@@ -1,0 +1,108 @@
+"""The open orders of a session on a node without the compiled core."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Mapping
+from itertools import compress, repeat
+from operator import and_, eq
+from typing import Final, NamedTuple
+
+from matching.types import BUY
+from oms.state.order_state import Order
+
+_BLOCK: Final = 512
+"""Most orders in one block. Removing an order moves at most this many entries."""
+
+
+class Window(NamedTuple):
+    """The result of looking through some consecutive open orders."""
+
+    order_ids: list[int]  # those that fit the symbol and the side
+    visited: int
+    last: int  # the order_id of the last visited order, or 0
+
+
+class _Block(NamedTuple):
+    """Consecutive open orders in columns, which Python searches without a call for each order."""
+
+    order_ids: list[int]
+    symbols: list[str]
+    buys: list[bool]
+
+    def fitting(self, start: int, end: int, symbol: str, side: int) -> list[int]:
+        order_ids = self.order_ids[start:end]
+        if not symbol and not side:
+            return order_ids
+        fits: Iterator[bool] = map(eq, self.buys[start:end], repeat(side == BUY))
+        if symbol:
+            symbols = self.symbols[start:end]
+            if symbol not in symbols:
+                return []
+            of_symbol = map(eq, symbols, repeat(symbol))
+            fits = map(and_, of_symbol, fits) if side else of_symbol
+        return list(compress(order_ids, fits))
+
+
+class OpenOrders(dict[int, Order]):
+    """Orders by order_id, in entry order, with an index that finds the orders after any order_id in
+    O(log n). Only item assignment, `del` and `update` may change it.
+
+    The index has the symbol of each order and whether it buys. No replace changes either."""
+
+    __slots__ = ("_blocks", "_firsts")
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._blocks: list[_Block] = []
+        self._firsts: list[int] = []  # of each block, the order_id with which it started
+
+    def __setitem__(self, order_id: int, order: Order) -> None:
+        if order_id not in self:
+            blocks = self._blocks
+            if not blocks or len(blocks[-1].order_ids) >= _BLOCK:
+                blocks.append(_Block([], [], []))
+                self._firsts.append(order_id)
+            order_ids, symbols, buys = blocks[-1]
+            order_ids.append(order_id)
+            symbols.append(order.symbol)
+            buys.append(order.side == BUY)
+        dict.__setitem__(self, order_id, order)
+
+    def __delitem__(self, order_id: int) -> None:
+        dict.__delitem__(self, order_id)
+        number = bisect_right(self._firsts, order_id) - 1
+        order_ids, symbols, buys = self._blocks[number]
+        place = bisect_left(order_ids, order_id)
+        del order_ids[place], symbols[place], buys[place]
+        if not order_ids:
+            del self._blocks[number], self._firsts[number]
+        elif number and len(order_ids) + len(self._blocks[number - 1].order_ids) <= _BLOCK // 2:
+            before = self._blocks[number - 1]
+            before.order_ids.extend(order_ids)
+            before.symbols.extend(symbols)
+            before.buys.extend(buys)
+            del self._blocks[number], self._firsts[number]
+
+    def update(self, orders: Mapping[int, Order], /) -> None:  # type: ignore[override]
+        for order_id, order in orders.items():
+            self[order_id] = order
+
+    def window(self, after: int, through: int, most: int, symbol: str, side: int) -> Window:
+        """See `Session.look_through`."""
+        found: list[int] = []
+        visited = last = 0
+        for block in self._blocks_from(after):
+            order_ids = block.order_ids
+            start = bisect_right(order_ids, after)
+            end = min(bisect_right(order_ids, through), start + most - visited)
+            if start < end:
+                found += block.fitting(start, end, symbol, side)
+                visited, last = visited + end - start, order_ids[end - 1]
+            if end < len(order_ids):
+                break
+        return Window(found, visited, last)
+
+    def _blocks_from(self, order_id: int) -> Iterator[_Block]:
+        first = max(bisect_right(self._firsts, order_id) - 1, 0)
+        return map(self._blocks.__getitem__, range(first, len(self._blocks)))
