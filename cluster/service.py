@@ -141,6 +141,10 @@ class Service(ABC):
     def state_hash(self) -> str:
         """Return a hash of the whole state, the same on every machine."""
 
+    def hashed_parts(self) -> tuple[str, Iterable[Part]]:
+        """Return `state_hash` and `snapshot_parts`. A service can share the work of both."""
+        return self.state_hash(), self.snapshot_parts()
+
     def python_commands(self) -> int:
         """Return how many commands of `apply_packed` this instance has left to Python. The count is
         not replicated."""

@@ -17,6 +17,7 @@ from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record
 from oms.state.exchange_state import ExchangeState
 from oms.state.replicated_configuration import replicated_configuration
+from oms.state.snapshot import hashed_parts
 from oms.state_machine import ExchangeStateMachine
 from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
 from oms.trading.account_facts import (
@@ -110,6 +111,9 @@ class ExchangeService(Service):
 
     def state_hash(self) -> str:
         return self._machine.state_hash()
+
+    def hashed_parts(self) -> tuple[str, Iterable[Part]]:
+        return hashed_parts(self.state)
 
     def python_commands(self) -> int:
         return self._machine.python_commands

@@ -101,12 +101,11 @@ class Store:
     def bind(self, session: int, name: str, target: Any, /) -> None: ...
     def name_count(self, session: int, /) -> int: ...
     def target_bytes(self, session: int, /) -> bytes: ...
-    def names_from(
-        self, session: int, place: int, most: int, /
-    ) -> tuple[list[str], bytes, list[int], int]:
-        """Names from a place on (0: the first), a byte for the target of each, the order_ids of
-        those that name an order, and the place to go on from."""
+    def names_part(self, session: int, place: int, most: int, /) -> tuple[bytes, bytes, int]:
+        """Names and targets from a place on (0: the first) as oms.state.name_parts has them, and
+        the place to go on from."""
 
+    def load_names_part(self, session: int, names: bytes, targets: bytes, /) -> None: ...
     def next_day(self, session: int, /) -> None:
         """Keep only the names of open orders, and no closed order."""
 
@@ -150,8 +149,28 @@ class Store:
     def join(self, order_set: int, order: Any, /) -> None: ...
     def leave(self, order_set: int, order: Any, /) -> None: ...
     def is_member(self, order_set: int, order: Any, /) -> bool: ...
-    def members(self, order_set: int, /) -> list[Any]: ...
+    def members(self, order_set: int, with_booked: bool, /) -> list[Any]: ...
     def member_count(self, order_set: int, /) -> int: ...
+    def resting_parts(
+        self, pool: int, per_part: int, pack_order: Callable[[Any], bytes], /
+    ) -> list[bytes]:
+        """The orders as oms.state.order_parts has them. `pack_order` packs those that are
+        objects."""
+
+    def closed_parts(
+        self, session: int, per_part: int, pack_order: Callable[[Any], bytes], /
+    ) -> list[bytes]: ...
+    def load_resting(
+        self, pool: int, rows: bytes, last_reference: int, load_order: Callable[[bytes], None], /
+    ) -> int:
+        """Load a part and return its number of rows. `load_order` gets each row that is wrong or
+        that a record cannot hold. No order may be read before `end_load`."""
+
+    def load_closed(
+        self, session: int, rows: bytes, last_reference: int, load_order: Callable[[bytes], None], /
+    ) -> int: ...
+    def end_load(self) -> None:
+        """Open the named orders that are not closed, and sort the sets by reference number."""
 
 class FeedOrders:
     """marketdata.feed_orders.FeedOrders"""

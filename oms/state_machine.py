@@ -39,7 +39,8 @@ from oms.operators.table import DECLARED
 from oms.state import sessions
 from oms.state.exchange_state import ExchangeState
 from oms.state.invariants import check_invariants
-from oms.state.snapshot import Part, hash_state, restore_parts, snapshot_parts
+from oms.state.parts import Part
+from oms.state.snapshot import hash_state, restore_parts, snapshot_parts
 from oms.state.trading_state import Listing
 from oms.trading.blocks import watch_limits
 from oms.trading.records import state_opening
@@ -117,7 +118,7 @@ class ExchangeStateMachine:
         """Return a machine restored from snapshot `parts`. Lists are accepted for tuples.
 
         Consumes only its own parts from an iterator. Raises ValueError if the parts are invalid or
-        have an unsupported version.
+        have an unsupported version. The machine follows the rules of the snapshot (`state.rules`).
         """
         return cls(restore_parts(parts))
 
@@ -229,8 +230,7 @@ class ExchangeStateMachine:
         return snapshot_parts(self.state)
 
     def state_hash(self) -> str:
-        """Return the SHA-256 of the whole state in hexadecimal. The cost grows with the number of
-        names used since the last call."""
+        """Return the SHA-256 of the whole state in hexadecimal. O(state)."""
         return hash_state(self.state)
 
     def check_invariants(self) -> None:

@@ -120,6 +120,10 @@ class Rules:
         self.separates_users = version >= 5
         """The hashes of a user go only to the kind of process at which the user logs in."""
 
+        # The state
+        self.hashes_the_snapshot = since_5
+        """The state hash is the SHA-256 of the parts of a snapshot."""
+
         # The feed
         self.feed_ends_with_the_day = since_4
         """End of Messages follows End of System Hours, instead of starting the next day."""

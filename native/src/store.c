@@ -177,6 +177,60 @@ uint32_t slot_behind(const Store *store, uint32_t slot)
     return level == NO_LEVEL ? NO_SLOT : store->levels.all[level].first;
 }
 
+/* A radix sort, by the bytes in which the keys differ. */
+void sort_keyed(Keyed *items, size_t count)
+{
+    uint64_t differing = 0;
+    for (size_t i = 1; i < count; i++)
+        differing |= items[i].key ^ items[0].key;
+    Keyed *spare = allocated(malloc((count + 1) * sizeof *spare)), *from = items, *to = spare;
+    for (int shift = 0; shift < 64; shift += 8) {
+        if ((uint8_t)(differing >> shift) == 0)
+            continue;
+        size_t starts[UINT8_MAX + 2] = {0};
+        for (size_t i = 0; i < count; i++)
+            starts[(uint8_t)(from[i].key >> shift) + 1]++;
+        for (int byte = 0; byte < UINT8_MAX; byte++)
+            starts[byte + 1] += starts[byte];
+        for (size_t i = 0; i < count; i++)
+            to[starts[(uint8_t)(from[i].key >> shift)]++] = from[i];
+        Keyed *sorted = to;
+        to = from;
+        from = sorted;
+    }
+    if (from != items)
+        memcpy(items, from, count * sizeof *items);
+    free(spare);
+}
+
+/* The levels are read side by side, first order by first order, so that the processor can fetch
+ * the records of many levels at once. */
+uint32_t *slots_of_pool(const Store *store, const Pool *pool)
+{
+    Keyed *orders = allocated(malloc((pool->count + 1) * sizeof *orders));
+    size_t count = 0;
+    for (int is_buy = 0; is_buy < 2; is_buy++) {
+        const Ladder *ladder = &pool->sides[is_buy];
+        for (size_t block = 0; block < ladder->count; block++)
+            for (uint32_t i = 0; i < ladder->blocks[block]->count; i++)
+                orders[count++].slot = store->levels.all[ladder->blocks[block]->levels[i]].first;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const Record *record = record_at(store, orders[i].slot);
+        orders[i].key = record->arrival;
+        if (record->after != NO_SLOT) {
+            prefetch(record_at(store, record->after));
+            orders[count++].slot = record->after;
+        }
+    }
+    sort_keyed(orders, count);
+    uint32_t *slots = allocated(malloc((count + 1) * sizeof *slots));
+    for (size_t i = 0; i < count; i++)
+        slots[i] = orders[i].slot;
+    free(orders);
+    return slots;
+}
+
 void join_set(Store *store, uint32_t book, int set, uint32_t slot)
 {
     Record *record = record_at(store, slot);

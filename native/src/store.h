@@ -203,6 +203,11 @@ static inline PyObject *materialized_order(const Store *store, const Record *rec
     return store->materialized[record->materialized_place].order;
 }
 
+/* A field of an order, compact or not. */
+#define NUMBER_OF_ORDER(record, member, name)                                                      \
+    ((record)->flags & MATERIALIZED ? NUMBER(materialized_order(store, record), Order, name)       \
+                                    : (record)->member)
+
 /* --- store.c: records and their places -------------------------------------------------------- */
 
 /* A record of zeros. Records never move. */
@@ -238,6 +243,17 @@ static inline uint32_t first_of_side(const Store *store, const Pool *pool, bool 
     return level == NO_LEVEL ? NO_SLOT : store->levels.all[level].first;
 }
 uint32_t slot_behind(const Store *store, uint32_t slot);
+
+/* The slots of a pool in the order of their arrival. The caller frees them. */
+uint32_t *slots_of_pool(const Store *store, const Pool *pool);
+
+typedef struct __attribute__((packed)) {
+    uint64_t key;
+    uint32_t slot;
+} Keyed;
+
+/* Sort by rising key, in O(count). */
+void sort_keyed(Keyed *items, size_t count);
 
 /* Neither does anything if the order is a member already, or is none. */
 void join_set(Store *store, uint32_t book, int set, uint32_t slot);

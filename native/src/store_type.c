@@ -1,10 +1,7 @@
 /* The store as Python sees it. native/core.pyi describes the methods, and oms/state/compact.py
  * makes a book, names and lists of orders out of them. */
-#include "store.h"
+#include "snapshot.h"
 #include "wire.h"
-
-/* What a name means in a snapshot when it stands for an order. */
-enum { AN_ORDER = 1 };
 
 /* --- arguments: each function returns false with an exception --------------------------------- */
 
@@ -62,11 +59,6 @@ static PyObject *order_or_none(Store *store, uint32_t slot)
 {
     return slot == NO_SLOT ? Py_NewRef(Py_None) : materialize(store, slot);
 }
-
-/* A field of an order, compact or not. */
-#define NUMBER_OF_ORDER(record, member, name)                                                      \
-    ((record)->flags & MATERIALIZED ? NUMBER(materialized_order(store, record), Order, name)       \
-                                    : (record)->member)
 
 /* --- sessions and books come ------------------------------------------------------------------ */
 
@@ -193,45 +185,32 @@ OF_SESSION(name_count, 0)
     return new_unsigned(session->names.count);
 }
 
-static char target_byte(uint32_t target)
-{
-    return (char)(target < FIRST_SLOT ? target : AN_ORDER);
-}
-
 OF_SESSION(target_bytes, 0)
 {
     const Names *names = &session->names;
     PyObject *bytes = allocated(PyBytes_FromStringAndSize(NULL, (Py_ssize_t)names->count));
     char *at = PyBytes_AS_STRING(bytes);
     for (size_t entry = FIRST_ENTRY; entry < names->end; entry = entry_after(names, entry))
-        *at++ = target_byte(*target_of(names, (uint32_t)entry));
+        *at++ = (char)target_byte(*target_of(names, (uint32_t)entry));
     return bytes;
 }
 
 /* The place to go on from is one that an earlier call of the same day has returned, or 0. */
-OF_SESSION(names_from, 2)
+OF_SESSION(names_part, 2)
 {
-    bool fits = true;
-    const Names *names = &session->names;
     uint64_t entry, most;
-    if (!as_number(args[0], Py_MAX(names->end, FIRST_ENTRY) + 1, &entry) ||
+    if (!as_number(args[0], Py_MAX(session->names.end, FIRST_ENTRY) + 1, &entry) ||
         !as_number(args[1], UINT32_MAX, &most))
         return NULL;
-    PyObject *texts = allocated(PyList_New(0)), *order_ids = allocated(PyList_New(0));
-    uint8_t *targets = allocated(malloc(Py_MIN(most, names->count) + 1)), *at = targets;
-    for (entry = Py_MAX(entry, FIRST_ENTRY); entry < names->end && most-- > 0;
-         entry = entry_after(names, entry)) {
-        uint32_t found = *target_of(names, (uint32_t)entry);
-        give_to_list(texts, allocated(new_str(name_of(names, (uint32_t)entry))));
-        *at++ = (uint8_t)target_byte(found);
-        if (found >= FIRST_SLOT)
-            give_to_list(order_ids,
-                         new_number(NUMBER_OF_ORDER(record_at(store, found), order_id, order_id)));
-    }
-    PyObject *answer =
-        Py_BuildValue("NNNK", texts, new_bytes(targets, at), order_ids, (unsigned long long)entry);
-    free(targets);
-    return answer;
+    return pack_names(&session->names, Py_MAX(entry, FIRST_ENTRY), most);
+}
+
+OF_SESSION(load_names_part, 2)
+{
+    if (!is_instance(args[0], &PyBytes_Type) || !is_instance(args[1], &PyBytes_Type) ||
+        !load_names(&session->names, text_of_bytes(args[0]), text_of_bytes(args[1])))
+        return NULL;
+    Py_RETURN_NONE;
 }
 
 OF_SESSION(next_day, 0)
@@ -536,34 +515,13 @@ OF_POOL(order_behind, 1)
     return order_or_none(store, slot_behind(store, slot));
 }
 
-typedef struct {
-    uint64_t arrival;
-    uint32_t slot;
-} Arrival;
-
-static int compare_arrivals(const void *one, const void *other)
-{
-    uint64_t first = ((const Arrival *)one)->arrival, second = ((const Arrival *)other)->arrival;
-    return (first > second) - (first < second);
-}
-
 OF_POOL(slots_by_arrival, 0)
 {
-    Arrival *arrivals = allocated(malloc((pool->count + 1) * sizeof(Arrival)));
-    size_t count = 0;
-    for (int is_buy = 0; is_buy < 2; is_buy++) {
-        const Ladder *ladder = &pool->sides[is_buy];
-        for (size_t block = 0; block < ladder->count; block++)
-            for (uint32_t i = 0; i < ladder->blocks[block]->count; i++)
-                for (uint32_t slot = store->levels.all[ladder->blocks[block]->levels[i]].first;
-                     slot != NO_SLOT; slot = record_at(store, slot)->after)
-                    arrivals[count++] = (Arrival){record_at(store, slot)->arrival, slot};
-    }
-    qsort(arrivals, count, sizeof(Arrival), compare_arrivals);
-    PyObject *slots = allocated(PyList_New((Py_ssize_t)count));
-    for (size_t i = 0; i < count; i++)
-        PyList_SET_ITEM(slots, (Py_ssize_t)i, new_unsigned(arrivals[i].slot));
-    free(arrivals);
+    uint32_t *found = slots_of_pool(store, pool);
+    PyObject *slots = allocated(PyList_New((Py_ssize_t)pool->count));
+    for (size_t i = 0; i < pool->count; i++)
+        PyList_SET_ITEM(slots, (Py_ssize_t)i, new_unsigned(found[i]));
+    free(found);
     return slots;
 }
 
@@ -610,10 +568,12 @@ OF_SET(is_member, 1)
     return PyBool_FromLong(is_in_set(store, number, slot_of_any(store, args[0])));
 }
 
-OF_SET(members, 0)
+OF_SET(members, 1)
 {
     PyObject *orders = allocated(PyList_New(0));
     for (uint32_t slot = set->first; slot; slot = links_at(store, slot, number % 2)->after) {
+        if (args[0] == Py_False && record_at(store, slot)->flags & BOOKED)
+            continue;
         PyObject *order = materialize(store, slot);
         if (order == NULL) {
             Py_DECREF(orders);
@@ -627,6 +587,56 @@ OF_SET(members, 0)
 OF_SET(member_count, 0)
 {
     return new_unsigned(set->count);
+}
+
+/* --- the orders of a snapshot ----------------------------------------------------------------- */
+
+/* `args` are the rows per part and the function that packs an object. */
+static PyObject *order_parts(Store *store, const uint32_t *slots, size_t count,
+                             PyObject *const *args)
+{
+    uint64_t per_part;
+    if (!as_number(args[0], UINT32_MAX, &per_part))
+        return NULL;
+    return pack_orders(store, slots, count, Py_MAX(per_part, 1), args[1]);
+}
+
+OF_POOL(resting_parts, 2)
+{
+    uint32_t *slots = slots_of_pool(store, pool);
+    PyObject *parts = order_parts(store, slots, pool->count, args);
+    free(slots);
+    return parts;
+}
+
+OF_SESSION(closed_parts, 2)
+{
+    size_t count = session->closed_used - session->closed_first;
+    return order_parts(store, count ? session->closed + session->closed_first : NULL, count, args);
+}
+
+/* `args` are the rows, the last reference number and the function that loads an object. */
+static PyObject *load_part(Store *store, Destination to, PyObject *const *args)
+{
+    to.load_order = args[2];
+    if (!is_instance(args[0], &PyBytes_Type) || !as_number(args[1], INT64_MAX, &to.last_reference))
+        return NULL;
+    return load_orders(store, text_of_bytes(args[0]), &to);
+}
+
+OF_POOL(load_resting, 3)
+{
+    return load_part(store, (Destination){.number = number / 2, .is_hidden = number % 2}, args);
+}
+
+OF_SESSION(load_closed, 3)
+{
+    return load_part(store, (Destination){.number = number, .is_closed = true}, args);
+}
+
+static PyObject *end_load(Store *store, PyObject *Py_UNUSED(ignored))
+{
+    return open_loaded(store) ? Py_NewRef(Py_None) : NULL;
 }
 
 /* --- the store -------------------------------------------------------------------------------- */
@@ -748,7 +758,7 @@ PyTypeObject StoreType = {
         {"most_orders", METHOD(most_orders), METH_NOARGS, NULL},
         {"record_counts", METHOD(record_counts), METH_NOARGS, NULL},
         FAST(use_name), FAST(has_name), FAST(target), FAST(bind), FAST(name_count),
-        FAST(target_bytes), FAST(names_from), FAST(next_day),
+        FAST(target_bytes), FAST(names_part), FAST(load_names_part), FAST(next_day),
         FAST(open_order), FAST(set_open), FAST(pop_open), FAST(open_count), FAST(open_ids),
         FAST(open_window),
         FAST(append_closed), FAST(closed_order), FAST(find_closed), FAST(pop_closed),
@@ -757,6 +767,8 @@ PyTypeObject StoreType = {
         FAST(level_behind), FAST(first_order), FAST(order_behind), FAST(slots_by_arrival),
         FAST(resting_order),
         FAST(join), FAST(leave), FAST(is_member), FAST(members), FAST(member_count),
+        FAST(resting_parts), FAST(closed_parts), FAST(load_resting), FAST(load_closed),
+        {"end_load", METHOD(end_load), METH_NOARGS, NULL},
         {0},
     },
 };

@@ -32,7 +32,7 @@ enum { ORDER_FIELDS = 16 };
 enum { BUY = 1, SELL = 2, SELL_SHORT = 5, SELL_SHORT_EXEMPT = 6 };
 enum { MARKET = 1, LIMIT = 2, PEGGED = 'P' };
 enum { DAY = 0, GTC = 1, IOC = 3, FOK = 4, GTD = 6, SAME_TIME_IN_FORCE = 127 };
-enum { NEW = 0, PARTIALLY_FILLED = 1, FILLED = 2, CANCELED = 4, REJECTED = 8 };
+enum { NEW = 0, PARTIALLY_FILLED = 1, FILLED = 2, CANCELED = 4, REJECTED = 8, EXPIRED = 'C' };
 enum {
     CANCELED_BY_USER = 1,
     CANCELED_AS_IOC = 2,

@@ -9,13 +9,15 @@ from __future__ import annotations
 
 import hashlib
 import sys
-from collections.abc import Iterable, Iterator, Mapping, MutableMapping, Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
-from oms.state.names import NAMES_NO_ORDER, Names, NamesPiece, number_name
+from oms.state.name_parts import NamesPart, unpack_names
+from oms.state.names import NAMES_NO_ORDER, Names, number_name
 from oms.state.open_orders import Window
 from oms.state.order_state import Order
 from oms.state.reference_data import Account
@@ -41,7 +43,7 @@ class CompactNames(Names):
         """Position of the first name that is not yet in the digest."""
 
     def __iter__(self) -> Iterator[str]:
-        return chain.from_iterable(names for names, _, _ in self.pieces(_PIECE))
+        return chain.from_iterable(unpack_names(names) for names, _ in self.parts(_PIECE))
 
     def __len__(self) -> int:
         return self._store.name_count(self._session)
@@ -87,20 +89,21 @@ class CompactNames(Names):
     def target_bytes(self) -> bytes:
         return self._store.target_bytes(self._session)
 
-    def pieces(self, size: int) -> Iterator[NamesPiece]:
+    def parts(self, size: int) -> Iterator[NamesPart]:
         place = 0
-        while True:
-            names, targets, order_ids, place = self._store.names_from(self._session, place, size)
-            if not names:
-                return
-            yield tuple(names), targets, tuple(order_ids)
+        for _ in range(0, len(self), size):
+            names, targets, place = self._store.names_part(self._session, place, size)
+            yield names, targets
+
+    def load_part(self, names: bytes, targets: bytes, last_numbers: Mapping[int, int]) -> None:
+        self._store.load_names_part(self._session, names, targets)
 
     def digest(self) -> str:
         while True:
-            names, _, _, self._place = self._store.names_from(self._session, self._place, _PIECE)
-            if not names:
+            names, targets, self._place = self._store.names_part(self._session, self._place, _PIECE)
+            if not targets:
                 return self._digest.hexdigest()
-            self._add_to_digest(names)
+            self._add_to_digest(unpack_names(names))
 
     def restore(
         self, names: Sequence[str], targets: Iterable[Order | int], last_numbers: Mapping[int, int]
@@ -152,8 +155,22 @@ class CompactOpenOrders(MutableMapping[int, Order]):
         return self._store.open_count(self._session)
 
 
+class CompactOrders(ABC):
+    """Orders whose parts of a snapshot the store writes and loads (oms.state.order_parts)."""
+
+    __slots__ = ()
+
+    @abstractmethod
+    def parts(self, per_part: int, pack_order: Callable[[Order], bytes]) -> list[bytes]:
+        """Return the packed rows. `pack_order` packs the orders that are objects."""
+
+    @abstractmethod
+    def load_part(self, rows: bytes, last_number: int, load_order: Callable[[bytes], None]) -> int:
+        """Append packed rows and return how many. `load_order` gets those that make no record."""
+
+
 @dataclass(slots=True, eq=False)
-class CompactClosedOrders:
+class CompactClosedOrders(CompactOrders):
     """The closed orders that a session remembers, the oldest first."""
 
     _store: Store
@@ -171,6 +188,12 @@ class CompactClosedOrders:
 
     def __len__(self) -> int:
         return self._store.closed_count(self._session)
+
+    def parts(self, per_part: int, pack_order: Callable[[Order], bytes]) -> list[bytes]:
+        return self._store.closed_parts(self._session, per_part, pack_order)
+
+    def load_part(self, rows: bytes, last_number: int, load_order: Callable[[bytes], None]) -> int:
+        return self._store.load_closed(self._session, rows, last_number, load_order)
 
 
 class CompactSession(Session):

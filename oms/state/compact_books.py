@@ -5,7 +5,7 @@ Each class has the interface of the Python class that it replaces, as in oms/sta
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import groupby, pairwise, takewhile
 from operator import attrgetter
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from matching.order_book import MatchNumbers, OrderBook
 from matching.order_pool import OrderPool
 from matching.types import BUY, DAY, LIMIT, Executed, Side, TimeInForce, is_within, opposite_side
+from oms.state.compact import CompactOrders
 from oms.state.order_set import OrderSet
 from oms.state.order_state import Order, SpecialOrder
 
@@ -24,7 +25,7 @@ _FOK: Final = int(TimeInForce.FOK)
 _RESTING_TIMES: Final = (DAY, int(TimeInForce.GTC))
 
 
-class _Levels:
+class _Levels(CompactOrders):
     """Queries of a pool of the store, which the displayed and the hidden orders have in common."""
 
     _store: Store
@@ -39,6 +40,12 @@ class _Levels:
 
     def __len__(self) -> int:
         return self._store.resting_count(self._pool)
+
+    def parts(self, per_part: int, pack_order: Callable[[Order], bytes]) -> list[bytes]:
+        return self._store.resting_parts(self._pool, per_part, pack_order)
+
+    def load_part(self, rows: bytes, last_number: int, load_order: Callable[[bytes], None]) -> int:
+        return self._store.load_resting(self._pool, rows, last_number, load_order)
 
     def levels(self, side: int) -> Iterator[tuple[int, int, int]]:
         price = None
@@ -211,11 +218,14 @@ class CompactOrderSet(OrderSet):
     def discard(self, order: Order) -> None:
         self._store.leave(self._set, order)
 
+    def parked(self) -> list[SpecialOrder]:
+        return [order for order in self._store.members(self._set, False) if order.level is self]
+
     def __contains__(self, order: Order) -> bool:
         return self._store.is_member(self._set, order)
 
     def __iter__(self) -> Iterator[SpecialOrder]:
-        return iter(self._store.members(self._set))
+        return iter(self._store.members(self._set, True))
 
     def __len__(self) -> int:
         return self._store.member_count(self._set)

@@ -16,8 +16,10 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Final
 
+from oms.events import OrdStatus
+from oms.state.name_parts import NamesPart, pack_names, unpack_names
 from oms.state.order_state import Order
 
 NAMES_NO_ORDER: Final = 0
@@ -28,8 +30,9 @@ AN_ORDER: Final = 1
 """In byte form, the target of a name that identifies an order. As an OrdStatus this value is an
 open status, so no forgotten order has it."""
 
-NamesPiece: TypeAlias = tuple[tuple[str, ...], bytes, tuple[int, ...]]
-"""Names, one target byte for each, and the order_ids of those that mean AN_ORDER."""
+_TARGETS: Final = bytes(
+    (NAMES_NO_ORDER, AN_ORDER, OrdStatus.FILLED, OrdStatus.CANCELED, OrdStatus.EXPIRED)
+)
 
 _NOT_USED: Final = -1
 """Marks a number in a block that was skipped or is not used yet."""
@@ -239,20 +242,24 @@ class Names:
         """The targets in order of first use, one byte each."""
         return _as_bytes(self.targets())
 
-    def pieces(self, size: int) -> Iterator[NamesPiece]:
+    def parts(self, size: int) -> Iterator[NamesPart]:
         """Yield all names and their targets for a snapshot, `size` at a time."""
-        texts, targets = iter(self), self.targets()
-        while piece := tuple(islice(texts, size)):
-            meant = list(islice(targets, len(piece)))
-            order_ids = tuple(value.order_id for value in meant if isinstance(value, Order))
-            yield piece, _as_bytes(meant), order_ids
+        names, targets = iter(self), self.targets()
+        while meant := _as_bytes(islice(targets, size)):
+            yield pack_names(islice(names, len(meant))), meant
+
+    def load_part(self, names: bytes, targets: bytes, last_numbers: Mapping[int, int]) -> None:
+        """Append a result of `parts`. A name keeps the target AN_ORDER until its order is bound."""
+        is_valid = isinstance(targets, bytes) and not targets.translate(None, _TARGETS)
+        assert is_valid, "the target of a name is malformed"
+        self.restore(unpack_names(names), targets, last_numbers)
 
     def digest(self) -> str:
-        """Return a SHA-256 of all names in order of first use, in hexadecimal.
+        """Return a SHA-256 of all names in order of first use, in hexadecimal, for the state hash
+        under rules 3 and 4.
 
-        The digest is incremental, because a day has millions of names and orders wait while the
-        state is hashed. The result depends neither on when it was called before nor on where the
-        names are stored.
+        The digest is incremental. The result depends neither on when it was called before nor on
+        where the names are stored.
         """
         self._add_to_digest(self._names_from(*self._digested))
         last = self._in_order[-1] if self._in_order else ""

@@ -22,6 +22,10 @@ class OrderSet:
     def discard(self, order: Order) -> None:
         self._orders.pop(order.order_id, None)
 
+    def parked(self) -> list[SpecialOrder]:
+        """The members whose `level` is this set, because they stand in no other place."""
+        return [order for order in self._orders.values() if order.level is self]
+
     def __contains__(self, order: Order) -> bool:
         return order.order_id in self._orders
 

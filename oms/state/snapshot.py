@@ -9,38 +9,33 @@ as lists):
      statuses and ledger if any, users if any,
      numbers of adjustments, watchlists and actions if any,
      names and lengths of sections if any)
-    columns of orders                                   per listing: displayed, hidden, waiting
-                                                        stops, triggered stops, pegged without a
-                                                        price to follow, collected, for the close
-    columns of orders                                   per session: closed orders, oldest first,
-    (names, targets, order_ids)                        and all names in order of first use
     commands that traded                                oms.state.trades.Trades.rows
     positions                                           without the sums over open orders
-    (order_id, price)                                   of orders held at a different price
     adjustments, watchlists
     recent corporate actions, histories of positions    oms.state.action_rows
+    names and orders                                    oms.state.order_parts
     rows of each section                                see SECTIONS
 
-The first part gives the numbers of orders and names; each later part has at most ROWS_PER_PART of
-them. Orders are stored as one list per field, which decodes faster than one row per order. A symbol
-is stored as the index of its listing. Orders appear in the sequence in which they came to rest or
-will trade, which restores their priority. The target of a name is one byte: NAMES_NO_ORDER, the
-final OrdStatus of a forgotten order, or AN_ORDER, which consumes the next entry of `order_ids`.
-
+The first part gives the numbers of all rows; each later part has at most ROWS_PER_PART of them.
 Every iteration order is determined by the log (loading order, order of first use), so equal states
-have equal parts. Fields that rules 3 lack are left out while they have their initial values.
+have equal parts, with and without the compiled core. The hash is the SHA-256 of the parts.
+
+Snapshots of version 4, and the hash under rules 3 and 4, have the same rows but for orders and
+names (oms.state.released_orders). Fields that these rules lack are therefore left out while they
+have their initial values.
 """
 
 from __future__ import annotations
 
 import gc
 import hashlib
-import sys
-from array import array
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import chain, compress, islice
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from itertools import chain
 from operator import attrgetter
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple
+
+import msgspec
 
 from oms.accounts.ledger import Ledger, Security
 from oms.accounts.limits import NO_LIMITS, Limits, stored
@@ -57,12 +52,18 @@ from oms.state.fee_snapshot import fee_values, restore_fees
 from oms.state.firm_actions import FirmActions
 from oms.state.margin_snapshot import margin_values, restore_margin
 from oms.state.mark_rules import MarkRules
-from oms.state.names import AN_ORDER
-from oms.state.order_state import Order, SpecialOrder
+from oms.state.order_parts import OrderLoader, indexes, order_parts
+from oms.state.parts import Part, batches, take
 from oms.state.price_protection import PriceProtection
 from oms.state.proposals import Proposals
 from oms.state.protection_rules import ProtectionRules
 from oms.state.reference_data import Account, Instrument
+from oms.state.released_orders import (
+    digest_orders,
+    held_prices,
+    released_places,
+    restore_released_orders,
+)
 from oms.state.sessions import Session
 from oms.state.trades import Bust, Trades
 from oms.state.trading_day import TradingDay
@@ -70,21 +71,22 @@ from oms.state.trading_state import DayStatistics, Listing
 from oms.state.users import Users
 from oms.state.watchlists import Watchlists
 from oms.state.work import Work
-from oms.terms import Terms
+from oms.version import RULES, RULES_VERSION
 
-SNAPSHOT_VERSION: Final = 4
+SNAPSHOT_VERSION: Final = 5
 ROWS_PER_PART = 2_000
-"""Orders or names per part. This many orders fit in the CPU cache while their columns are built."""
+"""Orders, names or other rows per part. The hash changes with this number."""
 
+_RELEASED_VERSION: Final = 4
+"""The version of the earlier releases. It does not name its rules; 3 and 4 have the same hash."""
 _WATCHLISTS_PER_PART: Final = 100
 _ACTION_ROWS_PER_PART: Final = 100
-_HASHED_TOGETHER: Final = 2_000
-"""Orders hashed as one group of columns. Changing this number changes the hash."""
 
-Part: TypeAlias = Sequence[Any]
-"""One part of a snapshot: a tuple, or the list that a codec returns for it."""
-
-T = TypeVar("T")
+_OF_INVALID_DATA: Final = (
+    *(ArithmeticError, AssertionError, AttributeError, LookupError, RecursionError),
+    *(TypeError, ValueError, msgspec.DecodeError),
+)
+_encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class _Fields:
@@ -118,17 +120,56 @@ _SECURITY: Final = _Fields("mark", "marked_ns", "sector", "rate_bps")
 _GUARD: Final = _Fields("free_ns", "last_order", "repeats", "repeated_ns")
 
 
+@contextmanager
+def _without_collector() -> Iterator[None]:
+    """Pause the garbage collector, for work that creates many objects and no cycles."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+class _Rows(NamedTuple):
+    """The rows that the first part counts."""
+
+    positions: list[tuple[Any, ...]]
+    actions: list[tuple[Any, ...]]
+    sections: dict[str, list[tuple[Any, ...]]]
+
+
+def _rows(state: ExchangeState) -> _Rows:
+    positions = [] if state.ledger is None else list(_position_rows(state.ledger))
+    return _Rows(positions, list(action_rows(state)), _sections(state))
+
+
 def snapshot_parts(state: ExchangeState) -> Iterator[Part]:
     """Yield the whole state in parts. The state must not change until the last one is consumed."""
+    with _without_collector():
+        rows = _rows(state)
+        first_part = _first_part(state, rows)
+    yield first_part
+    yield from batches(state.trades.rows(), ROWS_PER_PART)
+    yield from batches(rows.positions, ROWS_PER_PART)
+    yield from batches(state.adjustments.rows(), ROWS_PER_PART)
+    yield from batches(state.watchlists.rows(), _WATCHLISTS_PER_PART)
+    yield from batches(rows.actions, _ACTION_ROWS_PER_PART)
+    yield from order_parts(state, ROWS_PER_PART)
+    for of_section in rows.sections.values():
+        yield from batches(of_section, ROWS_PER_PART)
+
+
+def _first_part(state: ExchangeState, rows: _Rows) -> Part:
     listings, sessions = state.listings.values(), state.sessions.values()
-    risk, users, records = _risk(state), state.users.rows(), _records(state)
-    sections = _sections(state)
-    later = [risk, users, records, tuple((name, len(rows)) for name, rows in sections.items())]
+    lengths = tuple((name, len(of_section)) for name, of_section in rows.sections.items())
+    later = [_risk(state, rows), state.users.rows(), _records(state, rows), lengths]
     while later and not any(later[-1]):
         later.pop()
-    yield (
+    return (
         SNAPSHOT_VERSION,
-        _counters(state),
+        (state.rules.version, *_counters(state)),
         tuple(map(tuple, state.accounts.values())),
         tuple((*_listing_head(each), tuple(map(len, each.places()))) for each in listings),
         tuple(
@@ -139,95 +180,78 @@ def snapshot_parts(state: ExchangeState) -> Iterator[Part]:
         state.cancels.values(),
         *later,
     )
-    symbols = _indexes(state.listings)
-    for listing in listings:
-        for place in listing.places():
-            yield from _order_parts(place, symbols)
-    for session in sessions:
-        yield from _order_parts(session.closed_orders, symbols)
-        yield from session.names.pieces(ROWS_PER_PART)
-    yield from _batches(state.trades.rows(), ROWS_PER_PART)
-    if state.ledger is not None:
-        yield from _batches(_position_rows(state.ledger), ROWS_PER_PART)
-        yield from _batches(_held_prices(state), ROWS_PER_PART)
-    yield from _batches(state.adjustments.rows(), ROWS_PER_PART)
-    yield from _batches(state.watchlists.rows(), _WATCHLISTS_PER_PART)
-    yield from _batches(action_rows(state), _ACTION_ROWS_PER_PART)
-    for rows in sections.values():
-        yield from _batches(rows, ROWS_PER_PART)
 
 
 def restore_parts(parts: Iterable[Part]) -> ExchangeState:
     """Return the state that the parts describe. Consumes only the parts of this snapshot.
 
-    Raises ValueError with an explanation for another version or for invalid data. The garbage
-    collector is paused meanwhile, because restoring creates no garbage.
+    Raises ValueError with an explanation for another version or for invalid data. The state
+    follows the rules under which the snapshot was made.
     """
 
     def all_parts() -> Iterator[Part]:
         yield from parts
         raise EOFError  # unlike StopIteration it passes through generators
 
-    was_enabled = gc.isenabled()
-    gc.disable()
     try:
-        state = _restore(all_parts())
-        if state.store is not None:
-            state.store.compact()
-        return state
+        with _without_collector():
+            return _restore(all_parts())
     except EOFError as error:
         raise ValueError("the snapshot ends too early") from error
-    except (ArithmeticError, AssertionError, LookupError, TypeError, ValueError) as error:
+    except _OF_INVALID_DATA as error:
         raise ValueError(f"the snapshot cannot be restored: {error}") from error
-    finally:
-        if was_enabled:
-            gc.enable()
 
 
 def _restore(parts: Iterator[Part]) -> ExchangeState:
     head = next(parts)
     state = restore_without_orders(head)
-    _, _, _, listings, sessions, _, trades, *later = head
+    version, counters, _, listings, sessions, _, trades, *later = head
     cancels, risk, users, records, sections, *_ = *later, (), (), (), (), ()
     state.cancels = Cancels(*cancels)
     state.users = Users(users)
-    symbols = list(state.listings)
-    unnamed: dict[int, Order] = {}
-
-    def orders_of(count: int) -> list[Order]:
-        orders: list[Order] = []
-        for columns in _take(parts, count, in_columns=True):
-            orders += (piece := _restore_orders(columns, symbols))
-            unnamed.update(zip(columns[0], piece, strict=True))
-        return orders
-
-    for listing, (*_, counts) in zip(state.listings.values(), listings, strict=True):
-        _restore_places(listing, *map(orders_of, counts))
-    for session, (*_, closed, names) in zip(state.sessions.values(), sessions, strict=True):
-        for order in orders_of(closed):
-            session.closed_orders.append(order)
-        _restore_names(session, _take(parts, names, in_columns=True), unnamed)
-        for order in session.open_orders.values():
-            state.remember_expiry(order)
-    assert not unnamed, f"{len(unnamed)} orders have no name"
+    is_released = version == _RELEASED_VERSION
+    state.rules = RULES[_RELEASED_VERSION if is_released else counters[0]]
+    if is_released:
+        restore_released_orders(state, parts, listings, sessions)
     _restore_trades(state.trades, parts, *trades)
     if risk:
         _restore_risk(state, parts, *risk)
     if records:
         _restore_records(state, parts, *records)
+    if not is_released:
+        _restore_orders(state, parts, listings, sessions)
     _restore_sections(state, parts, sections)
     state.note_leaving()
     state.note_busy()
+    if state.store is not None:
+        state.store.compact()
     return state
+
+
+def _restore_orders(
+    state: ExchangeState, parts: Iterator[Part], listings: Part, sessions: Part
+) -> None:
+    loader = OrderLoader(state, parts)
+    for session, (*_, closed, names) in zip(state.sessions.values(), sessions, strict=True):
+        if closed or names:
+            loader.load_session(session, closed, names)
+    for listing, (*_, counts) in zip(state.listings.values(), listings, strict=True):
+        loader.load_listing(listing, counts)
+    loader.finish()
 
 
 def restore_without_orders(first_part: Part) -> ExchangeState:
     """Return the state that the first part of a snapshot holds: no orders, names or trades.
     Raises ValueError as `restore_parts`."""
     version, *head = first_part
-    if version != SNAPSHOT_VERSION:
-        raise ValueError(f"it has version {version}; this program reads {SNAPSHOT_VERSION}")
+    if version not in (_RELEASED_VERSION, SNAPSHOT_VERSION):
+        known = f"{_RELEASED_VERSION} and {SNAPSHOT_VERSION}"
+        raise ValueError(f"it has version {version}; this program reads {known}")
     counters, accounts, listings, sessions, protection, *later = head
+    if version != _RELEASED_VERSION:
+        rules, *counters = counters
+        if rules not in RULES:
+            raise ValueError(f"it has rules {rules}; this program has rules {RULES_VERSION}")
     state = ExchangeState()
     _, _, risk, *_ = *later, (), ()
     state.proposals = Proposals(*risk[1][:1] if risk else ())  # whether commands wait
@@ -247,91 +271,75 @@ def restore_without_orders(first_part: Part) -> ExchangeState:
 
 
 def hash_state(state: ExchangeState) -> str:
-    """Return a machine-independent SHA-256 of the snapshot contents, in hexadecimal.
+    """Return a machine-independent SHA-256 of the state, in hexadecimal. O(state)."""
+    with _without_collector():
+        if state.rules.hashes_the_snapshot:
+            return _hash_parts(snapshot_parts(state))
+        return _released_hash(state)
 
-    Small data is hashed as ascii() text, which is canonical for int, str, bool and tuple (repr
-    depends on the interpreter's Unicode tables). Orders are hashed as byte columns, because there
-    may be a million and matching waits. The day's names contribute incremental digests.
-    """
+
+def hashed_parts(state: ExchangeState) -> tuple[str, Iterable[Part]]:
+    """Return `hash_state` and `snapshot_parts` for the cost of one. The parts are all in memory."""
+    if not state.rules.hashes_the_snapshot:
+        return hash_state(state), snapshot_parts(state)
+    with _without_collector():
+        parts = list(snapshot_parts(state))
+    return _hash_parts(parts), parts
+
+
+def _hash_parts(parts: Iterable[Part]) -> str:
+    """Hash the parts as msgpack in its shortest form."""
+    digest = hashlib.sha256()
+    for part in parts:
+        try:
+            digest.update(_encode(part))
+        except (OverflowError, UnicodeEncodeError):  # values that no log holds, only a caller
+            digest.update(_encode(ascii(part)))
+    return digest.hexdigest()
+
+
+def _released_hash(state: ExchangeState) -> str:
+    """The hash under rules 3 and 4: small data as ascii() text, orders as columns of bytes, and
+    incremental digests of the names."""
+    rows, held = _rows(state), [] if state.ledger is None else held_prices(state)
     digest = hashlib.sha256()
 
     def add(*values: Any) -> None:
         digest.update(ascii(values).encode("ascii"))
 
     accounts = tuple(map(tuple, state.accounts.values()))
-    add(SNAPSHOT_VERSION, _counters(state), accounts, _protection(state))
+    add(_RELEASED_VERSION, _counters(state), accounts, _protection(state))
     add(_trades_head(state), state.trades.heads())
     if cancels := state.cancels.values():
         add(cancels)
-    if any(risk := _risk(state)):
+    if any(risk := _risk(state, rows, len(held))):
         add((risk,))
     if state.ledger is not None:
-        add(*_position_rows(state.ledger))
-        add(*_held_prices(state))
+        add(*rows.positions)
+        add(*held)
     if users := state.users.rows():
         add(users)
-    if records := _records(state):
+    if records := _records(state, rows):
         add(records, *state.adjustments.rows(), *state.watchlists.rows())
-    for *fields, last in action_rows(state):
+    for *fields, last in rows.actions:
         add(*fields, len(last) if isinstance(last, bytes) else last)
         if isinstance(last, bytes):
             digest.update(last)
-    for name, rows in _sections(state).items():
-        add(name, *rows)
-    symbols, owners = _indexes(state.listings), _indexes(state.sessions)
+    for name, of_section in rows.sections.items():
+        add(name, *of_section)
+    symbols, owners = indexes(state.listings), indexes(state.sessions)
     for listing in state.listings.values():
-        places = listing.places()
+        places = released_places(listing)
         add(*_listing_head(listing), *map(len, places))
         for place in places:
-            _digest_orders(digest, place, symbols, owners)
+            digest_orders(digest, place, symbols, owners)
     for session in state.sessions.values():
         names = session.names.digest()
         add(*_session_head(session), len(session.closed_orders), len(session.names), names)
-        _digest_orders(digest, session.closed_orders, symbols, owners)
+        digest_orders(digest, session.closed_orders, symbols, owners)
         # The columns cover the names of orders; this adds the targets of all other names.
         digest.update(session.names.target_bytes())
     return digest.hexdigest()
-
-
-def _digest_orders(
-    digest: hashlib._Hash, orders: Iterable[Order], symbols: dict[str, int], owners: dict[str, int]
-) -> None:
-    for piece in _batches(orders, _HASHED_TOGETHER):
-        names = [order.cl_ord_id for order in piece]
-        columns = _order_columns(piece, symbols)
-        special = columns.pop()
-        if any(special):
-            digest.update(ascii(special).encode("ascii"))
-        columns.append([owners[order.owner] for order in piece])
-        columns.append(list(map(len, names)))
-        for column in columns:
-            numbers = array("Q", column)
-            if sys.byteorder == "big":
-                numbers.byteswap()
-            digest.update(numbers.tobytes())
-        # A name may be any text, even one that is not valid in UTF-8.
-        digest.update("".join(names).encode("utf-8", "surrogatepass"))
-
-
-def _indexes(names: Iterable[str]) -> dict[str, int]:
-    return {name: place for place, name in enumerate(names)}
-
-
-def _batches(rows: Iterable[T], size: int) -> Iterator[tuple[T, ...]]:
-    rows = iter(rows)
-    while piece := tuple(islice(rows, size)):
-        yield piece
-
-
-def _take(parts: Iterator[Part], count: int, in_columns: bool = False) -> Iterator[Part]:
-    """Yield the next parts, which hold `count` rows together."""
-    while count > 0:
-        part = next(parts)
-        rows = len(part[0] if in_columns else part)
-        assert rows, "a part is empty"
-        count -= rows
-        yield part
-    assert count == 0, f"{-count} more rows than declared"
 
 
 # --- the first part; each function is followed by its inverse -------------------------------------
@@ -416,14 +424,14 @@ def _restore_trades(
     trades.last_numbers = before, today, counted
     for number, last_match_number, quantity, price, order_ids in busted:
         trades.busted[number] = Bust(last_match_number, quantity, price, tuple(order_ids))
-    for row in chain.from_iterable(_take(parts, count)):
+    for row in chain.from_iterable(take(parts, count)):
         trades.restore_row(*row)
 
 
-def _records(state: ExchangeState) -> tuple[int, ...]:
+def _records(state: ExchangeState, rows: _Rows) -> tuple[int, ...]:
     numbers = len(state.adjustments), len(state.watchlists), state.watchlists.last_number
-    if count := sum(1 for _ in action_rows(state)):
-        return *numbers, count
+    if rows.actions:
+        return *numbers, len(rows.actions)
     return numbers if any(numbers) else ()
 
 
@@ -435,9 +443,9 @@ def _restore_records(
     last_number: int,
     of_actions: int = 0,
 ) -> None:
-    state.adjustments = Adjustments(chain.from_iterable(_take(parts, adjustments)))
-    state.watchlists = Watchlists(last_number, chain.from_iterable(_take(parts, watchlists)))
-    restore_action_rows(state, chain.from_iterable(_take(parts, of_actions)))
+    state.adjustments = Adjustments(chain.from_iterable(take(parts, adjustments)))
+    state.watchlists = Watchlists(last_number, chain.from_iterable(take(parts, watchlists)))
+    restore_action_rows(state, chain.from_iterable(take(parts, of_actions)))
 
 
 def _sections(state: ExchangeState) -> dict[str, list[tuple[Any, ...]]]:
@@ -447,19 +455,21 @@ def _sections(state: ExchangeState) -> dict[str, list[tuple[Any, ...]]]:
 
 def _restore_sections(state: ExchangeState, parts: Iterator[Part], lengths: Part) -> None:
     for name, count in lengths:
-        setattr(state, name, SECTIONS[name](list(chain.from_iterable(_take(parts, count)))))
+        rows = list(chain.from_iterable(take(parts, count)))
+        assert all(isinstance(row, tuple | list) for row in rows), f"{name} has a wrong row"
+        setattr(state, name, SECTIONS[name](rows))
 
 
 # --- accounts -------------------------------------------------------------------------------------
 
 
-def _risk(state: ExchangeState) -> tuple[Any, ...]:
-    """(statuses, proposals, () or the ledger), without the sums over open orders."""
+def _risk(state: ExchangeState, rows: _Rows, held_count: int = 0) -> tuple[Any, ...]:
+    """(statuses, proposals, () or the ledger), without the sums over open orders. Only version 4
+    has rows of held prices, and restores its orders before the ledger."""
     of_ledger: tuple[Any, ...] = ()
     if state.ledger is not None:
         guards = tuple(_GUARD.of(session.guard) for session in state.sessions.values())
-        counts = sum(1 for _ in state.ledger.positions()), len(_held_prices(state))
-        of_ledger = _ledger_values(state.ledger), *counts, guards
+        of_ledger = _ledger_values(state.ledger), len(rows.positions), held_count, guards
     return state.statuses.rows(), state.proposals.values(), of_ledger
 
 
@@ -476,20 +486,14 @@ def _restore_risk(
     if state.ledger is None:
         return
     _, position_count, price_count, guards = of_ledger
-    _restore_positions(state.ledger, chain.from_iterable(_take(parts, position_count)))
+    _restore_positions(state.ledger, chain.from_iterable(take(parts, position_count)))
     for account in state.ledger.accounts.values():
         account.count_result()
-    held_prices = dict(chain.from_iterable(_take(parts, price_count)))
+    held = dict(chain.from_iterable(take(parts, price_count)))
     for session, (free_ns, last_order, *rest) in zip(state.sessions.values(), guards, strict=True):
         _GUARD.restore(session.guard, (free_ns, tuple(last_order), *rest))
         for order in session.open_orders.values():
-            state.tie_to_position(order, held_prices.get(order.order_id, order.price))
-
-
-def _held_prices(state: ExchangeState) -> list[tuple[int, int]]:
-    """(order_id, held price) of the open orders that are not held at their working price."""
-    orders = chain.from_iterable(each.open_orders.values() for each in state.sessions.values())
-    return [(each.order_id, each.held_price) for each in orders if each.held_price != each.price]
+            state.tie_to_position(order, held.get(order.order_id, order.price))
 
 
 def _ledger_values(ledger: Ledger) -> tuple[Any, ...]:
@@ -597,106 +601,3 @@ def _restore_positions(ledger: Ledger, rows: Iterable[Part]) -> None:
         account.equity += position.quantity * position.mark
         if account.tracks_margin:
             position.update_margin()
-
-
-# --- orders and names -----------------------------------------------------------------------------
-
-
-def _order_parts(orders: Iterable[Order], symbols: dict[str, int]) -> Iterator[Part]:
-    for piece in _batches(orders, ROWS_PER_PART):
-        yield tuple(map(tuple, _order_columns(piece, symbols)))
-
-
-def _order_columns(orders: Sequence[Order], symbols: dict[str, int]) -> list[list[Any]]:
-    """The fields of orders other than owner, name and place. They are written out because
-    attrgetter is slower. Enumeration members that came with a command become integers."""
-    return [
-        [order.order_id for order in orders],
-        [order.order_reference_number for order in orders],
-        [symbols[order.symbol] for order in orders],
-        [int(order.side) for order in orders],
-        [int(order.order_type) for order in orders],
-        [int(order.time_in_force) for order in orders],
-        [order.quantity for order in orders],
-        [order.price for order in orders],
-        [order.leaves_qty for order in orders],
-        [order.cum_qty for order in orders],
-        [order.cum_value for order in orders],
-        [order.ord_status for order in orders],
-        [order.group_id for order in orders],
-        [order.special_values() for order in orders],
-    ]
-
-
-def _restore_orders(columns: Part, symbols: list[str]) -> list[Order]:
-    """Create orders that do not rest. `_restore_names` adds owner, account, firm and name."""
-    orders: list[Order] = []
-    rows = zip(zip(*columns[:8], strict=True), zip(*columns[8:], strict=True), strict=True)
-    for (order_id, number, symbol, side, order_type, tif, quantity, price), progress in rows:
-        leaves_qty, cum_qty, cum_value, ord_status, group_id, special = progress
-        order = (SpecialOrder if special else Order)(
-            number, "", "", "", symbols[symbol], side, order_type, tif, quantity, price
-        )
-        order.order_id, order.group_id, order.ord_status = order_id, group_id, ord_status
-        order.leaves_qty, order.cum_qty, order.cum_value = leaves_qty, cum_qty, cum_value
-        if isinstance(order, SpecialOrder):
-            order.set_special_values((Terms(*special[0]), *special[1:]), "")
-        orders.append(order)
-    return orders
-
-
-def _restore_places(listing: Listing, *places: list[Order]) -> None:
-    """Put the orders of an instrument into the places that Listing.places lists."""
-    displayed, hidden, stops, triggered, parked, collected, for_close = places
-    with_terms = [order for order in chain(*places) if isinstance(order, SpecialOrder)]
-    for order in sorted(with_terms, key=attrgetter("order_reference_number")):
-        listing.remember(order)
-        if order.is_pegged:
-            listing.pegs.add(order)
-
-    def special(orders: list[Order]) -> Iterator[SpecialOrder]:
-        for order in orders:
-            assert isinstance(order, SpecialOrder), f"order {order.order_id} has no terms"
-            yield order
-
-    listing.book.add_resting(displayed)
-    for order in special(hidden):
-        listing.books.pool_of(order).add(order)
-    for order in special(stops):
-        listing.stops.add(order)
-    for order in special(triggered):
-        listing.trigger(order)
-    for order in special(parked):
-        order.level = listing.pegs
-    for each in collected:
-        listing.collected.add(each)
-    for order in special(for_close):
-        listing.keep_for_close(order)
-    listing.decide_whether_it_is_plain()
-
-
-def _restore_names(session: Session, parts: Iterable[Part], unnamed: dict[int, Order]) -> None:
-    """Restore a session's names and assign them to its orders, which leave `unnamed`."""
-    account = session.account
-    entered: dict[int, Order] = {}
-    for names, targets, order_ids in parts:
-        orders = list(map(unnamed.pop, order_ids))
-        named_count = targets.count(AN_ORDER)
-        assert named_count == len(orders), f"{named_count} names mean {len(orders)} orders"
-        order_names, values = names, orders
-        if named_count < len(names):
-            order_names = compress(names, map(AN_ORDER.__eq__, targets))
-            named = iter(orders)
-            values = [next(named) if each == AN_ORDER else each for each in targets]
-        for order, name in zip(orders, order_names, strict=True):
-            order.cl_ord_id, order.owner, order.account = name, session.name, account.account
-            if isinstance(order, SpecialOrder):
-                order.set_terms(order.terms, account.firm)
-        session.names.restore(names, values, session.last_numbers)
-        entered.update(zip(order_ids, orders, strict=True))
-    for order in session.closed_orders:
-        del entered[order.order_id]
-    # A replaced order has a later name, but keeps its position in entry order.
-    if (in_order := sorted(entered)) != list(entered):
-        entered = {order_id: entered[order_id] for order_id in in_order}
-    session.open_orders.update(entered)

@@ -204,12 +204,12 @@ class Listing:
         return [(price, quantity - reserves[price], count) for price, quantity, count in depth]
 
     def places(self) -> tuple[Orders, ...]:
-        """The open orders: displayed, hidden, waiting stops, triggered stops, pegged without a
-        price to follow, collected, and for the close."""
-        hidden = (*self.books.hidden, *self.books.minimum_quantity)
-        parked = [order for order in self.pegs if order.level is self.pegs]
+        """The open orders: displayed, hidden, with a minimum quantity, waiting stops, triggered
+        stops, pegged without a price to follow, collected, and for the close. A further place
+        needs a case in oms.state.order_parts.put_in_place."""
+        resting = self.book, self.books.hidden, self.books.minimum_quantity
         triggered, for_close = self.triggered.values(), self.for_close.values()
-        return self.book, hidden, self.stops, triggered, parked, self.collected, for_close
+        return *resting, self.stops, triggered, self.pegs.parked(), self.collected, for_close
 
     def open_orders(self) -> Iterator[Order]:
         return chain(*self.places())

@@ -28,7 +28,7 @@ DIGESTS = {
     ),
     5: (
         "8a51e9e338073f0e38f174de2657eaf728ad195275b98a02284f72def46238b9",
-        "c42e5bf9c2c26ecd70b0c5eab92e76298455f7b2d34e402d4ec659a5e864fec1",
+        "9ae2d71db7abae7ffd6d949a9a82115f18f9fe9f1cb7fbdb4951338dfd02889c",
     ),
 }
 

@@ -442,8 +442,8 @@ class TestSnapshot:
         machine.apply(enter("A1"), 3)
         machine.apply((3, "S1", 1, "A2", "A1", "AAPL", 1), 3)
         parts = list(machine.snapshot_parts())
-        wrong = [(*part[:2], ()) if part[0] == ("A1", "A2") else part for part in parts]
-        with pytest.raises(ValueError, match="1 names mean 0 orders"):
+        wrong = [(part[0], b"\1\1") if part[1:] == (b"\1\0",) else part for part in parts]
+        with pytest.raises(ValueError, match="1 names have no order"):
             ExchangeStateMachine.restore(wrong)
 
     def test_only_parts_of_the_machine_are_taken_of_a_longer_stream(self):
@@ -527,7 +527,7 @@ class TestSnapshot:
         assert machine.state_hash() == KNOWN_HASH
 
 
-KNOWN_HASH = "deef122a562683970de0a86e8ae1d0056a080cc0c9e5886225b5b156d5be9c6b"
+KNOWN_HASH = "0351e00c85b4e75462812169dd91be88d215df95273545f4d8d9cd6a3b3d5dcf"
 
 
 @pytest.mark.parametrize("counts", [False, True])
