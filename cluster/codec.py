@@ -589,6 +589,7 @@ _RAFT_FIELDS: Final[dict[str, dict[str, type]]] = {
     "snapshot_damaged": {"index": int},
     "position_request": {},
     "position": {"term": int, "last_log_index": int, "last_log_term": int},
+    "disk": {"is_short": bool},
     "clock_request": {"asked_ns": int},
     "clock": {"asked_ns": int, "time_ns": int, "agrees": bool},
 }

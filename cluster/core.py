@@ -311,6 +311,11 @@ class NodeCore:
         """Queue commands of the node itself. They have no numbers and are never sent again."""
         self.submit(ClientFrame("", 0, 0, pack_commands(list(commands))))
 
+    def set_short_disks(self, nodes: tuple[int, ...]) -> None:
+        """On the leader: tell the service through the log whose disks are nearly full."""
+        if commands := self.service.short_disk_commands(nodes):
+            self._submit_own(*commands)
+
     def _submit_due(self) -> None:
         """Queue the commands that are due by time."""
         now_ns = self.clock.now_ns()

@@ -1,65 +1,160 @@
-"""The free disk space of a node, for its status, its metrics and its log."""
+"""The free disk space of the nodes. A disk that is nearly full restricts the service.
+
+Each node measures its own disk and tells its peers whether it is short of room. The leader puts the
+list of such nodes into the log whenever it differs from the replicated one, so all nodes refuse the
+same commands, and a new leader continues from there. docs/capacity.md gives the reasons.
+"""
 
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass
-from pathlib import Path
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from cluster.runtime import Runtime
-from cluster.storage.disk import Disk
+from cluster.core import NodeCore
+from cluster.identity import listed
+from cluster.runtime import Runtime, Timer
+from cluster.snapshots.node_storage import NodeStorage
 
-_LOOK_EVERY_S: Final = 10.0
+_TICK_S: Final = 0.2
+_LOOK_EVERY_S: Final = 1.0
+_CLOSE_BYTES: Final = 1 << 30
+"""A disk with less than this above its reserve is measured at each tick."""
+_RESERVE_BYTES_MIN: Final = 16 << 20
+"""Small journal files must not leave less room than is written until the refusal takes effect."""
 _FILES_AHEAD: Final = 2
-"""The node warns when fewer new journal files would fit."""
+"""Without a reserve, the node warns when fewer new journal files would fit."""
+ABSENCE_S: Final = 5.0
+"""A node stays in the list for this long without a report, so a reconnect or a new leader does not
+let orders in for a moment."""
 
 logger = logging.getLogger(__name__)
 
 
-@dataclass
+class Reserve:
+    """Decides whether one disk is short of room. `segments` 0: it never is."""
+
+    def __init__(self, segments: int, segment_bytes: int) -> None:
+        self._base_bytes = segments and max(segments * segment_bytes, _RESERVE_BYTES_MIN)
+        self.bytes = self._base_bytes
+        self.is_short = False
+
+    @property
+    def enough_bytes(self) -> int:
+        """The free space that ends a shortage. The distance from `bytes` keeps one new file, or one
+        snapshot, from starting the next."""
+        return self.bytes * 3 // 2
+
+    def judge(self, free_bytes: int, snapshot_bytes: int) -> None:
+        """Take a measurement. The reserve includes room for one more snapshot."""
+        self.bytes = self._base_bytes and self._base_bytes + snapshot_bytes
+        self.is_short = free_bytes < (self.enough_bytes if self.is_short else self.bytes)
+
+
+class ShortNodes:
+    """Derives the list for the log from the reports of the connected nodes."""
+
+    def __init__(self) -> None:
+        self._silent_since_s: dict[int, float] = {}
+
+    def wanted(
+        self, in_log: Sequence[int], reports: Mapping[int, bool], now_s: float
+    ) -> tuple[int, ...]:
+        """The nodes that report a shortage, and those of the log that have only just gone."""
+        since_s = self._silent_since_s = {
+            node: self._silent_since_s.get(node, now_s) for node in in_log if node not in reports
+        }
+        awaited = [node for node in since_s if now_s - since_s[node] < ABSENCE_S]
+        return tuple(sorted([*awaited, *(node for node in reports if reports[node])]))
+
+
 class DiskSpace:
-    """Checks every ten seconds, beside the event loop, because a disk may hang. The first check, in
-    the constructor, may raise OSError."""
+    """Measures beside the event loop, because a disk may hang. The first measurement, in the
+    constructor, may raise OSError."""
 
-    disk: Disk
-    directory: Path
-    file_bytes: int
-    """The size of a file of the journal."""
-    runtime: Runtime
-
-    def __post_init__(self) -> None:
-        self._closed = False
-        self.free_bytes = self.disk.free_bytes(self.directory)
+    def __init__(self, core: NodeCore, storage: NodeStorage, runtime: Runtime) -> None:
+        settings = core.settings
+        self.reserve = Reserve(settings.disk_reserve_segments, settings.segment_bytes)
+        self.free_bytes = 0
         self.warning: str | None = None
-        """The warning for operators, if any."""
-        self._judge()
+        """The warning for operators about this node's disk, if any."""
+        self._core, self._storage, self._runtime = core, storage, runtime
+        self._short_nodes = ShortNodes()
+        self._logged: Sequence[int] = ()
+        self._timer: Timer | None = None
+        self._is_looking = False
+        self._looked_s = runtime.time()
+        self._judge(*self._measure())
 
     def start(self) -> None:
-        self.runtime.call_later(_LOOK_EVERY_S, self._look)
+        """Call it once the node has replayed its journal."""
+        self._timer = self._runtime.call_later(_TICK_S, self._tick)
 
     def close(self) -> None:
-        self._closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = None
 
-    def _look(self) -> None:
-        if not self._closed:
-            self.runtime.background(lambda: self.disk.free_bytes(self.directory), self._looked)
+    @property
+    def refusal(self) -> str | None:
+        """The warning for operators while the log restricts the service; the same on all nodes."""
+        if not (nodes := self._core.service.short_disks()):
+            return None
+        return (
+            f"new orders are refused, because the disk of node {listed(nodes)} is nearly full. "
+            "Cancels are accepted. Orders resume when there is room, or when that node is stopped"
+        )
 
-    def _looked(self, free_bytes: int | None, error: BaseException | None) -> None:
-        if self._closed:
-            return
-        if free_bytes is not None:
-            self.free_bytes = free_bytes
-            self._judge()
+    def _tick(self) -> None:
         self.start()
+        core, now_s = self._core, self._runtime.time()
+        is_close = self.free_bytes < self.reserve.bytes + _CLOSE_BYTES
+        if not self._is_looking and (is_close or now_s - self._looked_s >= _LOOK_EVERY_S):
+            self._is_looking, self._looked_s = True, now_s
+            self._runtime.background(self._measure, self._looked)
+        self._decide()
+        if (nodes := core.service.short_disks()) != self._logged:
+            self._logged = nodes
+            logger.warning("%s", self.refusal or "new orders are accepted again")
 
-    def _judge(self) -> None:
-        warned = self.warning is not None
+    def _measure(self) -> tuple[int, int]:
+        storage = self._storage
+        return storage.disk.free_bytes(storage.folders.wal), storage.snapshots.newest_size()
+
+    def _looked(self, sizes: tuple[int, int] | None, error: BaseException | None) -> None:
+        self._is_looking = False
+        if self._timer is None:
+            return
+        if sizes is not None:
+            self._judge(*sizes)
+        network = self._core.raft.network
+        for peer_id in network.connected:
+            network.send(peer_id, {"type": "disk", "is_short": self.reserve.is_short})
+
+    def _decide(self) -> None:
+        """On the leader: correct the list in the log. A lost command is sent at the next tick."""
+        core = self._core
+        in_log = core.service.short_disks()
+        reports = {**core.raft.disk_reports, core.node_id: self.reserve.is_short}
+        wanted = self._short_nodes.wanted(in_log, reports, self._runtime.time())
+        if core.is_ready and wanted != in_log:
+            core.set_short_disks(wanted)
+
+    def _judge(self, free_bytes: int, snapshot_bytes: int) -> None:
+        self.free_bytes, warned = free_bytes, self.warning is not None
+        self.reserve.judge(free_bytes, snapshot_bytes)
+        file_bytes = self._core.settings.segment_bytes
+        has = f"{self._storage.folders.wal} has {free_bytes >> 20} MiB free"
         self.warning = None
-        if self.free_bytes < _FILES_AHEAD * self.file_bytes:
+        if self.reserve.is_short:
             self.warning = (
-                f"{self.directory} has {self.free_bytes >> 20} MiB free, and the next file of the "
-                f"log needs {self.file_bytes >> 20} MiB. Free space, or this node will stop"
+                f"{has}, and its reserve is {self.reserve.bytes >> 20} MiB. Free space until "
+                f"{-(-self.reserve.enough_bytes >> 20)} MiB are free, or enlarge the disk"
             )
-            if not warned:
-                logger.warning("%s", self.warning)
+        elif free_bytes < _FILES_AHEAD * file_bytes:
+            self.warning = (
+                f"{has}, and the next file of the log needs {file_bytes >> 20} MiB. Free space, or "
+                "this node will stop"
+            )
+        if self.warning is not None and not warned:
+            logger.warning("%s", self.warning)

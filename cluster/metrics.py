@@ -31,6 +31,8 @@ _GAUGES: Final = {
         "Growth of the journal since the newest snapshot",
     ),
     "disk_free_bytes": ("disk_free_bytes", "Free space of the disk of the node"),
+    "disk_reserve_bytes": ("disk_reserve_bytes", "Free space below which orders are refused"),
+    "short_disk_count": ("short_disks", "Nodes whose disks are nearly full; orders are refused"),
     "uptime_s": ("uptime_seconds", "Time since the start"),
     "clock_error_s": ("clock_error_seconds", "Offset of this node's clock from the cluster's time"),
 }
@@ -87,6 +89,7 @@ def _families(
     """Name, help and type of each metric, and its values by the text that follows the name."""
     is_leader, clock_error_s = status["role"] == "leader", status["clock_error_ms"] / 1000
     facts = {**status, "is_leader": is_leader, "clock_error_s": clock_error_s}
+    facts["short_disk_count"] = len(status["short_disks"])
     for kind, table in (("gauge", _GAUGES), ("counter", _COUNTERS)):
         for fact, (name, text) in table.items():
             yield name, text, kind, {"": facts[fact]}

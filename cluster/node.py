@@ -105,8 +105,6 @@ class Node:
             sink.restore(None if storage.base is None else storage.base.derived[name])
         self._maker = MakerProcess(self._service, folders, self._derivations)
         runtime = LiveRuntime()
-        self._space = DiskSpace(storage.disk, folders.wal, self.settings.segment_bytes, runtime)
-        self._space.start()
         self.core = NodeCore(
             self.settings,
             self._sinks,
@@ -118,6 +116,7 @@ class Node:
             scheduled_commands=self._scheduled_commands,
             collect_garbage=IncrementalGc().collect,
         )
+        self._space = DiskSpace(self.core, storage, runtime)
         self._port = ClientPort(
             self.core,
             self.events,
@@ -132,6 +131,7 @@ class Node:
         await self._http.start()
         begun_s, loaded_commands = time.monotonic(), storage.replica.applied_commands
         await self.core.start(self._port)
+        self._space.start()
         self._start_facts["replay_s"] = round(time.monotonic() - begun_s, 3)
         replayed = storage.replica.applied_commands - loaded_commands
         self._start_facts["replayed_commands"] = replayed
@@ -287,13 +287,19 @@ class Node:
             "compiled": native.IS_COMPILED,
             "leader_changes": raft.leader_changes,
             "disk_free_bytes": self._space.free_bytes,
+            "disk_reserve_bytes": self._space.reserve.bytes,
             "disk_warning": self._space.warning,
+            "short_disks": list(core.service.short_disks()),
             "clients": self._port.clients,
             "batches": core.sequencer.batches,
             "clock_error_ms": clock.error_ms,
             "monitoring_answers": self._http.answers,
             "monitoring_s": round(self._http.used_s, 6),
-            "warnings": [*clock.warnings, *core.membership.warnings],
+            "warnings": [
+                *filter(None, [self._space.refusal]),
+                *clock.warnings,
+                *core.membership.warnings,
+            ],
             **self._start_facts,
         }
         return Condition(

@@ -191,6 +191,15 @@ class Service(ABC):
         """Return the commands to apply when a client has been disconnected for the grace time."""
         return ()
 
+    def short_disks(self) -> tuple[int, ...]:
+        """Return the nodes whose disks the log calls nearly full, ascending."""
+        return ()
+
+    def short_disk_commands(self, nodes: tuple[int, ...]) -> Sequence[Command]:
+        """Return the commands after which `short_disks` returns these nodes. The service should
+        then refuse what it can do without."""
+        return ()
+
     def may_take_long(self) -> bool:
         """Whether one command may occupy a node for a significant part of the time after which a
         silent leader is suspected. Called every 2,000 commands."""

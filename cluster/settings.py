@@ -97,6 +97,9 @@ class ReplicationSettings:
     day_files_bytes: Annotated[int, Meta(ge=1 << 28, le=1 << 44)] = 16 << 30
     """Events that a node keeps on disk, and as many bytes again of ITCH messages. The oldest are
     removed first, and requests for removed ones are refused."""
+    disk_reserve_segments: Annotated[int, Meta(ge=0, le=100_000)] = 4
+    """The exchange refuses new orders while the disk of a node has no room for this many journal
+    segments (at least 16 MiB) and one snapshot. 0: it never does."""
     clock_tick_ms: Annotated[int, Meta(ge=0, le=3_600_000)] = 1_000
     """How often the leader checks whether something is due: an order expires, an auction is
     indicated, a phase of the day starts. 0: never."""

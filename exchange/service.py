@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from cluster.service import Command, Event, Operated, Operation, Part, Service
 from exchange.user_access import UserAccess
-from oms.commands import ClockTick, CommandKind, GatewayLost, StateOpening
+from oms.commands import ClockTick, CommandKind, GatewayLost, SetShortDisks, StateOpening
 from oms.events import EventKind, RoleGranted
 from oms.events.table import Category, kinds_of
 from oms.handlers.market_commands import clock_is_due
@@ -161,6 +161,12 @@ class ExchangeService(Service):
         if client_id not in self.clients_in_use():
             return ()
         return (GatewayLost(CommandKind.GATEWAY_LOST, client_id),)
+
+    def short_disks(self) -> tuple[int, ...]:
+        return self.state.short_disks.nodes
+
+    def short_disk_commands(self, nodes: tuple[int, ...]) -> Sequence[Command]:
+        return (SetShortDisks(CommandKind.SET_SHORT_DISKS, nodes),)
 
     def may_take_long(self) -> bool:
         has_many_holders = len(self.state.accounts) > _MANY_ACCOUNTS

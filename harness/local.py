@@ -22,7 +22,7 @@ from exchange.config.keys import keys_of
 from exchange.config.risk import Risk
 from exchange.config.settings import client_tls, has_https, node_addresses
 from exchange.http_client import is_ready, leader_of, node_statuses
-from exchange.new_folder import write_exchange_folder
+from exchange.new_folder import RETENTIONS, write_exchange_folder
 from exchange.processes import command_line, find_process, has_started, running_pid
 from harness.deadlines import scaled
 from harness.ports import NoFreePorts, free_base_port
@@ -349,14 +349,15 @@ def new_local_exchange(
         raise LocalExchangeError(str(error)) from error
     path = write_exchange_folder(folder, base_port, changes, tls=tls, more=more)
     if program is not None:
-        _omit_newer_margin_keys(path, program)
+        _omit_newer_keys(path, program)
     return LocalExchange(configuration.load(path), program)
 
 
-def _omit_newer_margin_keys(path: Path, program: Path) -> None:
-    """An installation that is older than the margin rules runs with its one rate."""
+def _omit_newer_keys(path: Path, program: Path) -> None:
+    """An older installation runs with its one margin rate, and without the retentions."""
     known = subprocess.run([program, "settings"], capture_output=True, text=True, check=False)
     unknown = [key for key in keys_of(Risk) if key not in known.stdout]
+    unknown += [key.partition(".")[2] for key in RETENTIONS]
     lines = path.read_text().splitlines(keepends=True)
     path.write_text("".join(line for line in lines if line.partition(" = ")[0] not in unknown))
 

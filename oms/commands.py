@@ -117,6 +117,7 @@ class CommandKind(IntEnum):
     QUERY_USERS = 64
     END_LOGIN = 65
     CHANGE_PASSWORD = 66
+    SET_SHORT_DISKS = 70
     GRANT_ROLE = 105
     CHANGE_WATCHLIST = 75
     QUERY_WATCHLISTS = 76
@@ -797,6 +798,14 @@ class BlockPayouts(NamedTuple):
     account: str
     is_blocked: bool
     note: str
+
+
+class SetShortDisks(NamedTuple):
+    """The leader's command: the disks of these nodes are nearly full. While there is such a node,
+    no session takes new orders. A change is answered by ShortDisksSet."""
+
+    kind: int
+    nodes: tuple[int, ...]
 
 
 class StateOpening(NamedTuple):

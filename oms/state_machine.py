@@ -20,6 +20,7 @@ from oms.events import Event, EventKind
 from oms.handlers import (
     account_commands,
     account_orders,
+    disk_commands,
     fee_commands,
     firm_commands,
     market_commands,
@@ -69,6 +70,7 @@ HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.OPEN_SESSION: session_commands.open_session,
     CommandKind.CLOSE_SESSION: session_commands.close_session,
     CommandKind.GATEWAY_LOST: session_commands.gateway_lost,
+    CommandKind.SET_SHORT_DISKS: disk_commands.set_short_disks,
     CommandKind.SET_ORDER_ENTRY: numbered_commands.set_order_entry,
     CommandKind.QUERY_NUMBERS: numbered_commands.query_numbers,
     CommandKind.QUERY_ORDER: query_commands.query_order,

@@ -20,6 +20,7 @@ from oms.terms import Terms
 _OF_THE_LEADER: Final = (
     CommandKind.LOAD_REFERENCE_DATA,
     CommandKind.GATEWAY_LOST,
+    CommandKind.SET_SHORT_DISKS,
     CommandKind.CONTINUE_WORK,
     CommandKind.SCHEDULE_TRADING_DAY,
     CommandKind.STATE_OPENING,

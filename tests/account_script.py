@@ -32,6 +32,7 @@ from oms.commands import (
     SetAccountTypes,
     SetLimits,
     SetSecurities,
+    SetShortDisks,
     SetStatus,
     SplitShares,
     StartLedger,
@@ -66,6 +67,7 @@ ACCOUNT_COMMANDS = {
         r"(?: volume (?P<volume>\d+),?)?(?P<hard> hard to borrow)?"
     ),
     "locate": re.compile(r"locate (?P<quantity>\d+) (?P<symbol>\w+) for (?P<name>\w+)"),
+    "disks": re.compile(r"nearly full disks: (?P<nodes>none|[\d ]+)"),
     "split": re.compile(r"split (?P<symbol>\w+) (?P<new>\d+) for (?P<old>\d+)"),
     "account": re.compile(r"(?P<session>\w+) account as (?P<request>\w+)"),
     "positions": re.compile(
@@ -106,6 +108,10 @@ class AccountLines:
 
     def _next_msg_seq_num(self, session: str) -> int:
         raise NotImplementedError
+
+    def _disks(self, nodes) -> SetShortDisks:
+        numbers = () if nodes == "none" else tuple(map(int, nodes.split()))
+        return SetShortDisks(CommandKind.SET_SHORT_DISKS, numbers)
 
     def _cash(self, way, amount, name) -> AdjustCash:
         sign = 1 if way == "deposit" else -1
@@ -269,6 +275,7 @@ ACCOUNT_DESCRIPTIONS = {
     EventKind.LIQUIDATION_ORDERED: lambda owner, account, name, *_: (
         f"{owner} is told: the exchange sends {name} for {account}"
     ),
+    EventKind.SHORT_DISKS_SET: lambda _, nodes: f"the nearly full disks are {list(nodes)}",
     EventKind.MARK_RULES_SET: lambda _, value: f"marks move from {value}",
     EventKind.MARGIN_RULES_SET: lambda _, *rules: f"margin rules: {rules}",
     EventKind.MARGIN_RATES_SET: lambda _, symbol, initial, short: (

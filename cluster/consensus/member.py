@@ -87,6 +87,8 @@ class Consensus:
         self.pauses = Pauses()
         self.is_standby = False
         self.leader_changes = 0
+        self.disk_reports: dict[int, bool] = {}
+        """Whether each connected peer is short of room, once it has said so (disk_space.py)."""
         self._settings = settings
         self._runtime = runtime
         self._time = runtime.time
@@ -353,6 +355,9 @@ class Consensus:
 
     def _handle(self, peer_id: int, message: Message) -> None:
         kind, core = message["type"], self._core
+        if kind == "disk":
+            self.disk_reports[peer_id] = message["is_short"]
+            return
         if kind in CLOCK_MESSAGES:
             self.clock.handle(peer_id, message)
             if self.is_ready and not self._was_ready:
@@ -427,6 +432,7 @@ class Consensus:
     def _disconnected(self, peer_id: int, epoch: int) -> None:
         logger.info("node %d disconnected", peer_id)
         self.clock.left(peer_id)
+        self.disk_reports.pop(peer_id, None)
         if self.is_leader or self._led_term:
             self._remember_acknowledged(peer_id)
         self._core.disconnected(peer_id)

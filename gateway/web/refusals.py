@@ -52,6 +52,9 @@ _TEXTS: Final[dict[int, str]] = {
     "than {limit} are allowed",
     RejectReason.EXCHANGE_WAS_AWAY: "the exchange was unavailable and the price may be stale: send "
     "the request again with another client order ID",
+    RejectReason.DISK_NEARLY_FULL: "the exchange accepts no new orders while a disk is nearly "
+    "full. You can cancel orders or lower their quantity; send this request again later with "
+    "another client order ID",
     RejectReason.DUPLICATE_ORDER: "an equal order was entered a moment ago: {found}",
     RejectReason.SHORT_SALE_NOT_MARKED: "the account has {limit} shares, fewer than its orders "
     "would sell ({found}): lower the quantity. A short sale is an order of its own, and needs a "

@@ -55,6 +55,7 @@ static bool takes_orders(const SessionOrders *session, const Book *book)
     if (IS_TRUE(object, Session, takes_orders))
         return true;
     if (!IS_TRUE(object, Session, order_entry_enabled) ||
+        IS_TRUE(object, Session, is_short_of_disk) ||
         (FIELD(object, Session, cancel_on_disconnect) != Py_False &&
          !IS_TRUE(object, Session, is_open)))
         return false;

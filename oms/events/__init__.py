@@ -54,6 +54,7 @@ from oms.events.codes import SystemEventCode as SystemEventCode
 from oms.events.codes import TradingState as TradingState
 from oms.events.corporate_actions import CorporateActionApplied as CorporateActionApplied
 from oms.events.corporate_actions import RightsExercised as RightsExercised
+from oms.events.disks import ShortDisksSet as ShortDisksSet
 from oms.events.fees import FeeRatesSet as FeeRatesSet
 from oms.events.fees import FeesReported as FeesReported
 from oms.events.fees import FeeTiersSet as FeeTiersSet
@@ -145,6 +146,7 @@ class EventKind(IntEnum):
     USERS_REPORTED = 90
     WATCHLISTS_REPORTED = 95
     MARK_RULES_SET = 100
+    SHORT_DISKS_SET = 158
     ACCOUNT_CALLED = 105
     CALL_ENDED = 106
     LIQUIDATION_ORDERED = 107

@@ -99,6 +99,7 @@ class RejectReason(IntEnum):
     EMERGENCY_CLOSED = 44  # found: trading state
     TOO_MANY_OF_A_KIND = 45  # found: the account's count in the instrument; limit: the maximum
     EXCHANGE_WAS_AWAY = 46  # the request waited too long during an outage
+    DISK_NEARLY_FULL = 95  # a node is short of room for the log
     # Account limits. found: e.g. "ACC1 in AAPL: 900 held and open, 200 more"; limit: the maximum.
     BUYING_POWER = 50
     POSITION_LIMIT = 51

@@ -33,6 +33,7 @@ from oms.trading.account_checks import refusal_of_session
 from oms.trading.cancels import cancel_open_order
 from oms.trading.risk import Refusal, is_special_kind
 from oms.trading.special_trading import OrderKind
+from oms.trading.turn_rules import only_reduces
 
 _FIELDS: Final = len(ReplaceNumberedOrder._fields)
 """The number of fields before the optional changed terms."""
@@ -79,6 +80,9 @@ def replace_numbered_order(state: ExchangeState, command: Command) -> list[Event
     if not session.takes_orders:
         more = quantity - order.quantity
         refused = refusal_of_session(state, session, order.symbol, order.side, more)
+        is_disk = refused is not None and refused[0] == RejectReason.DISK_NEARLY_FULL
+        if is_disk and only_reduces(order, quantity, price, None):
+            refused = None
     if refused is not None:
         pass
     elif not state.rules.numbered_replace_changes_kind:

@@ -42,6 +42,7 @@ from oms.state.protection_rules import NO_PROTECTION, ProtectionRules
 from oms.state.recent_actions import RecentActions
 from oms.state.reference_data import Account, Instrument
 from oms.state.sessions import Session
+from oms.state.short_disks import ShortDisks
 from oms.state.spellings import Spellings
 from oms.state.trades import Trades
 from oms.state.trading_day import TradingDay
@@ -104,6 +105,7 @@ class ExchangeState:
     users: Users = field(default_factory=Users)
     firm_actions: FirmActions = field(default_factory=FirmActions)
     mark_rules: MarkRules = field(default_factory=MarkRules)
+    short_disks: ShortDisks = field(default_factory=ShortDisks)
     ended: set[str] = field(default_factory=set)
     """The symbols that are delisted, merged or expired. All are halted for everybody."""
     closes: Closes = field(default_factory=Closes)
@@ -139,6 +141,8 @@ class ExchangeState:
         """Define a session for an existing account."""
         account, store = self.accounts[account_name], self.store
         session = Session(name, account) if store is None else CompactSession(name, account, store)
+        session.is_short_of_disk = bool(self.short_disks.nodes)
+        session.decide_whether_it_takes_orders()
         self.sessions[name] = session
         session.place, session.expiries = len(self.session_list), self.expiries
         self.session_list.append(session)
@@ -249,6 +253,13 @@ class ExchangeState:
         account = session.account
         session.statuses = self.statuses.applying_to(account.firm, account.account, session.name)
         session.decide_whether_it_takes_orders()
+
+    def note_short_disks(self) -> None:
+        """Record in each session whether a disk is nearly full. O(sessions)."""
+        is_short = bool(self.short_disks.nodes)
+        for session in self.sessions.values():
+            session.is_short_of_disk = is_short
+            session.decide_whether_it_takes_orders()
 
     def guard_session(self, session: Session) -> None:
         """Subject a session's orders to the statuses and, if the ledger is enabled, to the limits

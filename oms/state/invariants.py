@@ -95,6 +95,8 @@ def _check_session(state: ExchangeState, session: Session) -> None:
     statuses = state.statuses.applying_to(account.firm, account.account, session.name)
     assert session.statuses == statuses, f"{session.name} has the statuses {statuses}"
     takes_orders = session.order_entry_enabled and not session.is_locked and not statuses
+    assert session.is_short_of_disk is bool(state.short_disks.nodes), f"{session.name}: disks"
+    takes_orders = takes_orders and not session.is_short_of_disk
     assert session.takes_orders is takes_orders, f"{session.name} takes orders: {takes_orders}"
     is_ending = any(cancel.session == session.name for cancel in state.cancels.waiting)
     if session.is_locked and not is_ending:

@@ -48,6 +48,7 @@ class Session:
     order_entry_enabled: bool = True
     is_removed: bool = False  # it cannot be opened, and is therefore locked for good
     statuses: tuple[dict[str, int], ...] = ()  # Statuses.applying_to this session
+    is_short_of_disk: bool = False  # a copy of what ShortDisks says
     takes_orders: bool = True  # cached, so that order entry needs one test
     guard: SessionGuard | None = None  # None without a ledger
     last_numbers: dict[int, int] = field(default_factory=dict)
@@ -70,7 +71,8 @@ class Session:
 
     def decide_whether_it_takes_orders(self) -> None:
         """Recompute `takes_orders`. Call this after any of its inputs changes."""
-        self.takes_orders = self.order_entry_enabled and not self.is_locked and not self.statuses
+        is_restricted = self.is_locked or self.statuses or self.is_short_of_disk
+        self.takes_orders = self.order_entry_enabled and not is_restricted
 
     def remove(self) -> None:
         """Close and lock the session. The caller cancels its orders."""

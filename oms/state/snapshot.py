@@ -65,6 +65,7 @@ from oms.state.released_orders import (
     restore_released_orders,
 )
 from oms.state.sessions import Session
+from oms.state.short_disks import ShortDisks
 from oms.state.trades import Bust, Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import DayStatistics, Listing
@@ -106,6 +107,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "firm_actions": FirmActions,
     "work": Work,
     "mark_rules": MarkRules,
+    "short_disks": ShortDisks,
     "closes": Closes,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
@@ -221,6 +223,7 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
     if not is_released:
         _restore_orders(state, parts, listings, sessions)
     _restore_sections(state, parts, sections)
+    state.note_short_disks()
     state.note_leaving()
     state.note_busy()
     if state.store is not None:

@@ -34,6 +34,15 @@ def refusal_of_session(
 ) -> Refusal | None:
     """Return why a restricted session rejects an order or a replace that adds `more` shares, or
     None. `lowers` marks a pure quantity decrease."""
+    refusal = _refusal_of_owner(state, session, symbol, side, more, lowers)
+    if refusal is None and session.is_short_of_disk and not lowers:
+        return RejectReason.DISK_NEARLY_FULL, "", ""
+    return refusal
+
+
+def _refusal_of_owner(
+    state: ExchangeState, session: Session, symbol: str, side: int, more: int, lowers: bool
+) -> Refusal | None:
     if session.is_locked:
         return RejectReason.UNKNOWN_SESSION, session.name, ""
     if not session.order_entry_enabled:

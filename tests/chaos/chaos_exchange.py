@@ -22,6 +22,8 @@ from harness.ports import free_base_port
 FAULTY_DISK_NODE = Path(__file__).with_name("faulty_disk_node.py")
 SMALL_SEGMENTS = {"cluster.segment_bytes": "65536"}
 """The journal begins a new file every few seconds, as it would every few minutes."""
+WITHOUT_RESERVE = {"cluster.disk_reserve_segments": "0"}
+"""Orders go on until a disk is full."""
 HANGS = float("inf")
 
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from chaos_exchange import HANGS, SMALL_SEGMENTS, exchange_with_disks, small_disk
+from chaos_exchange import HANGS, SMALL_SEGMENTS, WITHOUT_RESERVE, exchange_with_disks, small_disk
 from story import RunStory, followers, name
 
 from exchange.wiring import EXIT_BUG
@@ -81,7 +81,7 @@ def test_disks_that_hang(run_story: RunStory, tmp_path: Path) -> None:
 def test_a_full_disk_stops_only_its_node_which_comes_back_when_there_is_room(
     run_story: RunStory, tmp_path: Path
 ) -> None:
-    exchange = exchange_with_disks(tmp_path, SMALL_SEGMENTS)
+    exchange = exchange_with_disks(tmp_path, SMALL_SEGMENTS | WITHOUT_RESERVE)
 
     async def story(drill: Drill) -> None:
         for victim in (await exchange.leader(), *await followers(exchange)):

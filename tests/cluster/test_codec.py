@@ -180,6 +180,7 @@ def test_only_what_nodes_say_themselves_cannot_be_submitted():
     own = {
         CommandKind.LOAD_REFERENCE_DATA,
         CommandKind.GATEWAY_LOST,
+        CommandKind.SET_SHORT_DISKS,
         CommandKind.CONTINUE_WORK,
         CommandKind.SCHEDULE_TRADING_DAY,
         CommandKind.STATE_OPENING,

@@ -130,6 +130,7 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     MARK_STATE: "operator",
     CommandKind.GRANT_ROLE: None,
     CommandKind.GATEWAY_LOST: None,
+    CommandKind.SET_SHORT_DISKS: None,
     CommandKind.CLOCK_TICK: None,
     CommandKind.CONTINUE_WORK: None,
     CommandKind.STATE_OPENING: None,

@@ -157,6 +157,7 @@ OF_THE_MARKET: Final = {
     EventKind.OPENING_HELD,
     EventKind.APPROVALS_SET,
     EventKind.MARK_RULES_SET,
+    EventKind.SHORT_DISKS_SET,
     EventKind.MARGIN_RULES_SET,
     EventKind.MARGIN_RATES_SET,
 }

@@ -271,6 +271,12 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
             "again"
         ),
     },
+    RejectCodes(99, 2): {
+        RejectReason.DISK_NEARLY_FULL: (
+            "The exchange accepts no new orders while a disk is nearly full; a cancel or a lower "
+            "OrderQty(38) is accepted. Send the request again later"
+        ),
+    },
     RejectCodes(5, 1): {
         RejectReason.UNKNOWN_ORDER: "OrigClOrdID(41) {found} matches no order of this session",
     },
