@@ -27,10 +27,10 @@ NODES = (1, 2, 3)
 
 
 @contextmanager
-def small_disk(folder: Path) -> Iterator[None]:
+def small_disk(folder: Path, mebibytes: int = DISK_MIB) -> Iterator[None]:
     folder.mkdir(parents=True)
     subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "small", str(folder)], check=True
+        ["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "small", str(folder)], check=True
     )
     try:
         yield

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-import subprocess
 from contextlib import AsyncExitStack
 
 import pytest
 from operations_lab import ADDRESS, OperationsLab
+from test_full_disk import small_disk
 from test_roles import verb
 from web_lab import WebLab
 
@@ -112,10 +112,8 @@ async def operators_see_it(lab):
 async def test_orders_are_refused_while_the_disk_of_any_node_is_nearly_full(tmp_path):
     local = new_local_exchange(tmp_path / "x", WITH_WEB | ADDRESS)
     folder = local.config.data_dir / "node-3"
-    folder.mkdir(parents=True)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=48m", "small", folder], check=True)
     async with AsyncExitStack() as stack:
-        stack.callback(subprocess.run, ["umount", "--lazy", folder], check=True)
+        stack.enter_context(small_disk(folder, 48))
         stack.push_async_callback(local.stop)
         await local.start()
         await lead(local, 1)
