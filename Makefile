@@ -170,6 +170,7 @@ bench-report: $(VENV)/.bench  ## the last run of HISTORY as a page with plots: b
 
 bench-smoke: $(VENV)/.runtime  ## a second over each protocol: is anything lost?
 	$(BIN)/exchange bench all --smoke
+	$(BIN)/exchange bench growth --orders 100
 
 bench-peers: $(VENV)/.peers  ## Aeron, QuickFIX/J, etcd, NATS ... for the same work
 	$(BIN)/python -m bench.peers --seconds $(BENCH_SECONDS) $(ARGS)

@@ -194,6 +194,19 @@ def revaluation(accounts: int) -> Facts:
     return measure_revaluation(accounts)
 
 
+@_measurement("growth", "--json")
+@_number("--orders", 10_000, 10, 100_000, "Orders of a day, and open orders, at size one.")
+def growth(orders: int) -> Run:
+    """Memory, disk and start time of each process.
+
+    At one size and at ten times that size: instruments, accounts, sessions, closed
+    days and open orders. The start time is the CPU time until the process is ready.
+    """
+    from harness.bench.growth import run_growth
+
+    return run_growth(orders)
+
+
 @_measurement("throughput", "--entry ouch --rate 20000 --json")
 @_number("--clients", 4, 1, 64)
 @_number("--symbols", 8, 1, 100)
