@@ -30,6 +30,7 @@ PASSWORDS: Final = "passwords.csv"
 _FIX_PASSWORD_LENGTH: Final = 20
 RETENTIONS: Final[dict[str, object]] = {
     "fix.kept_days": 30,
+    "marketdata.intraday_candle_days": 400,
 }
 """Written into a new file. Without such a key, a file keeps all that its release kept."""
 

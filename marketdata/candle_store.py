@@ -12,7 +12,7 @@ from __future__ import annotations
 import heapq
 from array import array
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, tzinfo
 from itertools import chain, groupby, pairwise
 from operator import itemgetter
@@ -171,6 +171,28 @@ class CandleStore:
         ):
             trades.frombytes(stored)
         return sorted(unpacked(trades))
+
+    def symbol_after(self, symbol: str) -> str | None:
+        """The next symbol with candles, in alphabetical order."""
+        query = "SELECT min(symbol) FROM candles WHERE symbol > ?"
+        found: str | None = self._database.execute(query, (symbol,)).fetchone()[0]
+        return found
+
+    def oldest_trade_s(self, symbol: str) -> int | None:
+        """The first minute whose trades are kept."""
+        query = "SELECT min(minute_s) FROM trades WHERE symbol = ?"
+        found: int | None = self._database.execute(query, (symbol,)).fetchone()[0]
+        return found
+
+    def remove_intraday(self, symbol: str, spans: Iterable[range]) -> int:
+        """Delete the candles shorter than a day that start in these seconds, and count them."""
+        query = (
+            "DELETE FROM candles WHERE symbol = ? AND interval_s = ? AND start_s BETWEEN ? AND ?"
+        )
+        shorter = [each for each in INTERVALS.values() if each < DAY_S]
+        rows = [(symbol, each, span[0], span[-1]) for span in spans for each in shorter]
+        with self._database as database:
+            return database.executemany(query, rows).rowcount
 
     def last_trade(self, symbol: str) -> Trade | None:
         """The trade that closes the newest candle; None without one, or if it is not kept."""

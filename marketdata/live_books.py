@@ -18,6 +18,7 @@ from collections.abc import Callable, Coroutine, Sequence
 
 from cluster.client import ClusterClient
 from cluster.server.failures import report_failure
+from marketdata.candle_retention import expire_candles
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.feed import FeedDates
 from marketdata.history import TradeHistory
@@ -60,7 +61,9 @@ class LiveBooks:
         """Whether a node has supplied the books, from which the stream continues."""
         self.first_kept = 1
         """The oldest message that the nodes last reported; re-requests reach back to it."""
-        self.store = MessageStore(settings.store_dir, session, settings.memory_bytes)
+        self.store = MessageStore(
+            settings.store_dir, session, settings.memory_bytes, max_bytes=settings.store_bytes
+        )
         self.nodes = Nodes(cluster, sorted(settings.nodes), session)
         self.receiver = FeedReceiver(
             settings.lines, on_messages=self._apply, request=self._on_missing, hold=True, joins=True
@@ -181,6 +184,8 @@ class LiveBooks:
         self._spawn(self.history.follow(depth))
         self.receiver.continue_at(first)
         self._spawn(self._follow_revisions())
+        if kept_days := self._settings.intraday_candle_days:
+            self._spawn(expire_candles(self.history, self.nodes, kept_days))
         while True:
             silent_ns = self.receiver.silent_ns()
             is_silent = silent_ns is None or silent_ns > 2 * POSITION_INTERVAL_S * 1e9

@@ -75,6 +75,9 @@ class ServerSettings(PublisherSettings):
     one replaces the oldest of the address with the most connections."""
     trades_kept: Annotated[int, Meta(ge=1, le=1_000_000)] = 1_000
     """Most trades in an answer of /trades/SYMBOL."""
+    intraday_candle_days: Annotated[int, Meta(ge=0, le=36_500, examples=[400])] = 0
+    """Days for which candles shorter than a day are kept; 0: no limit. Daily candles always
+    stay."""
     rerequests_per_s: Annotated[int, Meta(ge=1, le=1_000_000)] = 1_000
     """Re-requests answered per second and source host."""
     rerequest_bytes_per_s: Annotated[int, Meta(ge=10_000, le=10_000_000_000)] = 10_000_000
@@ -143,6 +146,8 @@ class MarketDataSettings(GlimpseSettings, ServerSettings):
     """Client addresses of the nodes, from which missing messages are requested."""
     store_dir: Path
     """The process's folder for the day's messages, DATA/marketdata."""
+    store_bytes: int = 16 << 30
+    """Maximum size of the message files; the oldest are deleted first."""
     lines: LineSettings = field(default_factory=LineSettings)
     client_id: str = "md-1"
     rerequest_bind: Address = REREQUEST

@@ -289,6 +289,7 @@ def marketdata_settings(config: Config) -> MarketDataSettings:
         **_same(MarketDataSettings, config.marketdata),
         nodes=node_addresses(config),
         store_dir=config.data_dir / kinds.MARKET_DATA.name,
+        store_bytes=config.cluster.day_files_bytes,
         time_zone=config.trading_day.time_zone,
         lines=line_settings(config),
         rerequest_bind=config.bind("rerequest"),

@@ -70,6 +70,7 @@ _SHOWN: Final[dict[str, dict[str, str]]] = {
 """The keys in the file and their comments, by table; of a list, those of its first member."""
 _RETENTIONS: Final = {
     "kept_days": "for which sent messages can be resent; 0: no limit",
+    "intraday_candle_days": "for which candles below a day are kept; 0: no limit",
 }
 """Comments of keys that are written only for a new exchange."""
 _NEW_EXCHANGE: Final = """

@@ -64,7 +64,11 @@ class Size:
         tables = [f'[[instruments]]\nsymbol = "S{n}"' for n in range(self.instruments)]
         tables += [f'[[accounts]]\naccount = "A{n}"\nfirm = "G{n}"' for n in range(self.accounts)]
         for n in range(self.sessions):
-            table = f'[[ouch_users]]\nusername = "O{n}"' if n % 2 else f'[[fix_sessions]]\ncomp_id = "F{n}"'
+            table = (
+                f'[[ouch_users]]\nusername = "O{n}"'
+                if n % 2
+                else f'[[fix_sessions]]\ncomp_id = "F{n}"'
+            )
             tables.append(f'{table}\naccount = "A{n}"')
         copied = f'sessions = ["{_BUYER}", "{_SELLER}"]'
         return "\n".join([*tables, '[[drop_copy_sessions]]\ncomp_id = "COPIES"', copied, ""])

@@ -280,3 +280,15 @@ def test_one_gap_fill_answers_for_a_billion_messages_that_are_gone(tmp_path):
     player = ScriptPlayer(tmp_path)
     player.order_entry.sessions["CLIENT1"].store.skip_to(10**9)
     assert told(player, "-> 35=A|34=1|98=0|108=30|789=1") == [f"A {10**9}", f"4 1 {10**9 + 1}"]
+
+
+@pytest.mark.parametrize(("kept_days", "left"), [(0, 5), (2, 2)])
+def test_the_closed_files_of_a_session_that_has_left_expire_too(tmp_path, kept_days, left):
+    path = tmp_path / "GONE.store"
+    store, clock = aged(path, 5)
+    store.close()
+    player = ScriptPlayer(tmp_path)
+    player.now_ns = clock() + 10**9
+    player.play([f"set kept_days {kept_days}", "advance 2"])
+    assert len(closed_files(path)) == left
+    assert SessionStore(path).next_out == 501

@@ -137,7 +137,7 @@ class SessionStore:
         is_read_only: bool = False,
     ) -> None:
         """Open or create. Raises StoreError when the file is damaged or of a newer version."""
-        self._path = path
+        self.path = path
         self._sync = sync
         self._clock_ns = clock_ns
         self._is_read_only = is_read_only
@@ -162,15 +162,15 @@ class SessionStore:
     def _start_without_file(self) -> None:
         """A file that was moved away resets the session. An empty one is left by a power failure,
         which has then lost only what followed the last closed file."""
-        files = closed_files.files_of(self._path)
-        if files and self._path.exists():
-            temporary = self._path.with_name(f"{self._path.name}.tmp")
+        files = closed_files.files_of(self.path)
+        if files and self.path.exists():
+            temporary = self.path.with_name(f"{self.path.name}.tmp")
             temporary.unlink(missing_ok=True)
-            os.link(self._path.with_suffix(closed_files.FOLDER_SUFFIX) / files[-1].name, temporary)
-            temporary.replace(self._path)
+            os.link(self.path.with_suffix(closed_files.FOLDER_SUFFIX) / files[-1].name, temporary)
+            temporary.replace(self.path)
             return
         for file in files:
-            closed_files.remove(self._path, file)
+            closed_files.remove(self.path, file)
         self._create(0, 0, Numbering())
 
     def _now_s(self) -> int:
@@ -180,15 +180,15 @@ class SessionStore:
         """Take the whole state from the file."""
         header = os.pread(self._file, FIRST_RECORD_AT, 0)
         if len(header) < FIRST_RECORD_AT or not header.startswith(_MAGIC):
-            raise StoreError(f"{self._path} is not a FIX session store; move it away")
+            raise StoreError(f"{self.path} is not a FIX session store; move it away")
         _, version, _, resets, event_seq_at_reset = _HEADER.unpack_from(header)
         if not _FIRST_VERSION <= version <= FORMAT_VERSION:
             raise StoreError(
-                f"{self._path} has format version {version}, this program reads {_FIRST_VERSION}"
+                f"{self.path} has format version {version}, this program reads {_FIRST_VERSION}"
                 f" to {FORMAT_VERSION}; run the program that wrote it"
             )
         if _U32.unpack_from(header, _HEADER.size)[0] != crc32c(header[: _HEADER.size]):
-            raise StoreError(f"{self._path}: the header is damaged; move the file away")
+            raise StoreError(f"{self.path}: the header is damaged; move the file away")
         self.resets: int = resets
         self.last_event_seq: int = event_seq_at_reset
         self.next_out = self._first_seq = 1
@@ -205,17 +205,17 @@ class SessionStore:
             has_rest = self.size < len(data)
             if has_rest and not is_torn(data, self.size):
                 raise StoreError(
-                    f"{self._path}: the record at byte {self.size} is damaged; move the file away "
+                    f"{self.path}: the record at byte {self.size} is damaged; move the file away "
                     "to reset the session (the client must then log on with ResetSeqNumFlag(141)=Y)"
                 )
         self.highest_answered: int = max(self.answered, default=0)
-        self._closed = ClosedFiles(self._path, resets, self._first_seq, sync=self._sync)
+        self._closed = ClosedFiles(self.path, resets, self._first_seq, sync=self._sync)
         if self._is_read_only:
             return
         if has_rest:
             os.ftruncate(self._file, self.size)
         if version < FORMAT_VERSION:  # the current format only adds record kinds
-            with self._path.open("r+b", buffering=0) as file:  # self._file would append
+            with self.path.open("r+b", buffering=0) as file:  # self._file would append
                 file.write(_header(resets, event_seq_at_reset))
                 if self._sync:
                     os.fdatasync(file.fileno())
@@ -234,7 +234,7 @@ class SessionStore:
     ) -> None:
         """Add a message. `event_seq` 0: it came from no event. `answered_seq`: the received message
         that the gateway answers with it by itself, 0 for none."""
-        assert seq == self.next_out, f"{self._path}: message {seq} follows {self.next_out - 1}"
+        assert seq == self.next_out, f"{self.path}: message {seq} follows {self.next_out - 1}"
         self.next_out = seq + 1
         self.last_event_seq = max(self.last_event_seq, event_seq)
         if answered_seq:
@@ -273,7 +273,7 @@ class SessionStore:
         self._append(_SEQ.pack(_KIND_UNSENT, from_seq))
 
     def _append(self, payload: bytes) -> None:
-        assert len(payload) <= MAX_PAYLOAD, f"{self._path}: a record of {len(payload)} bytes"
+        assert len(payload) <= MAX_PAYLOAD, f"{self.path}: a record of {len(payload)} bytes"
         self._pending.append(RECORD.pack(len(payload), crc32c(payload)))
         self._pending.append(payload)
         self.size += RECORD.size + len(payload)
@@ -295,7 +295,7 @@ class SessionStore:
     def skip_to(self, next_out: int) -> None:
         """Close the file, and continue in a new one with this MsgSeqNum. A resend of the numbers
         between is a gap fill."""
-        assert next_out >= self.next_out, f"{self._path}: {next_out} is below {self.next_out}"
+        assert next_out >= self.next_out, f"{self.path}: {next_out} is below {self.next_out}"
         self.flush()
         now_s = self._now_s()
         closed = ClosedFile(self.resets, self._first_seq, self.next_out - 1, now_s)
@@ -308,13 +308,13 @@ class SessionStore:
             *(_SEQ.pack(_KIND_ANSWERED, seq) for seq in sorted(self.answered)),
         )
         content = _header(self.resets, self.last_event_seq) + b"".join(map(record, state))
-        write_file(self._path, content, OWNER_ONLY, is_synced=self._sync)
+        write_file(self.path, content, OWNER_ONLY, is_synced=self._sync)
         self._open_again()
         self.next_out = self._first_seq = next_out
         self._offsets, self.size = array("Q"), len(content)
 
     def _open_again(self) -> None:
-        replaced, self._file = self._file, os.open(self._path, os.O_RDWR | os.O_APPEND)
+        replaced, self._file = self._file, os.open(self.path, os.O_RDWR | os.O_APPEND)
         os.close(replaced)
         self._day = self._now_s() // _DAY_S
 
@@ -356,7 +356,7 @@ class SessionStore:
         positions = self._offsets[first_seq - self._first_seq : last_seq + 1 - self._first_seq]
         for position, found in zip(positions, messages_at(self._file, positions, end), strict=True):
             if found is None:
-                raise StoreError(f"{self._path}: the record at byte {position} is damaged")
+                raise StoreError(f"{self.path}: the record at byte {position} is damaged")
             yield found
 
     def read_frames(self, first_seq: int, last_seq: int) -> bytes:
@@ -398,14 +398,14 @@ class SessionStore:
                     yield record(_SEQ.pack(_KIND_UNSENT, seq))
                 yield record(SENT.pack(KIND_SENT, seq, event_seq, 0, False) + frame)
 
-        write_file(self._path, records(), OWNER_ONLY, is_synced=self._sync)
+        write_file(self.path, records(), OWNER_ONLY, is_synced=self._sync)
 
     def _load_record(self, payload: bytes, position: int) -> None:
         kind = payload[0]
         if kind == KIND_SENT:
             _, seq, event_seq, answered_seq, _ = SENT.unpack_from(payload)
             if seq != self.next_out:
-                raise StoreError(f"{self._path}: message {seq} follows {self.next_out - 1}")
+                raise StoreError(f"{self.path}: message {seq} follows {self.next_out - 1}")
             self.next_out = seq + 1
             self.last_event_seq = max(self.last_event_seq, event_seq)
             if answered_seq > self.received_through:
@@ -425,7 +425,7 @@ class SessionStore:
         elif kind == _KIND_ANSWERED:
             self.answered.add(_SEQ.unpack_from(payload)[1])
         else:
-            raise StoreError(f"{self._path}: unknown kind {kind} of the record at byte {position}")
+            raise StoreError(f"{self.path}: unknown kind {kind} of the record at byte {position}")
 
 
 def check_store(path: Path) -> int:
