@@ -38,6 +38,9 @@ from cluster.storage.disk import Disk
 
 LIST: Final = -1
 """File number in a request for the list."""
+DAY_FILES_SENT = 2_000
+"""The newest files of each folder that go with a snapshot; a peer refuses a list of more than
+4,096. Each start of a node adds a file, so their size does not bound their number."""
 FETCHING_S: Final = 5.0
 """A peer that has requested nothing for this long has stopped fetching."""
 
@@ -152,7 +155,7 @@ class SnapshotSender:
         offer = [
             (OfferedFile(folder, name, size), directory / name)
             for folder, (directory, names) in self.day_files().items()
-            for name, size in names
+            for name, size in names[-DAY_FILES_SENT:]
             if size
         ]
         path = self.snapshots.path(index)

@@ -31,6 +31,14 @@ def test_every_file_arrives_byte_for_byte_and_is_put_in_place_once():
     assert lab.installed == [100]
 
 
+def test_of_too_many_day_files_the_newest_arrive(monkeypatch):
+    monkeypatch.setattr("cluster.snapshots.transfer.DAY_FILES_SENT", 1)
+    lab = Lab()
+    lab.finish()
+    assert lab.installed == [100]
+    assert list(lab.content()["events"]) == [max(lab.leader.day["events"])]
+
+
 def test_old_day_files_give_way_to_those_that_arrived():
     lab = Lab()
     lab.disk.put(DAY["events"] / "events-00000000000000000001.evt", b"older")
