@@ -62,6 +62,7 @@ _HURRY_S: Final = 5.0
 """For this long after the loss of a leader, pauses between connection attempts do not grow."""
 _VERDICTS: Final = frozenset({
     Refusal.DENIED, Refusal.TAKEN_OVER, Refusal.NOT_KEPT, Refusal.NOT_YET, Refusal.UNREADABLE,
+    Refusal.OTHER_HISTORY,
 })  # fmt: skip
 """Permanent refusals that only a leader sends. Any other may come from a node that is old or
 broken, and counts only when a majority of the nodes has sent one."""

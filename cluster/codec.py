@@ -50,6 +50,10 @@ OPERATE: Final = -3
 """Kind of the cluster command (OPERATE, operator, reason, command): an operator's command with the
 operator's name and reason. With TLS the leader appends the name in the sender's certificate."""
 
+RENUMBER: Final = -4
+"""Kind of the cluster command (RENUMBER, loss), the first one after a restore or a rescue: all
+numbers jump ahead (cluster/new_history.py). Only a leader makes it."""
+
 REASON_LENGTH: Final = 1_024
 """Maximum length of a reason, in characters."""
 
@@ -318,8 +322,7 @@ class Refusal(StrEnum):
     NOT_YET = "not_yet"
     """The client has seen more events than the exchange has."""
     OTHER_HISTORY = "other_history"
-    """The event at the reader's position is not the one that it has read: the exchange was restored
-    or rescued since."""
+    """The event at the client's position is lost: the exchange was restored or rescued since."""
     UNREADABLE = "unreadable"
     """A file of events is damaged."""
     OUTCOME_UNKNOWN = "outcome_unknown"
@@ -398,9 +401,9 @@ SHARD: Final = 0
 class Position(NamedTuple):
     """The place after event `number`, where a reader continues. Store all three values.
 
-    `epoch` is the term of that event's log entry. A restored or rescued exchange uses event numbers
-    again, but never in the same term, so a node can tell whether the position is of its history.
-    With epoch 0 the node does not check that.
+    `epoch` is the term of that event's log entry. A node refuses a position in the part that a
+    restore or a rescue has lost (cluster/gaps.py), and one whose event has another epoch there.
+    With epoch 0 it checks only the first.
     """
 
     shard: int = SHARD
@@ -419,7 +422,7 @@ class Standing(IntEnum):
 
 class LogFacts(NamedTuple):
     """A node's answer to the query ("log",). It has the events `first` to `last`, and `epoch` is
-    that of the last one."""
+    that of the last one. `gaps` are the rows of a cluster.gaps.Gaps."""
 
     cluster_id: str
     term: int
@@ -427,6 +430,7 @@ class LogFacts(NamedTuple):
     first: int
     epoch: int
     last: int
+    gaps: tuple[tuple[int, int], ...] = ()
 
 
 class Read(NamedTuple):

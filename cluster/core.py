@@ -20,11 +20,20 @@ from typing import Final, Protocol
 
 from cluster.access import Grant, narrowed
 from cluster.clock import LeaderClock, steady_clock_ns
-from cluster.codec import GRANT, IDENTIFY, TOOL_PREFIX, ClientFrame, encode_batch, pack_commands
+from cluster.codec import (
+    GRANT,
+    IDENTIFY,
+    RENUMBER,
+    TOOL_PREFIX,
+    ClientFrame,
+    encode_batch,
+    pack_commands,
+)
 from cluster.consensus.member import Consensus
 from cluster.garbage import EVENTS_PER_COLLECTION
 from cluster.identity import Identity, Membership, check_identity, listed, new_cluster_id
 from cluster.interface import AppliedBatch, EventSink, LeaderTask, NodeRole
+from cluster.new_history import unrecorded_loss
 from cluster.replica import ClientRecord
 from cluster.runtime import Runtime, Timer
 from cluster.service import Command, Service
@@ -218,6 +227,7 @@ class NodeCore:
         """When the batch in flight was committed; 0.0 once it is being applied."""
         self._service_is_slow = True
         self._ask_service_at = 0
+        self._renumbers_at = 0
         self._grace: dict[str, Timer] = {}
         self._transfer_to: int | None = None
         self._transfer_deadline_s = 0.0
@@ -267,6 +277,11 @@ class NodeCore:
         """Whether this node takes clients. Its role follows the consensus by one tick, and only a
         node that had the role drops its clients and their commands when it is deposed."""
         return self.role is NodeRole.LEADER and self.raft.is_ready
+
+    @property
+    def is_renumbering(self) -> bool:
+        """Whether this leader has submitted RENUMBER and has not applied it yet."""
+        return self._renumbers_at == self.replica.next_event_seq
 
     @property
     def leader_id(self) -> int | None:
@@ -387,6 +402,8 @@ class NodeCore:
         # A leader knew of it before it told the others, and proposed what comes next.
         self.recent_commits.append((batch.time_ns, self._counted_s or begun_s))
         self._counted_s = 0.0
+        if batch.first_event_seq != self.events.next_event_seq and self.replica.gaps:
+            self.events.skip_to(self.replica.gaps.number_after(self.events.next_event_seq - 1))
         self.events.append(batch)
         for sink in self._sinks.values():
             sink.on_batch(batch)
@@ -426,6 +443,10 @@ class NodeCore:
         self.clock.now_ns()  # a new log continues from this time, even if the clocks split now
         self._in_flight = False
         service = self.service
+        if (loss := unrecorded_loss(self.raft.journal, self.term)) is not None:
+            logger.warning("first leader after a %s: all numbers jump ahead", loss.name.lower())
+            self._renumbers_at = self.replica.next_event_seq
+            self._submit_own((RENUMBER, int(loss)))
         if not self.replica.identity.cluster_id:
             cluster_id = self.settings.cluster_id or new_cluster_id(self._rng)
             self._submit_own((IDENTIFY, cluster_id, self.settings.identity.members))

@@ -34,6 +34,7 @@ from cluster.codec import (
 )
 from cluster.codec import Position as Position  # noqa: PLC0414
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.gaps import Gaps
 from cluster.resolver import Resolver
 from cluster.server.tls import dial_options, reason
 from cluster.service import Event
@@ -56,7 +57,7 @@ class ReadBatch(NamedTuple):
     events comes in several batches. A batch without events only advances the position.
 
     `position` is that of the batch's last event, including those that the reader does not get.
-    `behind` is the number of later events that the node had; a store can commit when it is 0.
+    `behind` is the distance to the node's last event; a store can commit when it is 0.
     """
 
     log_index: int
@@ -141,6 +142,12 @@ class EventReader:
         facts, _ = await self._find_leader(_Search(self.patience_s))
         newest = max(facts.values(), key=lambda one: one.last)
         return Extent(min(one.first for one in facts.values()), _end_of(newest))
+
+    async def gaps(self) -> Gaps:
+        """Return the event numbers that restores and rescues have skipped. A position in their lost
+        parts is refused with Refusal.OTHER_HISTORY, and a reader from before passes over them."""
+        facts, leader_id = await self._find_leader(_Search(self.patience_s))
+        return Gaps(facts[leader_id].gaps)
 
     async def ask(self, question: str, *values: int | str) -> tuple[Position, Any]:
         """Return a position at or after the present end of the log, and the answer to a query of

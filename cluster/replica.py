@@ -20,6 +20,7 @@ from cluster.codec import (
     IDENTIFY,
     MARK_STATE,
     OPERATE,
+    RENUMBER,
     TOOL_PREFIX,
     ClientFrame,
     count_service_commands,
@@ -27,8 +28,10 @@ from cluster.codec import (
     opening_number,
     unpack_commands,
 )
+from cluster.gaps import PER_MS, Gap, Gaps, clock_ms
 from cluster.identity import Identity
 from cluster.interface import AppliedBatch
+from cluster.new_history import Loss
 from cluster.service import Command, Event, Operation, Part, Service
 from native.events import PackedEvents
 
@@ -50,6 +53,7 @@ _COUNTERS: Final = (
 )
 
 
+_FIELDS_WITHOUT_GAPS: Final = 6
 _SUMMARY_NUMBERS_MAX: Final = 16
 
 
@@ -114,6 +118,8 @@ class Replica:
         self.clients: dict[str, ClientRecord] = {}
         self.marks: dict[str, StateMark] = {}
         self.next_event_seq = 1
+        self.gaps = Gaps()
+        """The event numbers that restores and rescues have skipped."""
         self.last_time_ns = 0
         self.applied_commands = 0
         self.duplicate_commands = 0
@@ -174,6 +180,7 @@ class Replica:
             tuple(self.identity),
             tuple((name, *grant) for name, grant in self.grants.items()),
             tuple(tuple(action) for action in self.actions),
+            *((self.gaps.rows(),) if self.gaps else ()),
         )
         yield from self.service.snapshot_parts()
 
@@ -189,6 +196,8 @@ class Replica:
             version, *fields = tuple(next(parts, ()))
             if version not in range(1, SNAPSHOT_VERSION + 1):
                 raise ValueError(f"it has version {version}; this program reads {SNAPSHOT_VERSION}")
+            if len(fields) > _FIELDS_WITHOUT_GAPS:
+                replica.gaps = Gaps(fields.pop())
             if version > 1:
                 replica.actions.extend(Action(*_as_tuple(action)) for action in fields.pop())
                 for name, role, sessions in fields.pop():
@@ -271,7 +280,9 @@ class Replica:
     def _apply_own(
         self, command: Command, log_index: int, now_ns: int, next_event_seq: int
     ) -> list[Event]:
-        """Apply a cluster command. Only operator commands produce events."""
+        """Apply a cluster command. Only OPERATE and RENUMBER produce events."""
+        if command[0] == RENUMBER:
+            return self._renumber(Loss(command[1]), now_ns, next_event_seq)
         if command[0] == OPERATE:
             return self._operate(command, now_ns, next_event_seq)
         if command[0] == MARK_STATE:
@@ -284,6 +295,15 @@ class Replica:
             if not self.identity.cluster_id:
                 self.identity = Identity(cluster_id, members)
         return []
+
+    def _renumber(self, loss: Loss, now_ns: int, next_event_seq: int) -> list[Event]:
+        """Let the events of this entry, and all numbers of the service, start beyond a gap."""
+        assert next_event_seq == self.next_event_seq, "RENUMBER is the first command of its entry"
+        kept = next_event_seq - 1
+        now_ms = clock_ms(now_ns, kept)
+        self.next_event_seq = now_ms * PER_MS + 1
+        self.gaps.add(gap := Gap(kept, self.next_event_seq))
+        return self.service.renumber(now_ms, gap, is_rescue=loss is Loss.RESCUE)
 
     def _operate(self, command: Command, now_ns: int, next_event_seq: int) -> list[Event]:
         """Record the operator and reason of a command, and execute it."""

@@ -15,13 +15,15 @@ Three rules keep that decision from corrupting the log:
 * Two independent rescues. Two histories with the same term at the same index would pass as one, so
   the term is random: the histories differ, and the nodes detect it (A19).
 
+The term also makes the first leader skip all numbers that the lost disks may have given out
+(new_history.py).
+
 Nothing here prevents a majority of OLD disks from being started on its own. It knows nothing of the
 rescue and forms a working cluster: see docs/runbooks.md.
 """
 
 from __future__ import annotations
 
-import secrets
 import shutil
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -31,6 +33,7 @@ from typing import Final
 
 from cluster.codec import batch_payload
 from cluster.identity import Identity
+from cluster.new_history import term_after_rescue
 from cluster.service import Service
 from cluster.snapshots.install import MARKER
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
@@ -44,9 +47,6 @@ from cluster.storage.replay import Entry, recover
 from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 from cluster.verify import verify
 
-TERM_STEP: Final = 1_000_000
-"""A copy starts one to two such steps above the survivor's term. Each election raises the term by
-one, so the lost nodes cannot have reached it."""
 _DISK: Final = RealDisk()
 
 
@@ -162,7 +162,7 @@ def make_member(service: type[Service], survivor: Survivor, node_id: int, target
 
     The folder appears as a whole or not at all. Raises RescueError."""
     check_target(target)
-    term = survivor.term + TERM_STEP + secrets.randbelow(TERM_STEP)
+    term = term_after_rescue(survivor.term)
     identity = Identity(survivor.cluster_id, survivor.members)
     try:
         with appearing_whole(target) as partial:

@@ -168,6 +168,11 @@ class Service(ABC):
             return Operated([], [operation.command[1:]])
         return Operated(self.apply((operation.command,), now_ns, first_event_seq))
 
+    def renumber(self, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool) -> list[Event]:
+        """Continue after a restore or a rescue that leaves this gap in the numbers of events.
+        Advance each number that clients see in proportion to `clock_ms` (cluster/gaps.py)."""
+        return []
+
     def other_actions(self) -> Iterable[tuple[Any, ...]]:
         """Yield the actions of people who are not operators, for the audit list. They have the
         fields of cluster.replica.Action, oldest first."""

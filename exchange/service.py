@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from operator import attrgetter
 from typing import Any, Final
 
 from cluster.service import Command, Event, Operated, Operation, Part, Service
@@ -39,6 +40,7 @@ from oms.trading.market_status import day_and_sessions, market_status
 from oms.trading.marks import mark_facts
 from oms.trading.public_facts import adjustments_of, hours, listings_page, named_listings
 from oms.trading.records import opening_is_due
+from oms.trading.renumbering import renumber
 from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION
 
 _MANY_ORDERS: Final = 2_000
@@ -65,6 +67,7 @@ class ExchangeService(Service):
         "entry_status": entry_status,
         "firm": firm_facts,
         "trading_day": day_and_sessions,
+        "restored_s": attrgetter("restores.restored_s"),
         "configuration": replicated_configuration,
     }
     operator_queries = {
@@ -141,6 +144,9 @@ class ExchangeService(Service):
         events += self.apply((command,), now_ns, first_event_seq + 1)
         granted = [RoleGranted(*each)[2:] for each in events if each[0] == EventKind.ROLE_GRANTED]
         return Operated(events, granted, tuple(record.with_result(events)))
+
+    def renumber(self, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool) -> list[Event]:
+        return renumber(self.state, clock_ms, gap, is_rescue=is_rescue)
 
     def other_actions(self) -> Iterator[tuple[Any, ...]]:
         record = tuple(Record(outcome=str(Outcome.CARRIED_OUT)))

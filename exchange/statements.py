@@ -65,10 +65,12 @@ async def read_excerpt(
     first, _ = await reader.extent()
     excerpt.kept_from_ns = time_ns = await _time_of(of_all, first, end)
     low, high = first - 1, end.number  # the last event before the period is in this range
+    gaps = await reader.gaps()
     while low < high and excerpt.kept_from_ns < period.start:
         middle = (low + high + 1) // 2
-        is_before = await _time_of(of_all, middle, end) < period.start
-        low, high = (middle, high) if is_before else (low, middle - 1)
+        seq = gaps.number_after(middle - 1)
+        is_before = await _time_of(of_all, seq, end) < period.start
+        low, high = (seq, high) if is_before else (low, gaps.at_or_before(middle - 1))
     async with aclosing(reader.batches(Position(number=low), end)) as batches:
         async for batch in batches:
             time_ns = batch.time_ns

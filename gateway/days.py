@@ -50,9 +50,9 @@ async def find_day_starts(reader: EventReader, today: Today) -> dict[int, int]:
     events. Raises as EventReader.batches."""
     starts = {1: 1} if today.day <= 2 and today.first == 1 else {}
     missing = [day for day in (today.day, today.day - 1) if day > 1]
-    last, step = today.last, _FIRST_STEP_EVENTS
+    last, step, gaps = today.last, _FIRST_STEP_EVENTS, await reader.gaps()
     while missing and last >= today.first:
-        before = max(last - step, today.first - 1)
+        before = max(gaps.at_or_before(last - step), today.first - 1)
         try:
             found = await _starts_between(reader, before, last)
         except ClientRefused as refused:

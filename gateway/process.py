@@ -11,12 +11,13 @@ import resource
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
-from typing import Any, Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
 from prometheus_client import generate_latest
 
 from cluster.client import ClusterClient, ConnectionState
 from cluster.codec import Refusal
+from cluster.errors import ClientRefused
 from cluster.metrics import CONTENT_TYPE
 from cluster.server.admission.password_checks import CheckThreads
 from cluster.server.admission.tls import client_listener
@@ -30,6 +31,8 @@ from gateway.cut_off import CutOffMonitor
 from gateway.metrics import GatewayMetrics
 from gateway.outage import TICKS_PER_S
 from gateway.settings import ProcessSettings
+
+_AHEAD: Final = (Refusal.NOT_YET, Refusal.OTHER_HISTORY)
 
 logger = logging.getLogger(__name__)
 
@@ -183,8 +186,15 @@ class GatewayProcess(ABC, Generic[Settings]):
                 cluster.batch_timings,
             ),
         }
-        await self._prepare(cluster)
-        await cluster.start()
+        try:
+            await self._prepare(cluster)
+            await cluster.start()
+        except ClientRefused as refused:
+            if refused.code not in _AHEAD:
+                raise
+            raise ClientRefused(
+                str(self._refused(refused.code, str(refused))), refused.code
+            ) from None
         if not stopped.done():
             self._send_first_commands()
         # The answers to these first commands follow all earlier events.
@@ -241,20 +251,22 @@ class GatewayProcess(ABC, Generic[Settings]):
         logger.info("cluster: %s", state)
         if state is ConnectionState.REFUSED:
             assert self._cluster is not None, "start() comes first"
-            code, refusal = self._cluster.refusal_code, self._cluster.refusal
-            advice = ""
-            if code is Refusal.TAKEN_OVER:
-                advice = " Each gateway needs its own id"
-            elif code is Refusal.NOT_KEPT:
-                advice = f" {self.if_events_are_gone}"
-            elif code is Refusal.NOT_YET:
-                advice = (
-                    f" {self.settings.data_dir} is newer than the data of the nodes, as "
-                    "after a backup was restored, or belongs to another exchange: move it away and "
-                    "start this gateway again; FIX clients log on with ResetSeqNumFlag(141)=Y"
-                )
-            problem = f"the cluster refuses gateway {self.settings.gateway_id}: {refusal}"
-            self._fail(RuntimeError(f"{problem}. This process stops.{advice}"))
+            self._fail(self._refused(self._cluster.refusal_code, self._cluster.refusal))
+
+    def _refused(self, code: Refusal | None, refusal: str) -> RuntimeError:
+        advice = ""
+        if code is Refusal.TAKEN_OVER:
+            advice = " Each gateway needs its own id"
+        elif code is Refusal.NOT_KEPT:
+            advice = f" {self.if_events_are_gone}"
+        elif code in _AHEAD:
+            advice = (
+                f" {self.settings.data_dir} is newer than the data of the nodes, as "
+                "after a backup was restored, or belongs to another exchange: move it away and "
+                "start this gateway again; FIX clients log on with ResetSeqNumFlag(141)=Y"
+            )
+        problem = f"the cluster refuses gateway {self.settings.gateway_id}: {refusal}"
+        return RuntimeError(f"{problem}. This process stops.{advice}")
 
     def _fail(self, error: BaseException) -> None:
         if self._order_entry is not None:

@@ -24,7 +24,12 @@ class FeedCapture:
     def __init__(self, lines: LineSettings, rerequest: Address) -> None:
         self.messages: list[bytes] = []
         self.depth = MarketDepth(trades_kept=EVERY_TRADE)
-        self.receiver = FeedReceiver(lines, on_messages=self._take, rerequest=rerequest)
+        self.receiver = FeedReceiver(
+            lines,
+            on_messages=self._take,
+            rerequest=rerequest,
+            on_gap=lambda gap: self.depth.continue_at(gap.resumed),
+        )
 
     async def start(self) -> None:
         """Join both groups. Raises OSError when that is not possible."""
@@ -54,7 +59,8 @@ class FeedCapture:
         return [f"message {number}: {check.value}: {text}" for number, check, text in found]
 
     def _take(self, first: int, messages: Sequence[bytes]) -> None:
-        assert first == len(self.messages) + 1, f"message {first} after {len(self.messages)}"
+        expected = self.depth.next_sequence_number
+        assert first == expected, f"message {first} arrived, {expected} was expected"
         self.messages += messages
         self.depth.apply(messages)
 

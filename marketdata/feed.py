@@ -26,6 +26,9 @@ All other events are private or have no message of their own (PriceBandSet). The
 trade never rested in the book, so it is not shown. The timestamp is the batch's, in ns since
 midnight UTC. Source: Nasdaq TotalView-ITCH 5.0.
 
+ExchangeRestored has no message. The numbers of the messages jump with those of the events
+(cluster/gaps.py).
+
 Batches of rules 3 yield the same numbers and bytes as in the release with those rules: C is the
 first message of the next day, and the reference price in I is the auction's.
 """
@@ -38,6 +41,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 import native
+from cluster.gaps import Gap, Gaps
 from cluster.interface import AppliedBatch
 from matching.types import Side
 from native.events import PackedEvents
@@ -86,6 +90,7 @@ _BOOK_ADDED = int(EventKind.BOOK_ADDED)
 _BOOK_REDUCED = int(EventKind.BOOK_REDUCED)
 _BOOK_DELETED = int(EventKind.BOOK_DELETED)
 _BOOK_REPLACED = int(EventKind.BOOK_REPLACED)
+_EXCHANGE_RESTORED = int(EventKind.EXCHANGE_RESTORED)
 _ADDED = int(Liquidity.ADDED)
 _RESTING = (
     _ADDED,
@@ -192,6 +197,7 @@ class ItchFeed:
 
     def __init__(self) -> None:
         self.next_sequence_number = 1
+        self.gaps = Gaps()
         self.dates = FeedDates()
         self.revisions = 0
         """Counts such changes in this process (marketdata/instrument_facts.py)."""
@@ -205,7 +211,7 @@ class ItchFeed:
         self._locates: dict[str, int] = {}
 
     def messages(self, batch: AppliedBatch) -> Sequence[bytes]:
-        """The messages of one batch; the first has the number that was `next_sequence_number`."""
+        """The messages of one batch; the last one precedes the new `next_sequence_number`."""
         self._rules = RULES.get(batch.rules, CURRENT_RULES)
         time_ns = batch.time_ns % itch50.NS_PER_DAY
         timestamp = itch50.timestamp_field(time_ns)
@@ -243,6 +249,8 @@ class ItchFeed:
             elif kind in _RARE:
                 for message in self._rare(_RARE[kind](*event), time_ns):
                     append(itch50.encode(message))
+            elif kind == _EXCHANGE_RESTORED:  # the first event of its batch
+                self._skip_to(batch.first_event_seq)
         if messages:
             day = batch.time_ns // itch50.NS_PER_DAY
             if day != self.dates.last_day or self._day_starts:
@@ -250,25 +258,31 @@ class ItchFeed:
             self.next_sequence_number += len(messages)
         return messages
 
+    def _skip_to(self, number: int) -> None:
+        if number > self.next_sequence_number:
+            self.gaps.add(Gap(self.next_sequence_number - 1, number))
+            self.next_sequence_number = number
+
     def on_batch(self, batch: AppliedBatch) -> None:
         """Count the messages of one batch."""
         self.messages(batch)
 
     def snapshot(self) -> dict[str, Any]:
         """Return the feed's state: the next number, whether the day has ended, (locate, symbol) of
-        every instrument, and the dates of the messages."""
+        every instrument, the dates of the messages, and the gaps in their numbers."""
         return {
             "next_sequence_number": self.next_sequence_number,
             "ended": self._day_ended,
             "dates": [list(entry) for entry in self.dates.since(1)],
             "instruments": [[locate, symbol] for symbol, locate in self._locates.items()],
-        }
+        } | ({"gaps": [list(gap) for gap in self.gaps]} if self.gaps else {})
 
     def restore(self, state: Any) -> None:
         """Continue from a result of `snapshot`; None: from the first message."""
         state = state or {"next_sequence_number": 1, "ended": False, "instruments": []}
         self.next_sequence_number = state["next_sequence_number"]
         self._day_ended = state["ended"]
+        self.gaps = Gaps(state.get("gaps", ()))
         # Snapshots of the first release have no dates.
         self.dates = FeedDates(DatedMessage(*entry) for entry in state.get("dates", ()))
         self._stocks, self._locates = {}, {}

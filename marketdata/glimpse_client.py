@@ -124,7 +124,8 @@ async def _receive(stream: asyncio.StreamReader, silence_s: float) -> Snapshot:
 class BooksFromSnapshot:
     """Keeps all books current between `start` and `close`.
 
-    An inconsistent feed stops it: `failure` has the reason, and the books no longer change.
+    An inconsistent feed stops it, and so does a restore that has undone messages in its books:
+    `failure` has the reason, and the books no longer change.
     """
 
     def __init__(
@@ -150,7 +151,14 @@ class BooksFromSnapshot:
         )
         self._on_messages = on_messages
         self._on_snapshot = on_snapshot
-        self.receiver = FeedReceiver(lines, on_messages=self._apply, rerequest=rerequest, hold=True)
+        self.receiver = FeedReceiver(
+            lines,
+            on_messages=self._apply,
+            rerequest=rerequest,
+            hold=True,
+            on_gap=lambda gap: self.depth.continue_at(gap.resumed),
+            on_lost=self._on_lost,
+        )
 
     async def start(self) -> None:
         """Join the lines, fetch a snapshot, and apply the messages received meanwhile.
@@ -175,6 +183,9 @@ class BooksFromSnapshot:
     async def close(self) -> None:
         """Leave the lines. Idempotent."""
         await self.receiver.close()
+
+    def _on_lost(self, text: str) -> None:
+        self.failure = FeedError(text)
 
     def _apply(self, first: int, messages: Sequence[bytes]) -> None:
         if self.failure is not None:

@@ -249,7 +249,8 @@ class TradeHistory:
             if messages:
                 depth.apply(messages)
                 depth.take_in_trades()
-                number += len(messages)
+                number = min(self._nodes.gaps.number_after(number + len(messages) - 1), end)
+                depth.continue_at(number)
                 noted = tape.between(gap[0], number)
                 tape.drop_before(number)
                 if noted or number >= end:

@@ -17,6 +17,7 @@ import time
 from collections.abc import Callable, Coroutine, Sequence
 
 from cluster.client import ClusterClient
+from cluster.gaps import Gap
 from cluster.server.failures import report_failure
 from marketdata.candle_retention import expire_candles
 from marketdata.depth import FeedError, MarketDepth
@@ -66,7 +67,13 @@ class LiveBooks:
         )
         self.nodes = Nodes(cluster, sorted(settings.nodes), session)
         self.receiver = FeedReceiver(
-            settings.lines, on_messages=self._apply, request=self._on_missing, hold=True, joins=True
+            settings.lines,
+            on_messages=self._apply,
+            request=self._on_missing,
+            hold=True,
+            joins=True,
+            on_gap=self._skip,
+            on_lost=lambda text: on_failure(FeedError(f"{text}: restart this process")),
         )
         self.history = TradeHistory(
             settings.store_dir / f"candles-{session}.sqlite3", settings.time_zone, self.nodes
@@ -150,9 +157,17 @@ class LiveBooks:
         store.append(messages)
         self._applied_ns = time.monotonic_ns() + self._clock_offset_ns
 
+    def _skip(self, gap: Gap) -> None:
+        self.store.skip_to(gap.resumed)
+        self.depth.continue_at(gap.resumed)
+
     def _on_missing(self, first: int, count: int, attempt: int) -> None:
         """Query the nodes, one query at a time; the receiver repeats while the gap lasts."""
-        if not self._filling:
+        if (gap := self.nodes.gaps.around(first - 1)) is not None:
+            self.receiver.stop_as_lost(gap.kept + 1)
+        elif (resumed := self.nodes.gaps.number_after(first - 1)) != first:
+            self.receiver.pass_gap(resumed)
+        elif not self._filling:
             self._filling = True
             self._spawn(self._fill(first, count, attempt))
 
@@ -224,7 +239,7 @@ class LiveBooks:
 
     async def _time_of(self, depth: MarketDepth) -> int:
         """Adopt a node's clock, and return the time of the books by its dates."""
-        last = depth.next_sequence_number - 1
+        last = self.nodes.gaps.at_or_before(depth.next_sequence_number - 1)
         answer = await self.nodes.dates(max(1, last))
         if answer is None:
             return time.time_ns()

@@ -11,10 +11,11 @@ import logging
 from array import array
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from cluster.gaps import Gap
 from cluster.storage.day_files import (
     BLOCK_BYTES,
     MAX_BYTES,
@@ -88,6 +89,14 @@ class MessageStore:
         self._files.begin_at(number)
         self._open = _Block(number)
 
+    def skip_to(self, number: int) -> None:
+        """Leave a gap before this message (cluster/gaps.py). A read ends at it. Does not raise."""
+        self.flush()
+        self._write(self.next_sequence_number, number - self.next_sequence_number, b"")
+        self._recent.clear()
+        self.next_sequence_number = number
+        self._open = _Block(number)
+
     @property
     def first_sequence_number(self) -> int:
         """Number of the oldest message that can be read; `next_sequence_number` without any."""
@@ -133,17 +142,20 @@ class MessageStore:
         if not count:
             return
         block.payload = bytes(block.payload)  # complete now
+        self._write(block.first, count, block.payload)
+        self._recent.append(block)
+        self._open = _Block(self.next_sequence_number)
+
+    def _write(self, first: int, count: int, payload: bytes) -> None:
         if self.failed is None:
             try:
-                self._files.append(block.first, count, block.payload)
+                self._files.append(first, count, payload)
             except OSError as error:
                 self.failed = f"{self._directory}: {error.strerror}"
                 log.error(
                     "the message store failed, so fewer old messages can be re-requested: %s",
                     self.failed,
                 )
-        self._recent.append(block)
-        self._open = _Block(self.next_sequence_number)
 
     def files(self) -> list[tuple[str, int]]:
         """Flush, and return name and length of each file, oldest first. Raises NoSpace while a full
@@ -236,9 +248,9 @@ def is_message_file(path: Path) -> bool:
         return file.read(len(MESSAGE_FILES.magic)) == MESSAGE_FILES.magic
 
 
-def scan(path: Path) -> Iterator[tuple[int, bytes]]:
+def scan(path: Path, on_gap: Callable[[Gap], None] = lambda _: None) -> Iterator[tuple[int, bytes]]:
     """Number and bytes of every message in the files of a MessageStore: all those in the folder
-    `path`, or only the file `path`.
+    `path`, or only the file `path`. `on_gap` is called where a restore has skipped numbers.
 
     Raises DayFileError when one is damaged, cut short, missing or of another version, OSError when
     one cannot be read.
@@ -249,4 +261,6 @@ def scan(path: Path) -> Iterator[tuple[int, bytes]]:
         if not paths:
             raise DayFileError(f"{path}: this folder contains no message store file")
     for block in read_files(MESSAGE_FILES, _REAL_DISK, paths):
+        if not block.payload:
+            on_gap(Gap(block.first - 1, block.end))
         yield from enumerate(unframe(block.payload)[: block.end - block.first], block.first)

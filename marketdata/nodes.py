@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 from itertools import cycle
-from typing import Annotated, Any, Final, NamedTuple, TypedDict
+from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
 
 from cluster.client import ClusterClient
+from cluster.gaps import Gap, Gaps
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.feed import DatedMessage
 from marketdata.instrument_facts import FactsPage
@@ -31,8 +32,9 @@ _Dates = tuple[_Positive, _Positive, list[tuple[_Positive, _Positive, bool]]]
 _Piece = tuple[int, _Positive, list[bytes], list[tuple[int, int, int]]]
 
 
-class _Status(TypedDict):
+class _Status(msgspec.Struct):
     first: _Positive
+    gaps: list[Gap] = []
 
 
 class DatesAnswer(NamedTuple):
@@ -50,6 +52,8 @@ class Nodes:
     def __init__(self, cluster: ClusterClient, node_ids: list[int], session: str) -> None:
         self.failures = 0
         self.ids = node_ids
+        self.gaps = Gaps()
+        """The numbers that restores and rescues have skipped, as of the latest `first_kept`."""
         self._cluster = cluster
         self._session = session
 
@@ -61,7 +65,11 @@ class Nodes:
     async def first_kept(self) -> int | None:
         """The number of the oldest message that the leader has."""
         status: _Status | None = await self._ask(["status"], _Status)
-        return None if status is None else status["first"]
+        if status is None:
+            return None
+        for gap in status.gaps:
+            self.gaps.add(gap)
+        return status.first
 
     async def dates(self, first: int) -> DatesAnswer | None:
         """The dates of the messages from `first` on."""

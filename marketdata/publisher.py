@@ -135,8 +135,11 @@ class ItchPublisher:
 
     def on_batch(self, batch: AppliedBatch) -> None:
         """Number, publish and store the messages of a batch."""
-        first = self.feed.next_sequence_number
         messages = self.feed.messages(batch)
+        first = self.feed.next_sequence_number - len(messages)
+        if first != self._store.next_sequence_number:  # after a restore or a rescue
+            self._store.skip_to(first)
+            self._send_heartbeat()
         if not messages:
             return
         if (line := self._line) is not None:
@@ -161,7 +164,8 @@ class ItchPublisher:
             case ["books", str(session), int(key)]:
                 self._check_session(session)
                 next_number = self.feed.next_sequence_number
-                last = self._store.read(max(1, next_number - 1), 1, MAX_QUERY_BYTES)
+                last_number = self.feed.gaps.at_or_before(next_number - 1)
+                last = self._store.read(max(1, last_number), 1, MAX_QUERY_BYTES)
                 timestamp = itch50.timestamp_of(last[0]) if last else 0
                 return self._snapshots.read(key, state, next_number, time.monotonic(), timestamp)
             case ["facts", int(first)] if 0 <= first <= len(state.listings):
@@ -201,6 +205,7 @@ class ItchPublisher:
             "session": self._settings.session,
             "first": self._store.first_sequence_number,
             "position": self.feed.next_sequence_number,
+            "gaps": self.feed.gaps.rows(),
             "role": self._role.value,
             "datagrams": self._sender.sent,
             "heartbeats": self._heartbeats,

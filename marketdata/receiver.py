@@ -8,6 +8,9 @@ then with growing pauses, and at once when an answer has advanced the stream.
 A start in the middle of the day is an ordinary gap from message 1. A receiver that starts from a
 snapshot holds all messages back until the snapshot gives the number to continue at.
 
+A restore or a rescue skips numbers. A receiver that has no message of the lost part passes over
+them, and one that has stops (rerequest.py).
+
 Arbitrator has these rules and no I/O. FeedReceiver adds the sockets and the timer.
 """
 
@@ -22,11 +25,12 @@ from itertools import takewhile
 from typing import NamedTuple
 
 import native
+from cluster.gaps import Gap
 from cluster.settings import Address
 from marketdata.rerequest import ReRequestClient
 from marketdata.settings import LineSettings
 from protocols import itch50, moldudp64
-from protocols.moldudp64 import DataPacket, EndOfSession, MoldUDP64Error
+from protocols.moldudp64 import DataPacket, EndOfSession, Heartbeat, MoldUDP64Error
 
 NS_PER_MS = 1_000_000
 LINE_NAMES = ("A", "B")
@@ -38,7 +42,8 @@ _LARGEST_DATAGRAM = 65_535
 _LENGTHS = itch50.LENGTH_OF_FIRST_BYTE
 
 OnMessages = Callable[[int, Sequence[bytes]], None]
-"""Number of the first message, and messages in order. Called without gaps, on the event loop."""
+"""Number of the first message, and messages in order. Called on the event loop, and without gaps
+other than those of restores."""
 
 Request = Callable[[int, int, int], None]
 """Arguments: first number, count, attempt. Must return at once, and later pass the messages to
@@ -348,18 +353,26 @@ class FeedReceiver(Arbitrator):
         timing: GapTiming | None = None,
         hold: bool = False,
         joins: bool = False,
+        on_gap: Callable[[Gap], None] = lambda _: None,
+        on_lost: Callable[[str], None] = lambda _: None,
     ) -> None:
         """Missing messages are asked of `request`, or else of the re-request server `rerequest`.
         Without either, or after `skip_after` unanswered requests for the same messages, the stream
         continues after the gap and `counters.lost` counts the loss.
 
         Messages come as a list for each datagram. With `joins` and the compiled core, those of all
-        waiting datagrams come together, in one buffer."""
+        waiting datagrams come together, in one buffer.
+
+        `on_gap` precedes the messages that follow a restore or a rescue. If delivered messages were
+        lost in it, the receiver stops and calls `on_lost` with the text of `failure`."""
         super().__init__(settings.session, on_messages, start_at=start_at, hold=hold, timing=timing)
+        self.failure = ""
+        self._on_gap = on_gap
+        self._on_lost = on_lost
         self._settings = settings
         self._rerequest = rerequest
         self._read = self._read_runs if joins and native.IS_COMPILED else self._read_each
-        self._client = ReRequestClient(settings.session, self.fill)
+        self._client = ReRequestClient(settings.session, self.fill, self._on_notice)
         self._request = request or self._client.request
         self._skip_after = skip_after if request or rerequest else 0
         self._sockets: dict[str, socket.socket] = {}
@@ -396,11 +409,42 @@ class FeedReceiver(Arbitrator):
 
     def resume(self) -> None:
         """Continue reading after `pause`."""
-        if not self._reading:
+        if not self._reading and not self.failure:
             for line, line_socket in self._sockets.items():
                 asyncio.get_running_loop().add_reader(line_socket, self._read, line)
             self._reading = True
             self._set_timer()
+
+    def pass_gap(self, resumed: int) -> None:
+        """Continue with this message, because the exchange has skipped the numbers before it."""
+        gap = Gap(self.next_sequence_number - 1, resumed)
+        for line in self.counters.lines.values():
+            if line.next_sequence_number >= resumed:
+                line.missed = max(0, line.missed - (resumed - gap.kept - 1))
+            elif line.next_sequence_number:
+                line.next_sequence_number = resumed
+        self._on_gap(gap)
+        self.continue_at(resumed)
+
+    def stop_as_lost(self, first_lost: int) -> None:
+        """Stop for good, because a restore or a rescue has undone delivered messages."""
+        self.failure = (
+            f"messages {first_lost} to {self.next_sequence_number - 1} are lost: the exchange was "
+            "restored or rescued. Discard the books, and start again from a snapshot"
+        )
+        self.pause()
+        self._on_lost(self.failure)
+
+    def _on_notice(self, notice: Heartbeat | EndOfSession) -> None:
+        """An answer may arrive twice or late. It then names a number that the stream has passed."""
+        number = notice.sequence_number
+        if not self.missing or self.failure:
+            return
+        if isinstance(notice, EndOfSession):
+            if number < self.next_sequence_number:
+                self.stop_as_lost(number)
+        elif number > self.next_sequence_number:
+            self.pass_gap(number)
 
     def read_waiting(self) -> None:
         """Read everything that has arrived on both lines."""

@@ -3,6 +3,11 @@
 An answer is one ordinary downstream packet in one datagram; the client requests the rest again.
 Malformed requests, other sessions and unpublished numbers get no answer.
 
+A restore or a rescue leaves a gap in the numbers (cluster/gaps.py). A request for the first number
+of a gap gets a heartbeat with the number after it, where the receiver continues. A request for a
+later number of the gap comes from a receiver that has lost messages in its books. It gets End of
+Session, with the number of the first lost message.
+
 A 20-byte request with a forged source can draw a 1,400-byte answer. So the server limits the
 answers per second of each source host and the total bytes per second, and can restrict sources to
 the members' networks. An answer from the files costs far more than one from memory, so these
@@ -18,11 +23,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from ipaddress import ip_address
 
+from cluster.gaps import Gaps
 from cluster.settings import Address
 from marketdata.message_store import MessageStore
 from marketdata.settings import ServerSettings
 from protocols import moldudp64
-from protocols.moldudp64 import DataPacket, MoldUDP64Error
+from protocols.moldudp64 import DataPacket, EndOfSession, Heartbeat, MoldUDP64Error
 
 BUCKETS = 4_096
 """Token buckets shared by all source hosts."""
@@ -98,6 +104,7 @@ class ReRequestServer:
         store: MessageStore,
         settings: ServerSettings,
         on_older: Callable[[int], None] = lambda _: None,
+        gaps: Gaps | None = None,
     ) -> None:
         """`on_older` is called with the number of a requested message older than the store."""
         self.counters = ReRequestCounters()
@@ -105,6 +112,7 @@ class ReRequestServer:
         self._session_field = moldudp64.session_field(session)
         self._store = store
         self._on_older = on_older
+        self._gaps = Gaps() if gaps is None else gaps
         self._max_payload = settings.max_payload
         self._limiter = RateLimiter(settings.rerequests_per_s)
         bytes_per_s = settings.rerequest_bytes_per_s
@@ -169,6 +177,10 @@ class ReRequestServer:
             counters.rate_limited += 1
             return None
         first, count = request.sequence_number, request.message_count
+        if (notice := self._notice_of_gap(first)) is not None:
+            self._bytes.left -= len(notice)
+            counters.answered += 1
+            return notice
         if self._store.is_in_memory(first):
             messages = self._store.read(first, count, self._max_payload)
         elif self._file_time.refill(now_s) >= 0:
@@ -191,6 +203,13 @@ class ReRequestServer:
         counters.messages += moldudp64.message_count(answer)
         return answer
 
+    def _notice_of_gap(self, first: int) -> bytes | None:
+        if (gap := self._gaps.around(first - 1)) is not None:
+            return moldudp64.encode_end_of_session(self._session_field, gap.kept + 1)
+        if (resumed := self._gaps.number_after(first - 1)) != first:
+            return moldudp64.encode_heartbeat(self._session_field, resumed)
+        return None
+
 
 class ReRequestClient(asyncio.DatagramProtocol):
     """Sends re-requests and delivers the answers as (first number, messages).
@@ -199,7 +218,14 @@ class ReRequestClient(asyncio.DatagramProtocol):
     to an unreachable port; the caller must repeat the request.
     """
 
-    def __init__(self, session: str, on_messages: Callable[[int, list[bytes]], None]) -> None:
+    def __init__(
+        self,
+        session: str,
+        on_messages: Callable[[int, list[bytes]], None],
+        on_notice: Callable[[Heartbeat | EndOfSession], None] = lambda _: None,
+    ) -> None:
+        """`on_notice` gets the answers to requests in a gap."""
+        self._on_notice = on_notice
         self._session = session
         self._session_field = moldudp64.session_field(session)
         self._on_messages = on_messages
@@ -221,10 +247,14 @@ class ReRequestClient(asyncio.DatagramProtocol):
         self._transport.sendto(moldudp64.encode_request(self._session_field, first, count))
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        """Deliver the messages of an answer; ignore anything else."""
+        """Deliver an answer; ignore anything else."""
         try:
             packet = moldudp64.decode_downstream(data)
         except MoldUDP64Error:
             return
-        if isinstance(packet, DataPacket) and packet.session == self._session:
+        if packet.session != self._session:
+            return
+        if isinstance(packet, DataPacket):
             self._on_messages(packet.sequence_number, packet.messages)
+        else:
+            self._on_notice(packet)

@@ -49,7 +49,9 @@ class MarketDataServer:
         handle_failures(asyncio.get_running_loop(), self._stop_with)
         self.glimpse = GlimpseServer(settings, session, self._complete_books)
         self.books = books = LiveBooks(settings, self._cluster, self._stop_with)
-        self.rerequests = ReRequestServer(session, books.store, settings, books.fetch_older)
+        self.rerequests = ReRequestServer(
+            session, books.store, settings, books.fetch_older, books.nodes.gaps
+        )
         self.ticks = TickStream(books)
         pages = Pages(books, self.ticks, self.rerequests.counters, self.glimpse.counters)
         self.http = HttpServer(

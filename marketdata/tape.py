@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from cluster.gaps import Gap
 from cluster.settings import Address
 from marketdata import message_store
 from marketdata.receiver import FeedReceiver
@@ -115,16 +116,18 @@ class CaptureWriter:
         self.close()
 
 
-def read_capture(path: Path, first: int = 1) -> Iterator[tuple[int, bytes]]:
+def read_capture(
+    path: Path, first: int = 1, on_gap: Callable[[Gap], None] = lambda _: None
+) -> Iterator[tuple[int, bytes]]:
     """Number and bytes of each message in a BinaryFILE, or in a message store's folder or file.
 
     `first` is the number of a BinaryFILE's first message. A file without an end marker, such as one
     still being written, is read up to its last whole message; a truncated message then raises
     BinaryFileError. Raises OSError if the file cannot be read, and DayFileError for a damaged
-    message store.
+    message store. `on_gap` is called where a restore has skipped numbers of a store.
     """
     if path.is_dir() or message_store.is_message_file(path):
-        yield from message_store.scan(path)
+        yield from message_store.scan(path, on_gap)
         return
     with path.open("rb") as file:
         reader = BinaryFileReader()
@@ -140,15 +143,20 @@ def read_capture(path: Path, first: int = 1) -> Iterator[tuple[int, bytes]]:
 
 
 async def live(
-    lines: LineSettings, *, rerequest: Address | None = None, start_at: int | None = None
+    lines: LineSettings,
+    *,
+    rerequest: Address | None = None,
+    start_at: int | None = None,
+    on_gap: Callable[[Gap], None] = lambda _: None,
 ) -> AsyncIterator[tuple[int, bytes]]:
     """Yield number and bytes of each message as it is published, in order, indefinitely.
 
     `start_at` None starts with the first message received; a number starts there and needs a
     re-request server. Messages that the server does not supply are skipped, as the numbers show.
-    Raises OSError if a line cannot be joined.
+    `on_gap` is called where a restore has skipped numbers. Raises OSError if a line cannot be
+    joined, and ValueError if a restore has undone the messages before the next one.
     """
-    waiting: deque[tuple[int, bytes]] = deque()
+    waiting: deque[tuple[int, bytes] | Gap] = deque()
     arrived = asyncio.Event()
 
     def on_messages(first: int, messages: Sequence[bytes]) -> None:
@@ -158,7 +166,13 @@ async def live(
             receiver.pause()
 
     receiver = FeedReceiver(
-        lines, on_messages=on_messages, rerequest=rerequest, start_at=start_at, skip_after=ATTEMPTS
+        lines,
+        on_messages=on_messages,
+        rerequest=rerequest,
+        start_at=start_at,
+        skip_after=ATTEMPTS,
+        on_gap=waiting.append,
+        on_lost=lambda _: arrived.set(),
     )
     try:
         await receiver.start()
@@ -166,7 +180,12 @@ async def live(
             await arrived.wait()
             arrived.clear()
             while waiting:
-                yield waiting.popleft()
+                if isinstance(item := waiting.popleft(), Gap):
+                    on_gap(item)
+                else:
+                    yield item
+            if receiver.failure:
+                raise ValueError(receiver.failure)
             receiver.resume()
     finally:
         await receiver.close()

@@ -36,6 +36,7 @@ from collections.abc import Callable, Container
 from enum import StrEnum
 from typing import Any, NamedTuple
 
+from cluster.gaps import Gap
 from marketdata.validator_book import NumberSet, OrderInBook, StockInBooks, Trades
 from protocols import itch50
 from protocols import itch50_messages as m
@@ -149,6 +150,11 @@ class StreamValidator:
         else:
             self._check(decoded)
         return self._findings
+
+    def pass_gap(self, gap: Gap) -> None:
+        """Expect the message that follows a restore, if the last one before it has arrived."""
+        if self._last_number == gap.kept:
+            self._last_number = gap.resumed - 1
 
     def finish(self) -> list[Finding]:
         """Run the checks that need the end of the stream."""

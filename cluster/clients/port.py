@@ -640,7 +640,10 @@ class ClientConnection(TcpConnection):
                 "exchange)",
             )
             return
-        host = self._host
+        host, position = self._host, self.hello.from_event_seq - 1
+        if (gap := host.replica.gaps.around(position)) is not None:
+            self._refuse(Refusal.OTHER_HISTORY, gap.describe("event", position))
+            return
         host.client_joined(self.hello.client_id)
         welcome = (FrameKind.WELCOME, host.node_id, host.term, record.last_number, last_event_seq)
         sends_cluster_id = self.hello.cluster_id is not None

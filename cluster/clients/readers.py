@@ -128,7 +128,8 @@ class Readers:
         except EventStoreError:
             epoch = 0  # a reader that needs the file gets the error
         standing = self._standing()
-        return LogFacts(host.cluster_id, host.term, standing, events.first_event_seq, epoch, last)
+        first, gaps = events.first_event_seq, host.replica.gaps.rows()
+        return LogFacts(host.cluster_id, host.term, standing, first, epoch, last, gaps)
 
     def ask(self, reading: Reading) -> None:
         """Send a reader its next piece, as soon as there are events for it."""
@@ -146,7 +147,7 @@ class Readers:
 
     def _standing(self) -> Standing:
         if self._host.is_ready:
-            return Standing.LEADS
+            return Standing.BEHIND if self._host.is_renumbering else Standing.LEADS
         behind = self._host.behind_leader
         return Standing.BEHIND if behind is None or behind > CLOSE_ENTRIES else Standing.FOLLOWS
 
@@ -239,6 +240,11 @@ class Readers:
         if after is not None and after.shard != SHARD:
             text = f"the position is of shard {after.shard}, and these nodes hold shard {SHARD}"
             return Refusal.OTHER_EXCHANGE, text
+        if (gap := self._host.replica.gaps.around(wanted - 1)) is not None:
+            return Refusal.OTHER_HISTORY, (
+                f"{gap.describe('event', wanted - 1)}. Discard what you have stored of the events "
+                f"after {gap.kept}, and continue after that one"
+            )
         if wanted < first:
             return Refusal.NOT_KEPT, f"event {wanted} {NOT_KEPT}, the oldest one is {first}"
         if wanted > last + 1:

@@ -9,7 +9,8 @@ whatever the files hold from there on is dropped and comes again out of the jour
     block   crc32c u32 (over the rest of the block) | length of the payload u32
             | number of the first item u64 | count of items u32 | payload
 All integers are little-endian; a header's checksum covers what stands before it. One write is one
-block, so a file that was cut short by a crash ends with a piece of one block.
+block, so a file that was cut short by a crash ends with a piece of one block. A block with count 0
+is a gap, which a restore or a rescue leaves: its payload is the count of skipped numbers as u64.
 
 Two rules make this safe without a sync on the hot path and without overwriting anything:
 
@@ -71,6 +72,7 @@ _HEADER = struct.Struct("<8sIQ16sI")
 HEADER_BYTES: Final = _HEADER.size
 _CRC = struct.Struct("<I")
 _BLOCK = struct.Struct("<IIQI")
+_GAP = struct.Struct("<Q")
 _DIGITS: Final = 20
 _LABEL_BYTES: Final = 16
 _PROBLEMS_TOLD: Final = 3
@@ -113,7 +115,8 @@ class FileKind(NamedTuple):
 
 
 class Block(NamedTuple):
-    """Items `first` to `end` - 1; the payload may hold more, which do not count."""
+    """Items `first` to `end` - 1; the payload may hold more, which do not count. Without a
+    payload the block is a gap: no item has these numbers."""
 
     first: int
     end: int
@@ -534,7 +537,8 @@ def _check_header(
 def _encode_block(block: Block) -> bytes:
     first, end, payload = block
     assert end > first, "a block without items"
-    head = _BLOCK.pack(0, len(payload), first, end - first)[_CRC.size :]
+    count, payload = (end - first, payload) if payload else (0, _GAP.pack(end - first))
+    head = _BLOCK.pack(0, len(payload), first, count)[_CRC.size :]
     return b"".join((_CRC.pack(crc32c(payload, crc32c(head))), head, payload))
 
 
@@ -559,6 +563,8 @@ def _read_block(read_at: _ReadAt, path: Path, offset: int, size: int) -> tuple[B
     if length > size - begin:
         raise DayFileError(f"{path} at byte {offset}: {length} bytes of payload, or cut short")
     payload = read_at(begin, length)
-    if crc32c(payload, crc32c(head[_CRC.size :])) != crc or count == 0:
+    if crc32c(payload, crc32c(head[_CRC.size :])) != crc or (count == 0 and length != _GAP.size):
         raise DayFileError(f"{path} at byte {offset}: the checksum of the block is wrong")
+    if count == 0:
+        (count,), payload = _GAP.unpack(payload), b""
     return Block(first, first + count, payload), begin + length

@@ -44,7 +44,8 @@ class EventStoreError(Exception):
 
 
 class Record(NamedTuple):
-    """The events of one log entry, or 4,096 of them: their number, and their msgpack array."""
+    """The events of one log entry, or 4,096 of them: their number, and their msgpack array. A
+    record without events stands for the gap before `first_event_seq`."""
 
     log_index: int
     term: int
@@ -114,10 +115,9 @@ class EventStore:
     def append(self, batch: AppliedBatch) -> None:
         """Take the next batch; one without events is skipped. Raises EventStoreError if the disk is
         full or failing."""
-        events = batch.events
+        events, seq = batch.events, batch.first_event_seq
         if not events:
             return
-        seq = batch.first_event_seq
         assert seq == self.next_event_seq, (
             f"log entry {batch.log_index} starts at event {seq}; expected {self.next_event_seq}"
         )
@@ -130,6 +130,15 @@ class EventStore:
         if (notify := self.on_next_append) is not None:
             self.on_next_append = None
             notify()
+
+    def skip_to(self, event_seq: int) -> None:
+        """Leave a gap before this event (cluster/gaps.py). Reads pass over it. Raises
+        EventStoreError."""
+        self.flush()
+        self._recent.clear()
+        self._recent_bytes = 0
+        self.next_event_seq = event_seq
+        self._write(b"")
 
     def _append_record(self, batch: AppliedBatch, count: int, packed: bytes) -> None:
         """Append the next events of a batch as one record."""
@@ -172,11 +181,13 @@ class EventStore:
 
     def flush(self) -> None:
         """Hand everything to the operating system, without a sync. Raises EventStoreError."""
-        if not self._buffer:
-            return
+        if self._buffer:
+            self._write(b"".join(self._buffer))
+
+    def _write(self, payload: bytes) -> None:
         first = self._files.next_number
         try:
-            self._files.append(first, self.next_event_seq - first, b"".join(self._buffer))
+            self._files.append(first, self.next_event_seq - first, payload)
         except OSError as error:
             raise EventStoreError(
                 f"{self._directory}: cannot be written: {error}. Free space or replace the disk, "
@@ -234,6 +245,9 @@ class EventStore:
                 "damaged file and the older ones; other nodes have the events"
             ) from error
         payload, at = block.payload, 0
+        if not payload:  # a gap: a record without events advances the reader
+            yield Record(0, 0, 0, block.end, 0, pack(()))
+            return
         while seq < block.end:
             (length,) = _LENGTH.unpack_from(payload, at)
             behind = at + _LENGTH.size + length

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cluster import admin
+from cluster.new_history import SECOND
 from cluster.replica import stored_identity
 from cluster.rescue import appearing_whole, partial_of
 from cluster.snapshots.node_storage import EVENTS
@@ -35,8 +36,6 @@ from exchange.exchange_ids import FILE_NAME as ID_NAME
 from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
 
-SECOND: Final = 1 << 20
-"""Terms per second of the clock: see restore.py."""
 _SNAPSHOT_TIMEOUT_S: Final = 600.0
 _LOOK_EVERY_S: Final = 0.05
 _TEMPORARY: Final = (".new", ".tmp")

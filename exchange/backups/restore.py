@@ -11,12 +11,14 @@ none has forgotten a promise that another relies on. Two rules separate old and 
 * Each node starts in a term that is the time of the restore, plus a random part, and has given its
   vote there to itself. So the entries that follow have a higher term than any that was written
   before, and two restores of one backup never write two histories in one term.
+
+These terms also make the first leader skip all numbers that were given out after the backup
+(cluster/new_history.py).
 """
 
 from __future__ import annotations
 
 import asyncio
-import secrets
 import shutil
 import time
 from collections.abc import Iterable, Sequence
@@ -25,6 +27,7 @@ from typing import Final
 
 from cluster import admin
 from cluster.identity import Identity
+from cluster.new_history import term_after_restore, term_of_restored_entry
 from cluster.rescue import become_voter
 from cluster.snapshots.node_storage import EVENTS
 from cluster.snapshots.store import SnapshotStore
@@ -32,7 +35,6 @@ from cluster.storage.copying import copy_file
 from cluster.storage.day_files import HEADER_BYTES, with_label
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
-from exchange.backups.make import SECOND
 from exchange.backups.manifest import (
     GATEWAYS,
     NODE,
@@ -119,8 +121,8 @@ def restore(
     """
     header, replica = load_state(backup, manifest)
     replica.identity = identity
-    header = header._replace(term=manifest.restore_term)
-    term = max(manifest.restore_term, int(time.time()) * SECOND) + 1 + secrets.randbelow(SECOND)
+    header = header._replace(term=term_of_restored_entry(manifest.restore_term))
+    term = term_after_restore(header.term, int(time.time()))
     session = moldudp64.session_field(config.marketdata.feed_session)
     staging = unfinished_restore(config)
     made = [*(f"node-{node_id}" for node_id in node_ids), *gateways]

@@ -8,12 +8,14 @@ from pathlib import Path
 
 import click
 
+from exchange.backups.undone import undone_facts, undone_warning
 from exchange.commands import options
 from exchange.commands.options import FOLDER, PATH, Failed, check_nodes, cli, confirm, reraised
 from exchange.config.file import Config
 from exchange.output import joined, report, wants_json
 
 _NICENESS = 5
+_UNDONE = "the backup", "Restore a backup"
 
 
 @options.changing_verb(cli, "backup", "exchange backup /backups/2026-10-01")
@@ -68,8 +70,9 @@ def restore_backup(
     """Restore an exchange from a backup.
 
     DIR is a backup. Stop every process and move the folders of nodes and gateways away first:
-    nothing is overwritten. Everything after the backup is lost. exchange.toml sets the number of
-    nodes, which may differ from the backup's. Read "Back up and restore" in docs/runbooks.md first.
+    nothing is overwritten. Everything after the backup is lost, also revocations, kill switches
+    and lowered limits. exchange.toml sets the number of nodes, which may differ from the backup's.
+    Read "Restore a backup" in docs/runbooks.md first.
     """
     from exchange.backups.manifest import BackupError, read_manifest
     from exchange.backups.restore import check_files, check_target, restore, restored_identity
@@ -86,13 +89,13 @@ def restore_backup(
         click.echo(
             f"{folder}: {manifest.describe()}.\n"
             "LOST, even if acknowledged: everything after this event.\n"
-            f"The feed continues with message {manifest.feed_message + 1} of session "
-            f"{config.marketdata.feed_session}. If receivers have seen later messages of that "
-            "session, answer no and set another marketdata.feed_session first.",
+            f"{undone_warning(*_UNDONE)}",
             err=wants_json(),
         )
         question = f"Create {joined(names)} of exchange {identity.cluster_id} in {config.data_dir}?"
         confirm(yes, question, "nothing was created")
         term = restore(config, folder, manifest, identity, nodes, gateway_names)
-    made = {"made": names, "term": term, "exchange_id": identity.cluster_id}
+    made = {"made": names, "term": term, "exchange_id": identity.cluster_id} | undone_facts(
+        *_UNDONE
+    )
     report(manifest.facts() | made, f"created {joined(names)}, starting in term {term}")

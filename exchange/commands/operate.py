@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cluster import admin
+from exchange.backups.undone import undone_facts, undone_warning
 from exchange.commands.nodes import on_nodes
 from exchange.commands.options import (
     EXIT_NO_QUORUM,
@@ -42,6 +43,8 @@ from exchange.processes import running_pid
 
 if TYPE_CHECKING:
     from cluster.rescue import Survivor
+
+_UNDONE = "the survivor's last entry", "Quorum lost permanently"
 
 KILL_TIMEOUT_S = 2.0
 
@@ -155,7 +158,8 @@ def rescue(config: Config, folder: Path, node_id: int, to: Path | None, yes: boo
         confirm(yes, f"Create node {node_id} from it in {target}?", "nothing was created")
         term = make_member(ExchangeService, survivor, node_id, target)
     made = {"gateway_event_seq": passed, "made": str(target), "as": node_id, "made_term": term}
-    report(asdict(survivor) | made, f"created {target}: node {node_id}, starting in term {term}")
+    facts = asdict(survivor) | made | undone_facts(*_UNDONE)
+    report(facts, f"created {target}: node {node_id}, starting in term {term}")
 
 
 def _what_may_be_lost(survivor: Survivor) -> Iterator[str]:
@@ -166,6 +170,7 @@ def _what_may_be_lost(survivor: Survivor) -> Iterator[str]:
     committed = f"entry {survivor.committed_index}, event {survivor.committed_event_seq}"
     yield f"Known to be committed: up to {committed}."
     yield "LOST, even if acknowledged: everything that is not in this folder."
+    yield undone_warning(*_UNDONE)
     if not survivor.may_vote:
         yield (
             "This node was still catching up and lacks entries that it once had. Prefer any "

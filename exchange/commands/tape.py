@@ -12,6 +12,7 @@ from pathlib import Path
 
 import click
 
+from cluster.gaps import Gap
 from exchange.commands.options import EXIT_OK, EXIT_PROBLEM, PATH, Failed, cli, config_verb
 from exchange.config.file import Config
 from exchange.config.settings import line_settings
@@ -71,14 +72,19 @@ def tape(
             described = decoder.describe(sequence, message)
             click.echo(json.dumps(described) if as_json else format_line(described))
 
+    def on_gap(gap: Gap) -> None:
+        say(f"the exchange was restored or rescued: message {gap.resumed} follows {gap.kept}")
+        if validation is not None:
+            validation.pass_gap(gap)
+
     try:
         with contextlib.nullcontext(show) if capture is None else _captured(capture, show) as take:
             if source is not None:
-                for sequence, message in islice(read_capture(source), count):
+                for sequence, message in islice(read_capture(source, on_gap=on_gap), count):
                     take(sequence, message)
             else:
                 with contextlib.suppress(KeyboardInterrupt):
-                    asyncio.run(_show_live(config, first, count, take))
+                    asyncio.run(_show_live(config, first, count, take, on_gap))
     except BrokenPipeError:  # as in `exchange tape | head`
         raise
     except (OSError, ValueError) as error:  # ItchError, BinaryFileError, DayFileError
@@ -115,6 +121,7 @@ class _Validation:
 
     def __init__(self, as_json: bool) -> None:
         self._validator = StreamValidator()
+        self.pass_gap = self._validator.pass_gap
         self._as_json = as_json
 
     def receive(self, sequence: int, message: bytes) -> None:
@@ -149,8 +156,12 @@ async def _first_kept(config: Config) -> int:
         return 1
 
 
-async def _show_live(config: Config, first: int | None, count: int | None, show: Show) -> None:
-    messages = live(line_settings(config), rerequest=config.addresses.rerequest, start_at=first)
+async def _show_live(
+    config: Config, first: int | None, count: int | None, show: Show, on_gap: Callable[[Gap], None]
+) -> None:
+    messages = live(
+        line_settings(config), rerequest=config.addresses.rerequest, start_at=first, on_gap=on_gap
+    )
     if not await node_statuses(dict(enumerate(config.addresses.node_http, 1))):
         where = f"{config.addresses.line_a} and {config.addresses.line_b}"
         say(f"no node answers; waiting for messages on {where}")

@@ -34,11 +34,12 @@ from gateway.fix.application.open_requests import Listings, Notes
 from gateway.fix.application.request_templates import request_templates, rules_of
 from gateway.fix.application.requests import Sender
 from gateway.fix.connection import Connection
+from gateway.fix.restores import next_logon_after
 from gateway.fix.session_layer.session import FixSession, Role, Traffic
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.fix.session_layer.store import Numbering, SessionStore
 from native.events import NumberedEvents
-from oms.events import Event
+from oms.events import Event, SessionRestored
 from protocols.fix import NS_PER_SECOND, Frames, parse_utc_timestamp, possible_resend
 from protocols.fix_dictionary import VERSIONS
 
@@ -101,7 +102,8 @@ class ClientSession:
     `leaving` is the connection of an ended session until the client closes it. `opening` is the
     number of the OpenSession that is unanswered since `opening_since_ns`. `verdict` is the latest
     SessionOpened or SessionRefused since then; it may answer an older OpenSession and is final only
-    when `opening` is answered. `held` are the events after the verdict.
+    when `opening` is answered. `held` are the events after the verdict. `was_cut`: the store of an
+    earlier process ended while the client was logged on, and the client has not logged on since.
     """
 
     def __init__(
@@ -113,6 +115,7 @@ class ClientSession:
     ) -> None:
         self.settings = settings
         self.store = store
+        self.was_cut = not store.unsent_from and store.received_through > 0
         if not store.unsent_from:  # killed while the client was logged on: all count as sent
             store.append_unsent(store.next_out)
         self.fix = FixSession(
@@ -147,10 +150,11 @@ class ClientSession:
         """Describe the sender again: its numbers, version or trading day have changed."""
         self.dialect: Dialect = DIALECTS[self.fix.dictionary.name]
         comp_id, gateway = self.settings.comp_id, self._gateway
+        restored_s = self.store.numbering.restored_s  # a lost store may have had more resets
         self.sender = Sender(
             comp_id,
             self.settings.account,
-            f"{comp_id}-{self.store.resets}-",
+            f"{comp_id}-{f'{restored_s}.' if restored_s else ''}{self.store.resets}-",
             self.dialect,
             gateway.market_zone or gateway.schedule.zone,
             gateway.max_resent_order_age_s,
@@ -283,6 +287,13 @@ class ClientSession:
             wanted = (message for message in found if message.event_seq)
             for seq, message in enumerate(wanted, 1):
                 yield message.event_seq, possible_resend(message.frame, seq, sending_time)
+
+    def note_restore(self, restored: SessionRestored) -> None:
+        """Record what a restore or a rescue demands of the next Logon."""
+        numbering = self.store.numbering
+        wanted = max(numbering.next_logon, next_logon_after(restored, self.store, self.was_cut))
+        self.set_numbering(numbering._replace(restored_s=restored.restored_s, next_logon=wanted))
+        self._describe_sender()
 
     def set_numbering(self, numbering: Numbering) -> None:
         """Store and flush changed properties of the current numbers."""

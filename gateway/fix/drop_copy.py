@@ -122,6 +122,8 @@ class DropCopy(OrderEntry):
     ) -> None:
         """Copy the report of an event, unless it was stored before a crash. A past event is copied
         even if the store has later events of other sessions."""
+        if event[0] == EventKind.SESSION_RESTORED and not is_past:
+            self._on_restore(session, event)
         if event[0] not in COPIED_KINDS or (seq <= session.store.last_event_seq and not is_past):
             return
         msg_type, body = copied_message(event, seq, times.transact, session.dialect, session.notes)

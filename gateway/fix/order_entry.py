@@ -58,6 +58,7 @@ from gateway.fix.application.texts import Facts, news, reject_text
 from gateway.fix.client_session import ClientSession, TimedEvent, Times
 from gateway.fix.connection import Connection
 from gateway.fix.inbox import Inbox
+from gateway.fix.restores import MUST_RESET, NextLogon, is_acceptable, restore_news
 from gateway.fix.session_layer.logon import logon_problem, version_of
 from gateway.fix.session_layer.retention import Retention
 from gateway.fix.session_layer.schedule import Periods
@@ -94,6 +95,7 @@ _SESSION_OPENED: Final = int(EventKind.SESSION_OPENED)
 _SESSION_REFUSED: Final = int(EventKind.SESSION_REFUSED)
 _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
 _SESSION_REMOVED: Final = int(EventKind.SESSION_REMOVED)
+_SESSION_RESTORED: Final = int(EventKind.SESSION_RESTORED)
 _TRADING_DAY_STARTED: Final = int(EventKind.TRADING_DAY_STARTED)
 _NOT_REACHED: Final = "the exchange is unavailable"
 """The logged reason for disconnecting a client whose Logon the cluster does not answer."""
@@ -418,6 +420,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         problem = logon_problem(logon, session.settings, self.settings, received_ns)
         if problem is None and logon.get(141) != "Y":
             problem = session.version_problem(version_of(logon))
+            if not is_acceptable(logon, session.store.numbering.next_logon, session.fix.next_in):
+                problem = MUST_RESET
         if problem is not None:
             self._act(session, session.fix.logout(problem, now_ns), now_ns)
             return
@@ -474,7 +478,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         fix, logon = session.fix, session.fix.logon
         assert logon is not None, f"{session.settings.comp_id} is opening without a Logon"
         version, problem = version_of(logon), None
-        if logon.get(141) == "Y":
+        if not is_acceptable(logon, session.store.numbering.next_logon, fix.next_in):
+            problem = MUST_RESET  # a rescue has happened since the Logon was checked
+        elif logon.get(141) == "Y":
             session.reset_numbers(opened.event_seq, version)
         else:
             problem = session.version_problem(version)  # a report may have decided it
@@ -485,6 +491,21 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._act(session, ended, now_ns)
         if fix.state is SessionState.ACTIVE:
             session.store.append_unsent(0)
+            session.was_cut = False
+            if (numbering := session.store.numbering).next_logon:
+                session.set_numbering(numbering._replace(next_logon=NextLogon.AS_USUAL))
+                if logon.get(141) == "Y":  # any other client has seen nothing that is lost
+                    message = restore_news(numbering.restored_s)
+                    self._send(session, *message, format_utc_timestamp(now_ns))
+
+    def _on_restore(self, session: ClientSession, event: Event) -> None:
+        """Take a SessionRestored. A drop copy gets one for each session that it watches."""
+        restored = decode(event)
+        if restored.restored_s <= session.store.numbering.restored_s:
+            return
+        session.note_restore(restored)
+        if session.fix.state is SessionState.ACTIVE and session.store.numbering.next_logon:
+            self._log_out(session, MUST_RESET, self.clock_ns())
 
     # ---- events ----
 
@@ -560,6 +581,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
                 self._queue.submit(next_page)
         elif kind == _TRADING_DAY_STARTED:
             session.begin_trading_day(times.transact)
+        elif kind == _SESSION_RESTORED:
+            self._on_restore(session, event)
         elif kind == _SESSION_REMOVED and session.fix.state is SessionState.ACTIVE:
             session.is_open_in_cluster, session.cancels_on_disconnect = False, True
             self._log_out(session, _REMOVED, self.clock_ns())

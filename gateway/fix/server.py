@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
+from cluster.client import ClusterClient
 from gateway.fix.connection import Connection
 from gateway.fix.drop_copy import DropCopy
 from gateway.fix.order_entry import OrderEntry
@@ -65,3 +66,7 @@ class DropCopyGateway(FixGateway):
 
     protocol = "FIX drop copy"
     _order_entry_class = DropCopy
+
+    def _has_first_answers(self, cluster: ClusterClient) -> bool:
+        """It submits nothing, but must know of a restore before it answers a Logon."""
+        return cluster.is_level

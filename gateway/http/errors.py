@@ -26,6 +26,7 @@ class Code(IntEnum):
     NOT_FOUND = 40410000
     WRONG_METHOD = 40510000
     TOO_SLOW = 40810000
+    CURSOR_GONE = 41010000
     TOO_LARGE = 41310000
     WRONG_TYPE = 41510000
     COMPRESSED = 41510001
@@ -81,6 +82,11 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
     Code.NOT_FOUND: ("Not found", "`detail` names the path, order or symbol."),
     Code.WRONG_METHOD: ("The path has no such method", "The header `Allow` lists those it has."),
     Code.TOO_SLOW: ("The body took too long", "Send the whole body within five seconds."),
+    Code.CURSOR_GONE: (
+        "The cursor is not of this exchange's history",
+        "The exchange was restored or rescued, and has lost the row that the cursor names, or has "
+        "never had it. Discard the rows that you have read, and start with the first page.",
+    ),
     Code.TOO_LARGE: ("The body is too large", "No request needs more than 64 KiB."),
     Code.WRONG_TYPE: (
         "The body is not of type JSON",

@@ -44,6 +44,7 @@ class SavedSession(NamedTuple):
     last_rejection: str = ""
     stream: SavedStream | None = None
     previous_stream: SavedStream | None = None
+    renamed: tuple[str, int, int] | None = None
 
 
 def session_path(directory: Path, username: str) -> Path:
@@ -95,6 +96,9 @@ class ClientSession:
         and is not saved."""
         self.last_rejection = saved.last_rejection
         """The reason for the day's latest Rejected, as text."""
+        self.renamed = saved.renamed
+        """The SoupBinTCP session that a restore or a rescue has ended, its day, and the number of
+        its messages that were kept."""
 
     def configure(self, settings: OuchUserSettings) -> None:
         """Use these settings from the next message on."""
@@ -117,17 +121,17 @@ class ClientSession:
             before.finish("this user has logged in again")
 
     def serve_previous_day(
-        self, connection: Connection, request: LoginRequest, now_ns: int
+        self, connection: Connection, request: LoginRequest, name: str, now_ns: int
     ) -> None:
-        """Serve the previous day's messages. This involves neither the cluster nor the connection
-        to today's session."""
+        """Serve the previous day's messages, as session `name`. This involves neither the cluster
+        nor the connection to today's session."""
         assert self.previous_stream is not None, "the previous day has a stream"
         before, self.reader = self.reader, connection
         if before is not None:
             before.finish("this user has logged in again")
         self.take(connection, request)
         connection.enter(ConnectionState.READING, now_ns)
-        connection.begin(request.session, self.previous_stream)
+        connection.begin(name, self.previous_stream)
 
     def note_rejection(self, event: Event) -> None:
         """Record why a request was rejected, and log it if the client is connected: OUCH has one
@@ -172,6 +176,19 @@ class ClientSession:
         self.outbound = Outbound(self.outbound.live_orders)
         self.last_rejection = ""
 
+    def rename(self, ended: str) -> None:
+        """Continue the day's messages under another name, after a restore or a rescue."""
+        self.renamed = ended, self.day, self.stream.count
+        if self.connection is not None and self.connection.state is ConnectionState.ACTIVE:
+            self.connection.finish("the exchange was rescued, and the session has a new name")
+
+    def continued_day(self, request: LoginRequest) -> int | None:
+        """The day of a login that names the ended session and has none of its lost messages."""
+        if self.renamed is None:
+            return None
+        name, day, count = self.renamed
+        return day if request.session == name and 0 < request.sequence_number <= count + 1 else None
+
     def skip_to(self, day: int) -> None:
         """Move a session without messages to a later day: the exchange did not have it before."""
         if day > self.day and self.is_empty:
@@ -215,6 +232,7 @@ class ClientSession:
             self.last_rejection,
             self.stream.save(),
             None if before is None else before.save(),
+            self.renamed,
         )
         orders = {SavedSession._fields.index("orders"): self.outbound.marshalled_orders()}
         SESSION_FORMAT.write(self._path, marshal_tuple(saved, orders))

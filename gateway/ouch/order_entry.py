@@ -99,6 +99,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         """For each group of commands received together: its last number and arrival time."""
         settings.data_dir.mkdir(parents=True, exist_ok=True)
         self._days = Days()
+        self._restored_s = 0
         self._unsettled: list[ClientSession] = []
         """Sessions that may have to skip to today, once the gateway has read that far."""
         self._directory = settings.data_dir / "sessions"
@@ -168,12 +169,25 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
                 if problem != str(error):  # a role may be granted later
                     logger.warning("the nodes refuse this gateway: %s", problem := str(error))
                 await asyncio.sleep(_ASK_AGAIN_S)
+        await self._learn_restores()
         for session in list(self.sessions.values()):
             if not session.event_seq or self._days.is_useless(session.event_seq):
                 self._start_again(session)
             elif session.is_empty:
                 self._unsettled.append(session)
         self._index_sessions()
+
+    async def _learn_restores(self) -> None:
+        """Raises ClientRefused if any session was saved in a lost part. The leader checks only the
+        session that is furthest behind."""
+        reader = self._queue.reader(**DAY_EVENTS)
+        _, self._restored_s = await reader.ask("restored_s")
+        gaps = await reader.gaps()
+        for session in self.sessions.values():
+            gaps.check_event(session.event_seq)
+
+    def _name_of_day(self, day: int) -> str:
+        return session_of_day(self.settings.session, day, self._restored_s)
 
     async def _learn_days(self, users: Collection[str], patience_s: float | None) -> None:
         reader = self._queue.reader(**DAY_EVENTS, patience_s=patience_s)
@@ -408,8 +422,9 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         if session is None:
             return None
         day = max(session.day, self._days.today) if session.is_empty else session.day
-        today = session_of_day(self.settings.session, day)
-        day_before = session_of_day(self.settings.session, day - 1)
+        today, day_before = self._name_of_day(day), self._name_of_day(day - 1)
+        continued = session.continued_day(request)
+        wanted = request.session if continued is None else self._name_of_day(continued)
         if session.settings.username in self.removed:
             refusal = f"{session.settings.username} was removed from the configuration"
             connection.reject(LoginRejectReason.NOT_AUTHORIZED, refusal)
@@ -418,13 +433,13 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             refusal = "the session is disabled; see the gateway's log"
         elif session.is_partial and session.day == day:
             refusal = _PARTIAL
-        elif request.session in ("", today):
+        elif wanted in ("", today):
             if not self._outage.is_long:
                 return session, request
             refusal = EXCHANGE_UNAVAILABLE
-        elif request.session == day_before and session.previous_stream is not None:
+        elif wanted == day_before and session.previous_stream is not None:
             self._not_logged_in.pop(connection, None)
-            session.serve_previous_day(connection, request, self.clock_ns())
+            session.serve_previous_day(connection, request, day_before, self.clock_ns())
             return None
         else:
             refusal = f"session {request.session!r} is not {today!r}"
@@ -471,7 +486,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         self.counters.logins += 1
         logger.info("%s logged in from %s", session.settings.username, connection.peer)
         connection.enter(ConnectionState.ACTIVE, self.clock_ns())
-        connection.begin(session_of_day(self.settings.session, session.day), session.stream)
+        connection.begin(self._name_of_day(session.day), session.stream)
         self.call_soon(connection.drain)
 
     def _submit_close(self, session: ClientSession) -> None:
@@ -542,6 +557,10 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             self.counters.disconnects += session.connection is not None
             session.begin_day(self.clock_ns())
             session.stream.add(session.outbound.begin_day(timestamp))
+        elif event[0] == EventKind.SESSION_RESTORED:
+            restored = decode(event)
+            self._restored_s = max(self._restored_s, restored.restored_s)
+            session.rename(session_of_day(self.settings.session, session.day, restored.previous_s))
         if _SESSION_OPENED <= event[0] <= _SESSION_REFUSED:
             self._holder_changed(session, event)
 

@@ -7,14 +7,22 @@ since the start of the previous day. The nodes know where that is (gateway/days.
 
 from __future__ import annotations
 
+from string import ascii_uppercase
 from typing import NamedTuple
 
 from gateway.days import Today
 
 
-def session_of_day(first: str, day: int) -> str:
+def session_of_day(first: str, day: int, restored_s: int = 0) -> str:
     """Return the SoupBinTCP session of a trading day (the first is 1). The trailing digits of
-    `first` count up and wrap around."""
+    `first` count up and wrap around.
+
+    The lost part of a restore or a rescue may have used the names of any number of days. So the
+    time of the latest one, `restored_s`, replaces `first`, as seven letters and three digits.
+    """
+    if restored_s:
+        letters = (ascii_uppercase[restored_s // 26**place % 26] for place in reversed(range(7)))
+        first = f"{''.join(letters)}001"
     head = first.rstrip("0123456789")
     width = len(first) - len(head)
     number = int(first[len(head) :] or 0) + day - 1

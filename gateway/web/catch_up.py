@@ -34,6 +34,8 @@ async def catch_up(journal: Journal, cluster: ClusterClient) -> int:
         if name in orders.accounts:
             orders.add_sessions(orders.accounts[name], [session])
     reader = cluster.reader(owners=list(orders.of_session), categories=[Category.BUSINESS])
+    journal.gaps = await reader.gaps()
+    journal.gaps.check_event(max(journal.last_seq, journal.old_last_seq))
     while True:
         first_seq, end = await reader.extent()
         if (seen := max(journal.last_seq, journal.old_last_seq)) > end.number:

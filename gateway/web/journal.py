@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from cluster.codec import Position
+from cluster.gaps import Gap, Gaps
 from cluster.storage.database import NewerFormat, Readers, Writer, open_database
 from gateway.web import journal_queries as queries
 from gateway.web import journal_statements as statements
@@ -80,6 +81,8 @@ class Journal:
         self.orders = Orders(lambda key: queries.order(self._on_loop, key))
         self.last_seq = self._writer.position.number
         """The last event that has passed, whether it has made a row or not."""
+        self.gaps = Gaps()
+        """The event numbers that restores and rescues have skipped."""
 
     # --- accounts ---
 
@@ -137,6 +140,9 @@ class Journal:
             self._carry_names(event[1], keeps_others=True)
         elif kind in (EventKind.CANCEL_REJECTED, EventKind.ORDERS_CANCELED):
             self._take_answer(seq, time_ns, decode(event))
+        elif kind == EventKind.SESSION_RESTORED:
+            restored = decode(event)
+            self.gaps.add(Gap(restored.last_event_seq, restored.next_event_seq))
         return None
 
     def take_listed(self, seq: int, time_ns: int, session: str, listed: OrderListed) -> None:

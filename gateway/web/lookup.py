@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from gateway.http.errors import ApiError
+from gateway.http.errors import ApiError, Code
 from gateway.web import journal_queries as queries
 from gateway.web.accounts import Accounts
 from gateway.web.journal_queries import Fill, OrderFilter, Page, Reach, Span, Use
@@ -106,6 +106,20 @@ class Lookup:
         return await self._one(account, find)
 
     # --- lists ---
+
+    async def check_cursor(self, account: str, seq: int | None) -> None:
+        """Raise ApiError if the event that a cursor names is lost or has not happened."""
+        if seq is None:
+            return
+        if seq > self.last_seq + 1:  # the cursor may come from a gateway that is ahead
+            await self._entry.catch_up(account)
+        if (gap := self._journal.gaps.around(seq)) is not None:
+            problem = gap.describe("event", seq)
+        elif seq > self.last_seq + 1:
+            problem = f"the cursor names event {seq}, and the last one is {self.last_seq}"
+        else:
+            return
+        raise ApiError(Code.CURSOR_GONE, f"{problem}. Start with the first page")
 
     async def orders(self, account: str, wanted: OrderFilter, span: Span) -> Page[Order]:
         """The latest version of each order, by the time of its entry."""

@@ -67,6 +67,8 @@ from oms.events.margin import LiquidationOrdered as LiquidationOrdered
 from oms.events.margin import MarginRatesSet as MarginRatesSet
 from oms.events.margin import MarginRulesSet as MarginRulesSet
 from oms.events.marks import MarkRulesSet as MarkRulesSet
+from oms.events.restores import ExchangeRestored as ExchangeRestored
+from oms.events.restores import SessionRestored as SessionRestored
 from oms.events.users import UsersReported as UsersReported
 from oms.events.watchlists import WatchlistsReported as WatchlistsReported
 
@@ -166,6 +168,8 @@ class EventKind(IntEnum):
     SESSION_REMOVED = 135
     ACCOUNT_MOVED = 136
     FIRM_REQUEST_ANSWERED = 137
+    EXCHANGE_RESTORED = 155
+    SESSION_RESTORED = 156
 
 
 # --- one order, to its session --------------------------------------------------------------------

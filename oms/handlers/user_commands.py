@@ -46,7 +46,7 @@ def add_user(state: ExchangeState, command: Command) -> list[Event]:
             f"session {session_name} belongs to account {session.account.account}; users of "
             f"{account} need that name: choose another account"
         )
-    generation = 1 if before is None else before.generation + 1
+    generation = state.restores.generation_after(0 if before is None else before.generation)
     keys = ((key_id, digest),) if key_id else ()
     user = User(name, account, role, generation, password, keys, firm=firm)
     events = _put(state, _checked(state, user))
@@ -65,7 +65,8 @@ def add_user_key(state: ExchangeState, command: Command) -> list[Event]:
 def revoke_user(state: ExchangeState, command: Command) -> list[Event]:
     _, name = command
     user = _active(state, name)
-    nobody = User(name, user.account, int(UserRole.NOBODY), user.generation + 1, "", ())
+    generation = state.restores.generation_after(user.generation)
+    nobody = User(name, user.account, int(UserRole.NOBODY), generation, "", ())
     return _put(state, nobody._replace(firm=user.firm))
 
 
@@ -91,7 +92,8 @@ def change_password(state: ExchangeState, command: Command) -> list[Event]:
     user = _logged_in(state, owner, name, generation)
     if user is None:
         return []
-    return _put(state, user._replace(generation=generation + 1, password=password, ended_logins=()))
+    generation = state.restores.generation_after(generation)
+    return _put(state, user._replace(generation=generation, password=password, ended_logins=()))
 
 
 def query_users(state: ExchangeState, command: Command) -> list[Event]:

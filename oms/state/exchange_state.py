@@ -41,6 +41,7 @@ from oms.state.proposals import Proposals
 from oms.state.protection_rules import NO_PROTECTION, ProtectionRules
 from oms.state.recent_actions import RecentActions
 from oms.state.reference_data import Account, Instrument
+from oms.state.restores import Restores
 from oms.state.sessions import Session
 from oms.state.short_disks import ShortDisks
 from oms.state.spellings import Spellings
@@ -109,6 +110,7 @@ class ExchangeState:
     ended: set[str] = field(default_factory=set)
     """The symbols that are delisted, merged or expired. All are halted for everybody."""
     closes: Closes = field(default_factory=Closes)
+    restores: Restores = field(default_factory=Restores)
 
     # Not replicated:
     rules: Rules = CURRENT_RULES  # those under which the current commands were proposed

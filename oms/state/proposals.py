@@ -78,6 +78,10 @@ class Proposals:
         self.waiting[self._last] = proposal
         return self._last
 
+    def skip_numbers(self, last: int) -> None:
+        """Give no later proposal a number up to `last`."""
+        self._last = max(self._last, last)
+
     def find(self, number: int, now_ns: int) -> Proposal | None:
         """Return a proposal unless it has expired."""
         proposal = self.waiting.get(number)

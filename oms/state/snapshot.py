@@ -64,6 +64,7 @@ from oms.state.released_orders import (
     released_places,
     restore_released_orders,
 )
+from oms.state.restores import Restores
 from oms.state.sessions import Session
 from oms.state.short_disks import ShortDisks
 from oms.state.trades import Bust, Trades
@@ -109,6 +110,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "mark_rules": MarkRules,
     "short_disks": ShortDisks,
     "closes": Closes,
+    "restores": Restores,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""

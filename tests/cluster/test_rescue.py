@@ -10,7 +10,8 @@ import pytest
 from click.testing import CliRunner
 from snapshot_lab import Story
 
-from cluster.rescue import TERM_STEP, RescueError, check_target, inspect, make_member, stopped
+from cluster.new_history import TERM_STEP
+from cluster.rescue import RescueError, check_target, inspect, make_member, stopped
 from cluster.snapshots.install import MARKER
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.snapshots.store import SnapshotHeader, SnapshotStore

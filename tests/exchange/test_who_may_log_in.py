@@ -92,6 +92,7 @@ OF_A_SESSION: Final = {
     EventKind.SESSION_CLOSED,
     EventKind.SESSION_REFUSED,
     EventKind.SESSION_REMOVED,
+    EventKind.SESSION_RESTORED,
     EventKind.FIRM_REQUEST_ANSWERED,  # of all web gateways
     EventKind.NUMBER_REJECTED,
     EventKind.MASS_CANCELED,
@@ -119,6 +120,7 @@ OF_THE_MARKET: Final = {
     EventKind.INSTRUMENT_ADDED,
     EventKind.TRADING_ACTION,
     EventKind.SYSTEM_EVENT,
+    EventKind.EXCHANGE_RESTORED,
     EventKind.BOOK_ADDED,
     EventKind.BOOK_REDUCED,
     EventKind.BOOK_DELETED,

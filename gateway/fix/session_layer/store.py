@@ -18,7 +18,8 @@ with `sync` also a power failure. Format of a store file, integers little-endian
         1 message sent      u64 seq, u64 event_seq, u64 answered seq, u8 is_admin, message
         2 received through  u64 seq
         3 numbering         u64 start of the period (s), u8 flags, version of FIX; flag 1: a reset
-                            is pending, 2: the version may still be chosen
+                            is pending, 2: the version may still be chosen, 4: u32 time of the
+                            latest restore and u8 demand on the next Logon precede the version
         4 unsent            u64 seq: messages from this one on have not been on a socket; 0: the
                             client is logged on and gets them at once
         5 continued         u64 seq of the file's first message; without this record it is 1
@@ -85,6 +86,7 @@ _MAGIC = b"FIXSTORE"
 _HEADER = struct.Struct("<8sHHIQ")
 _SEQ = struct.Struct("<BQ")
 _NUMBERING = struct.Struct("<BQB")
+_RESTORED = struct.Struct("<IB")
 _U32 = struct.Struct("<I")
 _KIND_RECEIVED = 2
 _KIND_NUMBERING = 3
@@ -109,13 +111,16 @@ class Numbering(NamedTuple):
     `version` is the FIX version, "" until a Logon or a first report decides it. `period_s` is the
     start of their trading period in s since the epoch; 0: none. `reset_pending`: the cluster still
     has the earlier MsgSeqNums (gateway/fix/client_session.py). `is_version_open`: the version is
-    that of the earlier numbers, and a Logon may choose another.
+    that of the earlier numbers, and a Logon may choose another. `restored_s` identifies the latest
+    restore or rescue, and `next_logon` is its demand on the next Logon (gateway/fix/restores.py).
     """
 
     version: str = ""
     period_s: int = 0
     reset_pending: bool = False
     is_version_open: bool = False
+    restored_s: int = 0
+    next_logon: int = 0
 
 
 class SessionStore:
@@ -416,8 +421,10 @@ class SessionStore:
             self.answered = {seq for seq in self.answered if seq > self.received_through}
         elif kind == _KIND_NUMBERING:
             _, period_s, flags = _NUMBERING.unpack_from(payload)
-            version = payload[_NUMBERING.size :].decode("ascii")
-            self.numbering = Numbering(version, period_s, bool(flags & 1), bool(flags & 2))
+            restored = _RESTORED.unpack_from(payload, _NUMBERING.size) if flags & 4 else ()
+            version = payload[_NUMBERING.size + _RESTORED.size * bool(restored) :].decode("ascii")
+            is_pending, is_open = bool(flags & 1), bool(flags & 2)
+            self.numbering = Numbering(version, period_s, is_pending, is_open, *restored)
         elif kind == _KIND_UNSENT:
             self.unsent_from = _SEQ.unpack_from(payload)[1]
         elif kind == _KIND_CONTINUED and not self._offsets:
@@ -448,9 +455,10 @@ def _header(resets: int, last_event_seq: int) -> bytes:
 
 
 def _numbering_payload(numbering: Numbering) -> bytes:
-    version, period_s, reset_pending, is_version_open = numbering
-    flags = reset_pending | is_version_open << 1
-    return _NUMBERING.pack(_KIND_NUMBERING, period_s, flags) + version.encode("ascii")
+    version, period_s, reset_pending, is_version_open, restored_s, next_logon = numbering
+    restored = _RESTORED.pack(restored_s, next_logon) if restored_s else b""
+    flags = reset_pending | is_version_open << 1 | bool(restored) << 2
+    return _NUMBERING.pack(_KIND_NUMBERING, period_s, flags) + restored + version.encode("ascii")
 
 
 class ProgressFile:

@@ -92,7 +92,9 @@ class ActivityHandlers:
         """GET /v2/account/activities[/TYPE]."""
         query: ActivityQuery = call.query
         types = _wanted_types(call.request.match_info.get("activity_type", ""), query)
-        account, (of_fills, of_others) = call.identity.user.account, self._spans(query)
+        account, number = call.identity.user.account, version_of(query.page_token)
+        await self._lookup.check_cursor(account, number and number % _NON_TRADE)
+        of_fills, of_others = self._spans(query)
         found: list[tuple[tuple[int, bool], Json]] = []
         if "FILL" in types:
             fills = (await self._lookup.fills(account, of_fills)).rows

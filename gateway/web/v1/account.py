@@ -83,7 +83,9 @@ class AccountHandlers:
 
     async def history(self, call: Call) -> TradeList:
         """GET /v1/portfolio/history."""
-        page = await self._lookup.fills(call.identity.user.account, span_of(call.query))
+        account = call.identity.user.account
+        await self._lookup.check_cursor(account, call.query.cursor)
+        page = await self._lookup.fills(account, span_of(call.query))
         cursor = str(page.rows[-1].seq) if page.has_more else None
         return TradeList([*map(trade_of, page.rows)], cursor, page.total, page.is_stale)
 

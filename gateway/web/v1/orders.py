@@ -150,6 +150,7 @@ class OrderHandlers:
             page = Page(found[: query.limit], False, len(found), not self._trading.entry.is_current)
         else:
             wanted = OrderFilter(_STATUSES[query.status], [query.symbol] if query.symbol else [])
+            await self._lookup.check_cursor(account, query.cursor)
             span = Span(before_seq=query.cursor or LAST, limit=query.limit)
             page = await self._lookup.orders(account, wanted, span)
         cursor = str(page.rows[-1].entered_seq) if page.has_more else None

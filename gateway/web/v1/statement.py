@@ -78,6 +78,7 @@ class StatementHandlers:
         first = start_of_day(call.query.from_, 0, self._zone)
         end = start_of_day(call.query.to, 1, self._zone)
         span = span_of(replace(call.query, from_=first, to=end))
+        await self._lookup.check_cursor(account, call.query.cursor)
         reach, page = await self._lookup.statement(account, span)
         return AccountStatement(
             account=account,

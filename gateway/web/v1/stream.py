@@ -329,6 +329,10 @@ class Stream:
         if after > self._entry.last_seq:
             reader.close(NOT_KEPT, f"the exchange has only {self._entry.last_seq} events")
             return
+        if (gap := self._entry.journal.gaps.around(after)) is not None:
+            text = f"a restore has undone the events after {gap.kept}: read all lists again"
+            reader.close(NOT_KEPT, text)
+            return
         reader.after = reader.last_sequence = after
         reader.forget_state(Heartbeat)  # its number is ahead of the events that follow now
         self._of_account[account].add(reader)

@@ -1,0 +1,69 @@
+"""How a leader learns that it is the first one after a restore or a rescue. Pure.
+
+That leader appends RENUMBER before any other command (cluster/gaps.py). The evidence must reach it
+whichever folder it runs on, and a rescue does not change the survivor's folder. Terms reach every
+node, so they carry the evidence, in their remainder modulo SECOND:
+
+* A restore gives the backup's log entry a term with remainder 0.
+* A rescue starts a node at least TERM_STEP above the survivor, with a remainder in the upper half.
+* A restore starts its nodes with a remainder in the lower half. So a node that is restored or
+  started after the others raises the term, but does not pass for a rescued one.
+
+The first batch of the new history has the new term, which removes the evidence.
+"""
+
+from __future__ import annotations
+
+import secrets
+from enum import IntEnum
+from typing import Final
+
+from cluster.codec import batch_payload
+from cluster.storage.journal import Journal
+
+SECOND: Final = 1 << 20
+"""Terms per second of the clock: see exchange/backups/restore.py."""
+TERM_STEP: Final = 1_000_000
+"""A rescued node starts one to two such steps above the survivor's term. Each election raises the
+term by one, so the lost nodes cannot have reached it."""
+_HALF: Final = SECOND // 2
+_ELECTIONS: Final = 1 << 16
+"""The end of each half is left for elections."""
+
+
+class Loss(IntEnum):
+    """How a history has ended. The numbers are part of the log."""
+
+    RESTORE = 1
+    RESCUE = 2
+
+
+def term_of_restored_entry(least: int) -> int:
+    """The term of a backup's log entry in restored folders. It is the same on every machine."""
+    return -(-least // SECOND) * SECOND
+
+
+def term_after_restore(entry_term: int, now_s: int) -> int:
+    """A random term in which a restored node starts."""
+    return max(entry_term, now_s * SECOND) + 1 + secrets.randbelow(_HALF - _ELECTIONS)
+
+
+def term_after_rescue(survivor_term: int) -> int:
+    """A random term in which a rescued node starts."""
+    while True:
+        term = survivor_term + TERM_STEP + secrets.randbelow(TERM_STEP)
+        if _HALF <= term % SECOND < SECOND - _ELECTIONS:
+            return term
+
+
+def unrecorded_loss(journal: Journal, term: int) -> Loss | None:
+    """Return the loss that the leader of `term` must record, if any."""
+    index = journal.last_index
+    while index > journal.first_index and batch_payload(journal.entry(index)[0]) is None:
+        index -= 1
+    last_term = journal.term_at(index) or 0
+    if last_term and last_term % SECOND == 0:
+        return Loss.RESTORE
+    if term - last_term >= TERM_STEP and term % SECOND >= _HALF:
+        return Loss.RESCUE
+    return None

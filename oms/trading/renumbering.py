@@ -1,0 +1,43 @@
+"""After a restore or a rescue, every counter continues beyond all that clients may have seen.
+
+Each continues at its rate times the time since 2025. cluster/gaps.py gives the reason, and does the
+same for the numbers of events.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from oms.events import Event, EventKind
+from oms.state.exchange_state import ExchangeState
+
+ORDERS_PER_MS: Final = 200
+"""The compiled core has 48 bits for the number of an order, which last until 2069 at this rate."""
+HIGHEST_ORDER_JUMP: Final = 2**48 - 2**42
+"""A clock that is decades ahead must leave numbers for new orders."""
+MATCHES_PER_MS: Final = 1_000
+BOOKINGS_PER_MS: Final = 100
+OTHERS_PER_MS: Final = 1
+"""Proposals and watchlists."""
+
+
+def renumber(
+    state: ExchangeState, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool
+) -> list[Event]:
+    """Advance all counters to `clock_ms`, and report the loss. `gap` has the numbers of the last
+    event that was kept and of the first one returned. O(sessions)."""
+    last_order_id, last_match_number = state.last_order_reference_number, state.match_numbers.last
+    order_id = min(clock_ms * ORDERS_PER_MS, HIGHEST_ORDER_JUMP)
+    state.last_order_reference_number = max(last_order_id, order_id)
+    state.match_numbers.last = max(last_match_number, clock_ms * MATCHES_PER_MS)
+    bookings, watchlists = state.bookings, state.watchlists
+    bookings.last_number = max(bookings.last_number, clock_ms * BOOKINGS_PER_MS)
+    watchlists.last_number = max(watchlists.last_number, clock_ms * OTHERS_PER_MS)
+    state.proposals.skip_numbers(clock_ms * OTHERS_PER_MS)
+    previous_s = state.restores.restored_s
+    state.restores.restored_s = restored_s = max(previous_s + 1, clock_ms // 1_000)
+    of_all, of_session = int(EventKind.EXCHANGE_RESTORED), int(EventKind.SESSION_RESTORED)
+    return [
+        (of_all, "", is_rescue, gap[0], last_order_id, last_match_number),
+        *((of_session, name, is_rescue, *gap, restored_s, previous_s) for name in state.sessions),
+    ]
