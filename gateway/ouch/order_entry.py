@@ -180,7 +180,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
     async def _learn_restores(self) -> None:
         """Raises ClientRefused if any session was saved in a lost part. The leader checks only the
         session that is furthest behind."""
-        reader = self._queue.reader(**DAY_EVENTS)
+        reader = self._queue.reader(**DAY_EVENTS, patience_s=None)
         _, self._restored_s = await reader.ask("restored_s")
         gaps = await reader.gaps()
         for session in self.sessions.values():

@@ -14,6 +14,7 @@ import native
 from cluster.client import ConnectionState, EventBatch, QueueFull
 from cluster.codec import FrameKind, Refusal, array_head, decode_node_frame, pack, unpack_commands
 from cluster.errors import ClientRefused
+from cluster.gaps import Gaps
 from cluster.reader import Extent, Position, ReadBatch
 from cluster.settings import Address
 from cluster.submissions import reader_of
@@ -122,6 +123,9 @@ class FakeReader:
 
     def __init__(self, cluster, kinds):
         self._cluster, self._kinds = cluster, kinds
+
+    async def gaps(self):
+        return Gaps()
 
     async def extent(self):
         return Extent(self._cluster.first_kept, Position(number=len(self._cluster.events)))

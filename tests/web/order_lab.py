@@ -8,6 +8,7 @@ from functools import partial
 
 from cluster.client import ConnectionState, EventBatch
 from cluster.codec import Position, pack, unpack
+from cluster.gaps import Gaps
 from cluster.reader import Extent, ReadBatch
 from gateway.http.user_directory import UserDirectory
 from gateway.web.accounts import Accounts
@@ -81,6 +82,9 @@ class Nodes:
     async def ask(self, question):
         assert question == "configuration"
         return Position(number=self.last_seq), replicated_configuration(self.machine.state)
+
+    async def gaps(self):
+        return Gaps()
 
     async def extent(self):
         return Extent(self.first_seq, Position(number=self.last_seq))

@@ -1,0 +1,37 @@
+"""The first Logon of a FIX session after a restore or a rescue."""
+
+import pytest
+
+from gateway.fix.restores import is_acceptable, next_logon_after
+from gateway.fix.session_layer.store import Numbering, SessionStore
+from oms.events import EventKind, SessionRestored
+
+KEPT, RESUMED = 100, 10**13 + 1
+
+
+@pytest.mark.parametrize(
+    ("is_rescue", "received", "last_event", "was_cut", "accepted"),
+    [
+        pytest.param(False, 7, 90, False, [8], id="logged off at the backup"),
+        pytest.param(False, 7, 90, True, [], id="logged on at the backup"),
+        pytest.param(False, 0, 0, False, [1], id="empty folder after a restore"),
+        pytest.param(True, 0, 90, False, [1], id="empty folder after a rescue"),
+        pytest.param(True, 7, KEPT, True, [1, 8, 9], id="own folder: the usual checks follow"),
+        pytest.param(True, 7, KEPT + 1, False, [], id="store with a lost report"),
+    ],
+)
+def test_it_continues_only_if_it_has_seen_nothing_that_is_lost(
+    is_rescue, received, last_event, was_cut, accepted, tmp_path
+):
+    store = SessionStore(tmp_path / "A.store")
+    store.append_received(received)
+    store.append_sent(1, b"report", event_seq=last_event, answered_seq=0, is_admin=False)
+    restored = SessionRestored(EventKind.SESSION_RESTORED, "A", is_rescue, KEPT, RESUMED, 77, 0)
+    wanted = next_logon_after(restored, store, was_cut)
+    store.append_numbering(Numbering("FIX.4.4", restored_s=77, next_logon=wanted))
+    store.close()
+    store = SessionStore(tmp_path / "A.store")
+    store.close()
+    assert store.numbering == ("FIX.4.4", 0, False, False, 77, wanted)
+    assert [seq for seq in (1, 8, 9) if is_acceptable({34: seq}, wanted, received + 1)] == accepted
+    assert is_acceptable({34: 1, 141: "Y"}, wanted, received + 1)
