@@ -21,7 +21,7 @@ from typing import Any, Final, TypeAlias
 
 from cluster import codec
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
-from cluster.codec import MARK_STATE, NO_ROOM, OPERATE, CodecError, FrameKind
+from cluster.codec import MARK_STATE, NO_HASH, NO_ROOM, OPERATE, CodecError, FrameKind
 from cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
 from cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
 from cluster.server.tls import dial_options, reason
@@ -34,6 +34,11 @@ Tls: TypeAlias = SSLContext | None
 TIMEOUT_S: Final = 5.0
 _TRANSFER_S: Final = 3.0
 _SNAPSHOT_S: Final = 300.0
+_HASHING_S: Final = 120.0
+_MARKS_MAX: Final = 5
+"""Marks that one comparison sets before it reports a node that passes over them as silent."""
+_AGAIN_S: Final = 0.25
+_PASSED_OVER: Final = (0, "")
 _SOON_S: Final = 0.5
 """Timeout for one node when others may answer instead."""
 _LATE_S: Final = 3.0
@@ -323,23 +328,65 @@ async def take_snapshot(address: Address, node_id: int, *, tls: Tls = None) -> d
     raise ValueError(f"node {node_id} is still busy with its snapshot after {_SNAPSHOT_S:g} s")
 
 
+async def check_replay(address: Address, node_id: int, *, tls: Tls = None) -> int:
+    """Make a node compare its state with a replay of its journal; return the log index of the
+    comparison. Raises ValueError with the reason if it refuses, fails or stops."""
+    before = await status(address, node_id=node_id, tls=tls)
+    if "replay_checks_failed" not in before:
+        raise ValueError("its release checks its journal with every snapshot: omit --check")
+    index: int = await query(address, "node", ("check",), node_id=node_id, tls=tls)
+    try:
+        while True:  # the node limits the time of a check
+            facts = await status(address, node_id=node_id, tls=tls)
+            if not facts["replay_check_running"]:
+                break
+            await asyncio.sleep(0.05)
+    except Unreachable as error:
+        raise CommonCause(f"it stopped during the replay check; see its log ({error})") from error
+    if facts["replay_check_index"] < index or facts["replay_check_problem"]:
+        raise CommonCause(facts["replay_check_problem"] or "it has restarted; see its log")
+    return index
+
+
 async def state_hash(
-    addresses: Addresses, *, timeout_s: float = TIMEOUT_S, tls: Tls = None
+    addresses: Addresses,
+    *,
+    timeout_s: float = TIMEOUT_S,
+    hashing_s: float = _HASHING_S,
+    tls: Tls = None,
 ) -> dict[int, tuple[int, str] | None]:
     """(event_seq, state hash) of every node, all taken at the same place of the log; None for a
-    node that does not answer or has not come there within `timeout_s`."""
-    mark_id = secrets.token_hex(8)
-    await submit(addresses, (MARK_STATE, mark_id), timeout_s=timeout_s, tls=tls)
-    deadline_s = time.monotonic() + timeout_s
+    node that does not answer or has not come there within `timeout_s`. A node that is computing
+    hashes has `hashing_s` more. If a node passes over the mark, a new one is set."""
+    give_up_s = time.monotonic() + timeout_s + hashing_s
+    for attempt in range(1, _MARKS_MAX + 1):
+        mark_id = secrets.token_hex(8)
+        await submit(addresses, (MARK_STATE, mark_id), timeout_s=timeout_s, tls=tls)
+        wait = partial(_hash_at, addresses, mark_id, timeout_s, hashing_s, tls)
+        found = dict(zip(addresses, await asyncio.gather(*map(wait, addresses)), strict=True))
+        if _PASSED_OVER not in found.values() or time.monotonic() > give_up_s:
+            break
+        await asyncio.sleep(_AGAIN_S * attempt)
+    return {node: None if mark == _PASSED_OVER else mark for node, mark in found.items()}
 
-    async def await_mark(node: int) -> tuple[int, str] | None:
-        ask = partial(query, addresses[node], "node", ("mark", mark_id), node_id=node, tls=tls)
-        with suppress(Unreachable, ValueError):
-            # A node does not answer while it computes its hash.
-            while (left_s := deadline_s - time.monotonic()) > 0:
-                if (mark := await ask(timeout_s=left_s)) is not None:
-                    return mark[0], mark[2]
-                await asyncio.sleep(0.02)
+
+async def _hash_at(
+    addresses: Addresses, mark_id: str, timeout_s: float, hashing_s: float, tls: Tls, node: int
+) -> tuple[int, str] | None:
+    ask = partial(query, addresses[node], "node", node_id=node, tls=tls)
+    begun_s = time.monotonic()
+    try:
+        while True:
+            waited_s = time.monotonic() - begun_s
+            is_over = waited_s > timeout_s + hashing_s or (
+                waited_s > timeout_s and not (await ask(("status",))).get("hashes_running")
+            )
+            # A node of an older release does not answer while it computes its hash.
+            mark = await ask(("mark", mark_id), timeout_s=max(_SOON_S, timeout_s - waited_s))
+            if mark is not None or is_over:
+                return None if mark is None else (mark[0], mark[2])
+            await asyncio.sleep(0.02)
+    except Unreachable:
         return None
-
-    return dict(zip(addresses, await asyncio.gather(*map(await_mark, addresses)), strict=True))
+    except ValueError as error:
+        return _PASSED_OVER if NO_HASH in str(error) else None

@@ -35,8 +35,8 @@ TEMPORARY: Final = -1
 """Replaces the term in a REFUSED frame when one node refuses a connection temporarily. Clients that
 do not know this value ignore the frame, as they do a former leader's refusal."""
 MARK_STATE: Final = 0
-"""Kind of the cluster command (MARK_STATE, mark_id): every node records its state hash at this
-position of the log."""
+"""Kind of the cluster command (MARK_STATE, mark_id): every node computes its state hash at this
+position of the log (cluster/marks.py)."""
 
 IDENTIFY: Final = -1
 """Kind of the cluster command (IDENTIFY, cluster_id, members), with which the first leader records
@@ -298,6 +298,8 @@ FROM_OLDEST_EVENT: Final = -1
 THE_OLDEST: Final = FROM_OLDEST_EVENT
 """An alias that programs of users may name."""
 
+NO_HASH: Final = "no state hash at this mark"
+"""Starts the refusal of a query for a mark that a node has passed over."""
 NO_ROOM: Final = "no room for a snapshot"
 """Part of a node's error text when its disk is too full for a snapshot."""
 

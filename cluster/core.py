@@ -33,13 +33,14 @@ from cluster.consensus.member import Consensus
 from cluster.garbage import EVENTS_PER_COLLECTION
 from cluster.identity import Identity, Membership, check_identity, listed, new_cluster_id
 from cluster.interface import AppliedBatch, EventSink, LeaderTask, NodeRole
+from cluster.marks import MarkGate, StateHashes
 from cluster.new_history import unrecorded_loss
 from cluster.replica import ClientRecord
 from cluster.runtime import Runtime, Timer
 from cluster.service import Command, Service
 from cluster.settings import NodeSettings
-from cluster.snapshots.keeper import MakeSnapshot
 from cluster.snapshots.node_storage import EVENTS, NodeStorage
+from cluster.snapshots.replay_check import Replay
 from cluster.storage.marker import counts_as_voter, read_marker, remove_marker, write_marker
 from cluster.storage.segment import JournalError
 from cluster.timings import Timings
@@ -133,7 +134,7 @@ class Sequencer:
 class NodeCore:
     """One member of the cluster. Raises JournalError if the folder is another node's.
 
-    * `make_snapshot` blocks and runs beside the loop.
+    * `replay(index)` blocks and runs beside the loop.
     * `on_snapshot_received(index)`: the node must close and restart on the leader's snapshot.
     * `wall_clock_ns` stamps batches. `steady_clock_ns` cannot be set and so reveals clock jumps.
     * `scheduled_commands` returns the commands that are due as time passes.
@@ -147,7 +148,7 @@ class NodeCore:
         storage: NodeStorage,
         runtime: Runtime,
         *,
-        make_snapshot: MakeSnapshot,
+        replay: Replay,
         on_snapshot_received: Callable[[int], None],
         on_fatal: Callable[[BaseException], None],
         wall_clock_ns: Callable[[], int] = time.time_ns,
@@ -204,7 +205,8 @@ class NodeCore:
             on_fatal=on_fatal,
             may_vote=may_vote,
             set_voter=self._set_voter,
-            make_snapshot=make_snapshot,
+            derived=lambda: {name: sink.snapshot() for name, sink in sinks.items()},
+            replay=replay,
             day_files=self._day_files,
             on_snapshot_received=on_snapshot_received,
             wall_clock_ns=wall_clock_ns,
@@ -212,6 +214,8 @@ class NodeCore:
             rng=self._rng,
         )
         self.clock, self.snapshots = self.raft.clock, self.raft.snapshots.keeper
+        self.hashes = StateHashes(self.replica, runtime, lambda: self.raft.behind_leader)
+        self._mark_gate = MarkGate(self.hashes, runtime, self._queue)
         self._events_dir = storage.folders.events
         self._sinks = sinks
         self._runtime = runtime
@@ -237,6 +241,7 @@ class NodeCore:
         """Replay the journal, then connect to the peers."""
         self.clients = clients
         await self.raft.start()
+        self.hashes.start()
 
     async def close(self) -> None:
         """Leave the cluster."""
@@ -315,6 +320,10 @@ class NodeCore:
 
     def submit(self, client_frame: ClientFrame) -> None:
         """Queue commands for the log. All that arrive in one turn of the loop share a batch."""
+        if not self._mark_gate.holds(client_frame):
+            self._queue(client_frame)
+
+    def _queue(self, client_frame: ClientFrame) -> None:
         if not self.sequencer.pending_bytes:
             self._first_waiting_s = time.perf_counter()
         self.sequencer.add(client_frame)
@@ -473,6 +482,7 @@ class NodeCore:
 
     def _stop_timers(self) -> None:
         self._ticks.stop()
+        self._mark_gate.clear()
         for timer in (self._successor_timer, *self._grace.values()):
             if timer is not None:
                 timer.cancel()

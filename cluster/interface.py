@@ -41,34 +41,21 @@ class AppliedBatch(NamedTuple):
     rules: int = 0
 
 
-class Derivation(Protocol):
-    """The state that a sink derives from the log: a pure function of the batches.
-
-    It runs in the process that builds a snapshot from the journal, separately from the sink. After
-    a restart the sink continues from its result.
-    """
-
-    def on_batch(self, batch: AppliedBatch) -> None:
-        """Take the events of one log entry."""
-
-    def snapshot(self) -> Any:
-        """Return all state that later batches depend on, as plain msgpack values."""
-
-    def restore(self, state: Any) -> None:
-        """Continue from a result of `snapshot`; None is the state before the first batch."""
-
-
 class EventSink(Protocol):
     """Runs inside every node and receives every batch once, in order.
 
     After a restart the node restores its snapshot, if any, and replays the journal from there: a
-    sink gets its Derivation's snapshot, then all later batches, as a FOLLOWER. An exception in a
+    sink gets its part of that snapshot, then all later batches, as a FOLLOWER. An exception in a
     sink stops the node.
     """
 
+    def snapshot(self) -> Any:
+        """Return all state that later batches depend on, as msgpack values. It must follow from the
+        batches alone. Called in a forked child, which has no open files."""
+
     def restore(self, state: Any) -> None:
-        """Called once, before start(), with a result of `Derivation.snapshot`; None is the start of
-        the log."""
+        """Called once, before start(), with a result of `snapshot`; None is the start of the
+        log."""
 
     async def start(self) -> None:
         """Called once on the node's event loop before the first batch."""

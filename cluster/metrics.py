@@ -33,6 +33,8 @@ _GAUGES: Final = {
     "disk_free_bytes": ("disk_free_bytes", "Free space of the disk of the node"),
     "disk_reserve_bytes": ("disk_reserve_bytes", "Free space below which orders are refused"),
     "short_disk_count": ("short_disks", "Nodes whose disks are nearly full; orders are refused"),
+    "replay_check_index": ("replay_check_index", "Log index of the last replay check that passed"),
+    "longest_fork_s": ("longest_fork_seconds", "Most CPU time that one fork cost the event loop"),
     "uptime_s": ("uptime_seconds", "Time since the start"),
     "clock_error_s": ("clock_error_seconds", "Offset of this node's clock from the cluster's time"),
 }
@@ -51,6 +53,11 @@ _COUNTERS: Final = {
     ),
     "snapshots_taken": ("snapshots_total", "Snapshots taken"),
     "snapshots_failed": ("snapshot_failures_total", "Snapshots that were not made"),
+    "cpu_of_snapshots_s": ("snapshot_cpu_seconds_total", "CPU time of snapshots and their forks"),
+    "cpu_of_hashes_s": ("hash_cpu_seconds_total", "CPU time of state hashes and their forks"),
+    "forks": ("forks_total", "Children forked for snapshots and state hashes"),
+    "replay_checks_passed": ("replay_checks_total", "Replays of the journal that gave the state"),
+    "replay_checks_failed": ("replay_check_failures_total", "Replay checks without a result"),
 }
 _HISTOGRAMS: Final = {
     "fsync": ("fsync_duration_seconds", "Writes to the journal"),
@@ -90,6 +97,7 @@ def _families(
     is_leader, clock_error_s = status["role"] == "leader", status["clock_error_ms"] / 1000
     facts = {**status, "is_leader": is_leader, "clock_error_s": clock_error_s}
     facts["short_disk_count"] = len(status["short_disks"])
+    facts["longest_fork_s"] = status["longest_fork_ms"] / 1000
     for kind, table in (("gauge", _GAUGES), ("counter", _COUNTERS)):
         for fact, (name, text) in table.items():
             yield name, text, kind, {"": facts[fact]}

@@ -22,8 +22,8 @@ from cluster.server.failures import handle_failures
 from cluster.server.limited_log import LimitedLog
 from cluster.service import Service
 from cluster.settings import NodeSettings
-from cluster.snapshots.maker import MakerProcess
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from cluster.snapshots.replay_process import ReplayProcess
 from cluster.status import Condition, Progress, status_of
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EventStore
@@ -40,10 +40,8 @@ class Node:
     """One member of the cluster, with the consumers of its events.
 
     It replicates a `service`. `sinks` get every batch, and answer queries under their names ("itch"
-    ...). `derivations` is MODULE:FUNCTION, which makes their derivations, by the same names, in the
-    process that takes snapshots; "" when there are no sinks. `scheduled_commands` is asked at each
-    tick of the leader's clock. `queries` replace the service's queries of the same names, for
-    answers that depend on this node's configuration.
+    ...). `scheduled_commands` is asked at each tick of the leader's clock. `queries` replace the
+    service's queries of the same names, for answers that depend on this node's configuration.
     """
 
     def __init__(
@@ -51,18 +49,15 @@ class Node:
         settings: NodeSettings,
         service: type[Service],
         sinks: dict[str, EventSink],
-        derivations: str = "",
         scheduled_commands: LeaderTask | None = None,
         queries: Mapping[str, Callable[..., Any]] | None = None,
     ) -> None:
-        assert bool(sinks) == bool(derivations), "sinks require derivations, and the reverse"
         self.settings = settings
         self.node_id = settings.node_id
         self.core: NodeCore
         self.events: EventStore
         self._service = service
         self._sinks = sinks
-        self._derivations = derivations
         self._scheduled_commands = scheduled_commands
         self._queries = {**service.queries, **service.operator_queries, **(queries or {})}
         self._started_s = time.monotonic()
@@ -103,14 +98,15 @@ class Node:
         self.events = storage.events
         for name, sink in self._sinks.items():
             sink.restore(None if storage.base is None else storage.base.derived[name])
-        self._maker = MakerProcess(self._service, folders, self._derivations)
+        self._replay = ReplayProcess(self._service, folders)
         runtime = LiveRuntime()
+        self._forks = runtime.forks
         self.core = NodeCore(
             self.settings,
             self._sinks,
             storage,
             runtime,
-            make_snapshot=self._maker.make,
+            replay=self._replay.run,
             on_snapshot_received=self._snapshot_received,
             on_fatal=self._fatal,
             scheduled_commands=self._scheduled_commands,
@@ -154,10 +150,11 @@ class Node:
 
     async def close(self) -> None:
         """Close everything that start() opened."""
-        self._maker.stop()
+        self._replay.stop()
         self._space.close()
         await self._port.close()
         await self.core.close()
+        self._forks.kill_all()
         for sink in self._sinks.values():
             await sink.close()
         self._http.close()
@@ -187,11 +184,7 @@ class Node:
 
         A bug in a read changes nothing and does not stop the node: otherwise a client could stop
         all nodes by asking each in turn."""
-        if (
-            sink == "node"
-            and type(request) is tuple
-            and request[:1] in (("snapshot",), ("transfer",))
-        ):
+        if sink == "node" and type(request) is tuple and request[:1] in _REQUESTS:
             return self._carry_out(request)
         try:
             return self._read(sink, request)
@@ -205,6 +198,8 @@ class Node:
     def _carry_out(self, request: tuple[Any, ...]) -> int:
         if request == ("snapshot",):
             return self.core.snapshots.take()
+        if request == ("check",):
+            return self.core.raft.snapshots.check.begin()
         if request[0] != "transfer" or len(request) != 2:
             raise ValueError(f"unknown node query {request[0]!r} with {len(request) - 1} values")
         if request[1] is not None and type(request[1]) is not int:
@@ -221,7 +216,7 @@ class Node:
             raise ValueError(f"a node query is an array that starts with one of {known}")
         kind, *values = request
         if kind == "mark" and len(values) == 1 and type(values[0]) is str:
-            mark = self.core.replica.marks.get(values[0])
+            mark = self.core.hashes.get(values[0])
             return None if mark is None else (mark.event_seq, mark.log_index, mark.state_hash)
         if not values and kind in _READS:
             return _READS[kind](self)
@@ -267,13 +262,19 @@ class Node:
         """Collect the slowly changing part of the status."""
         core, raft, journal = self.core, self.core.raft, self.core.raft.journal
         replica, clock, peers = core.replica, core.clock, raft.network.connected
-        mark = next(reversed(replica.marks.values()), None)
+        mark = core.hashes.latest
         status = {
             "node_id": self.node_id,
             "journal_bytes": journal.bytes_on_disk,
             "first_log_index": journal.first_index,
             "fsyncs": journal.fsync_count,
             **core.snapshots.status(),
+            **raft.snapshots.check.status(),
+            "hashes_running": core.hashes.running,
+            "forks": self._forks.count,
+            "longest_fork_ms": round(1000 * self._forks.longest_pause_s, 1),
+            "cpu_of_snapshots_s": round(self._forks.cpu_s["snapshot"], 3),
+            "cpu_of_hashes_s": round(self._forks.cpu_s["hash"], 3),
             "executed_commands": replica.executed_commands,
             "python_commands": replica.python_commands,
             "service_metrics": replica.service.metrics(),
@@ -313,6 +314,8 @@ class Node:
         )
 
 
+_REQUESTS: Final = (("snapshot",), ("check",), ("transfer",))
+"""Queries that start something."""
 _READS: Final[dict[str, Callable[[Node], Any]]] = {
     "ping": lambda node: "pong",
     "exchange": lambda node: node.core.cluster_id,
@@ -327,4 +330,4 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
 def known_queries(service: type[Service]) -> list[str]:
     """Return the names of all queries to a node."""
     of_service = (*service.queries, *service.operator_queries)
-    return [*_READS, *of_service, "mark", "transfer", "snapshot"]
+    return [*_READS, *of_service, "mark", "transfer", "snapshot", "check"]

@@ -8,9 +8,10 @@ failover takes effect once, and a command of a superseded process has no effect.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass
 from heapq import merge
+from itertools import chain
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -37,12 +38,12 @@ from native.events import PackedEvents
 
 CLIENTS_MAX: Final = 1024
 """Client records kept. Tools are evicted first, then the client that has been idle longest."""
-MARKS_MAX: Final = 64
 ACTIONS_MAX: Final = 1_000
 """Operator actions kept in memory on every node; the event files have all of them."""
 SNAPSHOT_VERSION: Final = 3
 """Version 1 has no identity, grants or operator actions. In version 2 no action has a
-certificate or a record."""
+certificate or a record, and the marks have hashes. Version 3 has no marks: a node computes their
+hashes beside the log, so they are not replicated (cluster/marks.py)."""
 
 _COUNTERS: Final = (
     "next_event_seq",
@@ -116,7 +117,12 @@ class Replica:
         self.actions: deque[Action] = deque(maxlen=ACTIONS_MAX)
         """Operator actions, oldest first."""
         self.clients: dict[str, ClientRecord] = {}
-        self.marks: dict[str, StateMark] = {}
+        self.stored_marks: dict[str, StateMark] = {}
+        """The marks in the snapshot from which this replica comes, if an older program wrote it."""
+        self.on_mark: Callable[[str, int, int], None] = lambda mark_id, event_seq, log_index: None
+        """Called in the middle of an entry, while the service has the state at the mark."""
+        self.log_index = 0
+        """The entry that is being applied or was applied last; 0: none since the snapshot."""
         self.next_event_seq = 1
         self.gaps = Gaps()
         """The event numbers that restores and rescues have skipped."""
@@ -151,6 +157,7 @@ class Replica:
 
         Time never goes back: a new leader's clock may be behind the old one's."""
         batch = decode_batch(payload, type(self.service))
+        self.log_index = log_index
         now_ns = max(self.last_time_ns, batch.time_ns)
         self.last_time_ns = now_ns
         if batch.rules != self._rules_version:
@@ -172,17 +179,25 @@ class Replica:
         """Yield the replicated state in parts of plain values: one with client records and
         counters, then those of the service. Nothing may be applied until the last part is taken.
         Equal replicas yield equal parts."""
-        yield (
+        yield self._own_part()
+        yield from self.service.snapshot_parts()
+
+    def hashed_parts(self) -> tuple[str, Iterator[Part]]:
+        """Return the service's state hash and `snapshot_parts`, at the cost of one of them."""
+        state_hash, parts = self.service.hashed_parts()
+        return state_hash, chain([self._own_part()], parts)
+
+    def _own_part(self) -> Part:
+        return (
             SNAPSHOT_VERSION,
             tuple((client_id, *astuple(record)) for client_id, record in self.clients.items()),
-            tuple((mark_id, *astuple(mark)) for mark_id, mark in self.marks.items()),
+            (),  # marks
             tuple(getattr(self, name) for name in _COUNTERS),
             tuple(self.identity),
             tuple((name, *grant) for name, grant in self.grants.items()),
             tuple(tuple(action) for action in self.actions),
             *((self.gaps.rows(),) if self.gaps else ()),
         )
-        yield from self.service.snapshot_parts()
 
     @classmethod
     def restore(cls, service: type[Service], parts: Iterable[Part]) -> Replica:
@@ -207,7 +222,7 @@ class Replica:
             for client_id, incarnation, last_number in clients:
                 replica.clients[client_id] = ClientRecord(incarnation, last_number)
             for mark_id, *fields in marks:
-                replica.marks[mark_id] = StateMark(*fields)
+                replica.stored_marks[mark_id] = StateMark(*fields)
             for name, value in zip(_COUNTERS, counters, strict=True):
                 setattr(replica, name, value)
         except (TypeError, ValueError) as error:
@@ -286,7 +301,7 @@ class Replica:
         if command[0] == OPERATE:
             return self._operate(command, now_ns, next_event_seq)
         if command[0] == MARK_STATE:
-            self._mark(str(command[1]), log_index, next_event_seq)
+            self.on_mark(str(command[1]), next_event_seq - 1, log_index)
         elif command[0] == GRANT:
             self._grant_unnamed(command, now_ns)
         else:
@@ -328,11 +343,6 @@ class Replica:
     def _grant(self, name: str, role: str, sessions: tuple[str, ...]) -> None:
         self.grants = self.grants | {name: Grant(role, sessions)}
         self.service.follow_grants(self.grants)
-
-    def _mark(self, mark_id: str, log_index: int, next_event_seq: int) -> None:
-        self.marks[mark_id] = StateMark(next_event_seq - 1, log_index, self.service.state_hash())
-        while len(self.marks) > MARKS_MAX:
-            del self.marks[next(iter(self.marks))]
 
 
 def stored_identity(first_part: Part) -> Identity:

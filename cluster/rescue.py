@@ -120,7 +120,7 @@ def inspect(service: type[Service], folder: Path) -> Survivor:
 
 def _replayed(service: type[Service], folder: Path, folders: NodeFolders) -> Survivor:
     log = recover(_DISK, folders.wal).replay
-    rebuilt = rebuild(service, _DISK, folders.wal, SnapshotStore(_DISK, folders.snapshots), {})
+    rebuilt = rebuild(service, _DISK, folders.wal, SnapshotStore(_DISK, folders.snapshots))
     replica = rebuilt.replica
     _, committed_index, _ = last = rebuilt.entry
     committed_event_seq = replica.next_event_seq - 1

@@ -1,4 +1,4 @@
-"""The environment of consensus: time, timers, connections to peers, and a disk thread.
+"""The environment of consensus: time, timers, connections to peers, a disk thread and forks.
 
 The live runtime is an event loop, TCP and a thread. The simulation substitutes its own, and so runs
 the same code as production.
@@ -10,9 +10,10 @@ import asyncio
 import contextlib
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Protocol, TypeVar
 
+from cluster.forks import Done, Forks
 from cluster.identity import Membership
 from cluster.settings import NodeSettings
 from cluster.storage.journal import FlushDone, FlushJob, FlushThread, Journal
@@ -62,6 +63,17 @@ class Runtime(Protocol):
     ) -> None:
         """Run `work` beside the loop; done(result, error) follows on the loop."""
 
+    def fork(
+        self,
+        purpose: str,
+        read: Callable[[], Iterable[T]],
+        work: Callable[[Iterable[T]], Any],
+        done: Done,
+    ) -> None:
+        """Run work(read()) beside the loop. `read` sees the memory as it is now and uses no disk;
+        `work` uses nothing but its argument and the disk, and returns msgpack values. done(result,
+        error) follows on the loop."""
+
     def network(
         self,
         settings: NodeSettings,
@@ -82,6 +94,7 @@ class LiveRuntime:
         self.time = loop.time
         self.call_soon = loop.call_soon
         self.call_later = loop.call_later
+        self.forks = Forks(self.background)
 
     def flusher(self, journal: Journal, done: FlushDone) -> Flusher:
         return FlushThread(journal, done, self._from_thread)
@@ -99,6 +112,15 @@ class LiveRuntime:
             self._from_thread(lambda: done(result, error))
 
         threading.Thread(target=run, name="background", daemon=True).start()
+
+    def fork(
+        self,
+        purpose: str,
+        read: Callable[[], Iterable[T]],
+        work: Callable[[Iterable[T]], Any],
+        done: Done,
+    ) -> None:
+        self.forks.start(purpose, lambda: work(read()), done)
 
     def network(
         self,

@@ -94,6 +94,10 @@ class ReplicationSettings:
     snapshot_after_bytes: Annotated[int, Meta(ge=1 << 16, le=1 << 40)] = 128 << 20
     """A node takes a snapshot when its journal has grown by this much since the last one. A restart
     replays up to this much; memory and disk hold up to three times as much."""
+    replay_check_interval_s: Annotated[int, Meta(ge=0, le=31 * 86_400)] = 3_600
+    """How often each node replays its journal in a second process and compares the result with its
+    state. The nodes take turns, and a node that differs stops. 0: only for `exchange snapshot
+    --check`."""
     day_files_bytes: Annotated[int, Meta(ge=1 << 28, le=1 << 44)] = 16 << 30
     """Events that a node keeps on disk, and as many bytes again of ITCH messages. The oldest are
     removed first, and requests for removed ones are refused."""

@@ -23,7 +23,6 @@ import uvloop
 
 from cluster.admin import Unreachable
 from cluster.client import ClientRefused, ClusterClient
-from cluster.interface import Derivation
 from cluster.server.small_files import write_file
 from cluster.storage.segment import JournalError
 from exchange import log, processes
@@ -92,19 +91,10 @@ def node(config: Config, process: Process) -> Factory:
     check_feed_session(config, process.number)
     days = settings.trading_days(config)
     scheduled_commands = None if days is None else days.due_commands
-    derived = "exchange.wiring:derivations"
     queries = {"hours": partial(hours, None if days is None else days.weekly_hours())}
     return lambda: Node(
-        own, ExchangeService, {SINK_NAME: ItchPublisher(feed)}, derived, scheduled_commands, queries
+        own, ExchangeService, {SINK_NAME: ItchPublisher(feed)}, scheduled_commands, queries
     )
-
-
-def derivations() -> dict[str, Derivation]:
-    """New derivations whose state a snapshot holds for each sink of a node, by the sink's name."""
-    from marketdata.feed import ItchFeed
-    from marketdata.publisher import SINK_NAME
-
-    return {SINK_NAME: ItchFeed()}
 
 
 def fix_gateway(config: Config, process: Process) -> Factory:

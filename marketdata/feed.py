@@ -190,10 +190,7 @@ class FeedDates:
 
 
 class ItchFeed:
-    """Turns batches into messages and counts them. Message numbers start at 1.
-
-    It is the cluster.interface.Derivation of ItchPublisher, too.
-    """
+    """Turns batches into messages and counts them. Message numbers start at 1."""
 
     def __init__(self) -> None:
         self.next_sequence_number = 1
@@ -262,10 +259,6 @@ class ItchFeed:
         if number > self.next_sequence_number:
             self.gaps.add(Gap(self.next_sequence_number - 1, number))
             self.next_sequence_number = number
-
-    def on_batch(self, batch: AppliedBatch) -> None:
-        """Count the messages of one batch."""
-        self.messages(batch)
 
     def snapshot(self) -> dict[str, Any]:
         """Return the feed's state: the next number, whether the day has ended, (locate, symbol) of

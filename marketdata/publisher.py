@@ -106,6 +106,10 @@ class ItchPublisher:
         self._snapshots = SnapshotPieces()
         self._first_revision = secrets.randbits(62)  # differs between nodes and between starts
 
+    def snapshot(self) -> Any:
+        """Return the feed's state."""
+        return self.feed.snapshot()
+
     def restore(self, state: Any) -> None:
         """Continue from an ItchFeed's snapshot; None: from the first message."""
         assert self._timer is None, "restore after start"

@@ -31,8 +31,8 @@ from cluster.consensus.snapshot_link import SnapshotLink
 from cluster.identity import Membership
 from cluster.runtime import Message, Runtime, Timer
 from cluster.settings import Durability, NodeSettings
-from cluster.snapshots.keeper import MakeSnapshot
 from cluster.snapshots.node_storage import NodeStorage
+from cluster.snapshots.replay_check import Replay
 from cluster.snapshots.transfer import DayFiles
 from cluster.timings import PEER_STALL_FACTOR, Pauses
 
@@ -70,7 +70,8 @@ class Consensus:
         on_fatal: Callable[[BaseException], None],
         may_vote: bool,
         set_voter: Callable[[bool], None],
-        make_snapshot: MakeSnapshot,
+        derived: Callable[[], dict[str, Any]],
+        replay: Replay,
         day_files: DayFiles,
         on_snapshot_received: Callable[[int], None],
         wall_clock_ns: Callable[[], int],
@@ -141,7 +142,9 @@ class Consensus:
             network,
             self._core,
             self._timer,
-            make_snapshot=make_snapshot,
+            derived=derived,
+            replay=replay,
+            wall_clock_ns=wall_clock_ns,
             day_files=day_files,
             on_received=on_snapshot_received,
             on_fatal=on_fatal,
@@ -168,7 +171,7 @@ class Consensus:
         await self.network.start()
         self._beat_due_s = self._time()
         self._beat()
-        self.snapshots.keeper.start()
+        self.snapshots.start()
 
     async def _replay(self) -> None:
         known = min(self.journal.recovered_commit_index, self.journal.last_index)
@@ -185,7 +188,7 @@ class Consensus:
     async def close(self) -> None:
         """Leave the cluster. If this node leads, the others elect a new leader."""
         self._stopped = True
-        self.snapshots.keeper.close()
+        self.snapshots.stop()
         await self.network.close()
         self.snapshots.receiver.close()
         self._gate.close(flush=not self._failed)

@@ -1,9 +1,10 @@
-"""The snapshots of one member: connects their keeper, sender and receiver with Raft."""
+"""The snapshots of one member: connects their keeper, check, sender and receiver with Raft."""
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from typing import Any
 
 from cluster.codec import CodecError
 from cluster.consensus import guard
@@ -11,10 +12,12 @@ from cluster.consensus.election import ElectionTimer
 from cluster.consensus.raft import RaftCore
 from cluster.runtime import Message, Network, Runtime
 from cluster.settings import NodeSettings
-from cluster.snapshots.keeper import MakeSnapshot, SnapshotKeeper
+from cluster.snapshots.keeper import SnapshotKeeper
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.receiver import SnapshotReceiver
+from cluster.snapshots.replay_check import Replay, ReplayCheck
 from cluster.snapshots.transfer import DayFiles, SnapshotSender
+from cluster.snapshots.turns import Turns
 
 logger = logging.getLogger(__name__)
 
@@ -31,7 +34,9 @@ class SnapshotLink:
         core: RaftCore,
         timer: ElectionTimer,
         *,
-        make_snapshot: MakeSnapshot,
+        derived: Callable[[], dict[str, Any]],
+        replay: Replay,
+        wall_clock_ns: Callable[[], int],
         day_files: DayFiles,
         on_received: Callable[[int], None],
         on_fatal: Callable[[BaseException], None],
@@ -44,16 +49,27 @@ class SnapshotLink:
         self._heartbeat_s = settings.heartbeat_ms / 1000
         self._offered_s: dict[int, float] = {}
         rank = sorted(settings.raft_addresses).index(settings.node_id)
+        turns = Turns(rank, len(settings.raft_addresses), wall_clock_ns)
+        self.check = ReplayCheck(
+            storage,
+            runtime,
+            replay,
+            interval_s=settings.replay_check_interval_s,
+            position=lambda: core.applied_index,
+            turns=turns,
+            on_fatal=on_fatal,
+        )
         self.keeper: SnapshotKeeper = SnapshotKeeper(
             storage,
             storage.replica,
             runtime,
-            make_snapshot,
             after_bytes=settings.snapshot_after_bytes * (10 + rank) // 10,
-            position=lambda: min(core.applied_index, storage.journal.durable_index),
+            position=lambda: core.applied_index,
+            derived=derived,
             flush_day_files=day_files,
             on_taken=lambda: self.receiver.abandon_if_idle(runtime.time()),
-            is_fetched=lambda: self.sender.is_busy(runtime.time()),
+            is_in_use=lambda: self.check.is_running or self.sender.is_busy(runtime.time()),
+            turns=turns,
             on_fatal=on_fatal,
         )
         self.sender: SnapshotSender = SnapshotSender(
@@ -75,6 +91,16 @@ class SnapshotLink:
             on_received,
             is_needed=lambda index: not core.is_leader and index > core.commit_index,
         )
+
+    def start(self) -> None:
+        """Start the periodic work."""
+        self.keeper.start()
+        self.check.start()
+
+    def stop(self) -> None:
+        """Stop it, and ignore the results of what is under way."""
+        self.keeper.close()
+        self.check.close()
 
     def offer(self, peer_id: int) -> None:
         """Offer a snapshot, at most once per heartbeat."""

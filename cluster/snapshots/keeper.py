@@ -1,7 +1,8 @@
-"""Decides when a node takes a snapshot; afterwards trims the journal and checks the state.
+"""Decides when a node takes a snapshot, has it made, and trims the journal afterwards.
 
-A snapshot is due when the journal has grown by a set size since the last one. Each member uses a
-different size, so that they are not all busy at the same moment.
+A snapshot is due when the journal has grown by a set size since the last one. A forked child writes
+it as a draft. The node publishes the draft once its own journal has that entry on disk, so a
+snapshot is never ahead of the log, the term or the vote.
 """
 
 from __future__ import annotations
@@ -11,23 +12,30 @@ import errno
 import logging
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, NamedTuple
 
 from cluster.codec import NO_ROOM
 from cluster.replica import Replica
 from cluster.runtime import Runtime
-from cluster.snapshots.maker import SnapshotMade
+from cluster.snapshots.maker import Draft, snapshot_bytes, write_draft
 from cluster.snapshots.node_storage import NodeStorage
+from cluster.snapshots.turns import Turns
 from cluster.storage.day_files import UnsyncedDayFiles
 from cluster.storage.disk import NoSpace
+from cluster.storage.segment import TEMPORARY_SUFFIX
 
 _LOOK_EVERY_S: Final = 0.25
 _TRIM_EVERY_S: Final = 0.005
+_DURABLE_EVERY_S: Final = 0.005
 _RETRY_AFTER_S: Final = 60.0
 _BUSY_FACTOR: Final = 4
-"""A snapshot that a peer is fetching is kept until the journal exceeds its limit by this factor."""
-
-MakeSnapshot = Callable[[int], SnapshotMade]
+"""A snapshot that is in use is kept until the journal exceeds its limit by this factor."""
+_TURN_S: Final = 3.0
+_TURN_OPEN_S: Final = 1.0
+"""A snapshot starts only at the start of this node's turn, so that it ends within the turn."""
+_SMALL_BYTES: Final = 8 << 20
+"""A smaller snapshot is over too soon to wait for a turn."""
 
 logger = logging.getLogger(__name__)
 
@@ -36,8 +44,12 @@ class SnapshotRefused(ValueError):
     """No snapshot can be started at the moment; the text says why."""
 
 
-class ReplicaDiverged(Exception):
-    """A replay of the journal led to another state than the node has: it must stop."""
+class SnapshotMade(NamedTuple):
+    """A durable snapshot: its log index, its bytes, and how long it took."""
+
+    log_index: int
+    size: int
+    seconds: float
 
 
 @dataclass
@@ -47,21 +59,23 @@ class SnapshotKeeper:
     storage: NodeStorage
     replica: Replica
     runtime: Runtime
-    make: MakeSnapshot
-    """Runs beside the loop and returns once the snapshot after that entry is durable."""
     _: KW_ONLY
     after_bytes: int
     position: Callable[[], int]
-    """The last entry that is applied, and on this node's disk."""
+    """The last entry that is applied."""
+    derived: Callable[[], dict[str, Any]]
+    """Returns the state of each sink, by name."""
     flush_day_files: Callable[[], object]
-    """Hands all applied data to the operating system, for the maker to sync."""
-    is_fetched: Callable[[], bool]
-    """Whether a peer is fetching a snapshot."""
+    """Hands all applied data to the operating system, for the child to sync."""
+    is_in_use: Callable[[], bool]
+    """Whether a peer is fetching a snapshot, or the replay check runs on one."""
+    turns: Turns
     on_fatal: Callable[[BaseException], None]
     on_taken: Callable[[], None] = lambda: None
 
     def __post_init__(self) -> None:
         self._begun_at_bytes = 0
+        self._begun_s = 0.0
         self._retry_s = float("-inf")
         journal, base_index = self.storage.journal, self.storage.base_index
         indexes = range(base_index + 1, journal.last_index + 1)
@@ -98,18 +112,24 @@ class SnapshotKeeper:
             raise SnapshotRefused("there is no state to take a snapshot of yet")
         if index <= self.last_index:
             return self.last_index
+        assert self.replica.log_index <= index, f"entry {self.replica.log_index} is half applied"
         self._make_sure_of_room()
         self.is_running = True
         self._begun_at_bytes = self.storage.journal.bytes_written
+        self._begun_s = self.runtime.time()
         logger.info("taking a snapshot after entry %d", index)
-        self.runtime.background(lambda: self.make(index), self._made)
+        entry = self.storage.journal.entry(index)
+        self.runtime.fork(
+            "snapshot",
+            lambda: snapshot_bytes(self.replica, entry, self.derived()),
+            partial(write_draft, self.storage, index),
+            partial(self._drafted, index),
+        )
         return index
 
     def _make_sure_of_room(self) -> None:
         """A snapshot must not use up the space that the journal needs. Raises SnapshotRefused."""
-        directory = self.storage.snapshots.directory
-        # The state has grown by at most as much as the journal.
-        needed = self.storage.snapshots.newest_size() + self.bytes_since
+        directory, needed = self.storage.snapshots.directory, self._room()
         try:
             free = self.storage.disk.free_bytes(directory)
             if free < needed:
@@ -164,36 +184,71 @@ class SnapshotKeeper:
         if self._closed:
             return
         self.start()
-        if self.bytes_since >= self.after_bytes * (_BUSY_FACTOR if self.is_fetched() else 1):
-            try:
-                self.take_at_once()
-            except Exception as error:  # the disk, most likely
-                self.on_fatal(error)
-
-    def _made(self, made: SnapshotMade | None, error: BaseException | None) -> None:
-        self.is_running = False
-        if self._closed:
-            return
-        if isinstance(error, UnsyncedDayFiles):
-            self.on_fatal(error)
-            return
-        if made is None:
-            self._came_to_nothing(f"{error}; trading continues and the journal is kept")
+        due_bytes = self.after_bytes * (_BUSY_FACTOR if self.is_in_use() else 1)
+        if self.is_running or self.bytes_since < due_bytes:
             return
         try:
-            self._compare(made)
-        except ReplicaDiverged as diverged:
-            self.on_fatal(diverged)
+            if self.turns.since_own_began_s(_TURN_S) < _TURN_OPEN_S or self._room() < _SMALL_BYTES:
+                self.take_at_once()
+        except Exception as error:  # the disk, most likely
+            self.on_fatal(error)
+
+    def _room(self) -> int:
+        """Return the most bytes that a snapshot may need: the state has grown by at most as much as
+        the journal."""
+        return self.storage.snapshots.newest_size() + self.bytes_since
+
+    def _drafted(self, index: int, result: Any, error: BaseException | None) -> None:
+        if self._closed:
             return
+        draft = None if result is None else Draft(*result)
+        if draft is None:
+            # A child that was killed leaves its file, and the journal may need the space.
+            discard = partial(self.storage.snapshots.remove_all, TEMPORARY_SUFFIX)
+            self.runtime.background(discard, lambda *_: self._failed(index, error))
+        elif draft.unsynced:
+            self.on_fatal(UnsyncedDayFiles(draft.unsynced))
+        else:
+            self._publish_when_durable(index, draft)
+
+    def _publish_when_durable(self, index: int, draft: Draft) -> None:
+        """A node may apply an entry that only the other nodes have on their disks."""
+        if self._closed:
+            return
+        if self.storage.journal.durable_index < index:
+            again = partial(self._publish_when_durable, index, draft)
+            self.runtime.call_later(_DURABLE_EVERY_S, again)
+            return
+
+        def publish() -> list[int]:
+            self.storage.snapshots.publish(index)
+            return self.storage.snapshots.prune(known_good=(draft.previous_index, index))
+
+        self.runtime.background(publish, partial(self._published, index, draft.size))
+
+    def _published(
+        self, index: int, size: int, kept: list[int] | None, error: BaseException | None
+    ) -> None:
+        if self._closed:
+            return
+        if kept is None:
+            self._failed(index, error)
+            return
+        self.is_running = False
         self.taken += 1
         self.problem = None
-        self.last_made = made
-        self.last_index = made.index
+        self.last_made = SnapshotMade(index, size, round(self.runtime.time() - self._begun_s, 3))
+        self.last_index = index
         self._bytes_before = -self._begun_at_bytes
-        if len(made.kept) > 1:
-            self._trim(made.kept[-2])
+        if len(kept) > 1:
+            self._trim(kept[-2])
         self.on_taken()
-        logger.info("snapshot after entry %d: %d bytes", made.index, made.size)
+        logger.info("snapshot after entry %d: %d bytes", index, size)
+
+    def _failed(self, index: int, error: BaseException | None) -> None:
+        self.is_running = False
+        text = f"the snapshot after entry {index} was not made: {error}"
+        self._came_to_nothing(f"{text}; trading continues and the journal is kept")
 
     def _trim(self, first_index: int) -> None:
         """Drop the entries that the older of two good snapshots includes, in small steps, so that
@@ -201,20 +256,6 @@ class SnapshotKeeper:
         case the newer one is damaged."""
         if not self._closed and self.storage.journal.trim(first_index):
             self.runtime.call_later(_TRIM_EVERY_S, lambda: self._trim(first_index))
-
-    def _compare(self, made: SnapshotMade) -> None:
-        """Check that equal marks have equal hashes: a replay must lead to this node's state."""
-        for mark_id, event_seq, log_index, state_hash in made.marks:
-            ours = self.replica.marks.get(mark_id)
-            if ours is None or ours.log_index != log_index:
-                continue  # forgotten, or the name was used again
-            if ours.state_hash != state_hash:
-                raise ReplicaDiverged(
-                    f"at entry {log_index} (event {event_seq}) this node's state was "
-                    f"{ours.state_hash}, a replay of its journal gives {state_hash}. This node's "
-                    "state cannot be trusted: keep its folder for analysis and follow the runbook "
-                    "'State hashes differ' in docs/runbooks.md"
-                )
 
 
 def _mib(size: int) -> str:

@@ -1,5 +1,5 @@
-"""Rebuilds the state at one log index from a node's folder, for snapshots and for `exchange
-replay`. Changes nothing; the node may be running."""
+"""Rebuilds the state at one log index from a node's folder, for the replay check, `exchange
+replay` and `exchange rescue`. Changes nothing; the node may be running."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ from pathlib import Path
 from typing import Final
 
 from cluster.codec import batch_payload
-from cluster.interface import Derivation
 from cluster.replica import Replica
 from cluster.service import Service
-from cluster.snapshots.store import SnapshotStore, restore
+from cluster.snapshots.store import DamagedSnapshot, Snapshot, SnapshotStore, restore
 from cluster.storage.disk import Disk
 from cluster.storage.replay import Entry, recover
 from cluster.storage.segment import JournalError
@@ -36,30 +35,27 @@ def rebuild(
     disk: Disk,
     wal_dir: Path,
     snapshots: SnapshotStore,
-    derivations: dict[str, Derivation],
     *,
     upto_index: int | None = None,
     upto_event_seq: int | None = None,
+    from_oldest: bool = False,
 ) -> Rebuilt:
     """Restore the newest snapshot that fits and replay the journal from there.
 
     Up to log entry `upto_index`, or to the entry that brings event `upto_event_seq`, or else as far
-    as the journal knows entries to be committed. `derivations` are carried along and end up at the
-    same place. Raises JournalError when snapshots and journal do not reach that far."""
+    as the journal knows entries to be committed. `from_oldest` starts as early as the journal
+    allows. Raises JournalError when snapshots and journal do not reach that far."""
     entries, committed = read_journal(disk, wal_dir)
     wanted = committed if upto_index is None else upto_index
-    # Entries without events may follow the one that is wanted: not a snapshot of those.
-    snapshot = snapshots.newest(None if upto_event_seq is None else upto_event_seq - 1)
+    if from_oldest:
+        snapshot = _oldest_continued(snapshots, entries[0][1] if entries else 0)
+    else:
+        # Entries without events may follow the one that is wanted: not a snapshot of those.
+        snapshot = snapshots.newest(None if upto_event_seq is None else upto_event_seq - 1)
     if snapshot is None:
         replica, base = Replica(service()), (b"", 0, 0)
     else:
         header = snapshot.header
-        for name, derivation in derivations.items():
-            if name not in header.derived:
-                raise JournalError(
-                    f"{snapshot.path}: has no data for {name!r}: it was made without that sink"
-                )
-            derivation.restore(header.derived[name])
         replica, base = restore(service, snapshot), (header.entry, header.log_index, header.term)
     rebuilt = Rebuilt(replica, base, base[1], 0)
     if entries and entries[0][1] > base[1] + 1:
@@ -73,9 +69,7 @@ def rebuild(
         if index > wanted or has_event:
             break
         if (payload := batch_payload(command)) is not None:
-            batch = replica.apply(index, term, payload)
-            for derivation in derivations.values():
-                derivation.on_batch(batch)
+            replica.apply(index, term, payload)
         rebuilt.entry = entry
         rebuilt.replayed += 1
     if upto_index is not None and rebuilt.entry[1] != upto_index:
@@ -88,6 +82,16 @@ def rebuild(
             f"{replica.next_event_seq - 1}, {upto_event_seq} was asked for"
         )
     return rebuilt
+
+
+def _oldest_continued(snapshots: SnapshotStore, first_index: int) -> Snapshot | None:
+    """Return the oldest good snapshot that a journal from `first_index` on continues; None if the
+    journal is complete or there is no such snapshot."""
+    for index in snapshots.indexes():
+        if 1 < first_index <= index:
+            with contextlib.suppress(DamagedSnapshot, FileNotFoundError):
+                return snapshots.load(index)
+    return None
 
 
 def read_journal(disk: Disk, wal_dir: Path) -> tuple[list[Entry], int]:

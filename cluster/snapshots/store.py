@@ -17,7 +17,7 @@ import contextlib
 import hashlib
 import logging
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -61,7 +61,7 @@ class SnapshotHeader(NamedTuple):
     """Describes the state after log entry `log_index` of `term`, `entry`.
 
     The next event has the number `next_event_seq`. `derived` holds what each sink needs to continue
-    (cluster.interface.Derivation.snapshot), by the sink's name. `state_hash` is that of the state.
+    (cluster.interface.EventSink.snapshot), by the sink's name. `state_hash` is that of the state.
     """
 
     log_index: int
@@ -166,8 +166,6 @@ class SnapshotStore:
     def __init__(self, disk: Disk, directory: Path) -> None:
         self.directory = directory
         self._disk = disk
-        self.kept: list[int] = []
-        """Log entries of the good snapshots when the last one was written, oldest first."""
 
     def indexes(self) -> list[int]:
         """Log indexes of the snapshots in the folder, oldest first; none of them checked."""
@@ -188,13 +186,20 @@ class SnapshotStore:
         return self.directory / snapshot_name(index)
 
     def write(self, header: SnapshotHeader, parts: Iterable[Any]) -> int:
-        """Write a snapshot atomically and durably; return its size in bytes."""
-        path = self.path(header.log_index)
-        temporary = path.with_suffix(TEMPORARY_SUFFIX)
+        """Write a snapshot atomically and durably, and prune; return its size in bytes."""
+        size = self.write_draft(header.log_index, encode_snapshot(header, parts))
+        self.publish(header.log_index)
+        self.prune()
+        return size
+
+    def write_draft(self, index: int, pieces: Iterable[bytes]) -> int:
+        """Write and sync the result of `encode_snapshot` under a temporary name; return its size.
+        A draft does not count, and a start of the node removes it."""
+        temporary = self.path(index).with_suffix(TEMPORARY_SUFFIX)
         file = self._disk.create(temporary)
         size = 0
         try:
-            for data in encode_snapshot(header, parts):
+            for data in pieces:
                 file.write_at(size, data)
                 size += len(data)
                 # Piece by piece: the journal's syncs wait behind all that the disk has to write.
@@ -206,22 +211,34 @@ class SnapshotStore:
             raise
         finally:
             file.close()
-        self._disk.rename(temporary, path)
-        self._disk.sync_directory(self.directory)
-        self.kept = self.prune()
         return size
 
-    def prune(self) -> list[int]:
+    def publish(self, index: int) -> None:
+        """Give a draft its name, durably."""
+        path = self.path(index)
+        self._disk.rename(path.with_suffix(TEMPORARY_SUFFIX), path)
+        self._disk.sync_directory(self.directory)
+
+    def prune(self, known_good: Container[int | None] = ()) -> list[int]:
         """Keep the two newest good snapshots and return their log indexes, older first. Remove
-        older and unfinished ones. Reads whole files, so do not call it on the event loop."""
+        older and unfinished ones. Reads whole files, apart from those that are `known_good`, so do
+        not call it on the event loop."""
         self.remove_all(TEMPORARY_SUFFIX)
         good: list[int] = []
         for index in reversed(self.indexes()):
             if len(good) == KEPT:
                 self._disk.remove(self.path(index))
-            elif self.is_good(index):
+            elif index in known_good or self.is_good(index):
                 good.insert(0, index)
         return good
+
+    def newest_good(self) -> int | None:
+        """Return the log index of the newest snapshot that passes `check`. Changes nothing."""
+        for index in reversed(self.indexes()):
+            with contextlib.suppress(SnapshotError, OSError):
+                self.check(index)
+                return index
+        return None
 
     def remove_all(self, suffix: str) -> None:
         """Remove the files whose names end like this."""
@@ -233,7 +250,7 @@ class SnapshotStore:
         """Check a snapshot, and set it aside if it is damaged. One from a newer program, or one
         that cannot be read at the moment, is neither good nor damaged."""
         try:
-            self.load(index)
+            self.check(index)
         except DamagedSnapshot as error:
             self.put_aside(index, error)
         except FileNotFoundError:  # pruned meanwhile
@@ -243,6 +260,19 @@ class SnapshotStore:
         else:
             return True
         return False
+
+    def check(self, index: int) -> None:
+        """Raise what `load` would raise. A good file is read in small pieces: the event loop would
+        wait while a thread frees a large one."""
+        path, digest = self.path(index), hashlib.sha256()
+        end = max(0, self._disk.file_size(path) - _HASH_BYTES)
+        with contextlib.closing(self._disk.open(path)) as file:
+            for offset in range(0, end, _WRITE_BYTES):
+                digest.update(file.read_at(offset, min(_WRITE_BYTES, end - offset)))
+            prefix, stored = file.read_at(0, _PREFIX.size), file.read_at(end, _HASH_BYTES)
+        is_whole = stored == digest.digest() and prefix == _PREFIX.pack(MAGIC, FORMAT_VERSION)
+        if not is_whole or self.header(index).log_index != index:
+            self.load(index)
 
     def put_aside(self, index: int, damage: DamagedSnapshot) -> None:
         """Set a damaged snapshot aside. The latest one is kept for analysis."""
@@ -270,7 +300,10 @@ class SnapshotStore:
             body = file.read_at(_START.size, min(length, _HEADER_BYTES_MAX))
         if not body or crc32c(body) != crc:
             raise DamagedSnapshot(path, "checksum error in its header")
-        return SnapshotHeader(*unpack(body))
+        fields = unpack(body)
+        if len(fields) != len(SnapshotHeader._fields):
+            raise DamagedSnapshot(path, f"the header has {len(fields)} fields")
+        return SnapshotHeader(*fields)
 
     def newest(self, upto_event_seq: int | None = None) -> Snapshot | None:
         """The newest good snapshot, None if there is none at all; with `upto_event_seq` the newest

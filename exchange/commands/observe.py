@@ -68,7 +68,7 @@ def _status(config: Config) -> dict[str, Any]:
     has_quorum, problem = leader is not None, None
     if leader is not None:
         try:
-            hashes = on_nodes(config, state_hash, timeout_s=2.0)
+            hashes = on_nodes(config, state_hash, timeout_s=2.0, hashing_s=0.0)
         except NoQuorum:
             has_quorum = False
         except (Unreachable, ConfigError) as error:
@@ -188,7 +188,7 @@ def replay(folder: Path, at: int | None) -> int:
         raise click.UsageError(f"{folder}: not a node folder: it has no wal/{hint}")
     with reraised(JournalError, Failed):
         snapshots = SnapshotStore(disk, folder / "snapshots")
-        facts = describe(rebuild(ExchangeService, disk, wal, snapshots, {}, upto_event_seq=at))
+        facts = describe(rebuild(ExchangeService, disk, wal, snapshots, upto_event_seq=at))
     shown = {name: value for name, value in facts.items() if name not in ("books", "time_ns")}
     shown["time"] = time_text(facts["time_ns"])
     books = [

@@ -93,18 +93,23 @@ def transfer(config: Config, to: int | None) -> None:
 
 @changing_verb(cli, "snapshot", "exchange snapshot --node 2")
 @click.option("--node", type=int, help="Only this node; default: all, in turn.")
-def snapshot(config: Config, node: int | None) -> None:
+@click.option("--check", is_flag=True, help="First check each state against its journal.")
+def snapshot(config: Config, node: int | None, check: bool) -> None:
     """Take a snapshot on all nodes or on one.
 
     Nodes take snapshots automatically as the journal grows (cluster.snapshot_after_bytes). A
-    snapshot before a planned restart shortens the restart. Trading continues meanwhile.
+    snapshot before a planned restart shortens the restart. Trading continues meanwhile. With
+    --check, a node whose state differs from its journal stops, and the others are skipped.
     """
     check_nodes(config, "--node", node)
-    found = asyncio.run(_take_snapshots(config, list(config.node_ids) if node is None else [node]))
+    nodes = list(config.node_ids) if node is None else [node]
+    found = asyncio.run(_take_snapshots(config, nodes, check))
     lines = []
     for one in (one for one in found if "problem" not in one):
         size, seconds = one["snapshot_bytes"], one["snapshot_seconds"]
         more = "" if size is None else f", {size:,} bytes, {seconds:.1f} s"
+        if check:
+            more += f"; its journal gives its state at entry {one['checked_index']}"
         lines.append(f"node {one['node']}: snapshot after log entry {one['snapshot_index']}{more}")
     report(found, *lines)
     if problems := [f"node {one['node']}: {one['problem']}" for one in found if "problem" in one]:
@@ -112,14 +117,17 @@ def snapshot(config: Config, node: int | None) -> None:
         raise ExitWith(EXIT_PROBLEM if is_reached else EXIT_UNREACHABLE, "; ".join(problems))
 
 
-async def _take_snapshots(config: Config, nodes: list[int]) -> list[dict[str, Any]]:
+async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list[dict[str, Any]]:
     """Take snapshots one node at a time. A failure is reported under "problem", and stops the
     remaining nodes only if they could fail in the same way."""
     found: list[dict[str, Any]] = []
     addresses, tls = node_addresses(config), client_tls(config)
     for place, node in enumerate(nodes):
         try:
-            facts = await admin.take_snapshot(addresses[node], node, tls=tls)
+            facts: dict[str, Any] = {}
+            if check:
+                facts["checked_index"] = await admin.check_replay(addresses[node], node, tls=tls)
+            facts |= await admin.take_snapshot(addresses[node], node, tls=tls)
         except admin.CommonCause as error:
             found.append({"node": node, "problem": str(error)})
             text = f"skipped because of node {node}; after the repair run: exchange snapshot"

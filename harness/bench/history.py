@@ -1,7 +1,7 @@
 """The folders of nodes as a long day leaves them: a snapshot of many open orders, and more journal.
 
-Everything is written by the code that writes it in a node: journal, events, feed, and the process
-that makes snapshots. Only Raft is missing: the log is that of a leader who never had a rival.
+Everything is written by the code that writes it in a node: journal, events, feed and
+snapshots. Only Raft is missing: the log is that of a leader who never had a rival.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 
 from cluster.codec import ClientFrame, encode_batch, opening_frame, pack_commands
 from cluster.settings import NodeSettings
-from cluster.snapshots.maker import MakerProcess
+from cluster.snapshots.maker import snapshot_bytes, write_draft
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import write_marker
@@ -178,13 +178,16 @@ async def _write(
         log.append(opening_frame(CLIENT, _INCARNATION, 1), is_applied=True)
         log.append_commands(open_orders, per_entry, flow.resting, is_applied=True)
         log.flush()
-        maker = MakerProcess(ExchangeService, folders, "exchange.wiring:derivations")
-        made = maker.make(log.last_index)
+        index, event_seq = log.last_index, storage.replica.next_event_seq - 1
+        derived = {SINK_NAME: sink.snapshot()}
+        pieces = snapshot_bytes(storage.replica, storage.journal.entry(index), derived)
+        size = write_draft(storage, index, pieces).size
+        storage.snapshots.publish(index)
         while storage.journal.trim(log.last_index):
             pass
         log.append_commands(commands, per_entry, flow.mixed, is_applied=False)
         log.flush()
-        return History(made.index, made.size, log.last_index, made.event_seq)
+        return History(index, size, log.last_index, event_seq)
     finally:
         storage.close()
         await sink.close()

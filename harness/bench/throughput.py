@@ -18,7 +18,14 @@ from harness.bench.flow import MIX
 from harness.bench.load import Market, Setup, set_up
 from harness.bench.rig import feed_facts
 from harness.bench.stages import read_clocks, stages_us
-from harness.bench.usage import NODE_CHILDREN, by_role, count_commands, cpu_by_process, python_share
+from harness.bench.usage import (
+    NODE_CHILDREN,
+    by_role,
+    count_commands,
+    cpu_by_process,
+    python_share,
+    snapshot_figures,
+)
 from harness.local import LocalExchange
 
 
@@ -61,6 +68,7 @@ async def _measure(setup: Setup, load: Load) -> Facts:
     if load.kill_leader:
         await exchange.wait_until_whole()
     stages = await stages_us(exchange, entry, clocks)
+    snapshots = await snapshot_figures(exchange, watched.cpu_s)
     say("reconciling")
     feed = await feed_facts(exchange)
     audit, shared = await setup.reconcile(begun_ns, ended_ns, problems + feed.pop("problems"))
@@ -82,6 +90,7 @@ async def _measure(setup: Setup, load: Load) -> Facts:
         "seconds": load.seconds,
         "warm_up_s": load.warm_up_s,
         **_cpu_figures(watched, audit.answered),
+        "snapshots": snapshots,
         "stages_us": stages,
         "feed": feed,
         "killed_after_s": watched.killed_after_s,

@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from cluster import admin
 from exchange.config.settings import client_tls, node_addresses
@@ -15,7 +15,7 @@ from harness.bench.rig import per_process
 from harness.local import LocalExchange, LocalExchangeError
 
 NODE_CHILDREN: Final = "node-children"
-"""The processes that nodes start: the makers of snapshots, and the servers of their HTTP pages."""
+"""The processes that nodes start: for snapshots, hashes and checks, and for their HTTP pages."""
 _STATUS_TIMEOUT_S: Final = 20.0
 _PARENT, _ENDED_USER_TICKS, _ENDED_SYSTEM_TICKS = 1, 13, 14
 """Places in /proc/PID/stat, behind the name of the program."""
@@ -76,17 +76,36 @@ class CommandCounts(NamedTuple):
 async def count_commands(exchange: LocalExchange, node_id: int | None = None) -> CommandCounts:
     """The present counts of a node; by default of a follower, which outlives a killed leader.
     Raises LocalExchangeError."""
-    config = exchange.config
     if node_id is None:
         leader = await exchange.leader()
-        node_id = next(each for each in config.node_ids if each != leader)
-    address, tls = node_addresses(config)[node_id], client_tls(config)
-    try:
-        status = await admin.status(address, _STATUS_TIMEOUT_S, node_id=node_id, tls=tls)
-    except admin.Unreachable as error:
-        raise LocalExchangeError(str(error)) from error
+        node_id = next(each for each in exchange.config.node_ids if each != leader)
+    status = await _status(exchange, node_id)
     counts = (status.get(key, 0) for key in ("executed_commands", "python_commands"))
     return CommandCounts(node_id, *counts)
+
+
+async def _status(exchange: LocalExchange, node_id: int) -> dict[str, Any]:
+    address, tls = node_addresses(exchange.config)[node_id], client_tls(exchange.config)
+    try:
+        return await admin.status(address, _STATUS_TIMEOUT_S, node_id=node_id, tls=tls)
+    except admin.Unreachable as error:
+        raise LocalExchangeError(str(error)) from error
+
+
+async def snapshot_figures(exchange: LocalExchange, cpu_s: Mapping[str, float]) -> dict[str, Any]:
+    """What snapshots have cost, from the CPU time of each process during a load. The time errs on
+    the high side: it has all NODE_CHILDREN, and each fork counts as the longest one of its node.
+    Raises LocalExchangeError."""
+    nodes = [await _status(exchange, node_id) for node_id in exchange.config.node_ids]
+    forks_ms = [(node.get("forks", 0), node.get("longest_fork_ms", 0.0)) for node in nodes]
+    used_s = cpu_s[NODE_CHILDREN] + sum(count * ms for count, ms in forks_ms) / 1000
+    of_exchange_s = sum(used for name, used in cpu_s.items() if name != "clients")
+    return {
+        "taken": sum(node["snapshots_taken"] for node in nodes),
+        "cpu_s": round(used_s, 3),
+        "cpu_share": round(used_s / of_exchange_s, 4) if of_exchange_s else None,
+        "longest_fork_ms": max(ms for _, ms in forks_ms),
+    }
 
 
 async def python_share(exchange: LocalExchange, since: CommandCounts | None = None) -> float | None:

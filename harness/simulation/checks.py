@@ -104,6 +104,12 @@ class Checks(Watch):
     def flushed(self, member: Member, job: FlushJob) -> None:
         *_, self._disks[member.node_id] = self._disks[member.node_id].on_the_way(job.data)
 
+    def publishes_snapshot(self, member: Member, index: int) -> None:
+        """A node's own snapshot is never ahead of the log on its disk."""
+        disk = self._disks[member.node_id]
+        if not disk.holds(index, self._committed[index][0]):
+            raise Violation(f"node {member.node_id} has a snapshot after {index} and {disk}")
+
     def crashed(self, member: Member, unfinished: FlushJob | None) -> None:
         if unfinished is not None:
             self._unfinished[member.node_id] = unfinished

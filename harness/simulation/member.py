@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
 from cluster.clients.port import ClientPort
 from cluster.consensus.guard import SafetyViolation
 from cluster.core import NodeCore
+from cluster.forks import ChildFailed, Done
 from cluster.identity import Membership
 from cluster.interface import AppliedBatch
 from cluster.settings import NodeSettings
-from cluster.snapshots.maker import SnapshotMade, make_snapshot
 from cluster.snapshots.node_storage import NodeStorage
+from cluster.snapshots.replay_process import Replayed, replay
 from cluster.snapshots.store import SnapshotStore
+from cluster.storage.day_files import UnsyncedDayFiles
 from cluster.storage.event_store import EventStore, EventStoreError
 from cluster.storage.journal import FlushDone, FlushJob, Journal
 from cluster.storage.marker import counts_as_voter, find_marker
@@ -48,6 +50,9 @@ class Watch:
 
     def flushed(self, member: Member, job: FlushJob) -> None:
         """A flush is on the disk."""
+
+    def publishes_snapshot(self, member: Member, index: int) -> None:
+        """The member is going to give its own snapshot its name."""
 
     def crashed(self, member: Member, unfinished: FlushJob | None) -> None:
         """The process ended; of a flush that was under way any part may be on the disk."""
@@ -185,12 +190,13 @@ class Member:
         self.watch.started(self, storage, interrupted=was_interrupted)
         self._watch_commits(self.journal)
         self._watch_events(storage.events)
+        self._watch_snapshots(storage.snapshots)
         core = NodeCore(
             self.settings,
             {},
             storage,
             runtime,
-            make_snapshot=self._make_snapshot,
+            replay=self._replay,
             on_snapshot_received=self._snapshot_received,
             on_fatal=self.fatal,
             wall_clock_ns=lambda: EPOCH_NS + int(self.world.time() * 1e9) + self.clock_offset_ns,
@@ -256,12 +262,23 @@ class Member:
 
         events.append = watched  # type: ignore[method-assign]
 
-    def _make_snapshot(self, index: int) -> SnapshotMade:
-        made = make_snapshot(
-            ExchangeService, self.disk, FOLDERS.wal, FOLDERS.snapshots, index, {}, [FOLDERS.events]
-        )
-        self._report("snapshots taken", f" took the snapshot after {index}")
-        return made
+    def _watch_snapshots(self, snapshots: SnapshotStore) -> None:
+        publish = snapshots.publish
+
+        def watched(index: int) -> None:
+            self.watch.publishes_snapshot(self, index)
+            publish(index)
+            self._report("snapshots taken", f" took the snapshot after {index}")
+
+        snapshots.publish = watched  # type: ignore[method-assign]
+
+    def _replay(self, index: int, limit_s: float) -> Replayed:
+        try:
+            replayed = replay(ExchangeService, self.disk, FOLDERS.wal, FOLDERS.snapshots, index)
+        except JournalError as error:
+            raise ChildFailed(str(error)) from error
+        self._report("replay checks", f" replayed from {replayed.base_index} to {index}")
+        return replayed
 
     def _snapshot_received(self, index: int) -> None:
         """Close and start again, as the process around a live node does."""
@@ -343,7 +360,7 @@ class Member:
             work()
         except PowerLoss:
             return True
-        except OSError:
+        except (OSError, ChildFailed):
             pass  # it would have failed anyway, such as a read of a removed file
         finally:
             self.disk.heal()
@@ -377,7 +394,8 @@ class Member:
         if isinstance(error, PowerLoss):
             self.power_lost()
             return
-        if not isinstance(error, OSError) and not isinstance(error.__cause__, OSError):
+        is_of_disk = isinstance(error, (OSError, UnsyncedDayFiles))
+        if not is_of_disk and not isinstance(error.__cause__, OSError):
             kind = "safety rule" if isinstance(error, SafetyViolation) else "bug"
             raise Violation(f"node {self.node_id} stopped, {kind}: {error!r}") from error
         self._report("disk failures", f" stopped: {error}")
@@ -408,6 +426,7 @@ class MemberRuntime(Life):
         self.end_of_wire: SimulatedNetwork | None = None
         self.jobs: list[Callable[[], object]] = []
         """Work beside the loop that is not done yet; a crash may come in the middle of it."""
+        self._kills = 0
 
     def flusher(self, journal: Journal, done: FlushDone) -> _DiskThread:
         self.disk_thread = _DiskThread(self._member, self, journal, done)
@@ -436,6 +455,28 @@ class MemberRuntime(Life):
         self.jobs.append(work)
         longest_s = 0.2 if self._world.rng.random() < 0.05 else 0.002
         self._world.after(longest_s * self._world.rng.random(), run)
+
+    def fork(
+        self,
+        purpose: str,
+        read: Callable[[], Iterable[Any]],
+        work: Callable[[Iterable[Any]], Any],
+        done: Done,
+    ) -> None:
+        """The state is read at once, because there is no copy of the memory."""
+        values, kills = list(read()), self._kills
+
+        def child() -> Any:
+            if self._kills == kills:
+                return work(values)
+            self._world.count("children killed")
+            return work(_cut_short(values[: self._world.rng.randint(0, len(values))]))
+
+        self.background(child, done)
+
+    def kill_children(self) -> None:
+        """End the running children at any point of their work, as the kernel does for memory."""
+        self._kills += 1
 
     def network(
         self, settings: NodeSettings, members: Membership, **callbacks: Callable[..., None]
@@ -497,6 +538,11 @@ class _DiskThread:
         self.unfinished = None
         self.member.watch.flushed(self.member, job)  # before the process knows
         return None
+
+
+def _cut_short(values: list[Any]) -> Iterable[Any]:
+    yield from values
+    raise ChildFailed("its process ended with signal 9")
 
 
 def _no_answer(sink: str, request: Any) -> Any:

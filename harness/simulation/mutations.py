@@ -414,22 +414,29 @@ SNAPSHOTS = (
         "snapshot is synced",
         "a snapshot has its name and not its content, and the log before it is gone",
         SnapshotStore,
-        "write",
+        "write_draft",
         edited("file.sync_data()"),
     ),
     Mutation(
         "snapshot's folder is synced",
         "a snapshot has no name, and the log before it is gone",
         SnapshotStore,
-        "write",
+        "publish",
         edited("self._disk.sync_directory(self.directory)"),
+    ),
+    Mutation(
+        "snapshot waits for the journal",
+        "a snapshot is ahead of the log, the term and the vote on its disk",
+        SnapshotKeeper,
+        "_publish_when_durable",
+        edited("if self.storage.journal.durable_index < index:", "if False:"),
     ),
     Mutation(
         "day files are synced once",
         "a sync of day files that failed is tried again, and the log before it is gone",
         SnapshotKeeper,
-        "_made",
-        edited("if isinstance(error, UnsyncedDayFiles):", "if False:"),
+        "_drafted",
+        edited("self.on_fatal(UnsyncedDayFiles(draft.unsynced))", "self._failed(index, error)"),
     ),
 )
 

@@ -37,6 +37,7 @@ _NODES = NodeSettings(
     segment_bytes=32 << 10,
     snapshot_after_bytes=1 << 30,
     snapshot_chunk_bytes=4 << 10,
+    replay_check_interval_s=0,
     gateway_grace_ms=2_000,
     max_clock_difference_ms=1 << 40,
     first_commands=(

@@ -14,6 +14,7 @@ from cluster.consensus import disk_gate, guard, raft
 from cluster.consensus.raft import RaftCore, use_clock
 from cluster.snapshots import keeper
 from harness.simulation import fault_scenarios
+from harness.simulation.auditor import Auditor
 from harness.simulation.checks import Checks
 from harness.simulation.clocks import WrongClock, has_wrong_clocks, with_limit
 from harness.simulation.faults import FAULT_KINDS, Nemesis
@@ -49,6 +50,8 @@ _LOST_VOTE_BELOW = 0.9
 _NO_SNAPSHOTS_BYTES = 1 << 30
 _MISTAKES_SHARE = 0.25
 """Share of the runs with an operator who makes mistakes."""
+_AUDITED_SHARE = 0.5
+"""Share of the runs with frequent snapshots in which hashes are compared and journals replayed."""
 _NAMED_SHARE = 0.5
 """Share of the runs whose configuration names the exchange."""
 
@@ -100,6 +103,7 @@ class Run:
         self.checks.on_elected = self._scenarios.look_now
         self._healed_s = 0.0
         self._operator: Operator | None = None
+        self._auditor: Auditor | None = None
         world.after(world.rng.uniform(0.1, 0.4), self._next_fault)
         if self._faults_on:
             self._plan(seed)
@@ -133,6 +137,9 @@ class Run:
             self.world.after(0.15, self._scenarios.begin_with, scenario)
         if apart.random() < _MISTAKES_SHARE:
             self._operator = Operator(self.nemesis, Random(seed * 3 + 1), keeps_logs=keeps_logs)
+        has_snapshots = options.nodes.snapshot_after_bytes < _NO_SNAPSHOTS_BYTES
+        if has_snapshots and apart.random() < _AUDITED_SHARE:
+            self._auditor = Auditor(self.world, self.members, Random(seed * 7 + 1))
 
     def _next_fault(self) -> None:
         if not self._faults_on:
@@ -177,6 +184,8 @@ class Run:
         self._faults_on = False
         if self._operator is not None:
             self._operator.end()
+        if self._auditor is not None:
+            self._auditor.end()
         self._healed_s = self.world.now_s
         self._scenarios.end()
         # With narrow limits, nodes would catch up too slowly.

@@ -183,6 +183,15 @@ class ManualRuntime(Life):
     ) -> None:
         self.jobs.append((work, done))
 
+    def fork(self, purpose: str, read: Callable, work: Callable, done: Callable) -> None:
+        values = list(read())
+        self.background(lambda: work(values), done)
+
+    def run_jobs(self) -> None:
+        """All work beside the loop, and the work that follows from it."""
+        while self.jobs:
+            self.run_job()
+
     def run_job(self) -> None:
         """The oldest work beside the loop, from its beginning to its end."""
         work, done = self.jobs.pop(0)

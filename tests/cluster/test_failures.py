@@ -187,7 +187,7 @@ def test_a_bug_in_a_read_is_an_answer_and_stops_no_node(
         def query(self, request: Any, state: Any) -> Any:
             return {}[request]
 
-    node = Node(node_settings(1, 0, tmp_path), ExchangeService, {"itch": Sink()}, "a:b")  # type: ignore[dict-item]
+    node = Node(node_settings(1, 0, tmp_path), ExchangeService, {"itch": Sink()})  # type: ignore[dict-item]
     node.core = SimpleNamespace(  # type: ignore[assignment]
         service=SimpleNamespace(state=None)
     )

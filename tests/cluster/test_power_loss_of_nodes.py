@@ -26,7 +26,6 @@ from cluster.codec import ClientFrame, batch_payload, pack_commands
 from cluster.core import NodeCore
 from cluster.interface import AppliedBatch
 from cluster.runtime import LiveRuntime
-from cluster.snapshots.maker import SnapshotMade, make_snapshot
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.storage.marker import read_marker
 from exchange.service import ExchangeService
@@ -49,6 +48,14 @@ class Nobody:
     def resume_reading(self) -> None: ...
 
 
+class UnforkedRuntime(LiveRuntime):
+    """Does a child's work in a thread, so that the disk records it."""
+
+    def fork(self, purpose, read, work, done) -> None:
+        values = list(read())
+        self.background(lambda: work(values), done)
+
+
 class LiveNode:
     """A node without its sockets for clients, in this process, on a RecordingDisk."""
 
@@ -68,12 +75,13 @@ class LiveNode:
             ExchangeService, self.disk, NodeFolders(self.folder, {}), segment_bytes=SEGMENT_BYTES
         )
         self._remember_events(storage)
+        self._note_snapshots(storage)
         self.core = NodeCore(
             self._settings,
             {},
             storage,
-            LiveRuntime(),
-            make_snapshot=self._make_snapshot,
+            UnforkedRuntime(),
+            replay=lambda *_: pytest.fail("no replay check is due"),
             on_snapshot_received=self._snapshot_received,
             on_fatal=self.cluster.failures.append,
         )
@@ -100,19 +108,14 @@ class LiveNode:
         index = keeper.take()
         await until(lambda: keeper.last_index == index, "the snapshot is made")
 
-    def _make_snapshot(self, index: int) -> SnapshotMade:
-        folder = self.folder
-        made = make_snapshot(
-            ExchangeService,
-            self.disk,
-            folder / "wal",
-            folder / "snapshots",
-            index,
-            {},
-            [folder / "events"],
-        )
-        self.disk.note("snapshot", index)
-        return made
+    def _note_snapshots(self, storage: NodeStorage) -> None:
+        publish = storage.snapshots.publish
+
+        def noted(index: int) -> None:
+            publish(index)
+            self.disk.note("snapshot", index)
+
+        storage.snapshots.publish = noted  # type: ignore[method-assign]
 
     def _snapshot_received(self, index: int) -> None:
         self.received = index

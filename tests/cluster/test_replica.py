@@ -121,13 +121,16 @@ def test_events_are_numbered_without_gaps_and_time_never_goes_back():
     assert two.time_ns == 5_000
 
 
-def test_a_mark_notes_the_state_hash_at_its_place_in_the_log():
-    one, two = Log(), Log()
-    for log in (one, two):
-        log.apply(opened(7))
-        log.apply(frame(7, 1, order(1)), frame(7, 2, (MARK_STATE, "m")), frame(7, 3, order(2)))
-    assert one.replica.marks["m"] == two.replica.marks["m"]
-    assert one.replica.marks["m"].state_hash != one.replica.service.state_hash()
+def test_a_mark_is_reported_with_the_state_at_its_place_and_changes_nothing():
+    log, before = Log(), Log()
+    seen = []
+    log.replica.on_mark = lambda *mark: seen.append((*mark, log.replica.service.state_hash()))
+    for each in (log, before):
+        each.apply(opened(7))
+    before.apply(frame(7, 1, order(1)))
+    marked = log.apply(frame(7, 1, order(1)), frame(7, 2, (MARK_STATE, "m")), frame(7, 3, order(2)))
+    at_mark = before.replica.next_event_seq - 1, marked.log_index
+    assert seen == [("m", *at_mark, before.replica.service.state_hash())]
 
 
 def test_client_records_are_bounded_and_the_quietest_goes_first():

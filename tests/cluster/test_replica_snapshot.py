@@ -53,7 +53,6 @@ def small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sessions, "CLOSED_ORDERS_KEPT", 5)
     monkeypatch.setattr(snapshot, "ROWS_PER_PART", 9)
     monkeypatch.setattr(replica_module, "CLIENTS_MAX", 2)
-    monkeypatch.setattr(replica_module, "MARKS_MAX", 2)
 
 
 class RandomLog:
@@ -150,7 +149,6 @@ def test_a_replica_restored_anywhere_goes_on_like_one_that_was_never_stopped(see
         assert copy.last_gaps == original.last_gaps
         assert list(copy.clients.items()) == list(original.clients.items())
     assert copy.service.state_hash() == original.service.state_hash()
-    assert copy.marks == original.marks
     assert everything(copy) == everything(original)
 
 
@@ -169,7 +167,7 @@ def test_random_logs_meet_what_a_snapshot_must_carry():
     assert min(replica.duplicate_commands, replica.fenced_frames, gaps) > 10
     assert replica.applied_commands > 500
     assert state.match_numbers.last > 50
-    assert (len(replica.marks), len(replica.clients)) == (2, 2)
+    assert len(replica.clients) == 2
     assert all(len(session.closed_orders) == 5 for session in state.sessions.values())
     assert min(replaced, partly_filled) > 50
 

@@ -118,10 +118,10 @@ class Operator:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, processes: None):
+def cluster(tmp_path: Path, processes: None, request: pytest.FixtureRequest):
     data = tmp_path / "data"
     data.mkdir()
-    local = LocalCluster(data, AFTER_BYTES)
+    local = LocalCluster(data, getattr(request, "param", AFTER_BYTES))
     yield local
     local.close()
     report = verify(ExchangeService, [data / f"node-{node}" for node in local.processes])
@@ -343,6 +343,7 @@ def contents_of(folder: Path) -> dict[Path, bytes]:
 # --- state hashes differ --------------------------------------------------------------------------
 
 
+@pytest.mark.parametrize("cluster", [128 << 20], indirect=True, ids=["few snapshots"])
 def test_the_node_whose_state_differs_is_named_stopped_and_replaced(cluster):
     async def run() -> None:
         operator, load = Operator(cluster), await trading(cluster)
@@ -353,8 +354,12 @@ def test_the_node_whose_state_differs_is_named_stopped_and_replaced(cluster):
         hashes = {line.split()[0]: line.split()[-1] for line in table[2:] if line.strip()}
         assert [n for n in hashes if list(hashes.values()).count(hashes[n]) == 1] == [str(odd)]
 
-        if cluster.processes[odd].poll() is None:  # it has taken no snapshot by itself meanwhile
-            await operator.types(f"exchange snapshot --node {odd}")
+        sound = next(node for node in cluster.processes if node != odd)
+        checked = await operator.types(f"{quoted('exchange snapshot --check')} --node {sound}")
+        assert (checked.code, "its journal gives its state" in checked.out) == (0, True), checked
+        assert (await operator.types(f"exchange snapshot --node {odd}")).code == 0
+        checked = await operator.types(f"exchange snapshot --check --node {odd}")
+        assert (checked.code, "stopped during the replay check" in checked.err) == (1, True)
         assert await cluster.ended(odd) != 0
         assert quoted("ReplicaDiverged") in cluster.log(odd)
         assert quoted("state cannot be trusted") in cluster.log(odd)

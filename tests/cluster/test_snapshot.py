@@ -280,7 +280,7 @@ def test_one_of_a_newer_program_is_neither_good_nor_put_aside_nor_passed_over():
 
 
 @pytest.mark.parametrize(
-    "failure", [OSError(errno.EIO, "no"), FileNotFoundError("pruned by the maker meanwhile")]
+    "failure", [OSError(errno.EIO, "no"), FileNotFoundError("pruned meanwhile")]
 )
 def test_one_that_cannot_be_read_just_now_is_not_put_aside(failure, monkeypatch):
     disk = MemoryDisk()
@@ -290,7 +290,7 @@ def test_one_that_cannot_be_read_just_now_is_not_put_aside(failure, monkeypatch)
         raise failure
 
     with monkeypatch.context() as patch:
-        patch.setattr(disk, "read", read)
+        patch.setattr(disk, "open", read)
         assert not store.is_good(9)
     assert store.indexes() == [5, 9]
     assert store.is_good(9)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from pathlib import Path
+from itertools import pairwise
 
 import pytest
-from snapshot_lab import NODE, ManualRuntime, MemoryDisk, Story
+from snapshot_lab import NODE, ManualRuntime, MemoryDisk, Story, everything
 
 from cluster.codec import batch_payload
-from cluster.snapshots.keeper import ReplicaDiverged, SnapshotKeeper
-from cluster.snapshots.maker import MakerProcess, SnapshotMade, make_snapshot
+from cluster.forks import ChildFailed
+from cluster.snapshots import keeper as keeper_module
+from cluster.snapshots.keeper import SnapshotKeeper
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.snapshots.store import SnapshotStore
+from cluster.snapshots.store import SnapshotStore, restore
+from cluster.snapshots.turns import Turns
 from cluster.storage import journal as journal_module
 from cluster.storage.day_files import UnsyncedDayFiles
 from exchange.service import ExchangeService
@@ -26,45 +28,42 @@ STORY = Story(18, LENGTH - 2)
 class Lab:
     """A node without consensus: entries are applied as soon as they are on the disk."""
 
-    def __init__(self, disk: MemoryDisk | None = None) -> None:
+    def __init__(self, disk: MemoryDisk | None = None, rank: int = 0, members: int = 3) -> None:
         self.disk = disk or MemoryDisk()
         self.storage = NodeStorage(ExchangeService, self.disk, FOLDERS, segment_bytes=1024)
         self.runtime = ManualRuntime()
         self.fatal: list[BaseException] = []
         self.flushes = 0
         self.flush_error: Exception | None = None
-        self.synced: list[Path] = []
         self.is_fetched = False
         self.applied_index = self.storage.base_index
+        self.turns = Turns(rank, members, lambda: int(self.runtime.time() * 1e9))
         self.keeper = SnapshotKeeper(
             self.storage,
             self.storage.replica,
             self.runtime,  # type: ignore[arg-type]
-            self._make,
             after_bytes=AFTER_BYTES,
             position=lambda: self.applied_index,
             flush_day_files=self._flush_day_files,
-            is_fetched=lambda: self.is_fetched,
+            derived=lambda: {"sink": self.applied_index},
+            is_in_use=lambda: self.is_fetched,
+            turns=self.turns,
             on_fatal=self.fatal.append,
         )
         self.keeper.start()
-
-    def _make(self, index: int) -> SnapshotMade:
-        return make_snapshot(
-            ExchangeService, self.disk, FOLDERS.wal, FOLDERS.snapshots, index, {}, self.synced
-        )
 
     def _flush_day_files(self) -> None:
         self.flushes += 1
         if self.flush_error is not None:
             raise self.flush_error
 
-    def grow(self, last: int) -> None:
+    def grow(self, last: int, is_synced: bool = True) -> None:
         """Entries up to this one are written, and applied."""
         journal = self.storage.journal
         for index in range(journal.last_index + 1, last + 1):
             journal.add(*STORY.entries[index])
-            journal.flush_sync()
+            if is_synced:
+                journal.flush_sync()
         for index in range(self.applied_index + 1, last + 1):
             command, _, term = STORY.entries[index]
             payload = batch_payload(command)
@@ -92,10 +91,10 @@ def test_a_snapshot_is_due_when_the_journal_has_grown_by_the_set_size():
     lab.runtime.advance(1000)
     assert lab.runtime.jobs == []
     index = lab.grow_until_due()
-    assert lab.flushes == 1, "the day files are handed over before the maker syncs them"
+    assert lab.flushes == 1, "the day files are handed over before the child syncs them"
     assert lab.keeper.is_running
     assert lab.snapshots() == []
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     assert lab.snapshots() == [index]
     assert lab.keeper.status()["snapshot_index"] == index
     assert not lab.keeper.is_running
@@ -108,16 +107,16 @@ def test_what_is_written_while_one_is_made_counts_for_the_next():
     lab.grow(index + 3)
     grown = lab.keeper.bytes_since - before
     assert grown > 0
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     assert lab.keeper.bytes_since == grown
 
 
 def test_the_next_one_comes_after_as_many_bytes_again():
     lab = Lab()
     first = lab.grow_until_due()
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     second = lab.grow_until_due()
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     assert lab.snapshots() == [first, second]
     assert lab.keeper.status()["snapshots_taken"] == 2
 
@@ -130,7 +129,7 @@ def test_one_at_a_time():
     assert len(lab.runtime.jobs) == 1
     with pytest.raises(ValueError, match="a snapshot is being taken already"):
         lab.keeper.take()
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     assert lab.keeper.last_index == index
 
 
@@ -140,7 +139,7 @@ def test_one_can_be_asked_for_at_any_time_but_not_of_nothing():
         lab.keeper.take()
     lab.grow(5)
     assert lab.keeper.take() == 5
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     assert lab.keeper.take() == 5, "that one is as new as can be"
     assert (lab.snapshots(), lab.keeper.taken) == ([5], 1)
 
@@ -148,7 +147,7 @@ def test_one_can_be_asked_for_at_any_time_but_not_of_nothing():
 def test_what_was_written_before_a_restart_counts():
     lab = Lab()
     index = lab.grow_until_due()
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     lab.grow(index + 4)
     written = lab.keeper.bytes_since
     lab.storage.close()
@@ -162,7 +161,7 @@ def test_what_was_written_before_a_restart_counts():
 def test_nothing_new_is_no_reason_however_large_the_journal():
     lab = Lab()
     index = lab.grow_until_due()
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     journal = lab.storage.journal
     for number in range(index + 1, LENGTH):
         journal.add(*STORY.entries[number])  # written, and not applied: no majority has it
@@ -176,8 +175,8 @@ def test_one_that_fails_is_tried_again_after_a_minute_and_the_journal_is_kept(ca
     lab = Lab()
     index = lab.grow_until_due()
     lab.disk.failure = OSError(28, "no space")
-    lab.disk.fail_in = 0
-    lab.runtime.run_job()
+    lab.disk.failing_call, lab.disk.fail_in = "write", 0
+    lab.runtime.run_jobs()
     lab.disk.fail_in = None
     assert "no space; trading continues and the journal is kept" in caplog.text
     assert (lab.keeper.failed, lab.keeper.taken, lab.fatal) == (1, 0, [])
@@ -185,7 +184,7 @@ def test_one_that_fails_is_tried_again_after_a_minute_and_the_journal_is_kept(ca
     lab.runtime.advance(59.5)
     assert lab.runtime.jobs == []
     lab.runtime.advance(1)
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     assert (lab.keeper.failed, lab.keeper.taken) == (1, 1)
     assert lab.snapshots() == [index]
 
@@ -195,11 +194,11 @@ def test_a_failure_does_not_forbid_to_ask_for_one():
     lab.grow(5)
     lab.keeper.take()
     lab.disk.failure = OSError(28, "no space")
-    lab.disk.fail_in = 0
-    lab.runtime.run_job()
+    lab.disk.failing_call, lab.disk.fail_in = "write", 0
+    lab.runtime.run_jobs()
     lab.disk.fail_in = None
     assert lab.keeper.take() == 5
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     assert lab.snapshots() == [5]
 
 
@@ -225,35 +224,85 @@ def test_once_no_peer_fetches_it_is_taken_at_once():
     assert len(lab.runtime.jobs) == 1
 
 
-def test_marks_that_differ_stop_the_node_before_the_journal_is_trimmed():
+def test_a_snapshot_has_the_state_of_its_entry_whatever_is_applied_meanwhile():
     lab = Lab()
-    first = lab.grow_until_due()
-    lab.runtime.run_job()
-    lab.grow_until_due()
-    mark = next(iter(lab.storage.replica.marks.values()))
-    mark.state_hash = "another"
-    lab.runtime.run_job()
-    (error,) = lab.fatal
-    assert isinstance(error, ReplicaDiverged)
-    assert f"at entry {mark.log_index} (event {mark.event_seq})" in str(error)
-    assert "this node's state was another, a replay of its journal gives" in str(error)
-    assert "keep its folder for analysis and follow the runbook" in str(error)
-    assert lab.storage.journal.first_index == 1
-    assert lab.keeper.last_index == first
+    index = lab.grow_until_due()
+    lab.grow(LENGTH)
+    lab.runtime.run_jobs()
+    snapshot = lab.storage.snapshots.load(index)
+    assert everything(restore(ExchangeService, snapshot)) == STORY.live[index]
+    header = snapshot.header
+    assert (header.entry, header.log_index, header.term) == STORY.entries[index]
+    assert header.next_event_seq == STORY.next_event_seqs[index]
+    assert (header.state_hash, header.derived) == (STORY.hashes[index], {"sink": index})
 
 
-@pytest.mark.parametrize("what", ["forgotten", "set again"])
-def test_a_mark_that_is_forgotten_or_was_set_again_is_no_difference(what: str):
+def test_the_day_files_are_durable_when_the_snapshot_is():
     lab = Lab()
-    lab.grow_until_due()
-    assert lab.storage.replica.marks
-    if what == "forgotten":
-        lab.storage.replica.marks.clear()
-    for mark in lab.storage.replica.marks.values():
-        mark.log_index += 1
-        mark.state_hash = "that of a later entry"
-    lab.runtime.run_job()
-    assert (lab.fatal, lab.keeper.taken) == ([], 1)
+    path = FOLDERS.events / "events-00000000000000000001.evt"
+    lab.disk.create(path).write_at(0, b"handed to the operating system, not more")
+    index = lab.grow_until_due()
+    lab.runtime.run_jobs()
+    lab.disk.lose_power()
+    assert lab.disk.read(path) == b"handed to the operating system, not more"
+    assert lab.snapshots() == [index]
+
+
+def test_a_snapshot_counts_only_once_the_journal_has_its_entry_on_disk():
+    lab = Lab()
+    lab.grow(5)
+    lab.grow(8, is_synced=False)
+    assert lab.keeper.take() == 8
+    for _ in range(10):
+        lab.runtime.run_jobs()
+        lab.runtime.advance(1)
+    assert (lab.snapshots(), lab.keeper.is_running) == ([], True)
+    lab.storage.journal.flush_sync()
+    lab.runtime.advance(1)
+    lab.runtime.run_jobs()
+    assert (lab.snapshots(), lab.keeper.is_running) == ([8], False)
+
+
+def test_the_draft_of_a_child_that_was_killed_is_removed():
+    lab = Lab()
+    index = lab.grow_until_due()
+    work, done = lab.runtime.jobs.pop()
+    work()
+    done(None, ChildFailed("its process ended with signal 9"))
+    lab.runtime.run_jobs()
+    assert lab.disk.list_directory(FOLDERS.snapshots) == []
+    assert f"after entry {index} was not made: its process ended" in lab.keeper.problem
+
+
+def test_a_damaged_snapshot_does_not_count_as_the_older_of_two():
+    lab = Lab()
+    indexes = []
+    for _ in range(2):
+        indexes.append(lab.grow_until_due())
+        lab.runtime.run_jobs()
+    name = lab.storage.snapshots.path(indexes[1]).as_posix()
+    lab.disk.set_content(name, lab.disk.content(name)[:-1] + b"?")
+    third = lab.grow_until_due()
+    lab.runtime.run_jobs()
+    lab.runtime.advance(1)
+    assert lab.snapshots() == [indexes[0], third]
+    assert lab.storage.journal.first_index == indexes[0]
+
+
+@pytest.mark.parametrize("members", [3, 5])
+@pytest.mark.parametrize("due_s", [0.0, 1.5, 7.9])
+def test_large_snapshots_that_are_due_together_start_in_turn(members, due_s, monkeypatch):
+    monkeypatch.setattr(keeper_module, "_SMALL_BYTES", AFTER_BYTES)
+    starts_s = []
+    for rank in range(members):
+        lab = Lab(rank=rank, members=members)
+        lab.runtime.advance(due_s)
+        lab.grow(LENGTH)
+        while not lab.runtime.jobs:
+            lab.runtime.advance(0.05)
+        starts_s.append(lab.runtime.time())
+    assert min(later - earlier for earlier, later in pairwise(sorted(starts_s))) > 1.9
+    assert max(starts_s) < due_s + 3 * members
 
 
 def test_a_disk_that_fails_when_one_begins_stops_the_node():
@@ -270,40 +319,30 @@ def test_a_disk_that_fails_when_one_begins_stops_the_node():
 
 def test_a_sync_of_day_files_that_fails_stops_the_node():
     lab = Lab()
-    lab.synced = [FOLDERS.events]
     lab.grow_until_due()
     lab.disk.failure = OSError(5, "bad disk")
     lab.disk.failing_call, lab.disk.fail_in = "sync", 0
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     (error,) = lab.fatal
     assert isinstance(error, UnsyncedDayFiles)
     assert f"{FOLDERS.events}: a sync failed ([Errno 5] bad disk)" in str(error)
     assert "start this node again: it rebuilds the data after its last snapshot" in str(error)
 
 
-def test_the_process_that_makes_snapshots_tells_of_day_files_that_are_not_synced(tmp_path: Path):
-    folders = NodeFolders(tmp_path, {})
-    journal = journal_module.Journal(folders.wal)
-    STORY.write(journal, 1, 5)
-    journal._destroy()
-    with pytest.raises(UnsyncedDayFiles, match="events: a sync failed"):  # there is no such folder
-        MakerProcess(ExchangeService, folders, "").make(5)
-
-
 def test_the_journal_keeps_what_lies_between_the_two_snapshots(monkeypatch):
     monkeypatch.setattr(journal_module, "_TRIM_ENTRIES", 4)
     lab = Lab()
     first = lab.grow_until_due()
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     lab.runtime.advance(1)
     assert lab.storage.journal.first_index == 1, "one snapshot alone may be damaged"
     second = lab.grow_until_due()
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     assert 1 < lab.storage.journal.first_index < first, "a little at a time"
     lab.runtime.advance(1)
     assert lab.storage.journal.first_index == first
     third = lab.grow_until_due()
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     lab.runtime.advance(1)
     assert lab.storage.journal.first_index == second
     assert lab.snapshots() == [second, third]
@@ -314,7 +353,7 @@ def test_after_a_trim_either_snapshot_may_be_damaged_or_neither(damaged: int):
     lab = Lab()
     for _ in range(2):
         lab.grow_until_due()
-        lab.runtime.run_job()
+        lab.runtime.run_jobs()
     lab.runtime.advance(1)
     lab.storage.close()
     index = lab.snapshots()[damaged]
@@ -325,16 +364,16 @@ def test_after_a_trim_either_snapshot_may_be_damaged_or_neither(damaged: int):
     assert again.storage.replica.service.state_hash() == STORY.hashes[LENGTH]
 
 
-def test_power_loss_at_any_call_of_the_maker_leaves_a_node_that_starts():
+def test_power_loss_at_any_call_of_a_snapshot_leaves_a_node_that_starts():
     call, ended = 0, False
     while not ended:
         for seed in range(6):
             lab = Lab(MemoryDisk(seed))
             first = lab.grow_until_due()
-            lab.runtime.run_job()
+            lab.runtime.run_jobs()
             second = lab.grow_until_due()
             lab.disk.fail_in = call
-            lab.runtime.run_job()
+            lab.runtime.run_jobs()
             ended = not lab.keeper.failed
             lab.disk.lose_power()
             again = Lab(lab.disk)
@@ -358,7 +397,7 @@ def test_status_tells_what_the_metrics_need():
         "journal_bytes_since_snapshot": 0,
     }
     index = lab.grow_until_due()
-    lab.runtime.run_job()
+    lab.runtime.run_jobs()
     facts = lab.keeper.status()
     path = SnapshotStore(lab.disk, FOLDERS.snapshots).path(index)
     assert facts["snapshot_bytes"] == lab.disk.file_size(path)

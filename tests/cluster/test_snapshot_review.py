@@ -12,20 +12,22 @@ from random import Random
 from typing import Any
 
 import pytest
+from replayed_snapshots import make_snapshot
 from snapshot_lab import NODE, SNAPSHOTS, ManualRuntime, MemoryDisk, Story, header_of
 
 from cluster.clients.port import ClientPort
 from cluster.codec import FrameKind, decode_node_frame, frame, unpack
 from cluster.consensus import guard
 from cluster.interface import AppliedBatch
-from cluster.replica import ClientRecord, StateMark
+from cluster.replica import ClientRecord
 from cluster.settings import Address
-from cluster.snapshots.keeper import ReplicaDiverged, SnapshotKeeper
-from cluster.snapshots.maker import SnapshotMade, make_snapshot
+from cluster.snapshots.keeper import SnapshotKeeper
+from cluster.snapshots.maker import write_draft
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.snapshots.receiver import SnapshotReceiver
 from cluster.snapshots.store import SnapshotStore
 from cluster.snapshots.transfer import SnapshotSender
+from cluster.snapshots.turns import Turns
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EventStore
 from cluster.storage.journal import Journal
@@ -352,10 +354,7 @@ def test_a_day_file_that_goes_while_the_maker_syncs_does_not_spoil_the_snapshot(
     story.write(storage.journal, 1, 20)
     for number in (1, 2):
         disk.put(FOLDERS.events / f"events-{number:020d}.evt", b"x")
-    made = make_snapshot(
-        ExchangeService, disk, FOLDERS.wal, FOLDERS.snapshots, 20, {}, [FOLDERS.events]
-    )
-    assert made.index == 20
+    assert write_draft(storage, 20, [b"state"]) == (5, None, "")
 
 
 def test_a_snapshot_that_does_not_fit_on_the_disk_gives_the_space_back(story: Story):
@@ -377,7 +376,7 @@ def test_a_snapshot_that_does_not_fit_on_the_disk_gives_the_space_back(story: St
 
     disk.create = full  # type: ignore[method-assign]
     with pytest.raises(OSError, match="No space"):
-        make_snapshot(ExchangeService, disk, FOLDERS.wal, FOLDERS.snapshots, 20, {}, [])
+        make_snapshot(disk, FOLDERS.wal, FOLDERS.snapshots, 20)
     assert disk.list_directory(SNAPSHOTS) == []
 
 
@@ -385,26 +384,16 @@ def test_a_snapshot_that_does_not_fit_on_the_disk_gives_the_space_back(story: St
 
 
 def keeper_of(storage: NodeStorage, runtime: ManualRuntime, fatal: list[BaseException]) -> Any:
-    def make(index: int) -> SnapshotMade:
-        return make_snapshot(
-            ExchangeService,
-            storage.disk,
-            FOLDERS.wal,
-            FOLDERS.snapshots,
-            index,
-            {},
-            [FOLDERS.events],
-        )
-
     return SnapshotKeeper(
         storage,
         storage.replica,
         runtime,  # type: ignore[arg-type]
-        make,
         after_bytes=100,
         position=lambda: storage.journal.last_index,
         flush_day_files=lambda: None,
-        is_fetched=lambda: False,
+        derived=dict,
+        is_in_use=lambda: False,
+        turns=Turns(0, 3, lambda: 0),
         on_fatal=fatal.append,
     )
 
@@ -432,7 +421,7 @@ def test_a_snapshot_that_is_made_while_its_node_closes_changes_nothing(story: St
     story.write(storage.journal, 1, 10)
     keeper = keeper_of(storage, runtime, fatal)
     keeper.take()
-    runtime.run_job()
+    runtime.run_jobs()
     story.write(storage.journal, 11, 20)
     keeper.take()
     work, done = runtime.jobs.pop()
@@ -513,22 +502,6 @@ def test_a_leader_keeps_leading_while_its_only_peer_fetches():
 
 
 # --- what stops a node although nothing is wrong with it ------------------------------------------
-
-
-def test_a_mark_that_was_set_anew_meanwhile_is_no_divergence(story: Story):
-    """A tool names its marks; a name that is used twice stands for the later place. The snapshot
-    knows the earlier one: every node that takes a snapshot at that moment would stop."""
-    disk, runtime, fatal = MemoryDisk(), ManualRuntime(), []
-    storage = NodeStorage(ExchangeService, disk, FOLDERS, segment_bytes=1 << 16)
-    story.write(storage.journal, 1, 20)
-    keeper = keeper_of(storage, runtime, fatal)
-    made = SnapshotMade(10, 100, 9, "hash of entry 10", 0.1, [("m", 9, 10, "hash of entry 10")], [])
-    storage.replica.marks["m"] = StateMark(19, 20, "hash of entry 20")
-    keeper._made(made, None)
-    assert not fatal
-    storage.replica.marks["m"] = StateMark(9, 10, "another hash of entry 10")
-    keeper._made(made, None)
-    assert isinstance(fatal[0], ReplicaDiverged)
 
 
 def test_a_client_that_reads_a_damaged_event_file_does_not_stop_the_node():
@@ -622,15 +595,13 @@ def test_a_follower_that_diverges_above_the_offered_snapshot_gets_what_it_needs(
 
 
 def test_a_maker_that_fails_is_not_started_again_with_every_heartbeat(story: Story):
-    """A follower needs a snapshot, there is none, and none can be made (the only one was damaged):
-    each maker reads all of the journal."""
+    """A follower needs a snapshot, there is none, and none can be made: each attempt forks."""
     disk, runtime, fatal = MemoryDisk(), ManualRuntime(), []
     storage = NodeStorage(ExchangeService, disk, FOLDERS, segment_bytes=1 << 16)
     story.write(storage.journal, 1, 20)
     keeper = keeper_of(storage, runtime, fatal)
-    keeper.make = lambda index: make_snapshot(
-        ExchangeService, disk, NODE / "nowhere", SNAPSHOTS, index, {}, []
-    )
+    disk.failure = OSError(5, "bad disk")
+    disk.failing_call, disk.fail_in = "create", 0
     for _ in range(100):
         keeper.take_at_once()
         while runtime.jobs:

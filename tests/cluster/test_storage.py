@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
+from replayed_snapshots import make_snapshot
 from snapshot_lab import NODE, SNAPSHOTS, MemoryDisk, Story, everything
 
-from cluster.interface import AppliedBatch
 from cluster.replica import SNAPSHOT_VERSION
-from cluster.snapshots.maker import MakerProcess, make_snapshot
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.snapshots.rebuild import rebuild
 from cluster.snapshots.store import SnapshotError, SnapshotStore
-from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal
 from cluster.storage.segment import JournalError
 from exchange.journals import describe
 from exchange.service import ExchangeService
-from harness.deadlines import scaled
 from harness.simulation.disk import PowerLoss
 
 FOLDERS = NodeFolders(NODE, {})
@@ -56,7 +51,7 @@ def write_snapshots(disk: MemoryDisk, *indexes: int, term: int = 1) -> None:
     store = SnapshotStore(other, SNAPSHOTS)
     mine = SnapshotStore(disk, SNAPSHOTS)
     for index in indexes:
-        make_snapshot(ExchangeService, other, FOLDERS.wal, SNAPSHOTS, index, {}, [])
+        make_snapshot(other, FOLDERS.wal, SNAPSHOTS, index)
         snapshot = store.load(index)
         mine.write(snapshot.header._replace(term=term), snapshot.parts)
 
@@ -334,33 +329,13 @@ def test_power_loss_at_any_call_of_a_trim_never_loses_an_entry_that_is_needed():
 # --- rebuild --------------------------------------------------------------------------------------
 
 
-class Counting:
-    """A derivation that has seen this many events."""
-
-    def __init__(self) -> None:
-        self.events: int | None = None
-        self.batches: list[AppliedBatch] = []
-
-    def on_batch(self, batch: AppliedBatch) -> None:
-        self.batches.append(batch)
-        assert self.events is not None
-        self.events += len(batch.events)
-
-    def snapshot(self) -> int:
-        assert self.events is not None
-        return self.events
-
-    def restore(self, state: int | None) -> None:
-        self.events = state or 0
-
-
 @pytest.mark.parametrize("snapshots", [(), (15,), (15, 28)])
 def test_a_rebuilt_state_is_that_of_a_replica_that_was_never_stopped(snapshots: tuple[int, ...]):
     disk = disk_with(*snapshots)
     store = SnapshotStore(disk, SNAPSHOTS)
     base = max(snapshots, default=0)
     for index in range(max(base, 1), LENGTH + 1):
-        rebuilt = rebuild(ExchangeService, disk, FOLDERS.wal, store, {}, upto_index=index)
+        rebuilt = rebuild(ExchangeService, disk, FOLDERS.wal, store, upto_index=index)
         assert everything(rebuilt.replica) == STORY.live[index]
         assert rebuilt.entry == STORY.entries[index]
         assert (rebuilt.base_index, rebuilt.replayed) == (base, index - base)
@@ -373,7 +348,7 @@ def test_at_an_event_the_state_is_the_one_after_the_entry_that_brought_it(
     disk = disk_with(*snapshots)
     store = SnapshotStore(disk, SNAPSHOTS)
     for event in range(1, STORY.next_event_seqs[LENGTH]):
-        rebuilt = rebuild(ExchangeService, disk, FOLDERS.wal, store, {}, upto_event_seq=event)
+        rebuilt = rebuild(ExchangeService, disk, FOLDERS.wal, store, upto_event_seq=event)
         index = rebuilt.entry[1]
         assert STORY.next_event_seqs[index - 1] <= event < STORY.next_event_seqs[index]
         assert everything(rebuilt.replica) == STORY.live[index]
@@ -390,7 +365,7 @@ def test_where_an_event_is_found_does_not_depend_on_where_snapshots_are():
         disk = disk_with(*snapshots)
         store = SnapshotStore(disk, SNAPSHOTS)
         assert (
-            rebuild(ExchangeService, disk, FOLDERS.wal, store, {}, upto_event_seq=event).entry[1]
+            rebuild(ExchangeService, disk, FOLDERS.wal, store, upto_event_seq=event).entry[1]
             == wanted
         )
 
@@ -407,42 +382,27 @@ def test_a_state_of_a_newer_program_is_refused_with_the_name_of_its_file():
     with pytest.raises(SnapshotError, match=rf"{store.path(20)}: .*{newer}"):
         open_storage(disk)
     with pytest.raises(SnapshotError, match=newer):
-        rebuild(ExchangeService, disk, FOLDERS.wal, store, {})
+        rebuild(ExchangeService, disk, FOLDERS.wal, store)
 
 
 def test_without_a_place_it_goes_as_far_as_entries_are_known_to_be_committed():
     for committed in (20, 33, LENGTH):
         disk = disk_with(15, committed=committed)
-        rebuilt = rebuild(ExchangeService, disk, FOLDERS.wal, SnapshotStore(disk, SNAPSHOTS), {})
+        rebuilt = rebuild(ExchangeService, disk, FOLDERS.wal, SnapshotStore(disk, SNAPSHOTS))
         assert everything(rebuilt.replica) == STORY.live[committed]
-
-
-def test_derivations_come_along_from_the_snapshot_or_from_the_beginning():
-    disk = MemoryDisk()
-    write_journal(disk, LENGTH, committed=LENGTH)
-    store = SnapshotStore(disk, SNAPSHOTS)
-    fresh = Counting()
-    fresh.restore(None)
-    make_snapshot(ExchangeService, disk, FOLDERS.wal, SNAPSHOTS, 15, {"count": fresh}, [])
-    resumed = Counting()
-    rebuild(ExchangeService, disk, FOLDERS.wal, store, {"count": resumed}, upto_index=30)
-    assert resumed.events == STORY.next_event_seqs[30] - 1
-    assert [batch.log_index for batch in resumed.batches] == list(range(16, 31))
-    with pytest.raises(JournalError, match="has no data for 'book': it was made without"):
-        rebuild(ExchangeService, disk, FOLDERS.wal, store, {"book": Counting()}, upto_index=30)
 
 
 def test_what_cannot_be_reached_is_said():
     disk = disk_with(15, 28, first=15, committed=33)
     store = SnapshotStore(disk, SNAPSHOTS)
     with pytest.raises(JournalError, match="ends with entry 40, 41 was asked for"):
-        rebuild(ExchangeService, disk, FOLDERS.wal, store, {}, upto_index=41)
+        rebuild(ExchangeService, disk, FOLDERS.wal, store, upto_index=41)
     last_event = STORY.next_event_seqs[33] - 1
     assert last_event + 1 < STORY.next_event_seqs[LENGTH]
     with pytest.raises(JournalError, match=f"committed is {last_event}, {last_event + 1} was ask"):
-        rebuild(ExchangeService, disk, FOLDERS.wal, store, {}, upto_event_seq=last_event + 1)
+        rebuild(ExchangeService, disk, FOLDERS.wal, store, upto_event_seq=last_event + 1)
     with pytest.raises(JournalError, match="begins with entry 15, and no snapshot reaches that"):
-        rebuild(ExchangeService, disk, FOLDERS.wal, store, {}, upto_event_seq=1)
+        rebuild(ExchangeService, disk, FOLDERS.wal, store, upto_event_seq=1)
 
 
 def test_nothing_is_changed_and_a_node_that_runs_is_no_obstacle():
@@ -450,7 +410,7 @@ def test_nothing_is_changed_and_a_node_that_runs_is_no_obstacle():
     storage = open_storage(disk)
     disk.calls.clear()
     assert (
-        rebuild(ExchangeService, disk, FOLDERS.wal, SnapshotStore(disk, SNAPSHOTS), {}).entry[1]
+        rebuild(ExchangeService, disk, FOLDERS.wal, SnapshotStore(disk, SNAPSHOTS)).entry[1]
         == LENGTH
     )
     assert disk.calls == []
@@ -459,7 +419,7 @@ def test_nothing_is_changed_and_a_node_that_runs_is_no_obstacle():
 
 def test_what_replay_shows_counts_orders_by_side():
     disk = disk_with(15)
-    rebuilt = rebuild(ExchangeService, disk, FOLDERS.wal, SnapshotStore(disk, SNAPSHOTS), {})
+    rebuilt = rebuild(ExchangeService, disk, FOLDERS.wal, SnapshotStore(disk, SNAPSHOTS))
     shown = json.loads(json.dumps(describe(rebuilt)))
     assert (shown["log_index"], shown["snapshot_index"], shown["replayed_entries"]) == (40, 15, 25)
     assert shown["state_hash"] == STORY.hashes[LENGTH]
@@ -497,7 +457,7 @@ class BusyDisk(MemoryDisk):
         return super().read(path)
 
 
-def test_the_maker_reads_a_journal_that_is_being_written():
+def test_a_replay_reads_a_journal_that_is_being_written():
     disk = BusyDisk()
     journal = Journal(FOLDERS.wal, segment_bytes=SEGMENT_BYTES, disk=disk)
     STORY.write(journal, 1, 12)
@@ -509,22 +469,22 @@ def test_the_maker_reads_a_journal_that_is_being_written():
             STORY.write(journal, index, index)
 
     disk.meanwhile = write_on
-    made = make_snapshot(ExchangeService, disk, FOLDERS.wal, SNAPSHOTS, 12, {}, [])
+    made = make_snapshot(disk, FOLDERS.wal, SNAPSHOTS, 12)
     disk.meanwhile = None
     assert journal.last_index > 14
-    assert made.index == 12
+    assert made.log_index == 12
     assert made.state_hash == STORY.hashes[12]
     rebuilt = rebuild(
-        ExchangeService, disk, FOLDERS.wal, SnapshotStore(disk, SNAPSHOTS), {}, upto_index=12
+        ExchangeService, disk, FOLDERS.wal, SnapshotStore(disk, SNAPSHOTS), upto_index=12
     )
     assert everything(rebuilt.replica) == STORY.live[12]
 
 
-def test_the_maker_reads_a_journal_whose_first_files_go_meanwhile():
+def test_a_replay_reads_a_journal_whose_first_files_go_meanwhile():
     disk = BusyDisk()
     journal = Journal(FOLDERS.wal, segment_bytes=SEGMENT_BYTES, disk=disk)
     STORY.write(journal, 1, LENGTH)
-    make_snapshot(ExchangeService, disk, FOLDERS.wal, SNAPSHOTS, 20, {}, [])
+    make_snapshot(disk, FOLDERS.wal, SNAPSHOTS, 20)
     segments = len(disk.files(FOLDERS.wal))
 
     def trim() -> None:
@@ -539,10 +499,7 @@ def test_the_maker_reads_a_journal_whose_first_files_go_meanwhile():
             trim()
 
     disk.meanwhile = trim_after_a_moment
-    assert (
-        make_snapshot(ExchangeService, disk, FOLDERS.wal, SNAPSHOTS, 33, {}, []).state_hash
-        == STORY.hashes[33]
-    )
+    assert make_snapshot(disk, FOLDERS.wal, SNAPSHOTS, 33).state_hash == STORY.hashes[33]
     assert len(disk.files(FOLDERS.wal)) < segments, "it did happen"
 
 
@@ -564,92 +521,8 @@ def test_a_flush_that_is_seen_in_part_is_looked_at_again_and_damage_is_not_for_e
     disk = TornReads()
     write_journal(disk, LENGTH, committed=LENGTH)
     disk.torn = 4
-    assert (
-        make_snapshot(ExchangeService, disk, FOLDERS.wal, SNAPSHOTS, 30, {}, []).state_hash
-        == STORY.hashes[30]
-    )
+    assert make_snapshot(disk, FOLDERS.wal, SNAPSHOTS, 30).state_hash == STORY.hashes[30]
     assert disk.torn == 0
     disk.torn = 1000
     with pytest.raises(JournalError, match=r"\.seg at byte"):
-        make_snapshot(ExchangeService, disk, FOLDERS.wal, SNAPSHOTS, 35, {}, [])
-
-
-def test_a_snapshot_says_what_it_was_made_of_and_the_day_files_are_synced_first():
-    disk = MemoryDisk()
-    write_journal(disk, LENGTH)
-    events = disk.create(FOLDERS.events / EVENT_FILE)
-    events.write_at(0, b"handed to the operating system, not more")
-    made = make_snapshot(ExchangeService, disk, FOLDERS.wal, SNAPSHOTS, 30, {}, [FOLDERS.events])
-    disk.lose_power()
-    assert disk.files(FOLDERS.events) == {EVENT_FILE: b"handed to the operating system, not more"}
-    snapshot = SnapshotStore(disk, SNAPSHOTS).load(30)
-    assert (made.index, made.size, made.event_seq) == (
-        30, snapshot.size, STORY.next_event_seqs[30] - 1,
-    )  # fmt: skip
-    header = snapshot.header
-    assert (header.entry, header.log_index, header.term) == STORY.entries[30]
-    assert header.next_event_seq == STORY.next_event_seqs[30]
-    assert header.state_hash == made.state_hash == STORY.hashes[30]
-    replica = rebuild(
-        ExchangeService, disk, FOLDERS.wal, SnapshotStore(disk, SNAPSHOTS), {}, upto_index=30
-    ).replica
-    assert made.marks == [
-        (name, mark.event_seq, mark.log_index, mark.state_hash)
-        for name, mark in replica.marks.items()
-    ]
-    assert made.marks, "a story without a mark proves nothing"
-
-
-# --- the maker as a process -----------------------------------------------------------------------
-
-
-def real_folders(tmp_path: Path) -> NodeFolders:
-    folders = NodeFolders(tmp_path / "node-1", {"itch": tmp_path / "node-1" / "itch"})
-    journal = Journal(folders.wal)
-    for index in range(1, 21):
-        journal.add(*STORY.entries[index])
-    journal._destroy()
-    for folder in (folders.snapshots, *folders.day.values()):
-        folder.mkdir(parents=True)
-    return folders
-
-
-def test_the_process_makes_the_snapshot_that_the_function_makes(tmp_path: Path):
-    folders = real_folders(tmp_path)
-    made = MakerProcess(ExchangeService, folders, "").make(15)
-    path = folders.snapshots / "00000000000000000015.snapshot"
-    assert (made.index, made.size) == (15, path.stat().st_size)
-    assert made.state_hash == STORY.hashes[15]
-    content = path.read_bytes()
-    again = make_snapshot(ExchangeService, RealDisk(), folders.wal, folders.snapshots, 15, {}, [])
-    assert path.read_bytes() == content
-    assert again.marks == made.marks
-
-
-def test_a_process_that_fails_says_why_in_one_sentence(tmp_path: Path):
-    folders = real_folders(tmp_path)
-    with pytest.raises(SnapshotError) as caught:
-        MakerProcess(ExchangeService, folders, "").make(21)
-    assert str(caught.value) == (
-        f"the snapshot after entry 21 was not made: {folders.wal}: ends with entry 20, 21 was "
-        "asked for (exit code 1)"
-    )
-    assert list(folders.snapshots.iterdir()) == []
-
-
-def test_a_process_whose_node_is_gone_ends(tmp_path: Path):
-    folders = real_folders(tmp_path)
-    arguments = ["15", "exchange.service:ExchangeService", "waits:derivations"]
-    arguments += [str(folders.wal), str(folders.snapshots)]
-    (tmp_path / "waits.py").write_text(
-        "import time\ndef derivations():\n    time.sleep(600)\n    return {}\n"
-    )
-    with subprocess.Popen(
-        [sys.executable, "-m", "cluster.snapshots.maker", *arguments],
-        stdin=subprocess.PIPE,
-        env={"PYTHONPATH": f"{Path(__file__).parents[2]}:{tmp_path}"},
-    ) as process:
-        assert process.stdin is not None
-        process.stdin.close()
-        assert process.wait(scaled(60)) == 1
-    assert list(folders.snapshots.iterdir()) == []
+        make_snapshot(disk, FOLDERS.wal, SNAPSHOTS, 35)

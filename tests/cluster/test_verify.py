@@ -7,9 +7,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from replayed_snapshots import make_snapshot
 from snapshot_lab import Story
 
-from cluster.snapshots.maker import make_snapshot
 from cluster.snapshots.store import snapshot_name
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal, JournalError
@@ -252,7 +252,7 @@ def test_a_snapshot_under_the_name_of_another_entry_is_found(tmp_path: Path):
     journal._destroy()
     snapshots = tmp_path / "snapshots"
     snapshots.mkdir()
-    make_snapshot(ExchangeService, RealDisk(), tmp_path / "wal", snapshots, 15, {}, [])
+    make_snapshot(RealDisk(), tmp_path / "wal", snapshots, 15)
     assert verify(ExchangeService, [tmp_path]).ok
     (snapshots / snapshot_name(15)).rename(snapshots / snapshot_name(16))
     assert "it belongs to entry 15" in verify(ExchangeService, [tmp_path]).problems[0].what

@@ -173,6 +173,7 @@ MAY_ASK: Final = {
     "audit": {"operator", "page"},
     "transfer": {"operator"},
     "snapshot": {"operator"},
+    "check": {"operator"},
 }
 MAY_HEAR: Final = {
     # whose events: who gets them

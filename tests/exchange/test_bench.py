@@ -192,6 +192,9 @@ def test_throughput_prints_what_the_contract_says(entry: str) -> None:
     }  # fmt: skip
     assert facts["cpu_s"].keys() == processes
     assert facts["cpu_us_per_order"].keys() == {*processes, "total"}
+    of_exchange_s = sum(facts["cpu_s"].values()) - facts["cpu_s"]["clients"]
+    share = pytest.approx(facts["cpu_s"]["node-children"] / of_exchange_s, abs=0.02)
+    assert (facts["snapshots"]["taken"], facts["snapshots"]["cpu_share"]) == (0, share)
     busiest = facts["busiest"]
     of_servers = {name: facts["cpu_s"][name] for name in processes - {"clients", "node-children"}}
     assert of_servers[busiest["process"]] == max(of_servers.values())

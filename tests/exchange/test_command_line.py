@@ -18,10 +18,10 @@ import click
 import pytest
 from click.testing import CliRunner
 from edited_files import set_key
+from replayed_snapshots import make_snapshot
 
 from cluster.codec import ClientFrame, encode_batch, pack_commands
 from cluster.server.admission.passwords import PasswordHash
-from cluster.snapshots.maker import make_snapshot
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal
 from exchange.cli import cli
@@ -31,7 +31,6 @@ from exchange.config.file import load, reference_data
 from exchange.config.settings import feed_settings
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import pid_path, running_pid
-from exchange.service import ExchangeService
 from harness.deadlines import scaled
 from harness.local import LocalExchange, local_exchange
 from harness.ports import free_base_port
@@ -337,7 +336,7 @@ def node_folder(tmp_path: Path, *, trimmed: bool = False) -> Path:
         journal.add(b"\0" + encode_batch(index, [frame], RULES_VERSION), index, 1)
     journal.flush_sync()
     (folder / "snapshots").mkdir()
-    make_snapshot(ExchangeService, RealDisk(), folder / "wal", folder / "snapshots", 4, {}, [])
+    make_snapshot(RealDisk(), folder / "wal", folder / "snapshots", 4)
     if trimmed:
         while journal.trim(4):
             pass

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 from edited_files import set_key
+from replayed_snapshots import make_snapshot
 
 from cluster.codec import ClientFrame, encode_batch, pack_commands
-from cluster.snapshots.maker import make_snapshot
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal
 from exchange.config.differences import DIFFERS, differences, unknown_sessions
@@ -22,7 +22,6 @@ from exchange.config.file import Config, load, parse
 from exchange.config.protection import Protection, protection_command
 from exchange.config.settings import node_settings
 from exchange.new_folder import write_exchange_folder
-from exchange.service import ExchangeService
 from exchange.stored_configuration import stored_configuration
 from harness.deadlines import scaled
 from harness.local import LocalExchange, local_exchange, wait_for
@@ -137,7 +136,7 @@ def test_the_folder_of_a_stopped_node_tells_what_it_holds(
     journal.flush_sync()
     (folder / "snapshots").mkdir()
     if has_snapshot:
-        make_snapshot(ExchangeService, RealDisk(), folder / "wal", folder / "snapshots", 2, {}, [])
+        make_snapshot(RealDisk(), folder / "wal", folder / "snapshots", 2)
         while journal.trim(2):
             pass
     journal.setRaftCommitIndex(3)

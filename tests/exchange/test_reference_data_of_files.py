@@ -106,7 +106,7 @@ def begin(config: Config) -> ExchangeStateMachine:
 
     def apply(commands: Iterable[Command]) -> None:
         events = machine.apply_all(commands, NOW_NS)
-        feed.on_batch(AppliedBatch(1, 1, NOW_NS, 1, events))
+        feed.messages(AppliedBatch(1, 1, NOW_NS, 1, events))
 
     apply(unpack_commands(pack_commands([*node_settings(config, 1).first_commands])))
     days = trading_days(config)

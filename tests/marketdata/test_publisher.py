@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from order_flow import OrderFlow
 
 from cluster.codec import pack, unpack
-from cluster.interface import AppliedBatch, Derivation, EventSink, NodeRole
+from cluster.interface import AppliedBatch, EventSink, NodeRole
 from cluster.settings import Address
 from harness.deadlines import scaled
 from marketdata.feed import ItchFeed
@@ -238,12 +238,11 @@ def test_a_query_of_nonsense_is_refused_with_a_sentence(tmp_path: Path, request_
 
 
 def snapshot_of(batches: list[AppliedBatch]) -> Any:
-    """What a snapshot holds for the publisher, as the process that makes snapshots finds it."""
-    derivation: Derivation = ItchFeed()
-    derivation.restore(None)
+    """What a snapshot holds for the publisher after these batches."""
+    feed = ItchFeed()
     for batch in batches:
-        derivation.on_batch(batch)
-    return unpack(pack(derivation.snapshot()))
+        feed.messages(batch)
+    return unpack(pack(feed.snapshot()))
 
 
 @given(
