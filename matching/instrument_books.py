@@ -9,10 +9,10 @@ that is too small for them has to skip them. See docs/trading-rules.md.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field
 from heapq import merge
-from itertools import chain, takewhile
+from itertools import chain, islice, takewhile
 from typing import Final, Generic, TypeAlias
 
 from matching.minimum_quantity_orders import AvailableQuantity, MinimumQuantityOrders
@@ -22,11 +22,11 @@ from matching.self_trade_groups import SelfTradeGroups
 from matching.types import (
     BUY,
     SELL,
+    Barred,
     BookOrder,
     Executed,
     OutOfRange,
     Prevented,
-    Refreshed,
     ReserveExecuted,
     SelfTradeAction,
     is_better,
@@ -34,7 +34,7 @@ from matching.types import (
     opposite_side,
 )
 
-BookEvent: TypeAlias = Executed | ReserveExecuted | Refreshed | Prevented | OutOfRange
+BookEvent: TypeAlias = Executed | ReserveExecuted | Prevented | OutOfRange | Barred
 
 
 Offer: TypeAlias = tuple[int, int, OrderBook[O] | OrderPool[O], O | None]
@@ -46,8 +46,7 @@ FreeRange: TypeAlias = Callable[[int | None], tuple[int, int]]
 is at the given price. With None, only past trades count."""
 
 _FEW_ORDERS: Final = 500
-"""Up to this many orders are examined individually; beyond it, all self-trade groups are
-counted."""
+"""A search passes at most so many orders that their self-trade group keeps from trading."""
 
 
 @dataclass(slots=True, eq=False)
@@ -72,24 +71,31 @@ class InstrumentBooks(Generic[O]):
         self.groups = SelfTradeGroups(self.displayed, self.hidden, self.minimum_quantity)
 
     def sweep(
-        self, order: O, limit: int | None, free_range: FreeRange | None = None
-    ) -> Iterator[BookEvent]:
+        self,
+        order: O,
+        limit: int | None,
+        reserves: deque[O],
+        free_range: FreeRange | None = None,
+        is_barred: Callable[[O], bool] | None = None,
+    ) -> Iterator[BookEvent | None]:
         """Match an incoming order up to `limit` (None: any price), yielding one event at a time.
 
+        None precedes each step. There the caller may abandon the sweep, and continue it with a new
+        one. `reserves` holds the icebergs of one price whose displayed part has traded. They stay
+        out of the book until the sweep has taken their reserve, or the caller has `refresh`ed them.
+
         The first trade outside `free_range` (None: unbounded) ends the sweep with OutOfRange,
-        unless the resting order has a minimum quantity; such an order is skipped. While the caller
-        holds an event, the orders show the state right after it and must not be changed. The sweep
-        neither checks the incoming order's minimum quantity (see `tradable_qty`) nor rests the
-        order. Each resting order trades at most twice: displayed part, then reserve.
+        unless the resting order has a minimum quantity; such an order is skipped. The caller must
+        remove an order that is Barred. Otherwise, while it holds an event, the orders show the
+        state right after it and must not be changed. The sweep neither checks the incoming order's
+        minimum quantity (see `count_shares`) nor rests the order. Each resting order trades at most
+        twice: displayed part, then reserve.
         """
         side = opposite_side(order.side)
         queue = self.minimum_quantity.queue(side)
         with_minimum = (
             next(queue, None) if self.minimum_quantity.accept(side, order.leaves_qty) else None
         )
-        # Icebergs of one price whose displayed part has traded. They stay out of the book until the
-        # sweep has taken their reserve or ends.
-        reserves: deque[O] = deque()
         while order.leaves_qty > 0:
             # Skip resting orders whose minimum exceeds the leaves, for the rest of the sweep.
             while (
@@ -100,6 +106,7 @@ class InstrumentBooks(Generic[O]):
                 with_minimum = next(queue, None)
             resting = self._first_to_trade(side, with_minimum)
             if reserves and (resting is None or not _is_displayed_at(reserves[0].price, resting)):
+                yield None
                 yield self._meet_reserve(order, reserves)
                 continue
             if resting is None or not is_within(resting.price, order.side, limit):
@@ -108,6 +115,10 @@ class InstrumentBooks(Generic[O]):
                 with_minimum = next(queue, None)
                 if _is_out_of_range(resting.price, free_range):
                     continue  # it may rest indefinitely at a price that would cause a halt
+            yield None
+            if is_barred is not None and is_barred(resting):
+                yield Barred(resting)
+                continue
             if _are_of_one_group(order, resting):
                 yield self._prevent(order, resting)
             elif _is_out_of_range(resting.price, free_range):
@@ -119,11 +130,16 @@ class InstrumentBooks(Generic[O]):
                 yield self._executed(order, resting, quantity)
             if resting.display_qty and resting.shown_qty == 0 and resting.leaves_qty > 0:
                 self.remove(resting)
+                resting.level = reserves
                 reserves.append(resting)
-        for resting in reserves:
-            resting.order_reference_number = self.next_number()
-            self.rest(resting)
-            yield Refreshed(resting)
+
+    def refresh(self, reserves: deque[O]) -> O:
+        """Display the next part of the first iceberg that a sweep has left, and return it."""
+        resting = reserves.popleft()
+        resting.level = None
+        resting.order_reference_number = self.next_number()
+        self.rest(resting)
+        return resting
 
     def rest(self, order: O) -> None:
         """Append an order that has finished matching to its price level."""
@@ -190,7 +206,7 @@ class InstrumentBooks(Generic[O]):
         quantity = min(order.leaves_qty, resting.leaves_qty)
         resting.leaves_qty -= quantity
         if resting.leaves_qty == 0:
-            reserves.popleft()
+            reserves.popleft().level = None
         if _are_of_one_group(order, resting):
             order.leaves_qty -= quantity
             return Prevented(resting, order, quantity, resting.price, quantity, quantity, 0)
@@ -242,19 +258,22 @@ class InstrumentBooks(Generic[O]):
                 first = other
         return first
 
-    def tradable_qty(self, order: O, limit: int | None, free_range: FreeRange | None = None) -> int:
-        """Return the shares that `sweep` would execute now, if `limit` is within the order's
-        `reach`. O(levels and minimum-quantity orders met, plus all orders of levels that contain
-        its self-trade group).
+    def count_shares(
+        self,
+        order: O,
+        limit: int | None,
+        free_range: FreeRange | None = None,
+        is_barred: Callable[[O], bool] | None = None,
+    ) -> Iterator[int]:
+        """Count the shares that `sweep` would execute now, if `limit` is within the order's
+        `reach`. Yield the sum so far after each step, which is O(1): one price level, or one order
+        where it matters whose it is. Nothing may change the books until the last step.
 
         An order of the same group does not count. Unless that order would be canceled, the orders
         behind it do not count either.
         """
         side = opposite_side(order.side)
         sign = 1 if side == SELL else -1
-        own_prices: Collection[int] | None = None  # unknown: check each order
-        if order.self_trade_group is None or self.groups.is_known or self._meets_many(order, limit):
-            own_prices = self.groups.prices_of(side, order.self_trade_group)
         # At equal prices the earlier source comes first, because merge is stable.
         minimum_queue = self.minimum_quantity.queue(side)
         queue: Iterator[Offer[O]] = merge(
@@ -264,39 +283,38 @@ class InstrumentBooks(Generic[O]):
             key=lambda offer: sign * offer[0],
         )
         cancels_resting = order.self_trade_action == SelfTradeAction.CANCEL_OLDEST
-        left = order.leaves_qty
+        shares = 0
         for price, offered, place, with_minimum in queue:
-            if left == 0 or not is_within(price, order.side, limit):
+            if shares >= order.leaves_qty or not is_within(price, order.side, limit):
                 break
-            quantity, is_stopped = offered, False
-            if with_minimum is not None:
-                if _is_passed_over(left, with_minimum) or _is_out_of_range(price, free_range):
-                    continue
-                if _are_of_one_group(order, with_minimum):
-                    quantity, is_stopped = 0, not cancels_resting
-            elif own_prices is None or price in own_prices:
-                orders = place.orders_at(side, price)
-                quantity, is_stopped = _beside_own_group(order, orders, cancels_resting)
-            left -= min(left, quantity)
-            if is_stopped:
-                break
-        return order.leaves_qty - left
+            if with_minimum is not None and (
+                _is_passed_over(order.leaves_qty - shares, with_minimum)
+                or _is_out_of_range(price, free_range)
+            ):
+                yield shares
+            elif order.self_trade_group is None and is_barred is None:
+                yield (shares := shares + offered)
+            else:
+                reserves = 0  # they trade after all displayed shares of their price
+                orders = place.orders_at(side, price) if with_minimum is None else (with_minimum,)
+                for resting in orders:
+                    if is_barred is not None and is_barred(resting):
+                        pass
+                    elif not _are_of_one_group(order, resting):
+                        shares += resting.shown_qty or resting.leaves_qty
+                        reserves += resting.leaves_qty - (resting.shown_qty or resting.leaves_qty)
+                    elif not cancels_resting:
+                        return
+                    yield shares
+                if reserves:
+                    yield (shares := shares + reserves)
 
-    def _meets_many(self, order: O, limit: int | None) -> bool:
-        """Whether an order would meet so many orders that counting all groups is cheaper.
-        O(levels)."""
-        side, count = opposite_side(order.side), 0
-        for place in (self.displayed, self.hidden):
-            for price, _, order_count in place.levels(side):
-                if count > _FEW_ORDERS or not is_within(price, order.side, limit):
-                    break
-                count += order_count
-        return count > _FEW_ORDERS
-
-    def would_take(self, order: O, limit: int, free_range: FreeRange | None = None) -> bool:
+    def would_take(
+        self, order: O, limit: int, free_range: FreeRange | None, *, is_bounded: bool
+    ) -> bool:
         """Whether an order would trade if it arrived now. O(orders skipped, or of its own group,
-        before the first trade)."""
-        left = order.leaves_qty
+        before the first trade). With `is_bounded`, meeting very many of its group counts as one."""
+        left, own_orders = order.leaves_qty, 0
         sign = 1 if order.side == BUY else -1
         queues = self._queues(opposite_side(order.side))
         for resting in merge(*queues, key=lambda resting: sign * resting.price):
@@ -306,7 +324,8 @@ class InstrumentBooks(Generic[O]):
                 resting.has_minimum_qty and _is_out_of_range(resting.price, free_range)
             ):
                 continue
-            if not _are_of_one_group(order, resting):
+            own_orders += 1
+            if not _are_of_one_group(order, resting) or (is_bounded and own_orders > _FEW_ORDERS):
                 return True
             if order.self_trade_action == SelfTradeAction.DECREMENT:
                 left -= min(left, resting.leaves_qty)
@@ -316,10 +335,13 @@ class InstrumentBooks(Generic[O]):
                 break
         return False
 
-    def best_orders(self, side: int, accepts: Callable[[int], bool]) -> list[O]:
-        """The orders of each of `_queues` up to the first price that is not accepted. O(result)."""
+    def best_orders(
+        self, side: int, accepts: Callable[[int], bool], most: int | None = None
+    ) -> list[O]:
+        """The orders of each of `_queues`, at most `most` of each, up to the first price that is
+        not accepted. O(result)."""
         heads = (takewhile(lambda order: accepts(order.price), each) for each in self._queues(side))
-        return list(chain.from_iterable(heads))
+        return list(chain.from_iterable(islice(head, most) for head in heads))
 
     def _queues(self, side: int) -> tuple[Iterator[O], ...]:
         """The displayed, the hidden and the minimum-quantity orders of a side, each in priority
@@ -477,21 +499,6 @@ def _better_of(one: int | None, other: int | None, side: int) -> int | None:
 def _offers_of(place: OrderBook[O] | OrderPool[O], side: int) -> Iterator[Offer[O]]:
     for price, quantity, _ in place.levels(side):
         yield price, quantity, place, None
-
-
-def _beside_own_group(
-    order: BookOrder, others: Iterable[BookOrder], cancels_resting: bool
-) -> tuple[int, bool]:
-    """Return the shares that an order would trade in a level that may contain its own group, and
-    whether that group stops it. Reserves trade after all displayed shares."""
-    total = shown = 0
-    for resting in others:
-        if not _are_of_one_group(order, resting):
-            total += resting.leaves_qty
-            shown += resting.shown_qty or resting.leaves_qty
-        elif not cancels_resting:
-            return shown, True
-    return total, False
 
 
 def _is_passed_over(quantity: int, resting: BookOrder) -> bool:

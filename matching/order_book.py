@@ -17,7 +17,15 @@ from itertools import islice, pairwise
 from typing import Final, Generic, TypeVar, cast
 
 from matching.level_keys import LevelKeys
-from matching.types import BookOrder, Executed, OrderType, Side, TimeInForce
+from matching.types import (
+    BookOrder,
+    Executed,
+    OrderType,
+    Side,
+    TimeInForce,
+    is_within,
+    opposite_side,
+)
 
 O = TypeVar("O", bound=BookOrder)  # noqa: E741  the caller's own class of orders
 
@@ -290,6 +298,19 @@ class OrderBook(Generic[O]):
             )
             known[reference] = order
             own.append(order)
+
+    def meets_more_than(self, most: int, side: int, quantity: int, limit: int) -> bool:
+        """Whether an incoming order would trade with more than `most` orders. O(most)."""
+        best = self.best_ask if side == _BUY else self.best_bid
+        if best is None or quantity <= most or not is_within(best, side, limit):
+            return False
+        for met, resting in enumerate(self.orders(opposite_side(side))):
+            if quantity <= 0 or not is_within(resting.price, side, limit):
+                break
+            if met == most:
+                return True
+            quantity -= resting.leaves_qty
+        return False
 
     def find(self, order_reference_number: int) -> O | None:
         """The resting order with this number."""

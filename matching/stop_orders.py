@@ -14,7 +14,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from itertools import chain
+from itertools import chain, islice
 from operator import attrgetter
 from typing import Any, Final, Generic, Protocol, TypeVar
 
@@ -198,16 +198,19 @@ class StopOrders(Generic[O]):
         self._side(order).remove(order)
         self.quiet_low, self.quiet_high = self._quiet_prices()
 
-    def on_trade(self, price: int) -> list[O]:
+    def on_trade(self, price: int, most: int | None = None) -> list[O]:
         """Remove and return the orders that a trade triggers: buys from the lowest stop price, then
-        sells from the highest, oldest first at equal prices. Trailing stops follow the price."""
+        sells from the highest, oldest first at equal prices. Trailing stops follow the price.
+        If the result has `most` orders, the caller must repeat the call before the next trade."""
         if self.quiet_low <= price <= self.quiet_high:
             return []
-        triggered = [*self._buys.take_triggered(price), *self._sells.take_triggered(price)]
+        of_sides = chain(self._buys.take_triggered(price), self._sells.take_triggered(price))
+        triggered = list(islice(of_sides, most))
         for order in triggered:
             order.level = None
-        self._buys.follow(price)
-        self._sells.follow(price)
+        if len(triggered) != most:
+            self._buys.follow(price)
+            self._sells.follow(price)
         self.quiet_low, self.quiet_high = self._quiet_prices()
         return triggered
 

@@ -163,11 +163,10 @@ class ReserveExecuted(NamedTuple):
     trade: Executed
 
 
-class Refreshed(NamedTuple):
-    """An iceberg's displayed part has traded. The next part rests last in its level under a new
-    order reference number."""
+class Barred(NamedTuple):
+    """The incoming order meets `resting`, which must not trade."""
 
-    order: BookOrder
+    resting: BookOrder
 
 
 class OutOfRange(NamedTuple):

@@ -69,17 +69,18 @@ class Store:
         commands: bytes,
         events: Events,
         next_event_seq: int,
-        closed_kept: int,
+        bounds: tuple[int, int, int, int],
         carry_out: Callable[[Any, int, bytes], None],
-        finish: Callable[[Any, int, int, int, Any], None],
+        finish: Callable[[Any, int, int, int, Any, Any], None],
         /,
     ) -> None:
         """Carry out a msgpack array of commands and append their events.
 
         `carry_out(events, event_seq, command)` gets each command that the core leaves to Python.
-        `finish(events, event_seq, place, last_match_number, listing)` ends a command after which a
-        meter must be read, or other orders of `listing` (else None) may take turns. Its events
-        start at `place`, and its trades behind that match number.
+        `finish(events, event_seq, place, last_match_number, session, listing)` ends a command after
+        which a meter must be read, or its events count against the budget, or other orders of
+        `listing` (else None) may take turns. Its events start at `place`, and its trades behind
+        that match number. `bounds` are CLOSED_ORDERS_KEPT, FEW_ORDERS, FEW_PEGS and FEW_EVENTS.
         """
 
     def add_session(self, session: Any, /) -> int: ...
@@ -171,6 +172,8 @@ class Store:
     ) -> int: ...
     def end_load(self) -> None:
         """Open the named orders that are not closed, and sort the sets by reference number."""
+    def member_count_of(self, order_set: int, account: str, /) -> int: ...
+    def moving_pegs(self, order_set: int, after: int, bid: int, ask: int, /) -> list[Any]: ...
 
 class FeedOrders:
     """marketdata.feed_orders.FeedOrders"""

@@ -16,7 +16,8 @@ from typing import Final
 import native
 from native.events import PackedEvents, unpack
 from oms.commands import Command, CommandKind, ContinueWork
-from oms.events import Event, EventKind
+from oms.dispatch import Dispatcher
+from oms.events import Event
 from oms.handlers import (
     account_commands,
     account_orders,
@@ -33,14 +34,14 @@ from oms.handlers import (
     user_commands,
     watchlist_commands,
 )
-from oms.handlers.account_commands import RefusedError
 from oms.operators.approvals import with_approval, with_overtaking
 from oms.operators.declaration import Handler
 from oms.operators.table import DECLARED
-from oms.state import sessions
+from oms.state import sessions, work
 from oms.state.exchange_state import ExchangeState
 from oms.state.invariants import check_invariants
 from oms.state.parts import Part
+from oms.state.sessions import Session
 from oms.state.snapshot import hash_state, restore_parts, snapshot_parts
 from oms.state.trading_state import Listing
 from oms.trading.blocks import watch_limits
@@ -83,7 +84,6 @@ HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.REPLACE_BY_LATE_ORDER: replace_commands.replace_by_late_order,
     CommandKind.CLOCK_TICK: market_commands.clock_tick,
     CommandKind.STATE_OPENING: state_opening,
-    CommandKind.CONTINUE_WORK: market_commands.continue_work,
     CommandKind.LOAD_REFERENCE_DATA: market_commands.load_reference_data,
     CommandKind.SCHEDULE_TRADING_DAY: market_commands.schedule_trading_day,
     CommandKind.QUERY_ACCOUNT: account_commands.query_account,
@@ -99,19 +99,17 @@ HANDLERS: Final[dict[int, Handler]] = {
     **dict.fromkeys(DECLARED, partial(with_approval, DECLARED)),
 }
 """The handler of each command kind: it changes the state and returns the events. The commands of
-operators are declared in oms/operators."""
-
-_HANDLER_OF: Final[dict[int, Handler]] = {int(kind): each for kind, each in HANDLERS.items()}
-"""HANDLERS keyed by plain integers, which are faster to look up than enumeration members."""
+operators are declared in oms/operators, and the dispatcher handles ContinueWork."""
 
 
 class ExchangeStateMachine:
     """Applies the rules of the exchange to an ExchangeState. Each node has one instance."""
 
-    __slots__ = ("python_commands", "state")
+    __slots__ = ("_dispatcher", "python_commands", "state")
 
     def __init__(self, state: ExchangeState | None = None) -> None:
         self.state = ExchangeState() if state is None else state
+        self._dispatcher = Dispatcher(self.state, HANDLERS)
         self.python_commands = 0
         """Commands of `apply_packed` that ran in Python, whole or in part. Not in the state."""
 
@@ -155,24 +153,33 @@ class ExchangeStateMachine:
             self.python_commands += len(unpacked)
             events.extend(self._carry_out(unpacked, first_event_seq))
             return
-        kept, carry_out = sessions.CLOSED_ORDERS_KEPT, self._carry_out_packed
-        state.store.apply(state, commands, events, first_event_seq, kept, carry_out, self._finish)
+        bounds = sessions.CLOSED_ORDERS_KEPT, work.FEW_ORDERS, work.FEW_PEGS, work.FEW_EVENTS
+        carry_out = self._carry_out_packed
+        state.store.apply(state, commands, events, first_event_seq, bounds, carry_out, self._finish)
 
     def _carry_out_packed(self, events: PackedEvents, event_seq: int, command: bytes) -> None:
         self.python_commands += 1
         events.extend(self._carry_out((unpack(command),), event_seq))
 
     def _finish(
-        self, events: PackedEvents, event_seq: int, place: int, traded: int, listing: Listing | None
+        self,
+        events: PackedEvents,
+        event_seq: int,
+        place: int,
+        traded: int,
+        session: Session,
+        listing: Listing | None,
     ) -> None:
         """Finish a command of the compiled core as `_carry_out` does. In `listing`, other orders
         may have to take turns."""
         self.python_commands += 1
         state = self.state
+        state.work.start_command()
         if listing is not None:
             events.extend(SpecialTrading(state, listing).settle())
         if state.ledger is not None:
             events.extend(watch_limits(state))
+        events.extend(self._dispatcher.charge(session.name, len(events) - place))
         if state.match_numbers.last != traded:
             state.trades.remember(event_seq, events[place:], state.match_numbers.last)
 
@@ -181,24 +188,17 @@ class ExchangeStateMachine:
         state.last_time_ns = max(state.last_time_ns, now_ns)
         if state.retired_names:
             state.free_retired_names()
+        if state.waiting.paused:
+            self._dispatcher.end_pauses()
 
     def _carry_out(self, commands: Iterable[Command], first_event_seq: int) -> list[Event]:
         state = self.state
-        handler_of = _HANDLER_OF.get
+        dispatch = self._dispatcher.dispatch
         events: list[Event] = []
         match_numbers = state.match_numbers
         traded = match_numbers.last
         for command in commands:
-            handler = handler_of(command[0])
-            if handler is None:
-                raise ValueError(f"no command has the kind {command[0]}: {command!r}")
-            try:
-                made = handler(state, command)
-            except RefusedError as problem:
-                made = [(int(EventKind.COMMAND_REFUSED), "", str(problem))]
-            ledger = state.ledger
-            if ledger is not None and ledger.touched:
-                made += watch_limits(state)
+            made = dispatch(command)
             if match_numbers.last != traded:
                 traded = match_numbers.last
                 state.trades.remember(first_event_seq + len(events), made, traded)
@@ -208,7 +208,8 @@ class ExchangeStateMachine:
 
     def continuation(self) -> Command | None:
         """Return the command that continues mass cancels and other long work, if there is any."""
-        is_pending = self.state.cancels.waiting or self.state.work.waiting
+        state = self.state
+        is_pending = state.cancels.waiting or state.work.waiting or state.waiting.count
         return ContinueWork(CommandKind.CONTINUE_WORK) if is_pending else None
 
     @property

@@ -36,6 +36,9 @@ class Rules:
         """Cancels of many orders proceed in parts (ContinueWork), also after an emergency close."""
         self.bounds_cancels = since_5
         """A part of a mass cancel is bounded by what it visits, and sessions take turns."""
+        self.works_in_pieces = since_5
+        """Large sweeps, chains of stop orders and moves of pegged orders continue in later entries,
+        and commands wait for them. A post-only order passes only so many of its own group."""
         self.replace_may_omit_time_in_force = since_5
         """A ReplaceOrder with SAME_TIME_IN_FORCE keeps the order's time in force."""
 

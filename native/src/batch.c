@@ -1,5 +1,5 @@
 /* The commands of one log entry, from their bytes to the bytes of their events:
- * ExchangeStateMachine._carry_out is the reference. */
+ * oms.dispatch.Dispatcher is the reference. */
 #include "accounts.h"
 #include "run.h"
 
@@ -15,6 +15,11 @@ static void load(Run *run)
     run->last_reference = (uint64_t)NUMBER(state, ExchangeState, last_order_reference_number);
     run->last_match =
         (uint64_t)NUMBER(FIELD(state, ExchangeState, match_numbers), MatchNumbers, last);
+    PyObject *work = FIELD(state, ExchangeState, work);
+    PyObject *waiting = FIELD(state, ExchangeState, waiting);
+    run->lines = FIELD(waiting, Waiting, lines);
+    run->some_wait = NUMBER(work, Work, busy) || NUMBER(waiting, Waiting, count) ||
+                     HAS_ITEMS(waiting, Waiting, paused);
     run->touched = ledger == Py_None ? NULL : FIELD(ledger, Ledger, touched);
     run->fits = fits && run->last_reference < HIGHEST_REFERENCE - UINT32_MAX;
 }
@@ -92,7 +97,8 @@ static bool carry_out(Run *run, const Command *command)
     if (outcome == RAISED)
         return false;
     bool is_touched = run->touched && PyList_GET_SIZE(run->touched) > 0;
-    if (outcome == DONE && (!is_touched || accounts_are_below_alert(run->touched))) {
+    if (outcome == DONE && run->events->count - first_event <= run->few_events &&
+        (!is_touched || accounts_are_below_alert(run->touched))) {
         if (run->last_match != last_match)
             remember_trades(run, first_event, run->last_match - last_match);
         return !is_touched || PyList_SetSlice(run->touched, 0, PY_SSIZE_T_MAX, NULL) == 0;
@@ -102,8 +108,9 @@ static bool carry_out(Run *run, const Command *command)
     unsigned long long event_seq = run->first_event_seq + first_event;
     PyObject *result =
         outcome != LEFT_TO_PYTHON
-            ? PyObject_CallFunction(run->finish, "OKnKO", run->events, event_seq,
+            ? PyObject_CallFunction(run->finish, "OKnKOO", run->events, event_seq,
                                     (Py_ssize_t)first_event, (unsigned long long)last_match,
+                                    run->store->sessions[command->session]->object,
                                     outcome == UNSETTLED ? run->market.book->object : Py_None)
             : PyObject_CallFunction(run->carry_out, "OKy#", run->events, event_seq,
                                     command->bytes.at, (Py_ssize_t)command->bytes.size);
@@ -138,15 +145,18 @@ PyObject *store_apply(Store *store, PyObject *args)
     Run run = {.store = store};
     PyObject *commands;
     unsigned long long first_event_seq;
-    Py_ssize_t closed_kept;
-    if (!PyArg_ParseTuple(args, "O!SO!KnOO", layout.ExchangeState, &run.state, &commands,
-                          &EventsType, &run.events, &first_event_seq, &closed_kept, &run.carry_out,
-                          &run.finish))
+    Py_ssize_t closed_kept, few_orders, few_pegs, few_events;
+    if (!PyArg_ParseTuple(args, "O!SO!K(nnnn)OO", layout.ExchangeState, &run.state, &commands,
+                          &EventsType, &run.events, &first_event_seq, &closed_kept, &few_orders,
+                          &few_pegs, &few_events, &run.carry_out, &run.finish))
         return NULL;
-    if (run.events->numbers || closed_kept < 0)
-        return PyErr_Format(PyExc_ValueError, "the events have numbers, or closed_kept is below 0");
+    if (run.events->numbers || (closed_kept | few_orders | few_pegs | few_events) < 0)
+        return PyErr_Format(PyExc_ValueError, "the events have numbers, or a bound is below 0");
     run.first_event_seq = first_event_seq - run.events->count;
     run.closed_kept = (size_t)closed_kept;
+    run.few_orders = (size_t)few_orders;
+    run.few_pegs = (size_t)few_pegs;
+    run.few_events = (size_t)few_events;
     run.traded = allocated(PyList_New(0));
     load(&run);
     RESERVE(run.events->bytes, run.events->room,

@@ -76,3 +76,7 @@ bool record_trades(const Book *book, Trades trades);
 
 /* PriceProtection.record_trade. False: Python has raised. */
 bool protect_trade(PyObject *protection, int64_t now_ns, uint32_t price);
+
+/* OrderSet.may_move: a list of the first few (settle.c). */
+PyObject *pegs_that_may_move(Store *store, const Book *book, uint64_t after, uint32_t bid,
+                             uint32_t ask);

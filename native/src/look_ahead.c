@@ -55,8 +55,9 @@ static Meeting would_take(Run *run, const Arrival *arrival)
 {
     Store *store = run->store;
     int64_t left = arrival->quantity;
+    size_t met = 0;
     for (Queue queue = queue_for(run, arrival); queue.slot; advance(store, arrival, &queue)) {
-        if (!is_compact(store, queue.slot))
+        if (++met > run->few_orders || !is_compact(store, queue.slot))
             return MEETS_PYTHON;
         if (!is_of_own_group(store, arrival->session, arrival->terms, queue.slot))
             return WOULD_TAKE;
@@ -78,6 +79,7 @@ static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
     int64_t left = arrival->quantity, reserves = 0;
     uint32_t last_price = 0;
     bool prevents = false;
+    size_t met = 0;
     for (Queue queue = queue_for(run, arrival); queue.slot; advance(store, arrival, &queue)) {
         /* Reserves trade after the displayed shares of their price, and before all else. */
         if (reserves && (queue.is_hidden || queue.price != last_price)) {
@@ -88,7 +90,7 @@ static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
         }
         last_price = queue.price;
         if ((with_minimum && !is_within(queue.price, arrival->is_buy, with_minimum)) ||
-            !is_compact(store, queue.slot))
+            ++met > run->few_orders || !is_compact(store, queue.slot))
             return MEETS_PYTHON;
         if (is_of_own_group(store, arrival->session, arrival->terms, queue.slot)) {
             prevents = true;

@@ -14,7 +14,7 @@
     X(MarkRules)                                                                                   \
     X(Order) X(OrderPool) X(OrderSet) X(Position) X(PriceLevel) X(PriceProtection) X(Row)          \
     X(Security) X(SelfTradeGroups) X(Session) X(SessionGuard) X(SpecialOrder) X(StopOrders)        \
-    X(Terms) X(Trades)
+    X(Terms) X(Trades) X(Waiting) X(Work)
 
 #define SLOTS(X)                                                                                   \
     X(AccountState, account_type) X(AccountState, cash) X(AccountState, equity)                    \
@@ -49,7 +49,9 @@
     X(Listing, last_price) X(Listing, leaving) X(Listing, lot_size) X(Listing, max_quantity)       \
     X(Listing, pegged_to) X(Listing, pegs) X(Listing, protection) X(Listing, short_sale_days)      \
     X(Listing, stock_locate) X(Listing, stops) X(Listing, symbol) X(Listing, tick_size)            \
-    X(Listing, trading_state)                                                                      \
+    X(Listing, trading_state) X(Listing, busy_jobs) X(Session, waits)                             \
+    X(ExchangeState, waiting) X(ExchangeState, work) X(Waiting, count) X(Waiting, lines)           \
+    X(Waiting, paused) X(Work, busy)                                                               \
     X(ExchangeState, mark_rules) X(Listing, kept_price) X(MarkRules, min_value)                    \
     X(Position, sold_short)                                                                        \
     X(MatchNumbers, last)                                                                          \

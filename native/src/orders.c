@@ -71,6 +71,14 @@ static bool takes_orders(const SessionOrders *session, const Book *book)
     return !applies;
 }
 
+/* Whether commands for this instrument must wait. */
+static bool has_line(const Run *run, const Book *book)
+{
+    bool fits = true;
+    return run->some_wait && (NUMBER(book->object, Listing, busy_jobs) != 0 ||
+                              PyDict_GetItem(run->lines, FIELD(book->object, Listing, symbol)));
+}
+
 static const Text *memo_of(const Command *command)
 {
     return command->is_numbered || command->memo.size > 0 ? &command->memo : NULL;
@@ -411,6 +419,8 @@ static Outcome change(Run *run, const Command *command)
         return LEFT_TO_PYTHON;
     if (slot >= FIRST_SLOT && !is_compact(store, slot))
         return LEFT_TO_PYTHON;
+    if (slot >= FIRST_SLOT && has_line(run, store->books[record_at(store, slot)->book]))
+        return LEFT_TO_PYTHON;
     if (slot < FIRST_SLOT || record_at(store, slot)->flags & CLOSED) {
         if (command->is_numbered)
             return DONE;
@@ -434,5 +444,10 @@ static Outcome change(Run *run, const Command *command)
 
 Outcome handle(Run *run, const Command *command)
 {
+    const Store *store = run->store;
+    bool names_a_book = !command->is_numbered || !has_original(command);
+    if (run->some_wait && (IS_TRUE(store->sessions[command->session]->object, Session, waits) ||
+                           (names_a_book && has_line(run, store->books[command->book]))))
+        return LEFT_TO_PYTHON;
     return has_original(command) ? change(run, command) : enter(run, command);
 }

@@ -30,10 +30,13 @@ typedef struct {
     PyObject *state, *carry_out, *finish;
     uint64_t first_event_seq; /* of the first one in `events` */
     size_t closed_kept;
+    size_t few_orders, few_pegs, few_events; /* oms.state.work.FEW_ORDERS and the others */
     bool fits;
     int64_t now_ns;
     uint64_t days_before, last_reference, last_match;
     PyObject *touched;  /* the ledger's, borrowed; NULL without a ledger */
+    bool some_wait;     /* an instrument is busy, or a session waits */
+    PyObject *lines;    /* Waiting.lines, borrowed */
     PyObject *traded;   /* a list for `remember_traded` */
     Market market;      /* of the command at hand */
     uint32_t *reserves; /* room for the icebergs that a sweep has taken out of the book */
@@ -59,7 +62,8 @@ typedef enum {
     MEETS_ENOUGH,    /* it is filled */
     MEETS_OWN_GROUP, /* it may trade, too */
     WOULD_TAKE,      /* a post-only order that is refused */
-    MEETS_PYTHON,    /* an order, a stop price or a volatility limit that only Python handles */
+    MEETS_PYTHON,    /* an order, a stop price or a volatility limit that only Python handles, or
+                        too many orders for one piece */
 } Meeting;
 
 /* All orders that the arriving one would meet are compact afterwards. */

@@ -70,13 +70,14 @@ static bool is_covered(const Store *store, uint32_t slot, int64_t price)
     return value <= NUMBER(account, Account, max_order_value) && fits;
 }
 
-/* Whether all pegged orders are compact and covered, and none reaches another order at its new
- * price. */
+/* Whether all pegged orders are compact and covered, few of them move, and none reaches another
+ * order at its new price. */
 static bool pegs_move_freely(Run *run, const PegPrices *prices)
 {
     Store *store = run->store;
     const Market *market = &run->market;
     uint32_t hidden[2];
+    size_t moving = 0;
     for (int is_buy = 0; is_buy < 2; is_buy++)
         hidden[is_buy] = best_unpegged(store, market->book, is_buy);
     for (uint32_t slot = market->book->sets[PEG_SET].first; slot != NO_SLOT;
@@ -86,7 +87,8 @@ static bool pegs_move_freely(Run *run, const PegPrices *prices)
         bool is_buy = record_at(store, slot)->side == BUY;
         int64_t price = price_of_peg(special_at(store, slot), is_buy, prices);
         if (price >= UINT32_MAX ||
-            (price != record_at(store, slot)->price && !is_covered(store, slot, price)))
+            (price != record_at(store, slot)->price &&
+             (++moving > run->few_pegs || !is_covered(store, slot, price))))
             return false;
         hidden[is_buy] = better_of(hidden[is_buy], (uint32_t)price, is_buy);
     }
@@ -118,7 +120,49 @@ static PyObject *price_or_none(uint32_t price)
     return price ? new_unsigned(price) : Py_NewRef(Py_None);
 }
 
-/* SpecialTrading._reprice_pegs. False: nothing has changed, and Python must do it. */
+static PegPrices peg_prices_of(PyObject *listing, uint32_t bid, uint32_t ask, bool *all_fit)
+{
+    bool fits = true;
+    PegPrices prices = {{ask, bid}, {0, 0}, (int64_t)NUMBER(listing, Listing, tick_size)};
+    if (has_luld(listing, &fits)) {
+        prices.edges[false] = (int64_t)NUMBER(listing, Listing, band_low);
+        prices.edges[true] = (int64_t)NUMBER(listing, Listing, band_high);
+        fits &= prices.edges[true] > 0;
+    }
+    *all_fit &= fits;
+    return prices;
+}
+
+PyObject *pegs_that_may_move(Store *store, const Book *book, uint64_t after, uint32_t bid,
+                             uint32_t ask)
+{
+    enum { TOGETHER = 64 };
+    bool fits = true, knows_prices = true;
+    PegPrices prices = peg_prices_of(book->object, bid, ask, &knows_prices);
+    PyObject *orders = allocated(PyList_New(0));
+    for (uint32_t slot = book->sets[PEG_SET].first;
+         slot != NO_SLOT && PyList_GET_SIZE(orders) < TOGETHER;
+         slot = links_at(store, slot, PEG_SET)->after) {
+        const Record *record = record_at(store, slot);
+        bool is_object = record->flags & MATERIALIZED;
+        wide reference =
+            is_object ? NUMBER(materialized_order(store, record), Order, order_reference_number)
+                      : record->reference;
+        if (reference <= after ||
+            (!is_object && knows_prices &&
+             record->price == price_of_peg(special_at(store, slot), record->side == BUY, &prices)))
+            continue;
+        PyObject *order = materialize(store, slot);
+        if (order == NULL) {
+            Py_DECREF(orders);
+            return NULL;
+        }
+        give_to_list(orders, order);
+    }
+    return orders;
+}
+
+/* A round of SpecialTrading._continue_pegs. False: nothing has changed, and Python must do it. */
 static bool reprice_pegs(Run *run)
 {
     bool fits = true;
@@ -129,12 +173,7 @@ static bool reprice_pegs(Run *run)
     if (pegged_to != Py_None && price_or_zero(PyTuple_GET_ITEM(pegged_to, 0), &fits) == bid &&
         price_or_zero(PyTuple_GET_ITEM(pegged_to, 1), &fits) == ask)
         return fits;
-    PegPrices prices = {{ask, bid}, {0, 0}, (int64_t)NUMBER(listing, Listing, tick_size)};
-    if (has_luld(listing, &fits)) {
-        prices.edges[false] = (int64_t)NUMBER(listing, Listing, band_low);
-        prices.edges[true] = (int64_t)NUMBER(listing, Listing, band_high);
-        fits &= prices.edges[true] > 0;
-    }
+    PegPrices prices = peg_prices_of(listing, bid, ask, &fits);
     if (!fits || !pegs_move_freely(run, &prices))
         return false;
     move_pegs(run, &prices);

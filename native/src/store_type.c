@@ -1,5 +1,6 @@
 /* The store as Python sees it. native/core.pyi describes the methods, and oms/state/compact.py
  * makes a book, names and lists of orders out of them. */
+#include "listings.h"
 #include "snapshot.h"
 #include "wire.h"
 
@@ -584,6 +585,33 @@ OF_SET(members, 1)
     return orders;
 }
 
+OF_SET(member_count_of, 1)
+{
+    size_t count = 0;
+    for (uint32_t slot = set->first; slot; slot = links_at(store, slot, number % 2)->after) {
+        const Record *record = record_at(store, slot);
+        PyObject *account =
+            record->flags & MATERIALIZED
+                ? FIELD(materialized_order(store, record), Order, account)
+                : FIELD(FIELD(store->sessions[record->session]->object, Session, account), Account,
+                        account);
+        int is_equal = PyObject_RichCompareBool(account, args[0], Py_EQ);
+        if (is_equal < 0)
+            return NULL;
+        count += (size_t)is_equal;
+    }
+    return new_unsigned(count);
+}
+
+OF_SET(moving_pegs, 3)
+{
+    uint64_t after, bid, ask;
+    if (!as_number(args[0], UINT64_MAX, &after) || !as_number(args[1], UINT32_MAX, &bid) ||
+        !as_number(args[2], UINT32_MAX, &ask))
+        return NULL;
+    return pegs_that_may_move(store, store->books[number / 2], after, (uint32_t)bid, (uint32_t)ask);
+}
+
 OF_SET(member_count, 0)
 {
     return new_unsigned(set->count);
@@ -769,6 +797,7 @@ PyTypeObject StoreType = {
         FAST(join), FAST(leave), FAST(is_member), FAST(members), FAST(member_count),
         FAST(resting_parts), FAST(closed_parts), FAST(load_resting), FAST(load_closed),
         {"end_load", METHOD(end_load), METH_NOARGS, NULL},
+        FAST(member_count_of), FAST(moving_pegs),
         {0},
     },
 };

@@ -70,6 +70,8 @@ from oms.events.marks import MarkRulesSet as MarkRulesSet
 from oms.events.restores import ExchangeRestored as ExchangeRestored
 from oms.events.restores import SessionRestored as SessionRestored
 from oms.events.users import UsersReported as UsersReported
+from oms.events.waiting import SessionContinues as SessionContinues
+from oms.events.waiting import SessionWaits as SessionWaits
 from oms.events.watchlists import WatchlistsReported as WatchlistsReported
 
 T = TypeVar("T")
@@ -149,6 +151,8 @@ class EventKind(IntEnum):
     WATCHLISTS_REPORTED = 95
     MARK_RULES_SET = 100
     SHORT_DISKS_SET = 158
+    SESSION_WAITS = 140
+    SESSION_CONTINUES = 141
     ACCOUNT_CALLED = 105
     CALL_ENDED = 106
     LIQUIDATION_ORDERED = 107

@@ -61,6 +61,7 @@ _KINDS: Final[dict[Category, str]] = {
         ACCOUNT_DESCRIBED
         FIRM_REQUEST_ANSWERED
         WATCHLISTS_REPORTED
+        SESSION_WAITS SESSION_CONTINUES
     """,
     Category.SECRET: "USERS_REPORTED",
 }

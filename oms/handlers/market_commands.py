@@ -21,7 +21,6 @@ from oms.trading.auctions import INDICATION_INTERVAL_NS, indicate
 from oms.trading.blocks import unfreeze, unfreeze_is_due
 from oms.trading.cancels import (
     cancel_for_everybody,
-    continue_cancels,
     expire,
     expire_in_parts,
     finish_cancels,
@@ -39,7 +38,7 @@ from oms.trading.safeguards import (
     watch,
     watch_is_due,
 )
-from oms.trading.work import continue_jobs, finish_job
+from oms.trading.work import finish_job
 from oms.version import CURRENT_RULES, Rules
 
 _NO_ENTRY: Final = (*CLOSED_STATES, TradingState.HALTED)
@@ -104,11 +103,6 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
     if any(is_due(state, now_ns) for is_due in duties):
         return True
     return any(_indication_is_due(each, now_ns, CURRENT_RULES) for each in state.listings.values())
-
-
-def continue_work(state: ExchangeState, command: Command) -> list[Event]:
-    (_,) = command
-    return continue_cancels(state, is_owed=True) + continue_jobs(state)
 
 
 def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:

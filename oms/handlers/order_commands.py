@@ -19,6 +19,7 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
+from oms.state import work
 from oms.state.cancels import SIDES_OF
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import NAMES_NO_ORDER
@@ -136,7 +137,7 @@ def refusal_of_entry(
     refusal = refusal or refusal_of_worst_value(order, listing, account, state.rules)
     if isinstance(order, SpecialOrder):
         refusal = refusal or refusal_of_terms(order, listing, now_ns)
-    refusal = refusal or refusal_of_arrival(order, listing, now_ns)
+    refusal = refusal or refusal_of_arrival(order, listing, now_ns, state.rules)
     if refusal is None and guard is not None:
         return refusal_of_entry_by_account(state, guard, order, listing)
     return refusal
@@ -173,16 +174,16 @@ def match_new_order(
 ) -> list[Event]:
     """Accept and match a plain order that has passed all checks; it then rests or ends. The first
     event is OrderAccepted, with `memo` appended unless that is None."""
-    if not listing.is_plain:
+    collar_price = None
+    if (order_type := order.order_type) == MARKET:
+        collar_price = listing.band_high if order.side == BUY else listing.band_low
+    limit = collar_price or order.price
+    if not listing.is_plain or meets_many(state, listing, order.side, order.leaves_qty, limit):
         return SpecialTrading(state, listing).accept(order, memo)
     events = [reports.order_accepted(order, memo)]
     position = order.position
     if position is not None:
         position.account.count_order()
-    order_type = order.order_type
-    collar_price = None
-    if order_type == MARKET:
-        collar_price = listing.band_high if order.side == BUY else listing.band_low
     executions = listing.book.enter(order, order_type, order.time_in_force, collar_price)
     if executions:
         report_executions(state, executions, listing, events)
@@ -203,6 +204,14 @@ def match_new_order(
         events.append(reports.order_canceled(order, residual_qty, reason))
     session.remember_closed(order)
     return events
+
+
+def meets_many(
+    state: ExchangeState, listing: Listing, side: int, quantity: int, limit: int
+) -> bool:
+    """Whether a plain order needs SpecialTrading all the same, which can trade in pieces."""
+    is_many = listing.book.meets_more_than(work.FEW_ORDERS, side, quantity, limit)
+    return is_many and state.rules.works_in_pieces
 
 
 def cancel_order(state: ExchangeState, command: Command) -> list[Event]:

@@ -11,6 +11,7 @@ from oms.events import CancelReason, CancelRejectedResponseTo, Event, RejectReas
 from oms.handlers.order_commands import (
     change_refused,
     find_order_to_change,
+    meets_many,
     mismatch,
     report_executions,
 )
@@ -146,7 +147,7 @@ def refusal_of_replace(
         return refusal
     if not passes:
         refusal = refusal_of_small_display(changed)
-        refusal = refusal or refusal_of_arrival(changed, listing, now_ns, order)
+        refusal = refusal or refusal_of_arrival(changed, listing, now_ns, state.rules, order)
     if refusal is not None or guard is None:
         return refusal
     return refusal_of_replace_by_account(state, guard, order, changed, listing)
@@ -174,6 +175,9 @@ def replace_open_order(
     """
     listing = state.listings[order.symbol]
     is_plain = terms is None and not isinstance(order, SpecialOrder) and listing.is_plain
+    is_plain = is_plain and not meets_many(
+        state, listing, order.side, quantity - order.cum_qty, price
+    )
     if not is_plain or (kind and kind[1:] != (order.order_type, order.time_in_force)):
         return SpecialTrading(state, listing).replace(
             order, cl_ord_id, quantity, price, terms, memo, number_key, kind, ends_because

@@ -37,11 +37,13 @@ def close_session(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def gateway_lost(state: ExchangeState, command: Command) -> list[Event]:
-    """Its open sessions end, in the order in which they were defined."""
+    """Its open sessions end, in the order in which they were defined. A session whose commands wait
+    ends behind them (oms.dispatch)."""
     _, gateway_id = command
     events: list[Event] = []
     for session in state.sessions.values():
-        if session.is_open and session.gateway_id == gateway_id:
+        is_of_gateway = session.is_open and session.gateway_id == gateway_id
+        if is_of_gateway and session.name not in state.waiting.queues:
             events += _end_session(state, session)
     return events
 

@@ -220,6 +220,13 @@ class CompactOrderSet(OrderSet):
 
     def parked(self) -> list[SpecialOrder]:
         return [order for order in self._store.members(self._set, False) if order.level is self]
+    def count_of(self, account: str) -> int:
+        return self._store.member_count_of(self._set, account)
+
+    def may_move(self, after: int, bid: int | None, ask: int | None) -> Iterator[SpecialOrder]:
+        while orders := self._store.moving_pegs(self._set, after, bid or 0, ask or 0):
+            after = orders[-1].order_reference_number
+            yield from orders
 
     def __contains__(self, order: Order) -> bool:
         return self._store.is_member(self._set, order)

@@ -49,6 +49,7 @@ from oms.state.trades import Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import Containers, DayStatistics, Listing
 from oms.state.users import Users
+from oms.state.waiting import Waiting
 from oms.state.watchlists import Watchlists
 from oms.state.work import Work
 from oms.terms import Terms
@@ -96,6 +97,7 @@ class ExchangeState:
     trades: Trades = field(default_factory=Trades)
     cancels: Cancels = field(default_factory=Cancels)
     work: Work = field(default_factory=Work)
+    waiting: Waiting = field(default_factory=Waiting)
     ledger: Ledger | None = None  # None while cash and positions are not tracked
     statuses: Statuses = field(default_factory=Statuses)
     proposals: Proposals = field(default_factory=Proposals)
@@ -304,7 +306,9 @@ class ExchangeState:
         order.hold(order.leaves_qty, price)
 
     def note_busy(self) -> None:
-        """Mark the instruments that have jobs, after a restore."""
+        """Mark the instruments that have jobs and the sessions that wait, after a restore."""
+        for name in (*self.waiting.queues, *self.waiting.paused):
+            self.sessions[name].waits = True
         for _, symbol in self.work.of_instruments():
             self.listings[symbol].busy_jobs += 1
 
@@ -321,7 +325,7 @@ if native.IS_COMPILED:
         *(Listing, Instrument, DayStatistics, PriceProtection, Row, OrderSet, MarkRules),
         *(InstrumentBooks, OrderPool, BookSide, PriceLevel, SelfTradeGroups, StopOrders),
         *(Ledger, SessionGuard, Security, Limits, DaySums, AccountState, Position, Meter),
-        Rates,
+        *(Rates, Waiting, Work),
     )
     native.core.learn_classes(
         {each.__name__: each for each in _READ_BY_THE_CORE}, GROSS_VALUE, NET_VALUE, DAY_LOSS

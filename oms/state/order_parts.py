@@ -133,6 +133,10 @@ def put_in_place(listing: Listing, place: int, order: Order) -> None:
     if place == 6:
         listing.collected.add(order)
         return
+    if place == 8:
+        order.level = listing.in_turn
+        listing.in_turn.append(order)
+        return
     assert isinstance(order, SpecialOrder), f"{what} has no terms"
     match place:
         case 1 | 2:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import dropwhile
 
 from oms.state.order_state import Order, SpecialOrder
 
 
 class OrderSet:
-    """Open orders with terms. Every operation but iteration is O(1)."""
+    """Open orders with terms. Adding, removing and finding one is O(1)."""
 
     __slots__ = ("_orders",)
 
@@ -25,6 +26,14 @@ class OrderSet:
     def parked(self) -> list[SpecialOrder]:
         """The members whose `level` is this set, because they stand in no other place."""
         return [order for order in self._orders.values() if order.level is self]
+    def count_of(self, account: str) -> int:
+        """The number of an account's orders. O(orders)."""
+        return sum(order.account == account for order in self._orders.values())
+
+    def may_move(self, after: int, bid: int | None, ask: int | None) -> Iterator[SpecialOrder]:
+        """Of pegged orders: yield those after a reference number, except some that stay where they
+        are at these best prices. The set must not change meanwhile."""
+        return dropwhile(lambda order: order.order_reference_number <= after, self._orders.values())
 
     def __contains__(self, order: Order) -> bool:
         return order.order_id in self._orders

@@ -50,6 +50,7 @@ class Session:
     statuses: tuple[dict[str, int], ...] = ()  # Statuses.applying_to this session
     is_short_of_disk: bool = False  # a copy of what ShortDisks says
     takes_orders: bool = True  # cached, so that order entry needs one test
+    waits: bool = False  # Waiting.has, cached for the compiled core
     guard: SessionGuard | None = None  # None without a ledger
     last_numbers: dict[int, int] = field(default_factory=dict)
     """Today's last used number of each channel, in order of first use."""

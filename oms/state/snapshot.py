@@ -71,6 +71,7 @@ from oms.state.trades import Bust, Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import DayStatistics, Listing
 from oms.state.users import Users
+from oms.state.waiting import Waiting
 from oms.state.watchlists import Watchlists
 from oms.state.work import Work
 from oms.version import RULES, RULES_VERSION
@@ -107,6 +108,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "bookings": Bookings,
     "firm_actions": FirmActions,
     "work": Work,
+    "waiting": Waiting,
     "mark_rules": MarkRules,
     "short_disks": ShortDisks,
     "closes": Closes,

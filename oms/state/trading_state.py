@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
+from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import InitVar, dataclass, field
 from functools import lru_cache
@@ -146,6 +146,10 @@ class Listing:
     """The best prices for which `pegs` are priced; None: they may be stale."""
     collected: OrderPool[Order] = field(default_factory=OrderPool)  # for an auction; not displayed
     for_close: dict[int, SpecialOrder] = field(default_factory=dict)  # await the closing auction
+    in_turn: deque[Order] = field(default_factory=deque)
+    """While a turn is interrupted: its order, then the icebergs whose reserve it may meet."""
+    shares_counted: Iterator[int] | None = None
+    """The count of shares of an interrupted turn. Not replicated: it can be repeated."""
     special: OrderSet = field(init=False)  # do not trade like plain orders
     minimum_quantity: OrderSet = field(default_factory=OrderSet)  # have a minimum quantity
     leaving: dict[str, int] = field(default_factory=dict)
@@ -205,11 +209,12 @@ class Listing:
 
     def places(self) -> tuple[Orders, ...]:
         """The open orders: displayed, hidden, with a minimum quantity, waiting stops, triggered
-        stops, pegged without a price to follow, collected, and for the close. A further place
-        needs a case in oms.state.order_parts.put_in_place."""
+        stops, pegged without a price to follow, collected, for the close, and in an interrupted
+        turn. A further place needs a case in oms.state.order_parts.put_in_place."""
         resting = self.book, self.books.hidden, self.books.minimum_quantity
         triggered, for_close = self.triggered.values(), self.for_close.values()
-        return *resting, self.stops, triggered, self.pegs.parked(), self.collected, for_close
+        outside = self.stops, triggered, self.pegs.parked(), self.collected, for_close
+        return *resting, *outside, self.in_turn
 
     def open_orders(self) -> Iterator[Order]:
         return chain(*self.places())
@@ -273,7 +278,7 @@ class Listing:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a job is in the middle of its work on the orders. Others must leave them alone."""
+        """Whether a job is working on the orders, so that nothing else may change them."""
         return self.busy_jobs > 0
 
     @property
@@ -312,7 +317,7 @@ class Listing:
         is_protected = self.protection is not None or self.short_sale_days > 0
         is_plain = not (special or is_auction or is_protected or self.leaving)
         assert self.is_plain == is_plain, "is_plain is stale"
-        if self.trading_state == TradingState.TRADING and self.has_luld:
+        if self.trading_state == TradingState.TRADING and self.has_luld and not self.is_busy:
             bid, ask = self.books.best_price(Side.BUY), self.books.best_price(Side.SELL)
             assert bid is None or bid <= self.band_high, f"{bid} is above the upper band"
             assert ask is None or ask >= self.band_low, f"{ask} is below the lower band"

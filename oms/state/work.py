@@ -18,6 +18,13 @@ UNITS_TOGETHER = 3_000
 """The budget of one timestamp, that is, of one log entry. A unit is about a microsecond of work.
 Steps count units and never measure time, because every node must stop at the same place."""
 
+FEW_ORDERS = 32
+FEW_PEGS = 250
+FEW_EVENTS = 24
+"""A command that meets so many orders and moves so many pegged ones is always done in one piece,
+and one with so many events does not count against the budget. The compiled core has no budget, so
+it leaves all larger commands to Python."""
+
 Cursor: TypeAlias = tuple[Any, ...]
 """Where a job continues: plain values that a snapshot can carry. () is the start."""
 
@@ -47,7 +54,7 @@ Nothing else changes its orders meanwhile, so the pieces have the result of one 
 class Work:
     """The waiting jobs in the order of their turns, and the units spent at the latest timestamp."""
 
-    __slots__ = ("_spent", "_time_ns", "waiting")
+    __slots__ = ("_spent", "_time_ns", "busy", "recent", "unfinished", "waiting")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Restore from the result of `rows`. Lists are accepted for tuples."""
@@ -59,6 +66,12 @@ class Work:
             ((kind, subject), as_tuples(cursor)) for kind, subject, cursor in rest
         )
         """By JobKind and subject, such as an account or an instrument."""
+        self.busy = len(self.of_instruments())
+        """The number of jobs that keep an instrument busy."""
+        self.recent = 0
+        self.unfinished = ""
+        """The units that the current command has spent, and the instrument in which it has left
+        trading for later. These two are not replicated."""
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
         """The budget, then the jobs; nothing before the first job."""
@@ -73,8 +86,12 @@ class Work:
         """The waiting jobs that keep an instrument busy."""
         return [job for job in self.waiting if job[0] in OF_AN_INSTRUMENT]
 
+    def start_command(self) -> None:
+        self.recent, self.unfinished = 0, ""
+
     def spent(self, now_ns: int) -> int:
         return self._spent if now_ns == self._time_ns else 0
 
     def spend(self, now_ns: int, units: int) -> None:
         self._spent, self._time_ns = self.spent(now_ns) + units, now_ns
+        self.recent += units

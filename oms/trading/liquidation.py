@@ -146,7 +146,7 @@ def _limit(listing: Listing, side: int, mark: int, collar_bps: int) -> int:
     """The edge of the collar or of the band; 0 if no displayed order is within both."""
     band_low, band_high = _band(listing)
     best = listing.book.best_ask if side == BUY else listing.book.best_bid
-    if listing.trading_state != TRADING or not best:
+    if listing.trading_state != TRADING or listing.is_busy or not best:
         return 0
     tick_size, away = listing.tick_size, mark * collar_bps // BASIS_POINTS
     if side == BUY:

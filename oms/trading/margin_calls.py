@@ -140,6 +140,8 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
         return [], None
     most = room // _ORDER_UNITS + 1
     orders = list(islice(_open_orders(state, name, *(cursor or (0, 0))), most))
+    if any(state.listings[order.symbol].is_busy for order in orders):
+        return [], cursor
     spend(state, _ORDER_UNITS * len(orders))
     following = None
     if len(orders) == most:

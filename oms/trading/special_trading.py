@@ -5,19 +5,25 @@ docs/state-machine.md. In its turn, an order trades as much as it can and then r
 `settle` then gives turns to the orders that have become eligible: triggered stop orders, pegged
 orders and minimum-quantity orders. It restarts after each turn, so a cascade of any length needs no
 recursion.
+
+All of this can stop between two steps. When a command has used its room, `settle` leaves the rest
+to the job SETTLE, and the instrument is busy until that is done (oms/state/progress.py).
 """
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Callable
+from itertools import islice
 from typing import Final, TypeAlias, cast
 
 from matching.types import (
     PEGGED,
+    Barred,
     Executed,
     OrderType,
     PegType,
     Prevented,
-    Refreshed,
     ReserveExecuted,
     Side,
     TimeInForce,
@@ -25,9 +31,12 @@ from matching.types import (
     opposite_side,
 )
 from oms.events import CancelReason, Event, EventKind, Liquidity, OrdStatus, TradingState
+from oms.state import work
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder, limit_of, terms_of, with_first_terms
+from oms.state.progress import BestPrices, PegRound, Progress, Stage, Turn
 from oms.state.trading_state import COLLECTING, TRADING, Listing
+from oms.state.work import Cursor, JobKind
 from oms.terms import Terms
 from oms.trading import reports
 from oms.trading.charges import charged
@@ -45,6 +54,7 @@ from oms.trading.turn_rules import (
     start_trailing,
     worst_price,
 )
+from oms.trading.work import Piece, queue_job, spend, step_of
 
 _ADDED: Final = int(Liquidity.ADDED)
 _ADDED_HIDDEN: Final = int(Liquidity.ADDED_HIDDEN)
@@ -57,6 +67,22 @@ _PEG_ROUNDS_MAX: Final = 8
 """Most repricing rounds of an instrument's pegged orders per command. Their own trades, and the
 stop orders that these trigger, can change the best prices again."""
 
+_TURN_UNITS: Final = 40
+_MEETING_UNITS: Final = 25
+_RESERVE_UNITS: Final = 12
+_PEG_UNITS: Final = 12
+_TRIGGER_UNITS: Final = 6
+_COUNT_UNITS: Final = 3
+_ORDER_UNITS: Final = 1 + _MEETING_UNITS + 2 * _RESERVE_UNITS + 2 * _COUNT_UNITS
+"""More than one resting order can cost a turn: counted, met, and its reserve met and refreshed."""
+
+_CLEARED_MAX: Final = 64
+"""The orders of each kind that a turn examines in advance for halted owners. The sweep cancels
+further ones when it meets them."""
+_PEGS_TOGETHER: Final = 64
+
+_PROBE, _CHECK, _SWEEP, _REFRESH, _END = map(int, Stage)
+
 OrderKind: TypeAlias = tuple[int, int, int]
 """Side, order type and time in force."""
 
@@ -68,14 +94,18 @@ class SpecialTrading:
     """One command in one instrument. `events` holds its events so far. `settle` must follow each
     method that does not return the events."""
 
-    __slots__ = ("_reduced", "books", "events", "listing", "state")
+    __slots__ = ("_free_pegs", "_progress", "_room", "books", "events", "listing", "state")
 
     def __init__(self, state: ExchangeState, listing: Listing) -> None:
+        is_interrupted = listing.busy_jobs and state.work.has(JobKind.SETTLE, listing.symbol)
+        assert not is_interrupted, f"{listing.symbol} is in the middle of another command"
         self.state = state
         self.listing = listing
         self.books = listing.books
         self.events: list[Event] = []
-        self._reduced: Order | None = None
+        self._progress = Progress(state.last_time_ns)
+        self._room = _room_of_a_command(state)
+        self._free_pegs = 0
 
     def accept(self, order: Order, memo: bytes | None, ends_because: int = 0) -> list[Event]:
         """Accept an order that has passed all checks. The first event is OrderAccepted. With
@@ -160,7 +190,7 @@ class SpecialTrading:
     def reduce(self, order: Order, quantity: int) -> int:
         """Reduce an order's total in place. Return the decrease of its displayed quantity."""
         if order in self.books.minimum_quantity:
-            self._reduced = order
+            self._progress.reduced = order
         unshown_qty = self.listing.reduce(order, order.quantity - quantity)
         order.record_replace(quantity)
         return unshown_qty
@@ -195,38 +225,107 @@ class SpecialTrading:
         return number
 
     def settle(self) -> list[Event]:
-        """Give turns to eligible orders until none is left. Return all events."""
-        listing = self.listing
-        peg_rounds = 0
-        while listing.trading_state == TRADING:
-            if listing.triggered:
-                self._trade_and_rest(self._next_triggered())
-                continue
-            if peg_rounds < _PEG_ROUNDS_MAX and self._reprice_pegs():
-                peg_rounds += 1
-                continue
-            waiting = self._reduced_that_could_trade() or self.books.find_waiting(
-                listing.free_range_at(self.state.last_time_ns)
-            )
-            if waiting is None:
-                break
-            place = len(self.events)
-            listing.take_out(waiting)
-            self._trade_and_rest(waiting)
-            # Otherwise the order would be selected forever, and all nodes would hang.
-            assert len(self.events) > place, f"order {waiting.order_id} had a turn and did nothing"
-        listing.note_limit_state(self.state.last_time_ns)
-        listing.decide_whether_it_is_plain()
-        self.books.drop_unused_counts()
+        """Give turns to eligible orders until none is left, and return all events. If there is too
+        much to do, the instrument is busy afterwards."""
+        state, room = self.state, _room_of_a_command(self.state)
+        is_done = False
+        if self._progress.turn is None:
+            # The compiled core may have made the command's own turn, so its cost must not matter.
+            self._room, self._free_pegs = room, 2 * work.FEW_PEGS
+            is_done = self._advance()
+        if self._room < room and state.rules.works_in_pieces:
+            spend(state, room - self._room)
+        if not is_done:
+            queue_job(state, JobKind.SETTLE, self.listing.symbol, self._interrupt())
+            state.work.unfinished = self.listing.symbol
         return self.events
 
-    def _reduced_that_could_trade(self) -> Order | None:
-        """The minimum-quantity order that this command reduced in place, if it can now trade,
-        including with other minimum-quantity orders."""
-        order, self._reduced = self._reduced, None
-        if order is None or order not in self.books.minimum_quantity:
-            return None
-        return order if self._could_trade(order, order.price, order.least_qty) else None
+    def resume(self, cursor: Cursor, room: int) -> Cursor | None:
+        """Continue an interrupted command. Return the next cursor, or None when it is done."""
+        self._progress = progress = Progress.at(self.state, cursor)
+        if progress.turn is not None and progress.turn.stage != _PROBE:
+            self.listing.in_turn.popleft().level = None
+        self._room = room
+        is_done = self._advance()
+        spend(self.state, room - self._room)
+        return None if is_done else self._interrupt()
+
+    def _interrupt(self) -> Cursor:
+        listing, turn = self.listing, self._progress.turn
+        if turn is not None and turn.stage != _PROBE:
+            turn.order.level = listing.in_turn
+            listing.in_turn.appendleft(turn.order)
+        listing.decide_whether_it_is_plain()
+        return self._progress.cursor()
+
+    def _advance(self) -> bool:
+        """Work until nothing is left to do, or no room. Return whether the command is done."""
+        listing, progress = self.listing, self._progress
+        while True:
+            if progress.price_to_trigger and not self._trigger_stops():
+                return False
+            if progress.turn is not None:
+                if not self._continue_turn(progress.turn):
+                    return False
+                continue
+            if listing.trading_state != TRADING:
+                break
+            if progress.peg_round is not None:
+                if not self._continue_pegs(progress.peg_round):
+                    return False
+                continue
+            if not listing.triggered and progress.peg_rounds < _PEG_ROUNDS_MAX:
+                progress.peg_rounds += self._start_peg_round()
+                if progress.peg_round is not None:
+                    continue
+            if not (listing.triggered or progress.reduced or (waiting := self._find_waiting())):
+                break
+            if self._room <= 0:
+                return False
+            self._room -= _TURN_UNITS
+            if listing.triggered:
+                self._trade_and_rest(self._next_triggered())
+            elif progress.reduced is not None:
+                self._probe(progress.reduced)
+            else:
+                assert waiting is not None
+                self._give_turn(waiting)
+        listing.note_limit_state(progress.now_ns)
+        listing.decide_whether_it_is_plain()
+        self.books.drop_unused_counts()
+        return True
+
+    def _trigger_stops(self) -> bool:
+        """Queue the stop orders that the last trade triggers. Return whether all are queued."""
+        if self._room <= 0:
+            return False
+        most = self._room // _TRIGGER_UNITS + 1
+        orders = self.listing.stops.on_trade(self._progress.price_to_trigger, most)
+        for order in orders:
+            self.listing.trigger(order)
+        self._room -= _TRIGGER_UNITS * len(orders)
+        if len(orders) < most:
+            self._progress.price_to_trigger = 0
+        return len(orders) < most
+
+    def _find_waiting(self) -> Order | None:
+        return self.books.find_waiting(self.listing.free_range_at(self._progress.now_ns))
+
+    def _give_turn(self, waiting: Order) -> None:
+        """Run the turn of a resting order that can trade now."""
+        place = len(self.events)
+        self.listing.take_out(waiting)
+        self._trade_and_rest(waiting)
+        # Otherwise the order would be selected forever, and all nodes would hang.
+        has_acted = len(self.events) > place or self._progress.turn is not None
+        assert has_acted, f"order {waiting.order_id} had a turn and did nothing"
+
+    def _probe(self, order: Order) -> None:
+        """Let the minimum-quantity order that this command has reduced in place find out whether it
+        can trade now, including with other minimum-quantity orders."""
+        self._progress.reduced = None
+        if order in self.books.minimum_quantity:
+            self._progress.turn = Turn(order, _PROBE, order.price, order.price, 0, None, {})
 
     # --- turns ------------------------------------------------------------------------------------
 
@@ -256,19 +355,51 @@ class SpecialTrading:
             self._trade_and_rest(order, replaced_number)
 
     def _trade_and_rest(self, order: Order, replaced_number: int | None = None) -> None:
-        """Run an order's turn: it trades, then rests or ends."""
-        limit = worst_price(order, self.listing)
-        if self.listing.leaving:
-            if self.listing.is_leaving(order):
+        """Start an order's turn: it trades as far as its account allows, then rests or ends."""
+        listing = self.listing
+        limit = worst_price(order, listing)
+        if listing.leaving:
+            if listing.is_leaving(order):
                 self._report_deleted(replaced_number)
                 self._end(order, CancelReason.HALTED_BY_STATUS)
                 return
             self._clear_way(order, limit)
-        place = len(self.events)
-        if self.listing.short_sale_days > 0 and self._is_barred(order, limit):
-            ends_because = int(CancelReason.SHORT_SALE_RESTRICTED)
+        if listing.short_sale_days > 0 and self._is_barred(order, limit):
+            covered, objection = 0, int(CancelReason.SHORT_SALE_RESTRICTED)
         else:
-            ends_because = self._trade(order, limit)
+            covered, objection = hold_for_turn(self.state, listing, order, limit)
+        stage = _END if covered <= 0 else _SWEEP if _needed_qty(order) == 1 else _CHECK
+        turn = Turn(order, stage, limit, covered, objection, replaced_number, listing.leaving)
+        self._progress.turn = turn
+        self._continue_turn(turn)
+
+    def _continue_turn(self, turn: Turn) -> bool:
+        """Return whether the turn has ended."""
+        place, is_probe = len(self.events), turn.stage == _PROBE
+        if turn.stage <= _CHECK and (is_enough := self._count_shares(turn)) is not None:
+            if is_probe:
+                self._progress.turn = None
+                if is_enough:
+                    self._give_turn(turn.order)
+                return self._progress.turn is None
+            turn.stage = _SWEEP if is_enough else _END
+        if turn.stage == _SWEEP and self._sweep(turn):
+            turn.stage = _REFRESH
+        if turn.stage == _REFRESH and self._refresh():
+            turn.stage = _END
+        if turn.stage == _END:
+            self._progress.turn = None
+            self._end_turn(turn, place)
+        elif turn.replaced_number is not None:
+            deleted = reports.book_deleted(self.listing.stock_locate, turn.replaced_number)
+            self.events.insert(place, deleted)
+            turn.replaced_number = None
+        return turn.stage == _END
+
+    def _end_turn(self, turn: Turn, place: int) -> None:
+        """Rest or cancel what is left of an order. Its trades are the events from `place` on."""
+        order, replaced_number = turn.order, turn.replaced_number
+        ends_because = turn.objection and self._obstacle(turn)
         is_halted = self.listing.trading_state != TRADING
         rests = order.leaves_qty > 0 and not ends_because and may_rest(order)
         if replaced_number is not None:
@@ -287,24 +418,20 @@ class SpecialTrading:
         elif order.ord_status == OrdStatus.FILLED:
             self.close(order)
 
-    def _trade(self, order: Order, limit: int) -> int:
-        """Let an order trade up to a limit, as far as its account covers that. Return the
-        CancelReason if the account is the obstacle, otherwise 0."""
-        covered, reason = hold_for_turn(self.state, self.listing, order, limit)
-        needed = order.leaves_qty if order.time_in_force == TimeInForce.FOK else order.least_qty
-        if covered > 0 and (needed == 1 or self._could_trade(order, covered, needed)):
-            self._sweep(order, covered)
-        if not (reason and covered):
-            return reason
-        price = self.books.first_price(order)
-        if price is None or is_within(price, order.side, covered):
+    def _obstacle(self, turn: Turn) -> int:
+        """The turn's objection if it has kept the order from a trade, otherwise 0."""
+        if not turn.covered:
+            return turn.objection
+        side, price = turn.order.side, self.books.first_price(turn.order)
+        if price is None or is_within(price, side, turn.covered):
             return 0
-        return reason if is_within(price, order.side, limit) else 0
+        return turn.objection if is_within(price, side, turn.limit) else 0
 
     def _clear_way(self, order: Order, limit: int) -> None:
         """Cancel the orders of halted sessions that this order could meet; they must not trade."""
+        most = _CLEARED_MAX if self.state.rules.works_in_pieces else None
         met = self.books.best_orders(
-            opposite_side(order.side), lambda price: is_within(price, order.side, limit)
+            opposite_side(order.side), lambda price: is_within(price, order.side, limit), most
         )
         for resting in filter(self.listing.is_leaving, met):
             self.cancel(resting, CancelReason.HALTED_BY_STATUS)
@@ -319,26 +446,65 @@ class SpecialTrading:
         bid = self.listing.book.best_bid
         return bid is not None and limit <= bid
 
-    def _could_trade(self, order: Order, limit: int, needed: int) -> bool:
-        """Whether an order can get `needed` shares at once, without a price move that would halt
-        the instrument."""
-        free_range = self.listing.free_range_at(self.state.last_time_ns)
-        reach = self.books.reach(order, limit, free_range)
-        return reach is not None and self.books.tradable_qty(order, reach, free_range) >= needed
+    def _count_shares(self, turn: Turn) -> bool | None:
+        """Whether the order can get the shares that it needs at once, without a price move that
+        would halt the instrument. None if the count is interrupted."""
+        listing, order = self.listing, turn.order
+        counting = listing.shares_counted
+        if counting is None:
+            free_range = listing.free_range_at(self._progress.now_ns)
+            reach = self.books.reach(order, turn.covered, free_range)
+            if reach is None:
+                return False
+            counting = self.books.count_shares(order, reach, free_range, _barred_in(turn))
+            next(islice(counting, turn.counted, turn.counted), None)  # after a restore
+        listing.shares_counted = None
+        needed = order.least_qty if turn.stage == _PROBE else _needed_qty(order)
+        while self._room > 0:
+            shares = next(counting, None)
+            if shares is None:
+                return False
+            turn.counted += 1
+            self._room -= _COUNT_UNITS
+            if shares >= needed:
+                return True
+        listing.shares_counted = counting
+        return None
 
-    def _sweep(self, order: Order, limit: int) -> None:
-        free_range = self.listing.free_range_at(self.state.last_time_ns)
-        for event in self.books.sweep(order, limit, free_range):
-            if isinstance(event, Executed):
+    def _sweep(self, turn: Turn) -> bool:
+        """Trade. Return whether the order has met all that it can."""
+        listing, progress = self.listing, self._progress
+        free_range = listing.free_range_at(progress.now_ns)
+        steps = self.books.sweep(
+            turn.order, turn.covered, listing.in_turn, free_range, _barred_in(turn)
+        )
+        for event in steps:
+            if event is None:
+                if (progress.price_to_trigger and not self._trigger_stops()) or self._room <= 0:
+                    return False
+            elif isinstance(event, Executed):
+                self._room -= _MEETING_UNITS
                 self._report_execution(event, _ADDED_HIDDEN if event.resting.is_hidden else _ADDED)
             elif isinstance(event, ReserveExecuted):
+                self._room -= _RESERVE_UNITS
                 self._report_execution(event.trade, _ADDED_RESERVE)
-            elif isinstance(event, Refreshed):
-                self.report_refresh(cast(SpecialOrder, event.order))
             elif isinstance(event, Prevented):
+                self._room -= _MEETING_UNITS if event.shown_qty else _RESERVE_UNITS
                 self._report_prevention(event)
+            elif isinstance(event, Barred):
+                self._room -= _MEETING_UNITS
+                self.cancel(cast(Order, event.resting), CancelReason.HALTED_BY_STATUS)
             else:
                 self.pause(VOLATILITY_HALT)
+        return True
+
+    def _refresh(self) -> bool:
+        """Return the icebergs of a sweep to the book. Return whether all are back."""
+        reserves = self.listing.in_turn
+        while reserves and self._room > 0:
+            self._room -= _RESERVE_UNITS
+            self.report_refresh(cast(SpecialOrder, self.books.refresh(reserves)))
+        return not reserves
 
     def pause(self, reason: str) -> None:
         """Halt the instrument for a limited time (see oms.trading.safeguards)."""
@@ -412,28 +578,55 @@ class SpecialTrading:
         """Resume trading. Pegged orders were not repriced meanwhile, and must not trade at stale
         prices with the stop orders that an auction has triggered."""
         self.listing.pegged_to = None
-        self._reprice_pegs()
+        self._start_peg_round()
 
-    def _reprice_pegs(self) -> bool:
-        """Reprice the pegged orders if the best displayed prices have changed. Return whether any
-        order moved."""
+    def _start_peg_round(self) -> bool:
+        """Let the pegged orders follow if the best displayed prices have changed. Return whether
+        any order has to move."""
         listing = self.listing
+        if not listing.pegs:
+            return False
         best = listing.book.best_bid, listing.book.best_ask
-        if not listing.pegs or best == listing.pegged_to:
+        if best == listing.pegged_to:
             return False
         listing.pegged_to = best
-        # Remove them all first, so that none trades at a stale price.
-        moving = [each for each in listing.pegs if each.price != price_of_peg(each, listing, *best)]
-        for order in moving:
-            listing.take_out(order)
-        for order in moving:
-            if listing.trading_state == TRADING:
-                self._price_peg(order, best)
-            else:  # one of them has moved the price too far
-                self._wait_for_the_reopening(order)
-        return bool(moving)
+        if not self._moving_pegs(pegs := PegRound(best), 1):
+            return False
+        self._progress.peg_round = pegs
+        return True
 
-    def _price_peg(self, order: SpecialOrder, best: tuple[int | None, int | None]) -> None:
+    def _moving_pegs(self, pegs: PegRound, most: int) -> list[SpecialOrder]:
+        """The next pegged orders that do not have their price."""
+        listing, best = self.listing, pegs.best
+        orders = listing.pegs.may_move(pegs.after, *best)
+        moving = (each for each in orders if each.price != price_of_peg(each, listing, *best))
+        return list(islice(moving, most))
+
+    def _continue_pegs(self, pegs: PegRound) -> bool:
+        """Move some pegged orders. Return False if there is no room for that. If one of them halts
+        the instrument, the others stay without a price."""
+        listing, progress = self.listing, self._progress
+        orders = self._moving_pegs(pegs, _PEGS_TOGETHER)
+        if not orders:
+            progress.peg_round = None if pegs.are_out else PegRound(pegs.best, are_out=True)
+        for order in orders:
+            if self._room <= 0:
+                return False
+            if self._free_pegs:
+                self._free_pegs -= 1
+            else:
+                self._room -= _PEG_UNITS
+            pegs.after = order.order_reference_number
+            listing.take_out(order)
+            if not pegs.are_out:
+                order.price, order.level = 0, listing.pegs
+                continue
+            self._price_peg(order, pegs.best)
+            if progress.turn or progress.price_to_trigger or listing.trading_state != TRADING:
+                break
+        return True
+
+    def _price_peg(self, order: SpecialOrder, best: BestPrices) -> None:
         """Price a pegged order and run its turn. If there is no price to follow, it waits."""
         order.price = price_of_peg(order, self.listing, *best)
         if order.price:
@@ -456,7 +649,7 @@ class SpecialTrading:
         )
 
     def _report_execution(self, trade: Executed, added: int) -> None:
-        """Record a trade on both sides, report it, and remove the stop orders that it triggers.
+        """Record a trade on both sides, report it, and note that it triggers stop orders.
         `added` is the resting order's Liquidity as far as its container determines it."""
         resting, incoming = cast(Order, trade.resting), cast(Order, trade.incoming)
         _, _, quantity, price, match_number, resting_left, left = trade
@@ -477,9 +670,9 @@ class SpecialTrading:
         self.listing.day.record(price, price, quantity, quantity * price, 1)
         self.listing.record_last_price(price)
         if self.listing.protection is not None:
-            self.listing.protection.record_trade(self.state.last_time_ns, price)
-        for order in self.listing.stops.on_trade(price):
-            self.listing.trigger(order)
+            self.listing.protection.record_trade(self._progress.now_ns, price)
+        if not self.listing.stops.quiet_low <= price <= self.listing.stops.quiet_high:
+            self._progress.price_to_trigger = price
 
     def report_refresh(self, order: SpecialOrder) -> None:
         self.report(reports.order_event(_RESTATED, order, order.shown_qty), order)
@@ -523,3 +716,26 @@ class SpecialTrading:
         """Drop a closed order from everything but its session's history."""
         self.listing.forget(order)
         self.state.sessions[order.owner].close(order)
+
+
+def _room_of_a_command(state: ExchangeState) -> int:
+    """The units that a command's own turn may take, and again those that it causes."""
+    return work.FEW_ORDERS * _ORDER_UNITS if state.rules.works_in_pieces else sys.maxsize
+
+
+def _needed_qty(order: Order) -> int:
+    """The shares that an order must get at once, or it does not trade."""
+    return order.leaves_qty if order.time_in_force == TimeInForce.FOK else order.least_qty
+
+
+def _barred_in(turn: Turn) -> Callable[[Order], bool] | None:
+    """Listing.is_leaving as at the start of a turn; None if no order was leaving."""
+    leaving = turn.leaving
+    return (lambda order: order.order_id <= leaving.get(order.owner, 0)) if leaving else None
+
+
+@step_of(JobKind.SETTLE)
+def _settle_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) -> Piece:
+    trading = SpecialTrading(state, state.listings[symbol])
+    following = trading.resume(cursor, room)
+    return trading.events, following

@@ -25,6 +25,7 @@ from oms.state.order_state import Order, SpecialOrder, terms_of
 from oms.state.trading_state import COLLECTING, Listing
 from oms.terms import Instruction
 from oms.trading.risk import Refusal
+from oms.version import Rules
 
 _DISPLAYS_MAX: Final = 20
 """An iceberg displays at least 1/20 of its quantity. Each refresh causes work for all participants,
@@ -67,21 +68,23 @@ def refusal_of_terms(order: SpecialOrder, listing: Listing, now_ns: int) -> Refu
 
 
 def refusal_of_arrival(
-    order: Order, listing: Listing, now_ns: int, replaced: Order | None = None
+    order: Order, listing: Listing, now_ns: int, rules: Rules, replaced: Order | None = None
 ) -> Refusal | None:
     """Reject a valid order that the instrument cannot take now. `replaced` is the order that this
     one would replace."""
     return (
         _refusal_of_state(order, listing)
-        or _refusal_of_trade(order, listing, now_ns)
+        or _refusal_of_trade(order, listing, now_ns, rules)
         or _refusal_of_another(order, listing, replaced)
     )
 
 
-def _refusal_of_trade(order: Order, listing: Listing, now_ns: int) -> Refusal | None:
+def _refusal_of_trade(order: Order, listing: Listing, now_ns: int, rules: Rules) -> Refusal | None:
     """Reject a post-only order that would trade at once, including with hidden orders."""
     is_post_only = terms_of(order).instructions & Instruction.POST_ONLY
-    if is_post_only and listing.books.would_take(order, order.price, listing.free_range_at(now_ns)):
+    if is_post_only and listing.books.would_take(
+        order, order.price, listing.free_range_at(now_ns), is_bounded=rules.works_in_pieces
+    ):
         return RejectReason.POST_ONLY_WOULD_TRADE, order.price, ""
     return None
 
@@ -104,7 +107,7 @@ def _refusal_of_another(order: Order, listing: Listing, replaced: Order | None) 
     ):
         if not is_one or (replaced is not None and replaced in others):
             continue
-        count = sum(other.account == order.account for other in others)
+        count = others.count_of(order.account)
         if count >= most:
             return RejectReason.TOO_MANY_OF_A_KIND, count, most
     return None

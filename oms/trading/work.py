@@ -8,6 +8,8 @@ A kind of job has one step, which performs a piece:
         spend(state, units)
         return events, following            # the next cursor, or None when the job is done
 
+A step that has to wait for a busy instrument spends nothing, and returns its cursor unchanged.
+
 The result of a step must follow from the replicated state alone. In particular, it must not count
 or follow anything that a snapshot leaves out, such as empty positions.
 """
@@ -58,20 +60,32 @@ def start_job(
 ) -> list[Event]:
     """Perform the first piece of a job if the entry has room; for a small job it is the only one.
     A waiting job of the same kind and subject is replaced."""
+    queue_job(state, kind, subject, cursor)
+    room = room_left(state)
+    return _take_turn(state, (int(kind), subject), room) if room > 0 else []
+
+
+def queue_job(state: ExchangeState, kind: JobKind, subject: str, cursor: Cursor) -> None:
+    """Leave a job to later turns."""
     job = int(kind), subject
     if kind in OF_AN_INSTRUMENT and job not in state.work.waiting:
         state.listings[subject].busy_jobs += 1
+        state.work.busy += 1
     state.work.waiting[job] = cursor
-    room = room_left(state)
-    return _take_turn(state, job, room) if room > 0 else []
 
 
 def continue_jobs(state: ExchangeState) -> list[Event]:
-    """Give the waiting jobs their turns, round robin, until the entry's budget is used."""
+    """Give the waiting jobs their turns, round robin, until the entry's budget is used or all wait
+    for something else. They get a third of the budget even if other commands have used all."""
     events: list[Event] = []
-    waiting = state.work.waiting
-    while waiting and (room := room_left(state)) > 0:
-        events += _take_turn(state, next(iter(waiting)), room)
+    waiting, now_ns, idle_turns = state.work.waiting, state.last_time_ns, 0
+    end = state.work.spent(now_ns) + max(room_left(state), -(-work.UNITS_TOGETHER // 3))
+    while idle_turns < len(waiting) and (room := end - state.work.spent(now_ns)) > 0:
+        canceled = state.cancels.taken(now_ns)
+        made, is_idle = _try_turn(state, next(iter(waiting)), room)
+        end -= CANCEL_UNITS * (state.cancels.taken(now_ns) - canceled)
+        idle_turns = idle_turns + 1 if is_idle else 0
+        events += made
     return events
 
 
@@ -79,7 +93,13 @@ def finish_job(state: ExchangeState, kind: JobKind, subject: str = "") -> list[E
     """Complete a waiting job now, for a command that must not find it half done."""
     events: list[Event] = []
     while state.work.has(kind, subject):
-        events += _take_turn(state, (int(kind), subject), sys.maxsize)
+        made, is_idle = _try_turn(state, (int(kind), subject), sys.maxsize)
+        events += made
+        if is_idle:
+            others = [job for job in state.work.of_instruments() if job != (kind, subject)]
+            assert others, f"{kind.name} {subject} cannot go on, and no instrument is busy"
+            for job in others:
+                events += _take_turn(state, job, sys.maxsize) if job in state.work.waiting else []
     return events
 
 
@@ -91,6 +111,14 @@ def finish_instrument(state: ExchangeState, symbol: str) -> list[Event]:
     return events
 
 
+def _try_turn(state: ExchangeState, job: tuple[int, str], room: int) -> tuple[list[Event], bool]:
+    """Give a job a turn. Return its events, and whether it has done nothing at all."""
+    before = state.work.waiting[job], state.work.spent(state.last_time_ns) + 1
+    events = _take_turn(state, job, room)
+    after = state.work.waiting.get(job), state.work.spent(state.last_time_ns)
+    return events, not events and after == before
+
+
 def _take_turn(state: ExchangeState, job: tuple[int, str], room: int) -> list[Event]:
     kind, subject = job
     cursor = state.work.waiting.pop(job)
@@ -100,4 +128,6 @@ def _take_turn(state: ExchangeState, job: tuple[int, str], room: int) -> list[Ev
         state.work.waiting[job] = following
     elif kind in OF_AN_INSTRUMENT:
         state.listings[subject].busy_jobs -= 1
+        state.work.busy -= 1
+        state.waiting.release(subject)
     return events

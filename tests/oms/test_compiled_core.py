@@ -169,7 +169,7 @@ def test_no_method_of_the_reference_is_inherited_by_mistake(ours, reference):
     names = {name for name in vars(reference) if not name.startswith("_")}
     names |= {"__contains__", "__iter__", "__len__"} & set(vars(reference))
     inherited = {name for name in names if getattr(ours, name) is getattr(reference, name)}
-    assert inherited <= {"depth"}
+    assert inherited <= {"depth", "meets_more_than"}
 
 
 def test_a_state_that_nobody_needs_is_freed():

@@ -1,0 +1,164 @@
+"""The commands of members that wait, and the choice of the next one.
+
+A command waits while its instrument is busy, or while its session has used up its share of the
+current log entry. The later commands of that session wait behind it, because a session's requests
+build on each other. oms/dispatch.py decides what waits; see docs/state-machine.md, "Long work".
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from heapq import heapify, heappop, heappush
+from typing import Any, NamedTuple, TypeAlias
+
+from oms.commands import Command, as_tuples
+
+WAITING_MAX = 200_000
+"""Most commands that wait. The gateways stop reading from a session long before; beyond the limit,
+the oldest command is carried out at once, with all the work that it waits for."""
+
+
+class Waiter(NamedTuple):
+    """One waiting command, or with the command () the rest of one that has begun."""
+
+    number: int
+    """Counts the commands in the order of the log. The rest of a command has 0."""
+    time_ns: int
+    symbol: str
+    """The instrument in whose line it stands; "" if it only waits for its session."""
+    command: Command
+
+
+_First: TypeAlias = tuple[int, str]
+"""The number of a session's first command, and the session."""
+
+
+class Waiting:
+    """A queue for each session that waits.
+
+    The next command is the oldest of those that are first in their queue and may run. That follows
+    from the replicated fields alone. The other fields only spare `take` a second look at a session
+    that it has found blocked.
+    """
+
+    __slots__ = (
+        "_blocked",
+        "_last_number",
+        "_paused_ns",
+        "_ready",
+        "_resting",
+        "_stopped",
+        "count",
+        "lines",
+        "paused",
+        "queues",
+    )
+
+    def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
+        """Restore from the result of `rows`. Lists are accepted for tuples."""
+        rest = iter(rows)
+        self._last_number: int
+        self._paused_ns: int
+        self._last_number, self._paused_ns, paused = next(rest, (0, 0, ()))
+        self.paused: dict[str, None] = dict.fromkeys(paused)
+        """The sessions that have used up their share of the entry with the time `_paused_ns`."""
+        self.queues: dict[str, deque[Waiter]] = {}
+        self.lines: Counter[str] = Counter()
+        """The number of commands in the line of each instrument that has any."""
+        self.count = 0
+        for session, *fields in rest:
+            self._append(session, Waiter(*as_tuples(fields)))
+        self._ready: list[_First] = [(each[0].number, name) for name, each in self.queues.items()]
+        heapify(self._ready)
+        self._blocked: dict[str, list[_First]] = {}
+        """By the busy instrument."""
+        self._resting: list[_First] = []
+        """Paused, or in a line behind a paused session."""
+        self._stopped: dict[str, int] = {}
+        """By instrument: the number of the paused command that stops its line."""
+
+    def rows(self) -> Iterator[tuple[Any, ...]]:
+        if self._last_number or self.paused or self.queues:
+            yield self._last_number, self._paused_ns if self.paused else 0, tuple(self.paused)
+            for session, queue in self.queues.items():
+                yield from ((session, *each) for each in queue)
+
+    def has(self, session: str) -> bool:
+        """Whether a new command of this session must wait, whatever its instrument."""
+        return session in self.queues or session in self.paused
+
+    def add(self, session: str, time_ns: int, symbol: str, command: Command) -> None:
+        """Queue a command behind those of its session."""
+        self._last_number += 1
+        if session not in self.queues:
+            heappush(self._ready, (self._last_number, session))
+        self._append(session, Waiter(self._last_number, time_ns, symbol, command))
+
+    def _append(self, session: str, waiter: Waiter) -> None:
+        self.queues.setdefault(session, deque()).append(waiter)
+        self._count(waiter, 1)
+
+    def _count(self, waiter: Waiter, change: int) -> None:
+        self.count += change
+        if waiter.symbol:
+            self.lines[waiter.symbol] += change
+            if not self.lines[waiter.symbol]:
+                del self.lines[waiter.symbol]
+
+    def take(self, busy_symbol: Callable[[str, Waiter], str]) -> tuple[str, Waiter] | None:
+        """Remove and return the next command with its session, or None if none may run.
+        `busy_symbol` returns a command's instrument if that is busy. `go_on` must follow."""
+        while self._ready:
+            number, session = first = heappop(self._ready)
+            waiter = self.queues[session][0]
+            if session in self.paused:
+                if waiter.symbol:
+                    self._stopped[waiter.symbol] = min(
+                        number, self._stopped.get(waiter.symbol, number)
+                    )
+                self._resting.append(first)
+            elif self._stopped.get(waiter.symbol, number) < number:
+                self._resting.append(first)
+            elif symbol := busy_symbol(session, waiter):
+                # It stays in this line even if its order ends meanwhile.
+                self._count(waiter, -1)
+                self.queues[session][0] = waiter = waiter._replace(symbol=symbol)
+                self._count(waiter, 1)
+                self._blocked.setdefault(symbol, []).append(first)
+            else:
+                self._count(self.queues[session].popleft(), -1)
+                return session, waiter
+        return None
+
+    def go_on(self, session: str, time_ns: int, unfinished: str) -> None:
+        """Note that a session's command has run. If it has left work in the instrument
+        `unfinished`, the session waits for that."""
+        if unfinished:
+            rest = Waiter(0, time_ns, unfinished, ())
+            self.queues.setdefault(session, deque()).appendleft(rest)
+            self._count(rest, 1)
+        if queue := self.queues.get(session):
+            heappush(self._ready, (queue[0].number, session))
+        else:
+            self.queues.pop(session, None)
+
+    def release(self, symbol: str) -> None:
+        """Note that an instrument is no longer busy."""
+        for first in self._blocked.pop(symbol, ()):
+            heappush(self._ready, first)
+
+    def pause(self, session: str, now_ns: int) -> None:
+        """Let a session wait for the next entry."""
+        self.paused[session] = None
+        self._paused_ns = now_ns
+
+    def end_pauses(self, now_ns: int) -> Iterable[str]:
+        """Return the sessions that were paused in an entry before this time."""
+        if now_ns == self._paused_ns:
+            return ()
+        ended, self.paused = self.paused, {}
+        for first in self._resting:
+            heappush(self._ready, first)
+        self._resting, self._stopped = [], {}
+        return ended
