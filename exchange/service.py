@@ -164,7 +164,7 @@ class ExchangeService(Service):
         return (each.gateway_id for each in self.state.sessions.values() if each.is_open)
 
     def lost_client_commands(self, client_id: str) -> Sequence[Command]:
-        if client_id not in self.clients_in_use():
+        if client_id not in self.clients_in_use() and not self.state.waiting.count:
             return ()
         return (GatewayLost(CommandKind.GATEWAY_LOST, client_id),)
 

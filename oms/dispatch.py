@@ -246,7 +246,11 @@ class Dispatcher:
         return events
 
     def _continue_work(self, state: ExchangeState, command: Command) -> list[Event]:
-        """Jobs come last. An instrument that they free is therefore still free at the end of the
-        command, where an operator's command that waits for it takes its turn."""
+        """The mass cancels, the commands that wait, and the jobs each take their share."""
         (_,) = command
-        return continue_cancels(state) + self._serve(_COMMANDS_TOGETHER) + continue_jobs(state)
+        events = continue_cancels(state, is_owed=True) + self._serve(_COMMANDS_TOGETHER)
+        busy = state.work.busy
+        events += continue_jobs(state)
+        if state.work.busy < busy:  # orders that are being canceled must not meet those that wait
+            events += continue_cancels(state, is_owed=True)
+        return events

@@ -134,6 +134,8 @@ class ClientSession:
         self.leaving: Connection | None = None
         self.cancels_on_disconnect = settings.cancel_on_disconnect  # on this connection
         self.unanswered = Unanswered()
+        self.waits = False
+        """Whether commands wait in the state machine (SessionWaits). None counts as answered."""
         self.notes = Notes()
         self.listings = Listings()
         self.opening: int | None = None

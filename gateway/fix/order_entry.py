@@ -94,6 +94,8 @@ logger = logging.getLogger(__name__)
 _SESSION_OPENED: Final = int(EventKind.SESSION_OPENED)
 _SESSION_REFUSED: Final = int(EventKind.SESSION_REFUSED)
 _SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
+_SESSION_WAITS: Final = int(EventKind.SESSION_WAITS)
+_SESSION_CONTINUES: Final = int(EventKind.SESSION_CONTINUES)
 _SESSION_REMOVED: Final = int(EventKind.SESSION_REMOVED)
 _SESSION_RESTORED: Final = int(EventKind.SESSION_RESTORED)
 _TRADING_DAY_STARTED: Final = int(EventKind.TRADING_DAY_STARTED)
@@ -524,7 +526,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.last_event_seq = batch.last_event_seq
         for session in list(self._waiting):
             touched[session] = None
-            self._on_answered(session, batch.answered, now_ns)
+            if not session.waits:
+                self._on_answered(session, batch.answered, now_ns)
         for session in touched:
             self._flush(session, now_ns)
         if self._stalled:
@@ -538,7 +541,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         while (place := self._report_frequent(session, events, place, time_ns, now_ns)) < count:
             event_seq, event = events[place]
             times = times or self._times(time_ns, now_ns)
-            if session.opening is None:
+            if event[0] in (_SESSION_WAITS, _SESSION_CONTINUES):
+                session.waits = event[0] == _SESSION_WAITS and event[1] == session.settings.comp_id
+            elif session.opening is None:
                 self._on_event(session, event_seq, event, times)
             else:
                 self._hold(session, TimedEvent(event_seq, event, times.transact), now_ns)

@@ -82,6 +82,8 @@ class ClientSession:
         """The latest connection whose login found the queue full."""
         self.opening: int | None = None
         """Command number of the unanswered OpenSession."""
+        self.room_while_waiting: int | None = None
+        """While its commands wait in the state machine: how many more messages it may send."""
         self.holder = saved.holder
         """The gateway that holds the session according to the events; "" for none."""
         self.reader: Connection | None = None

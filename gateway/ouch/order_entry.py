@@ -66,11 +66,15 @@ logger = logging.getLogger(__name__)
 _SESSION_OPENED = int(EventKind.SESSION_OPENED)
 _SESSION_REFUSED = int(EventKind.SESSION_REFUSED)
 _SESSION_CLOSED = int(EventKind.SESSION_CLOSED)
+_SESSION_WAITS = int(EventKind.SESSION_WAITS)
+_SESSION_CONTINUES = int(EventKind.SESSION_CONTINUES)
 _TRADING_DAY_STARTED = int(EventKind.TRADING_DAY_STARTED)
 _REJECTED = ord("J")
 SAVED_EVERY_EVENTS = 10_000
 """Maximum number of events per session that a killed gateway reads again."""
 POSITIONS = "positions"
+_ROOM_WHILE_WAITING = 1_000
+"""Further messages that are read from a user whose commands wait in the state machine."""
 _CONTROL_COMMANDS = 1_000
 """Queue capacity reserved for commands that cannot wait: opening and closing sessions."""
 _ASK_AGAIN_S = 0.25
@@ -342,7 +346,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             login = self._login_of(connection, packets[0])
             if login is None:
                 return 0 if self._passwords.is_under_way(connection) else 1
-        room = self._room
+        room = self._room if login is not None else self._room_of(connection)
         if room <= 0:
             if login is not None:
                 login[0].queue_login(connection)
@@ -364,18 +368,32 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         """Number of commands that the queue accepts now; 0 or less means none."""
         return self.settings.max_pending - self._queue.pending
 
+    def _room_of(self, connection: Connection) -> int:
+        """The same for the messages of a user who is logged in."""
+        own = self.sessions[connection.username].room_while_waiting
+        return self._room if own is None else min(own, self._room)
+
+    def _note_submitted(
+        self, session: ClientSession, number: int, count: int, received_ns: int
+    ) -> None:
+        self._unanswered.append((number, received_ns))
+        if session.room_while_waiting is not None:
+            session.room_while_waiting -= count
+
     def accept_frequent(
         self, connection: Connection, data: bytes, start: int, most: int, received_ns: int
     ) -> tuple[int, int]:
         """Let the compiled core translate at most `most` packets of a logged-in user from `start`
         on, as accept() would. Returns where it has stopped, and the number of packets."""
         session = self.sessions[connection.username]
-        most, longest = min(most, self._room), self.settings.max_message_bytes
+        most, longest = min(most, self._room_of(connection)), self.settings.max_message_bytes
         position, count, commands = native.core.ouch_commands(
             session.templates, data, start, most, longest, session.day - 1
         )
         if count:
-            self._unanswered.append((self._queue.submit_packed(commands, count), received_ns))
+            self._note_submitted(
+                session, self._queue.submit_packed(commands, count), count, received_ns
+            )
             self.counters.messages_in += count
             self.counters.compiled_in += count
         return position, count
@@ -396,7 +414,9 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         except Ouch50Error as error:
             problem = str(error)
         if commands:
-            self._unanswered.append((self._queue.submit_all(commands), received_ns))
+            self._note_submitted(
+                session, self._queue.submit_all(commands), len(commands), received_ns
+            )
         taken = len(commands) + bool(problem)
         self.counters.messages_in += taken
         if problem:
@@ -512,13 +532,18 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         self.last_event_seq = batch.last_event_seq
         self._observe(batch.answered)
         for session in list(self._opening):
-            if session.opening is None or batch.answered >= session.opening:
+            if session.opening is None or (
+                batch.answered >= session.opening and session.room_while_waiting is None
+            ):
                 del self._opening[session]
                 self._opened(session)
         if self._stalled and self._room > 0:
             stalled, self._stalled = self._stalled, {}
             for connection in stalled:
-                connection.drain()
+                if connection.state is ConnectionState.ACTIVE and self._room_of(connection) <= 0:
+                    self._stalled[connection] = None
+                else:
+                    connection.drain()
 
     def _deliver(self, session: ClientSession, events: Numbered, timestamp: int) -> None:
         """Convert a session's next events to messages, number them and send them."""
@@ -561,6 +586,10 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             restored = decode(event)
             self._restored_s = max(self._restored_s, restored.restored_s)
             session.rename(session_of_day(self.settings.session, session.day, restored.previous_s))
+        elif event[0] == _SESSION_CONTINUES:
+            session.room_while_waiting = None
+        elif event[0] == _SESSION_WAITS and session.room_while_waiting is None:
+            session.room_while_waiting = _ROOM_WHILE_WAITING
         if _SESSION_OPENED <= event[0] <= _SESSION_REFUSED:
             self._holder_changed(session, event)
 

@@ -38,6 +38,11 @@ _NAMED_ELSEWHERE: Final = frozenset(
     {LISTED, REPLACED, int(EventKind.TRADING_DAY_STARTED), int(EventKind.TRADING_DAY_ENDED)}
 )
 
+_SESSION_WAITS: Final = int(EventKind.SESSION_WAITS)
+_SESSION_CONTINUES: Final = int(EventKind.SESSION_CONTINUES)
+_WAITING_MAX: Final = 1_000
+"""Requests of one account that may wait in the state machine."""
+
 _NAME_PREFIX: Final = secrets.token_hex(8)
 _name_numbers: Final = itertools.count()
 
@@ -125,6 +130,10 @@ class WebOrderEntry:
         self._loop = asyncio.get_running_loop()
         self._requests: dict[tuple[str, str], Request] = {}
         self._unanswered: deque[Request] = deque()
+        self._waiting: set[str] = set()
+        """The sessions whose commands wait in the state machine (SessionWaits)."""
+        self._in_log: dict[str, list[Request]] = {}
+        """Their requests that are in the log, and are answered when the session continues."""
         self._waits: deque[tuple[float, asyncio.Future[bool]]] = deque()
         self._outage = OutageMonitor()
         self._is_abandoned = False
@@ -156,6 +165,12 @@ class WebOrderEntry:
         requests, take = self._requests, self.journal.take
         for seq, event in batch.events:
             kind = event[0]
+            if kind == _SESSION_WAITS:
+                self._waiting.add(event[1])
+                continue
+            if kind == _SESSION_CONTINUES:
+                self._waiting.discard(event[1])
+                continue
             change = take(seq, time_ns, event)
             if change is not None:
                 changes.append(change)
@@ -178,12 +193,21 @@ class WebOrderEntry:
         if changes:
             for listener in self.on_changes:
                 listener(changes)
+        for session in [each for each in self._in_log if each not in self._waiting]:
+            for request in self._in_log.pop(session):
+                self._note_answer(request)
         unanswered = self._unanswered
         while unanswered and unanswered[0].number <= batch.answered:
             request = unanswered.popleft()
-            request.answered_ns = time_ns
-            if not request.last_kind:
-                self._complete(request)
+            if request.key[0] in self._waiting:
+                self._in_log.setdefault(request.key[0], []).append(request)
+            else:
+                self._note_answer(request)
+
+    def _note_answer(self, request: Request) -> None:
+        request.answered_ns = self.now_ns
+        if not request.last_kind:
+            self._complete(request)
 
     def on_time(self) -> None:
         """End the waits that have lasted too long. To be called about ten times a second."""
@@ -223,7 +247,7 @@ class WebOrderEntry:
         Raises NotSent."""
         key = (command[1], name)
         assert key not in self._requests, f"{name} is under way already"
-        if self._outage.is_long:
+        if self._outage.is_long or len(self._in_log.get(key[0], ())) >= _WAITING_MAX:
             raise NotSent
         try:
             number = self.cluster.submit(command)

@@ -112,7 +112,7 @@ class Waiting:
         while self._ready:
             number, session = first = heappop(self._ready)
             waiter = self.queues[session][0]
-            if session in self.paused:
+            if session in self.paused and waiter.command:
                 if waiter.symbol:
                     self._stopped[waiter.symbol] = min(
                         number, self._stopped.get(waiter.symbol, number)

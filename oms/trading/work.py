@@ -81,9 +81,7 @@ def continue_jobs(state: ExchangeState) -> list[Event]:
     waiting, now_ns, idle_turns = state.work.waiting, state.last_time_ns, 0
     end = state.work.spent(now_ns) + max(room_left(state), -(-work.UNITS_TOGETHER // 3))
     while idle_turns < len(waiting) and (room := end - state.work.spent(now_ns)) > 0:
-        canceled = state.cancels.taken(now_ns)
         made, is_idle = _try_turn(state, next(iter(waiting)), room)
-        end -= CANCEL_UNITS * (state.cancels.taken(now_ns) - canceled)
         idle_turns = idle_turns + 1 if is_idle else 0
         events += made
     return events

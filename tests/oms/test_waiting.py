@@ -1,0 +1,281 @@
+"""Large sweeps, chains of stops and moves of pegs go in pieces, and only their commands wait."""
+
+from itertools import count
+from random import Random
+
+import pytest
+from twins import Twins, in_a_log, script_of
+
+import native
+from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
+from oms.commands import CommandKind as Kind
+from oms.events import CancelReason, EventKind, RejectReason
+from oms.events.table import decode
+from oms.state import waiting, work
+from oms.state_machine import ExchangeStateMachine
+from oms.terms import Instruction, Terms
+from oms.trading import terms_checks
+
+BUY, SELL, PRICE, TICK = int(Side.BUY), int(Side.SELL), 100_0000, 100
+CONTINUE = (int(Kind.CONTINUE_WORK),)
+OF_WAITING = (EventKind.SESSION_WAITS, EventKind.SESSION_CONTINUES)
+MANY = 1_000
+EVENTS_PER_ENTRY = 700
+
+
+def new_machine():
+    return Twins() if native.IS_COMPILED else ExchangeStateMachine()
+
+
+def is_pending(machine) -> bool:
+    return ExchangeStateMachine(machine.state).continuation() is not None
+
+
+class Market:
+    """Two open instruments and the sessions A to E, with and without the compiled core."""
+
+    def __init__(self):
+        self.machine, self.now_ns, self._names = new_machine(), 0, count()
+        listed = [(name, n, TICK, 1, PRICE, 5_000, 10**6) for n, name in enumerate("XY", 1)]
+        members = [(name, f"F{name}", 10**6, 10**15) for name in "ABCDE"]
+        self.do((Kind.LOAD_REFERENCE_DATA, listed, members, [(name, name) for name in "ABCDE"]))
+        self.do((Kind.SET_TRADING_STATE, "", 2, ""))
+
+    def order(self, session, side, quantity, price, symbol="X", kind=None, tif=None, **terms):
+        kind = kind or (OrderType.LIMIT if price else OrderType.MARKET)
+        head = Kind.ENTER_ORDER, session, 0, "", f"N{next(self._names)}", symbol
+        command = *head, side, kind, TimeInForce.DAY if tif is None else tif, quantity, price
+        return (*command, tuple(Terms(**terms))) if terms else command
+
+    def offer(self, orders=MANY, per_level=10, **terms):
+        """Sales of A, of ten shares each."""
+        prices = (PRICE + number // per_level * TICK for number in range(orders))
+        self.do(*(self.order("A", SELL, 10, price, **terms) for price in prices))
+
+    def do(self, *commands):
+        self.now_ns += 1
+        return [decode(each) for each in self.machine.apply_all(list(commands), self.now_ns)]
+
+    def finish(self, restores=False):
+        """Continue until nothing waits. No entry may do much."""
+        events = []
+        while is_pending(self.machine):
+            if restores and self.now_ns % 8 == 0:
+                self.machine.check_invariants()
+                self.machine = type(self.machine).restore(list(self.machine.snapshot_parts()))
+            piece = self.do(CONTINUE)
+            assert len(piece) <= EVENTS_PER_ENTRY
+            events += piece
+        self.machine.check_invariants()
+        return events
+
+
+def of_kind(events, kind, owner=None):
+    return [each for each in events if each.kind == kind and owner in (None, each.owner)]
+
+
+def bought(events, owner):
+    return sum(each.last_qty for each in of_kind(events, EventKind.ORDER_EXECUTED, owner))
+
+
+@pytest.mark.parametrize("price", [2 * PRICE // 3 * 2 // TICK * TICK, 0], ids=["limit", "market"])
+@pytest.mark.parametrize("terms", [{}, {"display_qty": 5}], ids=["plain", "icebergs"])
+def test_a_large_sweep_goes_in_pieces_while_another_instrument_trades(price, terms):
+    market = Market()
+    market.offer(**terms)
+    first = market.do(market.order("B", BUY, 10 * MANY, price))
+    assert 0 < bought(first, "B") < MANY
+    assert first[-1] == (EventKind.SESSION_WAITS, "B")
+    other = market.do(market.order("C", SELL, 1, PRICE, "Y"), market.order("D", BUY, 1, PRICE, "Y"))
+    assert bought(other, "D") == 1
+    rest = market.finish(restores=True)
+    assert bought(first + rest, "B") == 10 * MANY
+    assert rest[-1] == (EventKind.SESSION_CONTINUES, "B")
+
+
+def test_the_commands_of_a_busy_instrument_wait_in_the_order_of_the_log():
+    market = Market()
+    market.offer(MANY + 2, per_level=1)
+    market.do(market.order("B", BUY, 10 * MANY, 0))
+    last = (Kind.CANCEL_ORDER, "A", 0, "TOO-LATE", f"N{MANY - 1}", "X", SELL)
+    waits = market.do(market.order("C", BUY, 10, 0), last, market.order("D", BUY, 20, 0))
+    assert waits == [(EventKind.SESSION_WAITS, name) for name in "CAD"]
+    events = market.finish(restores=True)
+    fills = [each for each in of_kind(events, EventKind.ORDER_EXECUTED) if each.owner in "CD"]
+    assert [(each.owner, each.last_price) for each in fills] == [
+        ("C", PRICE + MANY * TICK),
+        ("D", PRICE + (MANY + 1) * TICK),
+    ]
+    (refused,) = of_kind(events, EventKind.CANCEL_REJECTED)
+    assert refused.reason == RejectReason.TOO_LATE
+
+
+def test_a_session_keeps_its_order_across_instruments():
+    market = Market()
+    market.offer()
+    market.do(market.order("B", BUY, 10 * MANY, 0))
+    market.do(market.order("C", BUY, 1, PRICE), market.order("C", BUY, 1, PRICE, "Y"))
+    accepted = of_kind(market.finish(), EventKind.ORDER_ACCEPTED, "C")
+    assert [each.symbol for each in accepted] == ["X", "Y"]
+
+
+@pytest.mark.parametrize("terms", [{}, {"self_trade_group": 1, "self_trade_action": 1}])
+@pytest.mark.parametrize(("more", "expected"), [(0, 10 * MANY), (1, 0)])
+def test_fill_or_kill_is_all_or_nothing(terms, more, expected):
+    market = Market()
+    market.offer(per_level=1)
+    order = market.order("B", BUY, 10 * MANY + more, 0, tif=TimeInForce.FOK, **terms)
+    first = market.do(order)
+    assert not bought(first, "B")  # it is still counting
+    cancel = (Kind.CANCEL_ORDERS, "A", 0, "ALL", "", 0)
+    events = market.do(cancel) + market.finish(restores=True)
+    assert bought(events, "B") == expected
+    assert len(of_kind(events, EventKind.ORDER_CANCELED, "A")) == (0 if expected else MANY)
+
+
+@pytest.mark.parametrize("step", [0, TICK], ids=["one trade triggers all", "each the next"])
+def test_a_chain_of_stops_goes_in_pieces(step):
+    market = Market()
+    market.offer(MANY + 1, per_level=1)
+    stops = [PRICE + number * step for number in range(MANY)]
+    market.do(*(market.order("C", BUY, 10, 0, kind=OrderType.STOP, stop_price=s) for s in stops))
+    events = market.do(market.order("B", BUY, 10, PRICE))
+    assert len(events) <= EVENTS_PER_ENTRY
+    fills = of_kind(events + market.finish(restores=step == 0), EventKind.ORDER_EXECUTED, "C")
+    assert [each.last_price for each in fills] == [PRICE + n * TICK for n in range(1, MANY + 1)]
+    assert [each.order_id for each in fills] == sorted(each.order_id for each in fills)
+
+
+@pytest.mark.parametrize(("pegs", "waits"), [(work.FEW_PEGS, False), (MANY, True)])
+def test_many_pegged_orders_move_in_pieces(monkeypatch, pegs, waits):
+    monkeypatch.setattr(terms_checks, "PEGS_PER_ACCOUNT", MANY)
+    market = Market()
+    market.do(market.order("A", BUY, 1, PRICE))
+    peg = {"kind": OrderType.PEGGED, "peg": PegType.PRIMARY}
+    market.do(*(market.order("C", BUY, 1, 0, **peg) for _ in range(pegs)))
+    moved = market.do(market.order("B", BUY, 1, PRICE + TICK))
+    assert bool(of_kind(moved, EventKind.SESSION_WAITS)) is waits
+    sale = market.do(market.order("D", SELL, pegs + 1, PRICE + TICK))
+    fills = of_kind(sale + market.finish(restores=True), EventKind.ORDER_EXECUTED, "C")
+    assert [each.last_price for each in fills] == [PRICE + TICK] * pegs
+    assert [each.order_id for each in fills] == sorted(each.order_id for each in fills)
+
+
+def test_a_session_with_many_expensive_commands_delays_only_itself():
+    market = Market()
+    market.offer(3 * MANY + 1)
+    sweeps = [market.order("B", BUY, 300, 0) for _ in range(100)]
+    first = market.do(*sweeps, market.order("C", BUY, 10, 0))
+    assert 0 < bought(first, "B") <= 20 * 300
+    assert bought(first, "C") == 10
+    rest = []
+    while is_pending(market.machine):
+        rest += (piece := market.do(CONTINUE))
+        assert bought(piece, "B") <= 20 * 300
+    assert bought(first + rest, "B") == 100 * 300
+
+
+def test_a_line_shrinks_although_commands_keep_arriving():
+    market = Market()
+    market.offer()
+    market.do(market.order("B", BUY, 10 * MANY, 0))
+    for _ in range(40):
+        market.do(*(market.order("C", BUY, 1, PRICE // 2) for _ in range(150)), CONTINUE)
+    assert not is_pending(market.machine)
+
+
+def test_a_lost_gateway_ends_a_session_after_its_waiting_commands():
+    market = Market()
+    market.offer()
+    market.do(*((Kind.OPEN_SESSION, name, "G", True, False) for name in "CD"))
+    market.do(market.order("B", BUY, 10 * MANY, 0), market.order("C", BUY, 1, PRICE))
+    lost = market.do((Kind.GATEWAY_LOST, "G"))
+    assert [each.owner for each in of_kind(lost, EventKind.SESSION_CLOSED)] == ["D"]
+    kinds = [each.kind for each in market.finish() if each.owner == "C"]
+    assert kinds == [
+        EventKind.ORDER_ACCEPTED,
+        EventKind.ORDER_CANCELED,
+        EventKind.SESSION_CLOSED,
+        EventKind.SESSION_CONTINUES,
+    ]
+
+
+def test_beyond_the_bound_the_oldest_command_is_carried_out_at_once(monkeypatch):
+    monkeypatch.setattr(waiting, "WAITING_MAX", 5)
+    market = Market()
+    market.offer()
+    events = market.do(market.order("B", BUY, 10 * MANY, 0))
+    events += market.do(*(market.order("C", BUY, 1, PRICE) for _ in range(20)))
+    assert bought(events, "B") == 10 * MANY
+    assert market.machine.state.waiting.count <= 5
+    assert len(of_kind(events + market.finish(), EventKind.ORDER_ACCEPTED, "C")) == 20
+
+
+@pytest.mark.parametrize(("own", "is_accepted"), [(400, True), (600, False)])
+def test_a_post_only_order_passes_only_so_many_orders_of_its_group(own, is_accepted):
+    market = Market()
+    group = {"self_trade_group": 1, "self_trade_action": SelfTradeAction.CANCEL_OLDEST}
+    market.offer(own, per_level=MANY, **group)
+    order = market.order("A", BUY, 1, PRICE, instructions=Instruction.POST_ONLY, **group)
+    events = market.do(order) + market.finish()
+    assert (events[0].kind == EventKind.ORDER_ACCEPTED) is is_accepted
+    canceled = of_kind(events, EventKind.ORDER_CANCELED)
+    assert [each.reason for each in canceled] == [CancelReason.SELF_TRADE] * own * is_accepted
+
+
+# --- random commands with tiny pieces -------------------------------------------------------------
+
+
+def set_pieces(monkeypatch, few: int, units: int) -> None:
+    for name in ("FEW_ORDERS", "FEW_PEGS", "FEW_EVENTS"):
+        monkeypatch.setattr(work, name, few)
+    monkeypatch.setattr(work, "UNITS_TOGETHER", units)
+
+
+def trades_of_each_command(script):
+    """The executions of each command, which is completed before the next one."""
+    machine, pieces = ExchangeStateMachine(), 0
+    for now_ns, command in script:
+        events = machine.apply(command, now_ns)
+        while machine.continuation() is not None:
+            pieces += machine.state.work.busy
+            events += machine.apply(CONTINUE, now_ns)
+        yield [each for each in events if each[0] == EventKind.ORDER_EXECUTED]
+    yield pieces
+
+
+@pytest.mark.parametrize("seed", [0, 8, 16])
+def test_tiny_pieces_make_the_trades_of_one_piece(monkeypatch, seed):
+    script = script_of(seed, 3_000)
+    set_pieces(monkeypatch, 10**6, 10**9)
+    *whole, no_pieces = trades_of_each_command(script)
+    set_pieces(monkeypatch, 0, 1)
+    *in_pieces, pieces = trades_of_each_command(script)
+    assert (no_pieces, pieces > 100) == (0, True)
+    assert in_pieces == whole
+
+
+def play_with_interruptions(seed: int, count: int) -> int:
+    """Other commands come between the pieces. The core and Python agree, and so does a machine that
+    has been restored recently. Returns how often sessions have waited."""
+    random, script = Random(seed), [(t, in_a_log(each)) for t, each in script_of(seed, count)]
+    machine, restored, waits = new_machine(), ExchangeStateMachine(), 0
+    while script:
+        size = random.choice((1, 1, 2, 5))
+        (now_ns, _), commands = script[0], [each for _, each in script[:size]]
+        commands += [CONTINUE] * random.choice((0, 1, 1, 4, 30)) * is_pending(machine)
+        del script[:size]
+        events = machine.apply_all(commands, now_ns)
+        assert restored.apply_all(commands, now_ns) == events
+        waits += sum(each[0] == EventKind.SESSION_WAITS for each in events)
+        if random.random() < 0.1:
+            machine.check_invariants()
+            assert restored.state_hash() == ExchangeStateMachine(machine.state).state_hash()
+            restored = ExchangeStateMachine.restore(machine.snapshot_parts())
+    return waits
+
+
+@pytest.mark.parametrize("seed", [4, 5])
+def test_random_commands_between_tiny_pieces(monkeypatch, seed):
+    set_pieces(monkeypatch, 1, 100)
+    assert play_with_interruptions(seed, 800) > 10
