@@ -76,10 +76,10 @@ def queue_job(state: ExchangeState, kind: JobKind, subject: str, cursor: Cursor)
 
 def continue_jobs(state: ExchangeState) -> list[Event]:
     """Give the waiting jobs their turns, round robin, until the entry's budget is used or all wait
-    for something else. They get a third of the budget even if other commands have used all."""
+    for something else."""
     events: list[Event] = []
     waiting, now_ns, idle_turns = state.work.waiting, state.last_time_ns, 0
-    end = state.work.spent(now_ns) + max(room_left(state), -(-work.UNITS_TOGETHER // 3))
+    end = state.work.spent(now_ns) + max(room_left(state), state.work.owed(now_ns))
     while idle_turns < len(waiting) and (room := end - state.work.spent(now_ns)) > 0:
         made, is_idle = _try_turn(state, next(iter(waiting)), room)
         idle_turns = idle_turns + 1 if is_idle else 0

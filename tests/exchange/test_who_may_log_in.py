@@ -91,6 +91,8 @@ OF_A_SESSION: Final = {
     EventKind.SESSION_OPENED,
     EventKind.SESSION_CLOSED,
     EventKind.SESSION_REFUSED,
+    EventKind.SESSION_WAITS,
+    EventKind.SESSION_CONTINUES,
     EventKind.SESSION_REMOVED,
     EventKind.SESSION_RESTORED,
     EventKind.FIRM_REQUEST_ANSWERED,  # of all web gateways

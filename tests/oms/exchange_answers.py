@@ -325,6 +325,8 @@ DESCRIPTIONS = {
     EventKind.SESSION_CLOSED: lambda owner, gateway, canceled: (
         f"{owner} closed on {gateway}, {canceled} orders canceled"
     ),
+    EventKind.SESSION_WAITS: lambda owner: f"{owner} waits",
+    EventKind.SESSION_CONTINUES: lambda owner: f"{owner} continues",
     EventKind.SESSION_REFUSED: lambda owner, gateway, reason: (
         f"{owner} refused on {gateway}, {RejectReason(reason).name}"
     ),

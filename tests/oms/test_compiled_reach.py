@@ -162,10 +162,11 @@ def test_the_core_returns_after_a_count_of_all_self_trade_groups():
         for n in range(600)
     ]
     market.twins.apply_all(orders, SECOND_NS)
-    assert market.order("B", BUY, 9_000, 100.02, tif=FOK, **group) == ["ACCEPTED", "CANCELED"]
-    assert not market.in_python, "no order of its group is in the way"
-    market.order("B", SELL, 1, 100, **group)
-    market.order("B", BUY, 9_000, 100.02, tif=FOK, **group)
+    market.order("B", SELL, 1, 100.05, **group)
+    market.order("B", BUY, 601, 100, min_qty=601, **group)
+    market.order("A", SELL, 1, 100)  # enough for it, but its group has an order on that side
+    assert market.twins.compiled.state.listings["AAPL"].books.groups.is_known
+    market.twins.apply((Kind.CANCEL_ORDERS, "B", 1, "ALL", "", 0), SECOND_NS)
     before = market.twins.compiled.python_commands
     bids = [(*order[:4], f"B{order[4]}", "AAPL", BUY, LIMIT, 0, 1, cents(99)) for order in orders]
     market.twins.apply_all(bids, SECOND_NS)

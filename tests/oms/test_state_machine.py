@@ -125,7 +125,7 @@ def kinds(events) -> list[EventKind]:
 
 
 def test_every_kind_of_command_has_a_handler():
-    assert set(HANDLERS) == set(CommandKind) == set(SAMPLES)
+    assert {*HANDLERS, CommandKind.CONTINUE_WORK} == set(CommandKind) == set(SAMPLES)
 
 
 @pytest.mark.parametrize("kind", list(CommandKind), ids=lambda kind: kind.name)

@@ -239,6 +239,8 @@ def trades_of_each_command(script):
         events = machine.apply(command, now_ns)
         while machine.continuation() is not None:
             pieces += machine.state.work.busy
+            # A new budget at the same time, because the display sizes of icebergs depend on it.
+            machine.state.work.spend(now_ns, -machine.state.work.spent(now_ns))
             events += machine.apply(CONTINUE, now_ns)
         yield [each for each in events if each[0] == EventKind.ORDER_EXECUTED]
     yield pieces
