@@ -220,6 +220,7 @@ class CompactOrderSet(OrderSet):
 
     def parked(self) -> list[SpecialOrder]:
         return [order for order in self._store.members(self._set, False) if order.level is self]
+
     def count_of(self, account: str) -> int:
         return self._store.member_count_of(self._set, account)
 

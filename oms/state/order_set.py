@@ -26,6 +26,7 @@ class OrderSet:
     def parked(self) -> list[SpecialOrder]:
         """The members whose `level` is this set, because they stand in no other place."""
         return [order for order in self._orders.values() if order.level is self]
+
     def count_of(self, account: str) -> int:
         """The number of an account's orders. O(orders)."""
         return sum(order.account == account for order in self._orders.values())

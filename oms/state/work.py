@@ -54,15 +54,15 @@ Nothing else changes its orders meanwhile, so the pieces have the result of one 
 class Work:
     """The waiting jobs in the order of their turns, and the units spent at the latest timestamp."""
 
-    __slots__ = ("_continued_ns", "_spent", "_time_ns", "busy", "recent", "unfinished", "waiting")
+    __slots__ = ("_of_jobs", "_spent", "_time_ns", "busy", "recent", "unfinished", "waiting")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Restore from the result of `rows`. Lists are accepted for tuples."""
         rest = iter(rows)
         self._time_ns: int
         self._spent: int
-        self._continued_ns: int
-        self._time_ns, self._spent, self._continued_ns = next(rest, (0, 0, 0))
+        self._of_jobs: int
+        self._time_ns, self._spent, self._of_jobs = next(rest, (0, 0, 0))
         self.waiting: OrderedDict[tuple[int, str], Cursor] = OrderedDict(
             ((kind, subject), as_tuples(cursor)) for kind, subject, cursor in rest
         )
@@ -77,7 +77,7 @@ class Work:
     def rows(self) -> Iterator[tuple[Any, ...]]:
         """The budget, then the jobs; nothing before the first job."""
         if self._spent or self.waiting:
-            yield self._time_ns, self._spent, self._continued_ns
+            yield self._time_ns, self._spent, self._of_jobs
             yield from ((*job, cursor) for job, cursor in self.waiting.items())
 
     def has(self, kind: JobKind, subject: str = "") -> bool:
@@ -91,16 +91,19 @@ class Work:
         self.recent, self.unfinished = 0, ""
 
     def owed(self, now_ns: int) -> int:
-        """The units that the waiting jobs get whatever else has been spent: a third of the budget,
-        once in each entry."""
-        if not self.waiting or now_ns == self._continued_ns:
-            return 0
-        self._continued_ns = now_ns
-        return -(-UNITS_TOGETHER // 3)
+        """The units that jobs still get in this entry, whatever else has been spent. Their share is
+        a third of the budget."""
+        return -(-UNITS_TOGETHER // 3) - (self._of_jobs if now_ns == self._time_ns else 0)
+
+    def note_job(self, units: int) -> None:
+        """Note that a job has spent the latest `units`."""
+        self._of_jobs += units
 
     def spent(self, now_ns: int) -> int:
         return self._spent if now_ns == self._time_ns else 0
 
     def spend(self, now_ns: int, units: int) -> None:
+        if now_ns != self._time_ns:
+            self._of_jobs = 0
         self._spent, self._time_ns = self.spent(now_ns) + units, now_ns
         self.recent += units

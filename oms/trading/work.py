@@ -120,8 +120,10 @@ def _try_turn(state: ExchangeState, job: tuple[int, str], room: int) -> tuple[li
 def _take_turn(state: ExchangeState, job: tuple[int, str], room: int) -> list[Event]:
     kind, subject = job
     cursor = state.work.waiting.pop(job)
+    before = state.work.spent(state.last_time_ns)
     spend(state, 1)  # a turn that finds nothing to do takes time, too
     events, following = STEPS[kind](state, subject, cursor, room)
+    state.work.note_job(state.work.spent(state.last_time_ns) - before)
     if following is not None and job not in state.work.waiting:
         state.work.waiting[job] = following
     elif kind in OF_AN_INSTRUMENT:

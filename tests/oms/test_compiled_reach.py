@@ -164,6 +164,8 @@ def test_the_core_returns_after_a_count_of_all_self_trade_groups():
     market.twins.apply_all(orders, SECOND_NS)
     market.order("B", SELL, 1, 100.05, **group)
     market.order("B", BUY, 601, 100, min_qty=601, **group)
+    while market.twins.reference.continuation():
+        market.apply((Kind.CONTINUE_WORK,))
     market.order("A", SELL, 1, 100)  # enough for it, but its group has an order on that side
     assert market.twins.compiled.state.listings["AAPL"].books.groups.is_known
     market.twins.apply((Kind.CANCEL_ORDERS, "B", 1, "ALL", "", 0), SECOND_NS)

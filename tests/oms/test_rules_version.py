@@ -28,7 +28,7 @@ DIGESTS = {
     ),
     5: (
         "8a51e9e338073f0e38f174de2657eaf728ad195275b98a02284f72def46238b9",
-        "9ae2d71db7abae7ffd6d949a9a82115f18f9fe9f1cb7fbdb4951338dfd02889c",
+        "72720d67eb5ef60767b8c465394acaed12bdacfdadc09221a09dd77b4e82fb27",
     ),
 }
 

@@ -529,7 +529,7 @@ class TestSnapshot:
         assert machine.state_hash() == KNOWN_HASH
 
 
-KNOWN_HASH = "0351e00c85b4e75462812169dd91be88d215df95273545f4d8d9cd6a3b3d5dcf"
+KNOWN_HASH = "9fec470af9683bf949ae5e6ce07fe97582a7b22669c060ff3bd3836dd35c7951"
 
 
 @pytest.mark.parametrize("counts", [False, True])
