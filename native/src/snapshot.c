@@ -7,7 +7,7 @@ enum { ROW_FIELDS = 17, SPECIAL_FIELDS = 5, FALSE = 0xc2 };
 enum { LONGEST_ROW = (ROW_FIELDS + SPECIAL_FIELDS + TERMS_FIELDS + 1) * LONGEST_HEAD };
 enum { LONGEST_SIBLING = 64, FIRST_NOT_ASCII = 0x80 };
 
-/* How many orders ahead a record is fetched. Its name follows at half the distance. */
+/* So many orders or names are fetched into the cache before they are used. */
 enum { AHEAD = 16 };
 
 typedef struct {
@@ -75,32 +75,54 @@ static bool is_target(uint8_t target)
            target == CANCELED || target == EXPIRED;
 }
 
+/* Read the name behind `before`. `room` takes the text of a sibling. */
+static Text read_name(Reader *reader, Text before, uint8_t room[LONGEST_SIBLING])
+{
+    if (reader->at == reader->end || *reader->at >= FIRST_NOT_ASCII)
+        return read_bin(reader);
+    if (before.size == 0 || before.size > LONGEST_SIBLING) {
+        fail(reader);
+        return NO_TEXT;
+    }
+    memcpy(room, before.at, before.size);
+    room[before.size - 1] = *reader->at++;
+    return (Text){room, before.size};
+}
+
+static bool load_name(Names *names, Text name, uint64_t hash, uint8_t target)
+{
+    if (!is_target(target))
+        return refuse("the target of a name is malformed");
+    if (Py_MAX(names->end, FIRST_ENTRY) + words_of_entry(name.size) > UINT32_MAX)
+        return refuse("a session has more than 16 GiB of names");
+    if (!is_ascii(name) && !returned(new_str(name)))
+        return false;
+    if (names_find(names, name, hash) != NO_ENTRY)
+        return refuse("a name was used twice");
+    uint32_t entry = names_add(names, name, hash);
+    *target_of(names, entry) = target;
+    return true;
+}
+
 bool load_names(Names *names, Text packed, Text targets)
 {
     Reader reader = reader_of(packed);
     if (read_array(&reader) != targets.size)
         return refuse("a part has another number of names than of targets");
-    uint8_t sibling[LONGEST_SIBLING];
+    struct {
+        Text name;
+        uint64_t hash;
+        uint8_t room[LONGEST_SIBLING];
+    } ring[AHEAD];
     Text name = NO_TEXT;
-    for (size_t i = 0; i < targets.size; i++) {
-        if (reader.at == reader.end || *reader.at >= FIRST_NOT_ASCII) {
-            name = read_bin(&reader);
-        } else if (name.size > 0 && name.size <= LONGEST_SIBLING) {
-            name.at = name.at == sibling ? sibling : memcpy(sibling, name.at, name.size);
-            sibling[name.size - 1] = *reader.at++;
-        } else {
-            fail(&reader);
-        }
-        if (reader.failed || !is_target(targets.at[i]) ||
-            Py_MAX(names->end, FIRST_ENTRY) + words_of_entry(name.size) > UINT32_MAX)
-            return refuse("a name or its target is malformed");
-        if (!is_ascii(name) && !returned(new_str(name)))
+    for (size_t i = 0; i < targets.size + AHEAD && !reader.failed; i++) {
+        size_t at = i % AHEAD;
+        if (i >= AHEAD && !load_name(names, ring[at].name, ring[at].hash, targets.at[i - AHEAD]))
             return false;
-        uint64_t hash = name_hash(name);
-        if (names_find(names, name, hash) != NO_ENTRY)
-            return refuse("a name was used twice");
-        uint32_t entry = names_add(names, name, hash);
-        *target_of(names, entry) = targets.at[i];
+        if (i < targets.size) {
+            ring[at].name = name = read_name(&reader, name, ring[at].room);
+            names_prefetch(names, ring[at].hash = name_hash(name));
+        }
     }
     return (!reader.failed && reader.at == reader.end) || refuse("a part of names is malformed");
 }
@@ -204,9 +226,10 @@ PyObject *pack_orders(Store *store, const uint32_t *slots, size_t count, size_t 
 typedef struct {
     Record record;
     Special special;
-    Text name;
-    uint64_t cum_value, leaves_qty;
+    Text bytes, name;
+    uint64_t hash, cum_value, leaves_qty;
     int64_t held_price;
+    bool fits;
 } Row;
 
 static uint64_t read_up_to(Reader *reader, uint64_t highest)
@@ -337,10 +360,11 @@ typedef enum { LOADED, LEFT_TO_PYTHON, RAISED } Loading;
 static Loading load_record(Store *store, Row *row, const Destination *to)
 {
     Record *order = &row->record;
-    if (to->is_closed ? !is_closed_record(row, to->number) : !is_resting_record(store, row, to))
+    if (!row->fits ||
+        !(to->is_closed ? is_closed_record(row, to->number) : is_resting_record(store, row, to)))
         return LEFT_TO_PYTHON;
     SessionOrders *session = store->sessions[order->session];
-    uint32_t entry = names_find(&session->names, row->name, name_hash(row->name));
+    uint32_t entry = names_find(&session->names, row->name, row->hash);
     if (entry == NO_ENTRY || *target_of(&session->names, entry) != AN_ORDER)
         return LEFT_TO_PYTHON;
     PyObject *guard = to->is_closed ? Py_None : FIELD(session->object, Session, guard);
@@ -370,26 +394,46 @@ static Loading load_record(Store *store, Row *row, const Destination *to)
     return position == NULL || hold(store, slot, position) ? LOADED : RAISED;
 }
 
-PyObject *load_orders(Store *store, Text rows, const Destination *to)
+/* Read rows and fetch their names. The reader fails only on bytes that are not msgpack. */
+static void read_rows(const Store *store, Reader *reader, uint64_t last_reference, Row *rows,
+                      size_t count)
 {
-    Reader reader = reader_of(rows);
+    for (Row *row = rows; row < rows + count; row++) {
+        Reader start = *reader;
+        *row = (Row){0};
+        row->fits = read_row(store, reader, last_reference, row);
+        if (row->fits) {
+            row->hash = name_hash(row->name);
+            names_prefetch(&store->sessions[row->record.session]->names, row->hash);
+        } else {
+            *reader = start;
+            skip_values(reader, 1);
+        }
+        row->bytes = (Text){start.at, (size_t)(reader->at - start.at)};
+    }
+    for (const Row *row = rows; row < rows + count; row++) {
+        const Names *names = row->fits ? &store->sessions[row->record.session]->names : NULL;
+        if (names && names->count > 0)
+            prefetch(target_of(names, names_guess(names, row->hash)));
+    }
+}
+
+PyObject *load_orders(Store *store, Text packed, const Destination *to)
+{
+    Reader reader = reader_of(packed);
     size_t count = read_array(&reader);
-    uint64_t last_reference = Py_MIN(to->last_reference, HIGHEST_REFERENCE);
-    for (size_t i = 0; i < count && !reader.failed; i++) {
-        Reader start = reader;
-        Row row = {0};
-        Loading loading = read_row(store, &reader, last_reference, &row)
-                              ? load_record(store, &row, to)
-                              : LEFT_TO_PYTHON;
-        if (loading == RAISED)
-            return NULL;
-        if (loading == LOADED)
-            continue;
-        reader = start;
-        skip_values(&reader, 1);
-        if (!reader.failed && !returned(PyObject_CallFunction(to->load_order, "y#", start.at,
-                                                              (Py_ssize_t)(reader.at - start.at))))
-            return NULL;
+    for (size_t done = 0; done < count && !reader.failed; done += AHEAD) {
+        Row rows[AHEAD];
+        size_t together = Py_MIN(count - done, AHEAD);
+        read_rows(store, &reader, Py_MIN(to->last_reference, HIGHEST_REFERENCE), rows, together);
+        for (Row *row = rows; row < rows + together && !reader.failed; row++) {
+            Loading loading = load_record(store, row, to);
+            if (loading == RAISED ||
+                (loading == LEFT_TO_PYTHON &&
+                 !returned(PyObject_CallFunction(to->load_order, "y#", row->bytes.at,
+                                                 (Py_ssize_t)row->bytes.size))))
+                return NULL;
+        }
     }
     if (reader.failed || reader.at != reader.end)
         return PyErr_Format(PyExc_ValueError, "a part of orders is malformed");

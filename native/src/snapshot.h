@@ -32,7 +32,7 @@ typedef struct {
 } Destination;
 
 /* Returns the number of rows. The orders are not open before `open_loaded`. */
-PyObject *load_orders(Store *store, Text rows, const Destination *to);
+PyObject *load_orders(Store *store, Text packed, const Destination *to);
 
 /* Open all orders that are not closed, and sort the lists that the rows do not give in order. */
 bool open_loaded(Store *store);

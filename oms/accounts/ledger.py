@@ -626,7 +626,9 @@ class Ledger:
 
     def firm_named(self, name: str) -> DaySums:
         """The sums of a firm, created if necessary. They stay when its last account leaves."""
-        return self.firms.setdefault(name, DaySums(int(Scope.FIRM), name))
+        if name not in self.firms:
+            self.firms[name] = DaySums(int(Scope.FIRM), name)
+        return self.firms[name]
 
     def move_account(self, name: str, firm_name: str) -> None:
         """Let an account, with its totals of the day, count for another firm."""
@@ -708,5 +710,6 @@ class Ledger:
         places = {symbol: place for place, symbol in enumerate(self.securities)}
         for account in self.accounts.values():
             held = [each for each in account.positions.values() if not each.is_empty]
-            held.sort(key=lambda position: places[position.security.symbol])
+            if len(held) > 1:
+                held.sort(key=lambda position: places[position.security.symbol])
             yield from held
