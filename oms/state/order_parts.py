@@ -65,6 +65,7 @@ _decode_row: Final = msgspec.msgpack.Decoder(Row).decode
 _decode_rows: Final = msgspec.msgpack.Decoder(list[Row]).decode
 _reference_of: Final = attrgetter("order_reference_number")
 
+_BOOK_FIELD_MAX: Final = 2**32 - 1
 _SIDES: Final = frozenset(map(int, Side))
 _TYPES: Final = frozenset(map(int, OrderType))
 _TIMES: Final = frozenset(map(int, TimeInForce))
@@ -141,7 +142,8 @@ def put_in_place(listing: Listing, place: int, order: Order) -> None:
     match place:
         case 1 | 2:
             assert order.is_hidden, f"{what} is not hidden"
-            assert order.price and not order.display_qty, f"{what} cannot rest hidden"  # noqa: PT018
+            assert order.price > 0, f"{what} has no price"
+            assert not order.display_qty, f"{what} is hidden and shows a part"
             assert order.has_minimum_qty == (place == 2), f"{what} is in the wrong pool"
             listing.books.pool_of(order).add(order)
         case 3:
@@ -248,6 +250,8 @@ class OrderLoader:
         is_open = adds_up and order.ord_status == _OPEN[order.cum_qty > 0]
         assert is_open, f"order {order.order_id} is not open"
         assert order.symbol == listing.symbol, f"order {order.order_id} is not for {listing.symbol}"
+        fits = order.price < _BOOK_FIELD_MAX and order.leaves_qty <= _BOOK_FIELD_MAX
+        assert fits, f"order {order.order_id} is too large for a book"
         assert order.price + row.held_above >= 0, f"order {order.order_id} is held below 0"
         put_in_place(listing, place, order)
         if self._state.ledger is not None:

@@ -165,6 +165,8 @@ def test_counted_names_take_less_than_three_bytes():
         (b"bid2", {"quantity": -1}, "Expected `int` >= 0"),
         (b"bid2", {"special": (tuple(Terms(display_qty=5)), 0, 101, 0, False)}, "a wrong part"),
         (b"bid2", {"special": (tuple(Terms(instructions=1)), 0, 0, 0, False)}, "and displayed"),
+        (b"ask", {"price": 2**32}, "too large for a book"),
+        (b"ask", {"quantity": 2**32, "leaves_qty": 2**32}, "too large for a book"),
         (b"ask", {"price": PRICE}, "crosses the best opposite price"),
         (b"ioc", {"ord_status": 0}, "is not closed"),
         (b"ioc", {"leaves_qty": 1}, "is not closed"),
