@@ -25,10 +25,11 @@ from cluster.storage.marker import write_marker
 from exchange.config import file as configuration
 from exchange.config.settings import feed_settings, node_settings
 from exchange.service import ExchangeService
-from harness.bench.flow import QUANTITY, priced
+from harness.bench.flow import MIDDLE_PRICE, QUANTITY, priced
 from marketdata.publisher import SINK_NAME, ItchPublisher
 from matching.types import OrderType, TimeInForce
 from oms.commands import CancelOrder, Command, CommandKind, EnterOrder, ReplaceOrder
+from oms.terms import Instruction, Terms
 from oms.version import RULES_VERSION
 
 SEED: Final = 11
@@ -36,6 +37,8 @@ CLIENT: Final = "history"
 _NEW, _CANCEL = 0.8, 0.1
 """Parts of a mixed flow; the rest are replaces."""
 DAY_LIMIT: Final = (int(OrderType.LIMIT), int(TimeInForce.DAY))
+_ICEBERG: Final = Terms(display_qty=QUANTITY // 10)
+_HIDDEN: Final = Terms(instructions=int(Instruction.HIDDEN))
 _ENTRIES_PER_FLUSH: Final = 500
 _TERM: Final = 1
 _INCARNATION: Final = 1
@@ -55,7 +58,8 @@ class History(NamedTuple):
 class OrderFlow:
     """Commands of several sessions, numbered from 1; the same seed makes the same ones."""
 
-    def __init__(self, sessions: list[str], symbols: list[str]) -> None:
+    def __init__(self, sessions: list[str], symbols: list[str], special_percent: int = 0) -> None:
+        self._special_percent = special_percent
         self._chooser = random.Random(SEED)
         self._sessions = sessions
         self._symbols = symbols
@@ -64,7 +68,18 @@ class OrderFlow:
 
     def resting(self) -> Command:
         """An order that meets no other one: they stand 10 to 900 ticks beside the middle."""
-        return self._new(10, 900)
+        order = self._new(10, 900)
+        if not self._special_percent or self._chooser.randrange(100) >= self._special_percent:
+            return order
+        terms = self._chooser.choice((_ICEBERG, _HIDDEN, None))
+        if terms is None:
+            price = 2 * MIDDLE_PRICE - order.price
+            order = order._replace(order_type=int(OrderType.STOP_LIMIT), price=price)
+        return (*order, terms or Terms(stop_price=order.price))
+
+    def passing(self) -> Command:
+        """An order that is canceled at once, and leaves only its name."""
+        return self._new(10, 900)._replace(time_in_force=int(TimeInForce.IOC))
 
     def mixed(self) -> Command:
         """80 % new orders close to the middle, so that half of them trade; cancels and replaces of
@@ -136,11 +151,17 @@ class _Log:
 
 
 def write_history(
-    config_file: Path, open_orders: int, commands: int, per_entry: int = 100
+    config_file: Path,
+    open_orders: int,
+    commands: int,
+    per_entry: int = 100,
+    special_percent: int = 0,
+    names: int = 0,
 ) -> History:
     """Make the folders of all nodes: a snapshot of `open_orders`, `commands` in the journal after
-    it, `per_entry` of them together. The last session of the configuration takes no part, and has
-    used no name."""
+    it, `per_entry` of them together. The snapshot also has the `names` of closed orders, and
+    `special_percent` of its open ones are icebergs, hidden or stop orders. The last session of the
+    configuration takes no part, and has used no name."""
     gc.disable()  # nothing here is garbage before the process ends
     config = configuration.load(config_file)
     first, *others = (node_settings(config, node_id) for node_id in config.node_ids)
@@ -148,8 +169,9 @@ def write_history(
     flow = OrderFlow(
         [item.comp_id for item in config.fix_sessions][:-1],
         [item.symbol for item in config.instruments],
+        special_percent,
     )
-    history = asyncio.run(_write(first, sink, flow, open_orders, commands, per_entry))
+    history = asyncio.run(_write(first, sink, flow, (open_orders, names, commands), per_entry))
     for settings in (first, *others):
         if settings is not first:
             shutil.copytree(first.data_dir, settings.data_dir)
@@ -161,10 +183,10 @@ async def _write(
     settings: NodeSettings,
     sink: ItchPublisher,
     flow: OrderFlow,
-    open_orders: int,
-    commands: int,
+    counts: tuple[int, int, int],
     per_entry: int,
 ) -> History:
+    open_orders, names, commands = counts
     folders = NodeFolders(settings.data_dir, {SINK_NAME: sink.day_files()[0]})
     storage = NodeStorage(
         ExchangeService, RealDisk(), folders, segment_bytes=settings.segment_bytes
@@ -177,6 +199,7 @@ async def _write(
         log.append(ClientFrame("", 0, 0, own), is_applied=True)
         log.append(opening_frame(CLIENT, _INCARNATION, 1), is_applied=True)
         log.append_commands(open_orders, per_entry, flow.resting, is_applied=True)
+        log.append_commands(names, per_entry, flow.passing, is_applied=True)
         log.flush()
         index, event_seq = log.last_index, storage.replica.next_event_seq - 1
         derived = {SINK_NAME: sink.snapshot()}

@@ -19,6 +19,7 @@ from cluster.http import CONDITION_S
 from cluster.replica import Replica
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage.disk import RealDisk
+from exchange.config.members import DEFAULT_SYMBOLS
 from exchange.config.settings import client_tls, node_addresses
 from exchange.output import say
 from exchange.processes import has_started, resident_bytes
@@ -28,7 +29,7 @@ from harness.bench.figures import NS_PER_MS, NS_PER_US, Facts, host_facts, perce
 from harness.bench.flow import QUANTITY, priced
 from harness.bench.history import DAY_LIMIT, write_history
 from harness.bench.rig import temporary_folder, with_durability
-from harness.bench.usage import python_share
+from harness.bench.usage import cpu_of_children, python_share
 from harness.local import LocalExchange, new_local_exchange, wait_for
 from oms.commands import CancelOrder, Command, CommandKind, EnterOrder
 from oms.events import EventKind
@@ -44,32 +45,48 @@ class Loaded(NamedTuple):
 
     read_s: float
     restore_s: float
+    cpu_s: float
     memory_bytes: int
 
 
 async def run_recovery(
-    orders: int, commands: int, per_entry: int, seconds: float, durability: str
+    *,
+    orders: int,
+    symbols: int,
+    special: int,
+    names: int,
+    commands: int,
+    per_entry: int,
+    seconds: float,
+    durability: str,
 ) -> Facts:
     """Start nodes on folders with a snapshot of open `orders` and a journal of `commands` after it,
     `per_entry` in one log entry. They trade for `seconds` before they take a snapshot."""
     with temporary_folder() as folder:
-        exchange = new_local_exchange(folder, with_durability(durability))
+        further = range(len(DEFAULT_SYMBOLS) + 1, symbols + 1)
+        more = "".join(f'[[instruments]]\nsymbol = "S{number}"\n' for number in further)
+        exchange = new_local_exchange(folder, with_durability(durability), more=more)
         say(f"writing a snapshot of {orders} open orders and {commands} commands after it")
         assert exchange.config.source is not None
-        work = partial(write_history, exchange.config.source, orders, commands, per_entry)
+        sizes = orders, commands, per_entry, special, names
+        work = partial(write_history, exchange.config.source, *sizes)
         history = await asyncio.to_thread(in_new_process, work)
         say("loading the snapshot")
         snapshots = exchange.config.data_dir / "node-1" / "snapshots"
-        read_s, restore_s, memory_bytes = await asyncio.to_thread(
+        read_s, restore_s, cpu_s, memory_bytes = await asyncio.to_thread(
             in_new_process, measure_load, snapshots
         )
         try:
             return {
                 "open_orders": orders,
+                "symbols": len(exchange.config.instruments),
+                "special_percent": special,
+                "names": orders + names,
                 "commands": commands,
                 "commands_per_entry": per_entry,
                 "snapshot_bytes": history.snapshot_bytes,
                 "load_s": round(read_s + restore_s, 3),
+                "load_cpu_s": round(cpu_s, 3),
                 "load_detail_s": {"read": round(read_s, 3), "restore": round(restore_s, 3)},
                 "bytes_per_open_order": round(memory_bytes / orders),
                 **await _measure_restart(exchange),
@@ -87,16 +104,16 @@ def measure_load(snapshots: Path) -> Loaded:
     """Load the newest snapshot of a folder, as a node does."""
     gc.collect()
     memory_before = resident_bytes(os.getpid())
-    begun_s = time.perf_counter()
+    begun_s, cpu_before_s = time.perf_counter(), time.process_time()
     snapshot = SnapshotStore(RealDisk(), snapshots).newest()
     read_s = time.perf_counter()
     assert snapshot is not None, f"no snapshot in {snapshots}"
     replica = Replica.restore(ExchangeService, snapshot.parts)
-    restored_s = time.perf_counter()
+    restored_s, cpu_s = time.perf_counter(), time.process_time() - cpu_before_s
     del snapshot
     memory_bytes = resident_bytes(os.getpid()) - memory_before
     assert replica.next_event_seq > 1, "an empty replica came out of a snapshot"
-    return Loaded(read_s - begun_s, restored_s - read_s, memory_bytes)
+    return Loaded(read_s - begun_s, restored_s - read_s, cpu_s, memory_bytes)
 
 
 async def _measure_restart(exchange: LocalExchange) -> Facts:
@@ -209,14 +226,19 @@ async def _measure_pause(exchange: LocalExchange, seconds: float) -> Facts:
     without_ns = await client.run(lambda: time.monotonic() > end_s)
     between = await _pauses(exchange, leader)
     addresses, tls = node_addresses(exchange.config), client_tls(exchange.config)
+    leader_pid = exchange.pid(f"node-{leader}")
+    assert leader_pid is not None, "the leader has ended"
+    cpu_before_s = cpu_of_children([leader_pid])
     taking = asyncio.create_task(take_snapshot(addresses[leader], leader, tls=tls))
     during_ns = await client.run(taking.done)
     snapshot = await taking
+    cpu_s = cpu_of_children([leader_pid]) - cpu_before_s
     at_end = await _pauses(exchange, leader)
     await client.cluster.close()
     times_ns = {"without": without_ns, "during": during_ns}
     return {
         "snapshot_s": snapshot["snapshot_seconds"],
+        "snapshot_cpu_s": round(cpu_s, 2),
         "pause_ms": {when: round(max(each) / NS_PER_MS, 1) for when, each in times_ns.items()},
         "leader_pauses": {
             "without": {limit: between[limit] - at_start[limit] for limit in between},

@@ -292,6 +292,9 @@ def failover(**options: Any) -> Run:
 
 @_measurement("recovery", "--orders 1000000 --commands 1000000 --json")
 @_number("--orders", 100_000, 1, None)
+@_number("--symbols", 8, 8, 10_000, "Instruments over which the orders are spread.")
+@_number("--special", 0, 0, 100, "Percent of the orders that are icebergs, hidden or stop orders.")
+@_number("--names", 0, 0, None, "Client order IDs that closed orders have used.")
 @_number("--commands", 100_000, 1, None)
 @_number(
     "--per-entry",

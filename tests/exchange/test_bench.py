@@ -342,7 +342,10 @@ def test_a_soak_tells_what_has_grown() -> None:
 
 @pytest.mark.processes
 def test_recovery_measures_load_replay_and_pause() -> None:
-    facts = bench("recovery", "--orders", "400", "--commands", "600", "--seconds", "1")
+    state = "--orders", "400", "--symbols", "10", "--special", "20", "--names", "300"
+    facts = bench("recovery", *state, "--commands", "600", "--seconds", "1")
+    assert (facts["symbols"], facts["names"]) == (10, 700)
+    assert facts["load_cpu_s"] > 0 <= facts["snapshot_cpu_s"]
     assert (facts["open_orders"], facts["commands"]) == (400, 600)
     assert min(facts["snapshot_bytes"], facts["bytes_per_open_order"], facts["load_s"]) > 0
     assert facts["restart_s"] > facts["restart_detail_s"]["load"] > 0

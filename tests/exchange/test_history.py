@@ -22,7 +22,7 @@ from harness.local import new_local_exchange
 from oms.events import EventKind
 from oms.state.invariants import check_invariants
 
-OPEN_ORDERS, COMMANDS = 700, 1_200
+OPEN_ORDERS, COMMANDS, SPECIAL_PERCENT, NAMES = 700, 1_200, 15, 300
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +33,8 @@ def exchange(tmp_path_factory):
 @pytest.fixture(scope="module")
 def history(exchange):
     with ProcessPoolExecutor(max_workers=1, mp_context=get_context("spawn")) as pool:
-        return pool.submit(write_history, exchange.config.source, OPEN_ORDERS, COMMANDS).result()
+        sizes = OPEN_ORDERS, COMMANDS, 100, SPECIAL_PERCENT, NAMES
+        return pool.submit(write_history, exchange.config.source, *sizes).result()
 
 
 @pytest.fixture(params=[1, 2, 3])
@@ -61,7 +62,13 @@ def test_every_node_has_the_snapshot_and_the_journal_after_it(storage, history):
     assert storage.events.next_event_seq == history.event_seq + 1
     sessions = storage.replica.service.state.sessions.values()
     assert sum(len(session.open_orders) for session in sessions) == OPEN_ORDERS
+    assert sum(len(session.names) for session in sessions) == OPEN_ORDERS + NAMES
     assert not len(list(sessions)[-1].names)
+    listings = storage.replica.service.state.listings.values()
+    special = [order for listing in listings for order in listing.special]
+    kinds = Counter((each.is_hidden, each.is_waiting_stop) for each in special)
+    assert len(kinds) == 3
+    assert all(20 < count < 50 for count in kinds.values())
     check_invariants(storage.replica.service.state)
 
 
@@ -89,7 +96,7 @@ def test_the_journal_brings_every_kind_of_order_event(storage, history):
 
 def test_a_load_is_measured(exchange, history):
     loaded = measure_load(Path(exchange.config.data_dir) / "node-1" / "snapshots")
-    assert min(loaded.read_s, loaded.restore_s) > 0
+    assert min(loaded.read_s, loaded.restore_s, loaded.cpu_s) > 0
 
 
 def test_the_same_flow_is_made_each_time():
