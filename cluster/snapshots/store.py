@@ -100,17 +100,16 @@ def _frame(value: Any) -> bytes:
 def encode_snapshot(header: SnapshotHeader, parts: Iterable[Any]) -> Iterator[bytes]:
     """The bytes of a snapshot file, piece by piece."""
     digest = hashlib.sha256()
-    pieces = [_PREFIX.pack(MAGIC, FORMAT_VERSION), _frame(tuple(header))]
+    data = bytearray(_PREFIX.pack(MAGIC, FORMAT_VERSION) + _frame(tuple(header)))
     for part in parts:
-        pieces.append(_frame(part))
-        if sum(map(len, pieces)) >= _WRITE_BYTES:
-            data = b"".join(pieces)
+        data += _frame(part)
+        if len(data) >= _WRITE_BYTES:
             digest.update(data)
-            yield data
-            pieces.clear()
-    data = b"".join(pieces) + _END
+            yield bytes(data)
+            data.clear()
+    data += _END
     digest.update(data)
-    yield data + digest.digest()
+    yield bytes(data) + digest.digest()
 
 
 def decode_snapshot(data: bytes, path: Path) -> Snapshot:
