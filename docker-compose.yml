@@ -12,6 +12,8 @@
 
 x-configuration: &configuration ./deploy/exchange.toml:/etc/exchange/exchange.toml:ro
 
+x-huge-pages: &huge-pages {GLIBC_TUNABLES: glibc.malloc.hugetlb=1}  # shortens the forks of a node
+
 x-container: &container
   image: replicated-exchange
   pull_policy: never  # node1 builds it for all
@@ -59,6 +61,7 @@ services:
       args: {COMPILED: "${COMPILED-1}"}  # COMPILED= docker compose up --build: no C compiler is fetched
     command: [node, --id, "1"]
     mem_limit: "${NODE_MEMORY:-3g}"
+    environment: *huge-pages
     volumes: ["node1:/data", "node1-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:7201:7201"]
 
@@ -66,6 +69,7 @@ services:
     <<: *process
     command: [node, --id, "2"]
     mem_limit: "${NODE_MEMORY:-3g}"
+    environment: *huge-pages
     volumes: ["node2:/data", "node2-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:7202:7202"]
 
@@ -73,6 +77,7 @@ services:
     <<: *process
     command: [node, --id, "3"]
     mem_limit: "${NODE_MEMORY:-3g}"
+    environment: *huge-pages
     volumes: ["node3:/data", "node3-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:7203:7203"]
 

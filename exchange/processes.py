@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster.build import run_module
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
-from exchange.config.process_table import Process
+from exchange.config.process_table import NODE, Process
 
 PR_SET_PDEATHSIG = 1
 
@@ -167,6 +167,14 @@ def resident_bytes(pid: int) -> int:
     except OSError:
         return 0
     return pages * os.sysconf("SC_PAGE_SIZE")
+
+
+def environment_of(process: Process) -> dict[str, str]:
+    """The environment in which a process starts. A node gets huge pages for its heap, because a
+    fork pauses it for a time that grows with the number of pages. glibc reads this setting only
+    when a program starts, and an operator's own GLIBC_TUNABLES take precedence."""
+    own = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"} if process.kind is NODE else {}
+    return own | dict(os.environ)
 
 
 def end_with_parent(parent_pid: int) -> None:

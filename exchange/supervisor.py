@@ -18,7 +18,7 @@ from exchange.config.process_table import NODE, PROCESSES, Process
 from exchange.config.settings import client_tls, has_https, node_addresses
 from exchange.http_client import is_ready, leader_of, node_statuses
 from exchange.node_queries import configuration
-from exchange.processes import command_line, has_started
+from exchange.processes import command_line, environment_of, has_started
 
 _PROGRESS_S = 10.0
 READY_POLL_S = 0.05
@@ -64,6 +64,7 @@ class Supervisor:
         child = await asyncio.create_subprocess_exec(
             *command_line(self._config, process, supervised=True),
             stdin=asyncio.subprocess.DEVNULL,
+            env=environment_of(process),
             # In its own session a child does not get Ctrl-C, so children stop in order.
             start_new_session=True,
         )

@@ -23,7 +23,7 @@ from exchange.config.risk import Risk
 from exchange.config.settings import client_tls, has_https, node_addresses
 from exchange.http_client import is_ready, leader_of, node_statuses
 from exchange.new_folder import RETENTIONS, write_exchange_folder
-from exchange.processes import command_line, find_process, has_started, running_pid
+from exchange.processes import command_line, environment_of, find_process, has_started, running_pid
 from harness.deadlines import scaled
 from harness.ports import NoFreePorts, free_base_port
 from harness.trading.tasks import wait_until_set
@@ -178,8 +178,9 @@ class LocalExchange:
 
     async def spawn(self, name: str) -> asyncio.subprocess.Process:
         """Start a process, as an operator would, without waiting for it."""
+        options = {"env": environment_of(find_process(self.config, name))} | self._surroundings()
         child = await asyncio.create_subprocess_exec(
-            *self.command_line(name), stdin=asyncio.subprocess.DEVNULL, **self._surroundings()
+            *self.command_line(name), stdin=asyncio.subprocess.DEVNULL, **options
         )
         self._children[name] = child
         return child

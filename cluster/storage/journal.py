@@ -42,6 +42,7 @@ logger = logging.getLogger(__name__)
 
 _CLOSE_TIMEOUT_S: Final = 5.0
 _TRIM_ENTRIES: Final = 512
+_TRIM_BYTES: Final = 4 << 20
 FEW_BYTES: Final = 16 << 10
 """The most that an event loop writes and syncs itself."""
 DEFAULT_SEGMENT_BYTES: Final = 64 << 20
@@ -189,8 +190,12 @@ class Journal:
         returns whether there are more. Freeing a million of them at once takes a fifth of a second,
         in which no thread of Python runs."""
         count = min(first_index, self.last_index) - self.first_index
-        self.deleteEntriesTo(min(count, _TRIM_ENTRIES))
-        return count > _TRIM_ENTRIES
+        step = size = 0
+        while step < min(count, _TRIM_ENTRIES) and size < _TRIM_BYTES:
+            size += len(self._entries[step][0])
+            step += 1
+        self.deleteEntriesTo(step)
+        return count > step
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
         """Keep the entries at the list positions [0:entryFrom]."""

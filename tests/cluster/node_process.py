@@ -68,13 +68,14 @@ def fault_path(data_dir: Path, node_id: int) -> Path:
     return data_dir / f"node-{node_id}.fault"
 
 
-FAULTS = ("full", "fail", "hang", "perturb")
+FAULTS = ("full", "fail", "hang", "perturb", "slow hash")
 
 
 def install_faults(path: Path) -> None:
     """`full`: the disk takes nothing more. `fail`: a sync fails. `hang`: it does not return; one
     on the event loop is only slow, so that the next ones go to the thread (a loop that hangs is a
-    stopped process). `perturb`: a bit of memory flips, once: this node counts an order too many."""
+    stopped process). `perturb`: a bit of memory flips, once: this node counts an order too many.
+    `slow hash`: a state hash does not return."""
     write_at, sync_data, apply = RealDiskFile.write_at, RealDiskFile.sync_data, Replica.apply
 
     def has(fault: str) -> bool:
@@ -103,6 +104,12 @@ def install_faults(path: Path) -> None:
             self.service.state.last_order_reference_number += 1
         return apply(self, *arguments)
 
+    def slow_hash(self: ExchangeService, state_hash: Any = ExchangeService.state_hash) -> str:
+        while has("slow hash"):
+            time.sleep(0.01)
+        return state_hash(self)
+
+    ExchangeService.state_hash = slow_hash
     RealDiskFile.write_at = faulty_write_at
     RealDiskFile.sync_data = faulty_sync_data
     Replica.apply = faulty_apply

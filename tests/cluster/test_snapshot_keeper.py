@@ -348,6 +348,17 @@ def test_the_journal_keeps_what_lies_between_the_two_snapshots(monkeypatch):
     assert lab.snapshots() == [second, third]
 
 
+@pytest.mark.parametrize(("entry_bytes", "per_step"), [(1, 512), (1 << 20, 4), (5 << 20, 1)])
+def test_one_step_of_a_trim_frees_few_entries_and_few_bytes(entry_bytes: int, per_step: int):
+    journal, command = Lab().storage.journal, bytes(entry_bytes)
+    for index in range(1, per_step + 3):
+        journal.add(command, index, 1)
+    assert journal.trim(journal.last_index)
+    assert journal.first_index == 1 + per_step
+    assert not journal.trim(journal.last_index)
+    assert journal.first_index == journal.last_index
+
+
 @pytest.mark.parametrize("damaged", [0, 1])
 def test_after_a_trim_either_snapshot_may_be_damaged_or_neither(damaged: int):
     lab = Lab()

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -61,6 +62,50 @@ async def all_events(cluster: LocalCluster, node: int) -> list[tuple[int, tuple]
     await until(lambda: bool(events) and events[-1][0] >= last, "all events are read")
     await client.close()
     return events
+
+
+async def hashing(cluster: LocalCluster, node: int, children: int) -> None:
+    deadline_s = time.monotonic() + scaled(20)
+    while (await cluster.answers(node))["hashes_running"] != children:
+        assert time.monotonic() < deadline_s, f"node {node} does not run {children} hashes"
+        await asyncio.sleep(0.02)
+
+
+def test_no_hash_holds_a_node_and_many_at_once_share_their_children(cluster):
+    async def run() -> None:
+        load = Load(cluster)
+        await load.start()
+        await load.new_order_is_answered()
+        for node in cluster.processes:
+            await cluster.votes(node)
+            cluster.fault(node, "slow hash")
+        compare = partial(admin.state_hash, cluster.addresses, timeout_s=scaled(20))
+        comparing = asyncio.ensure_future(compare())
+        for node in cluster.processes:
+            await hashing(cluster, node, 1)
+        await load.new_order_is_answered()
+
+        # Its child is still at work, and its journal has the mark.
+        cluster.send_signal(1, signal.SIGKILL)
+        cluster.start(1)
+        await load.new_order_is_answered()
+        await load.finish()
+        await cluster.caught_up(1)
+        for node in cluster.processes:
+            cluster.heal(node)
+        found = await comparing
+        assert found[2] == found[3] is not None
+
+        before = await cluster.answers(2)
+        for found in await asyncio.gather(*(compare() for _ in range(25))):
+            assert found[1] == found[2] == found[3] is not None
+        after = await cluster.answers(2)
+        forks = after["forks"] - before["forks"]
+        seconds = after["uptime_s"] - before["uptime_s"]
+        assert 1 <= forks <= 3 + seconds / 0.1
+        assert after["cpu_of_hashes_s"] > 0
+
+    asyncio.run(run())
 
 
 def test_nodes_restart_on_their_snapshots_and_stay_equal(cluster):

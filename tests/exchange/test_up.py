@@ -65,6 +65,10 @@ async def all_roles(exchange: LocalExchange) -> bool:
     return roles == {"leader", "standby", "follower"}
 
 
+def environment_of(pid: int) -> bytes:
+    return Path(f"/proc/{pid}/environ").read_bytes()
+
+
 async def check_the_verbs_that_look(exchange: LocalExchange) -> None:
     await wait_for(lambda: all_roles(exchange), "one follower publishes line B", 20)
     status = await facts(exchange, "status")
@@ -74,6 +78,7 @@ async def check_the_verbs_that_look(exchange: LocalExchange) -> None:
     assert all(node["durability"] == "majority-disk" for node in status["nodes"])
     hashes = await facts(exchange, "hash")
     assert hashes["equal"] is True
+    assert b"GLIBC_TUNABLES=" in environment_of(exchange.pid("node-1")), "forks are short"
     assert len({(node["event_seq"], node["state_hash"]) for node in hashes["nodes"]}) == 1
     sessions = {session["comp_id"]: session for session in await facts(exchange, "sessions")}
     assert sessions["CLIENT1"]["next_in"] == 4
