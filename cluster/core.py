@@ -31,6 +31,7 @@ from cluster.codec import (
 )
 from cluster.consensus.member import Consensus
 from cluster.garbage import EVENTS_PER_COLLECTION
+from cluster.gaps import Gaps
 from cluster.identity import Identity, Membership, check_identity, listed, new_cluster_id
 from cluster.interface import AppliedBatch, EventSink, LeaderTask, NodeRole
 from cluster.marks import MarkGate, StateHashes
@@ -284,6 +285,11 @@ class NodeCore:
         return self.role is NodeRole.LEADER and self.raft.is_ready
 
     @property
+    def gaps(self) -> Gaps:
+        """The event numbers that restores and rescues have skipped."""
+        return self.replica.gaps
+
+    @property
     def is_renumbering(self) -> bool:
         """Whether this leader has submitted RENUMBER and has not applied it yet."""
         return self._renumbers_at == self.replica.next_event_seq
@@ -411,8 +417,8 @@ class NodeCore:
         # A leader knew of it before it told the others, and proposed what comes next.
         self.recent_commits.append((batch.time_ns, self._counted_s or begun_s))
         self._counted_s = 0.0
-        if batch.first_event_seq != self.events.next_event_seq and self.replica.gaps:
-            self.events.skip_to(self.replica.gaps.number_after(self.events.next_event_seq - 1))
+        if batch.first_event_seq != self.events.next_event_seq and self.gaps:
+            self.events.skip_to(self.gaps.number_after(self.events.next_event_seq - 1))
         self.events.append(batch)
         for sink in self._sinks.values():
             sink.on_batch(batch)

@@ -641,7 +641,7 @@ class ClientConnection(TcpConnection):
             )
             return
         host, position = self._host, self.hello.from_event_seq - 1
-        if (gap := host.replica.gaps.around(position)) is not None:
+        if (gap := host.gaps.around(position)) is not None:
             self._refuse(Refusal.OTHER_HISTORY, gap.describe("event", position))
             return
         host.client_joined(self.hello.client_id)

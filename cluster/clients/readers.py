@@ -128,7 +128,7 @@ class Readers:
         except EventStoreError:
             epoch = 0  # a reader that needs the file gets the error
         standing = self._standing()
-        first, gaps = events.first_event_seq, host.replica.gaps.rows()
+        first, gaps = events.first_event_seq, host.gaps.rows()
         return LogFacts(host.cluster_id, host.term, standing, first, epoch, last, gaps)
 
     def ask(self, reading: Reading) -> None:
@@ -240,7 +240,7 @@ class Readers:
         if after is not None and after.shard != SHARD:
             text = f"the position is of shard {after.shard}, and these nodes hold shard {SHARD}"
             return Refusal.OTHER_EXCHANGE, text
-        if (gap := self._host.replica.gaps.around(wanted - 1)) is not None:
+        if (gap := self._host.gaps.around(wanted - 1)) is not None:
             return Refusal.OTHER_HISTORY, (
                 f"{gap.describe('event', wanted - 1)}. Discard what you have stored of the events "
                 f"after {gap.kept}, and continue after that one"

@@ -18,6 +18,7 @@ from snapshot_lab import NODE, SNAPSHOTS, ManualRuntime, MemoryDisk, Story, head
 from cluster.clients.port import ClientPort
 from cluster.codec import FrameKind, decode_node_frame, frame, unpack
 from cluster.consensus import guard
+from cluster.gaps import Gaps
 from cluster.interface import AppliedBatch
 from cluster.replica import ClientRecord
 from cluster.settings import Address
@@ -69,6 +70,7 @@ class FakeTransport(asyncio.Transport):
 class FakeHost:
     """A leader that is ready and knows one client."""
 
+    gaps, is_renumbering = Gaps(), False
     cluster_id = "prod"
     grants: dict[str, Any] = {}
     node_id, term, leader_id = 1, 1, 1

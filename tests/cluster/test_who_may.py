@@ -150,6 +150,7 @@ MAY_ASK: Final = {
     "named_listings": WITH_A_ROLE | {"node"},
     "adjustments": WITH_A_ROLE | {"node"},
     "trading_day": WITH_A_ROLE | {"node"},
+    "restored_s": WITH_A_ROLE | {"node"},
     "commits": WITH_A_ROLE | {"node"},
     "configuration": WITH_A_ROLE | {"node"},
     "mark": WITH_A_ROLE | {"node"},
