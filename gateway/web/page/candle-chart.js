@@ -33,6 +33,7 @@ function candleOf(found) {
 
 export function CandleChart() {
   const symbol = useStore(store, (state) => state.symbol);
+  const restarts = useStore(store, (state) => state.restarts);
   const [interval, setIntervalName] = useState(/** @type {keyof typeof INTERVALS} */ ("1m"));
   const [showsTable, setShowsTable] = useState(false);
   const [candles, setCandles] = useState(/** @type {Candle[]} */ ([]));
@@ -78,7 +79,7 @@ export function CandleChart() {
       clearTimeout(soon);
       clearInterval(timer);
     };
-  }, [symbol, interval]);
+  }, [symbol, interval, restarts]);
 
   const shown = pointed ?? candles[candles.length - 1];
   return html`

@@ -35,6 +35,11 @@ export class History {
     return { rows, total, hasMore: this._cursor !== null, problem: this._problem };
   }
 
+  /** Drop the rows that the stream has added. */
+  forget() {
+    this._new.clear();
+  }
+
   /** Start again with the newest page. */
   reload() {
     return this._load(null);

@@ -52,6 +52,13 @@ export class Orders {
     });
   }
 
+  /** Drop what events have said, which would otherwise overrule the lists of the gateway. */
+  forget() {
+    this._latest.clear();
+    this.all.forget();
+    this.fills.forget();
+  }
+
   /** Load all lists again. */
   reload() {
     void this.loadOpen();

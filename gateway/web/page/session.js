@@ -48,7 +48,7 @@ export async function logOut() {
 function enter(user) {
   store.set({ ...OF_A_LOGIN, user });
   if (user.firm) return; // a risk user has no orders and no stream
-  stream = new Stream({ onMessage, onConnected, resync: () => orders.reload() });
+  stream = new Stream({ onMessage, onConnected, resync: () => orders.reload(), forget });
   followOn(stream);
   void refreshInstruments();
   void refreshStatus();
@@ -68,6 +68,11 @@ function disconnect() {
   followOn(null);
   resetOrders();
   dismissAll();
+}
+
+function forget() {
+  orders.forget();
+  store.set({ restarts: store.state.restarts + 1 });
 }
 
 /** @param {any} message */

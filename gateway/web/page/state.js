@@ -64,6 +64,8 @@ const NOT_LOADED = { rows: [], total: null, hasMore: false, problem: "" };
 export const OF_A_LOGIN = {
   connected: false,
   wasConnected: false,
+  /** How often the stream could not resume. What was loaded before may be undone. */
+  restarts: 0,
   /** @type {Map<string, Instrument>} */
   instruments: new Map(),
   symbol: "",

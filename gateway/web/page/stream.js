@@ -9,11 +9,13 @@ const TOO_OLD = 4410;
 
 export class Stream {
   /**
-   * `resync` is called when earlier order events may be missing: get all orders then.
+   * `resync` is called when earlier order events may be missing: get all orders then. `forget`
+   * precedes it if the events so far may be undone, as after a restore of the exchange.
    * @param {{
    *   onMessage: (message: any) => void,
    *   onConnected: (connected: boolean) => void,
    *   resync: () => void,
+   *   forget: () => void,
    * }} reader
    */
   constructor(reader) {
@@ -86,6 +88,7 @@ export class Stream {
     };
     socket.onclose = (event) => {
       if (event.code === TOO_OLD || (after === null && !isSubscribed)) this._sequence = null;
+      if (event.code === TOO_OLD) this._reader.forget();
       this._lost();
     };
   }
