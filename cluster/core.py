@@ -30,8 +30,8 @@ from cluster.codec import (
     pack_commands,
 )
 from cluster.consensus.member import Consensus
-from cluster.garbage import EVENTS_PER_COLLECTION
 from cluster.gaps import Gaps
+from cluster.garbage import EVENTS_PER_COLLECTION
 from cluster.identity import Identity, Membership, check_identity, listed, new_cluster_id
 from cluster.interface import AppliedBatch, EventSink, LeaderTask, NodeRole
 from cluster.marks import MarkGate, StateHashes
