@@ -158,6 +158,8 @@ class _Segment:
             if found != first:
                 text = f"item {found} follows {first - 1}"
                 raise DayFileError(f"{self.path} at byte {offset}: {text}")
+            if count == 0:  # a gap has its count in the payload
+                count = _read_block(read_at, self.path, offset, self.size)[0].end - first
             self.block_firsts.append(first)
             self.block_offsets.append(offset)
             self.unindexed = first + count, offset + _BLOCK.size + length

@@ -432,6 +432,20 @@ def test_a_start_reads_the_newest_file_and_the_headers_of_the_others(tmp_path, m
     again.close()
 
 
+@pytest.mark.parametrize("jump", [7, 1 << 45])
+def test_an_older_file_with_the_gap_of_a_restore_is_read_after_a_restart(tmp_path, caplog, jump):
+    store = EventStore(tmp_path, block_bytes=1, segment_bytes=700)
+    before = filled(store, [3] * 2)
+    store.skip_to(store.next_event_seq + jump)
+    after = filled(store, [3] * 20)
+    store.close()
+    again = EventStore(tmp_path, resume_at=store.next_event_seq)
+    assert list(again.read_from(after[0].first_event_seq)) == after
+    assert list(again.read_from(1, 6)) == before
+    assert not caplog.records
+    again.close()
+
+
 def test_what_a_newer_program_wrote_is_refused_and_left_as_it_is(tmp_path: Path) -> None:
     store = EventStore(tmp_path, block_bytes=1, segment_bytes=200)
     filled(store, [3] * 10)

@@ -90,7 +90,7 @@ def test_a_start_reads_as_much_after_thirty_days_as_after_one(tmp_path, monkeypa
         store, _ = aged(tmp_path / f"{days}.store", days)
         store.close()
         read.append(bytes_read_by_a_start(tmp_path / f"{days}.store", monkeypatch))
-    assert 0 < read[0] == read[1] < 200
+    assert 0 < read[0] == read[1] < 256
 
 
 @pytest.mark.parametrize("version", [2, 3])
@@ -104,7 +104,7 @@ def test_the_large_file_of_a_release_is_read_once_and_stays_whole(tmp_path, monk
         store.close()
     monkeypatch.setattr(store_module, "FILE_BYTES", 100_000)
     assert bytes_read_by_a_start(path, monkeypatch) > 500_000
-    assert bytes_read_by_a_start(path, monkeypatch) < 200
+    assert bytes_read_by_a_start(path, monkeypatch) < 256
     again = SessionStore(path)
     assert state_of(again) == state_of(store)
     assert kept(again) == list(range(1, 5_001))
@@ -190,10 +190,11 @@ def test_a_crash_between_the_two_steps_of_closing_loses_nothing(tmp_path, monkey
     assert len(closed_files(path)) == 2
 
 
-def test_a_new_file_that_a_power_failure_has_emptied_does_not_reset_the_numbers(tmp_path):
+@pytest.mark.parametrize("size", [0, 120])
+def test_a_new_file_that_a_power_failure_has_emptied_does_not_reset_the_numbers(tmp_path, size):
     path = tmp_path / "s.store"
     store, _ = aged(path, 2)
-    path.write_bytes(b"")
+    path.write_bytes(bytes(size))
     again = SessionStore(path)
     assert state_of(again) == state_of(store)
     while again.tidy(0, 0):

@@ -147,7 +147,7 @@ class SessionStore:
         self._clock_ns = clock_ns
         self._is_read_only = is_read_only
         self._pending: list[bytes] = []
-        if not is_read_only and is_missing_or_empty(path):
+        if not is_read_only and (is_missing_or_empty(path) or _is_unwritten(path)):
             self._start_without_file()
         self._file = os.open(path, os.O_RDONLY if is_read_only else os.O_RDWR | os.O_APPEND)
         written_s = int(os.fstat(self._file).st_mtime)
@@ -165,8 +165,8 @@ class SessionStore:
             raise
 
     def _start_without_file(self) -> None:
-        """A file that was moved away resets the session. An empty one is left by a power failure,
-        which has then lost only what followed the last closed file."""
+        """A file that was moved away resets the session. One without content is left by a power
+        failure, which has then lost only what followed the last closed file."""
         files = closed_files.files_of(self.path)
         if files and self.path.exists():
             temporary = self.path.with_name(f"{self.path.name}.tmp")
@@ -442,6 +442,14 @@ def check_store(path: Path) -> int:
     store.close()
     store._closed.check()
     return store.last_event_seq
+
+
+def _is_unwritten(path: Path) -> bool:
+    """Whether a power failure has left only zeros of the file that follows a closed one."""
+    with path.open("rb", buffering=0) as file:
+        if any(file.read(FIRST_RECORD_AT)) or any(file.readall()):
+            return False
+    return bool(closed_files.files_of(path))
 
 
 def _not_kept(first_seq: int, last_seq: int) -> list[StoredMessage]:
