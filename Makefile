@@ -27,6 +27,7 @@ TRIALS ?= 20
 SEED   ?= 1
 SEEDS  ?= 2000
 ROUNDS ?= 20
+BACKUPS ?= 20
 SOAK_SECONDS ?= 1800
 BENCH_SECONDS ?= 8
 HISTORY ?= bench/history.jsonl
@@ -45,7 +46,7 @@ LOCK := uv pip compile --quiet --no-config --universal --python-version 3.11 --g
   --custom-compile-command "make lock"
 
 .DEFAULT_GOAL := help
-.PHONY: help install compiled .compiler wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-money fuzz test-browser check bench bench-report bench-smoke bench-peers simulate mutation chaos soak docker-test interop lock audit clean
+.PHONY: help install compiled .compiler wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-backups test-money fuzz test-browser check bench bench-report bench-smoke bench-peers simulate mutation chaos soak docker-test interop lock audit clean
 
 help:  ## list the targets
 	@awk -F':[^#]*## +' '/^[a-z-]+:[^#]*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -57,7 +58,7 @@ $(BIN)/python:
 
 # One stamp per set of packages; each is made again when one of SOURCES changes.
 $(VENV)/.runtime: $(SOURCES) | $(BIN)/python
-	$(INSTALL) .
+	$(INSTALL) '.[encrypt]' --only-binary pyrage || $(INSTALL) .
 	@touch $@
 
 $(VENV)/.test: $(SOURCES) | $(BIN)/python
@@ -142,7 +143,10 @@ test-sanitized: .sanitized  ## the core's tests with checks of memory, arithmeti
 	$(SANITIZED) -m pytest $(WORKERS) -o pythonpath= --core=$(SANITIZED_CORE) --capture=sys -k compiled $(TWINNED) $(ARGS)
 
 test-views: $(VENV)/.test  ## every view against the nodes, for longer (ROUNDS=20, SEED=1)
-	VIEWS_ROUNDS=$(ROUNDS) VIEWS_SEED=$(SEED) $(PYTEST) -s tests/views $(ARGS)
+	VIEWS_ROUNDS=$(ROUNDS) VIEWS_SEED=$(SEED) $(PYTEST) -s tests/views/test_all_views.py $(ARGS)
+
+test-backups: $(VENV)/.test  ## backups under load, and every view of each (BACKUPS=20, SEED=1)
+	VIEWS_BACKUPS=$(BACKUPS) VIEWS_SEED=$(SEED) $(PYTEST) -s tests/views/test_restored_views.py $(ARGS)
 
 test-money: $(VENV)/.test  ## the search for free money: 100 seeds of 5,000 commands (SEED=1)
 	PYTHONPATH=. $(BIN)/python tests/money/free_money.py $(or $(ARGS),$(SEED) 100)
@@ -196,7 +200,7 @@ interop: $(VENV)/.interop  ## other people's programs read what we send
 	  echo "make: tshark is missing, so NOBODY JUDGED MoldUDP64; Debian: apt-get install tshark" >&2; }
 
 lock: $(VENV)/.audit  ## deploy/*requirements.txt: versions and hashes (ARGS=--upgrade)
-	$(BIN)/$(LOCK) pyproject.toml --output-file deploy/requirements.txt $(ARGS)
+	$(BIN)/$(LOCK) pyproject.toml --extra encrypt --output-file deploy/requirements.txt $(ARGS)
 	$(BIN)/$(LOCK) --group image-build --constraint deploy/requirements.txt \
 	  --output-file deploy/build-requirements.txt $(ARGS)
 

@@ -25,7 +25,7 @@ rescue and forms a working cluster: see docs/runbooks.md.
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -156,9 +156,16 @@ def check_target(target: Path) -> None:
         raise RescueError(f"{partial}: left by a rescue that was interrupted; remove it and repeat")
 
 
-def make_member(service: type[Service], survivor: Survivor, node_id: int, target: Path) -> int:
+def make_member(
+    service: type[Service],
+    survivor: Survivor,
+    node_id: int,
+    target: Path,
+    is_copied: Callable[[Path], bool] = lambda _: True,
+) -> int:
     """Make the folder of node `node_id` out of a survivor's, which is `stopped` and was inspected
-    meanwhile; returns the term in which it begins.
+    meanwhile; returns the term in which it begins. `is_copied` selects files by their path below
+    the folder.
 
     The folder appears as a whole or not at all. Raises RescueError."""
     check_target(target)
@@ -166,7 +173,9 @@ def make_member(service: type[Service], survivor: Survivor, node_id: int, target
     identity = Identity(survivor.cluster_id, survivor.members)
     try:
         with appearing_whole(target) as partial:
-            _copy(survivor.folder, partial)
+            _copy(
+                survivor.folder, partial, lambda path: is_copied(path.relative_to(survivor.folder))
+            )
             become_voter(service, partial, node_id, term, identity)
     except (OSError, JournalError) as error:
         raise RescueError(f"{target} was not made: {error}") from error
@@ -209,13 +218,13 @@ def become_voter(
     marker.write_marker(_DISK, folders.wal, node_id, identity)
 
 
-def _copy(source: Path, target: Path) -> None:
+def _copy(source: Path, target: Path, is_copied: Callable[[Path], bool]) -> None:
     """Copy a folder durably, except for the survivor's own and unfinished files."""
     _DISK.make_directory(target)
     for path in sorted(source.iterdir()):
         if path.is_dir():
             if path.name != NodeFolders(source, {}).incoming.name:
-                _copy(path, target / path.name)
-        elif path.name != marker.FILE_NAME and path.suffix != TEMPORARY_SUFFIX:
+                _copy(path, target / path.name, is_copied)
+        elif path.name != marker.FILE_NAME and path.suffix != TEMPORARY_SUFFIX and is_copied(path):
             copy_file(_DISK, path, target / path.name)
     _DISK.sync_directory(target)

@@ -39,6 +39,7 @@ def requirements(project: Mapping[str, Any], group: str) -> list[Requirement]:
     """What pyproject.toml asks for under a key of LOCK_FILES."""
     if group == "project":
         lines = project["project"]["dependencies"]
+        lines = [*lines, *project["project"].get("optional-dependencies", {}).get("encrypt", ())]
     else:
         lines = project["dependency-groups"][group]
     return [Requirement(line) for line in lines]

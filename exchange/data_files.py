@@ -6,7 +6,7 @@ writes a new kind of file needs a row here.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from enum import Enum, auto
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
@@ -138,7 +138,7 @@ KINDS: Final = (
         *_SESSIONS,
     ),
     Kind(
-        "their indexes",
+        "indexes of earlier FIX messages",
         tuple(f"{folder}/*.sent/*.index*" for folder in _FIX),
         *_TRANSIENT,
     ),
@@ -190,8 +190,8 @@ KINDS: Final = (
     Kind(
         "sockets, unfinished files, and files of earlier releases",
         (
-            *("gateway-*/control.sock", "gateway-*/*.tmp", "gateway-*/*.new", f"{_OUCH}/*.tmp"),
-            *("operations*/*.tmp", "*.key.tmp", "gateway-ouch-*/day"),
+            *("gateway-*/control.sock", "gateway-*/*.tmp", "gateway-*/*/*.tmp", "gateway-*/*.new"),
+            *("operations*/*.tmp", "marketdata/*.tmp", "*.key.tmp", "gateway-ouch-*/day"),
         ),
         *_TRANSIENT,
     ),
@@ -219,6 +219,11 @@ def _fits(parts: tuple[str, ...], pattern: str) -> bool:
     if wanted[-1] == "**":
         return len(parts) > 1 and fnmatchcase(parts[0], wanted[0])
     return len(parts) == len(wanted) and all(map(fnmatchcase, parts, wanted))
+
+
+def is_top_name(name: str, kinds: Iterable[Kind] = KINDS) -> bool:
+    """Whether an entry of DATA with this name is or holds files of these kinds."""
+    return any(fnmatchcase(name, each.split("/")[0]) for kind in kinds for each in kind.patterns)
 
 
 def files_of(kind: Kind, data: Path) -> Iterator[Path]:

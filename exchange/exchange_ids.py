@@ -48,7 +48,7 @@ def exchange_of_gateway(config: Config, name: str) -> str:
     """The exchange that a gateway is to talk to. Raises ConfigError when its folder belongs to
     another one."""
     configured, folder = configured_exchange(config), config.data_dir / name
-    noted = _read(folder / FILE_NAME)
+    noted = noted_exchange(folder / FILE_NAME)
     if configured and noted and configured != noted:
         problem = (
             f"{folder} belongs to exchange {noted}, but this is exchange {configured}: put the "
@@ -66,7 +66,7 @@ def note_exchange(folder: Path, cluster_id: str) -> None:
 
 def note_exchange_once(folder: Path, cluster_id: str) -> None:
     """The same for a running gateway, which a full disk must not stop here."""
-    if _read(folder / FILE_NAME) == cluster_id:
+    if noted_exchange(folder / FILE_NAME) == cluster_id:
         return
     try:
         note_exchange(folder, cluster_id)
@@ -76,7 +76,7 @@ def note_exchange_once(folder: Path, cluster_id: str) -> None:
         logger.warning("%s: %s. %s", folder, problem, remedy)
 
 
-def _read(path: Path) -> str:
+def noted_exchange(path: Path) -> str:
     """The recorded id; "" if it is missing or unreadable, in which case it is recorded again."""
     try:
         data = path.read_bytes()
@@ -84,6 +84,13 @@ def _read(path: Path) -> str:
     except (OSError, CodecError, ValueError, TypeError):
         return ""
     return str(cluster_id) if version == _VERSION else ""
+
+
+def check_noted_exchange(path: Path) -> None:
+    """Raise OSError if the file has no id."""
+    path.read_bytes()
+    if not noted_exchange(path):
+        raise OSError(f"{path}: damaged. Its process writes it again at its next start")
 
 
 async def running_exchanges(config: Config) -> dict[int, str]:

@@ -2,7 +2,8 @@
 
 The file also holds the trades of the last few dates: a busted trade may have been the high of its
 minute, and the candle is then rebuilt from the other trades. Of earlier dates it keeps each
-instrument's last minute, which has the last trade of one that seldom trades.
+instrument's last minute, which has the last trade of one that seldom trades. Each bust is kept with
+the trades that it has changed, so that the file can be cut back to an earlier message.
 
 Not thread-safe.
 """
@@ -10,6 +11,7 @@ Not thread-safe.
 from __future__ import annotations
 
 import heapq
+import sqlite3
 from array import array
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -19,7 +21,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
-from cluster.storage.database import open_database
+from cluster.storage.database import open_database, version_of
 from marketdata.candles import (
     DAY_S,
     INTERVALS,
@@ -35,6 +37,7 @@ from marketdata.trades import (
     NUMBER,
     TIME,
     TRADE_FIELDS,
+    Break,
     PackedTrades,
     Trade,
     newest_first,
@@ -66,6 +69,13 @@ CREATE TABLE IF NOT EXISTS trades (
 ) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS breaks (match_number INTEGER PRIMARY KEY, symbol TEXT);
 """
+_UNDOABLE_BREAKS: Final = """
+ALTER TABLE breaks ADD COLUMN number INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE breaks ADD COLUMN minute_s INTEGER;
+ALTER TABLE breaks ADD COLUMN removed BLOB;
+ALTER TABLE breaks ADD COLUMN added BLOB;
+"""
+MIGRATIONS: Final = (_SCHEMA, _UNDOABLE_BREAKS)
 _CANDLE: Final = ", ".join(Candle._fields)
 
 Key = tuple[str, int, int]
@@ -74,8 +84,35 @@ Minute = tuple[str, int]
 """Symbol, and the second in which a minute starts."""
 Trades = Mapping[str, PackedTrades]
 """Trades by symbol, in the order of their numbers, with times since 1970."""
-Breaks = Sequence[tuple[str, int]]
-"""Symbol and match number of busted trades."""
+Breaks = Sequence[Break]
+
+
+def file_name(feed_session: str) -> str:
+    """The name of the file for one session of the feed."""
+    return f"candles-{feed_session}.sqlite3"
+
+
+def last_message(connection: sqlite3.Connection) -> int:
+    """The last feed message that a file has seen. Raises sqlite3.Error."""
+    if not version_of(connection, MIGRATIONS):
+        return 0
+    row = connection.execute("SELECT next_number - 1 FROM position").fetchone()
+    return int(row[0]) if row else 0
+
+
+def check_candles(connection: sqlite3.Connection) -> int:
+    """Check that each row is possible, and return `last_message`. Raises sqlite3.DatabaseError."""
+    last = last_message(connection)
+    possible = {
+        "candles": "first_number <= last_number AND last_number <= :last AND volume > 0"
+        " AND low <= min(open, close) AND max(open, close) <= high",
+        "trades": f"first_number <= :last AND length(trades) % {8 * TRADE_FIELDS} = 0",
+    }
+    for table, condition in possible.items() if version_of(connection, MIGRATIONS) else ():
+        text = f"SELECT symbol FROM {table} WHERE ({condition}) IS NOT 1"
+        if found := connection.execute(text, {"last": last}).fetchone():
+            raise sqlite3.DatabaseError(f"the {table} of {found[0]} have impossible values")
+    return last
 
 
 class CandleStore:
@@ -87,8 +124,8 @@ class CandleStore:
         path.parent.mkdir(parents=True, exist_ok=True)
         self.calendar = Calendar(zone)
         # Used only from an executor with a single thread.
-        self._database = open_database(path, [_SCHEMA])
-        self._newest_date = max(self._dates(), default=0)
+        self._database = open_database(path, MIGRATIONS)
+        self._newest_date = max(self._last_dates(), default=0)
 
     def close(self) -> None:
         """Close the file."""
@@ -134,6 +171,37 @@ class CandleStore:
             database.execute("DELETE FROM gaps WHERE first = ?", (first,))
             if next_number < end:
                 database.execute("INSERT INTO gaps VALUES (?, ?)", (next_number, end))
+
+    def cut_back(self, last: int) -> bool:
+        """Undo all messages after number `last`; False if there are none. If the trades of its
+        minute are no longer kept, the file ends before that minute. Reads all candles."""
+        if self.next_number <= last + 1:
+            return False
+        with self._database as database:
+            last = self._undo_breaks_after(last)
+            crossing = database.execute(
+                "SELECT symbol, interval_s, start_s FROM candles WHERE last_number > :last AND ("
+                " first_number <= :last OR interval_s = :minute AND (symbol, start_s) IN"
+                " (SELECT symbol, minute_s FROM trades WHERE first_number <= :last))"
+                " ORDER BY interval_s",
+                {"last": last, "minute": MINUTE_S},
+            ).fetchall()
+            for text in (
+                "DELETE FROM candles WHERE last_number > :last",
+                "DELETE FROM trades WHERE first_number > :last",
+                "DELETE FROM gaps WHERE first > :last",
+                "UPDATE gaps SET end = min(end, :last + 1)",
+            ):
+                database.execute(text, {"last": last})
+            for symbol, interval_s, start_s in crossing:
+                if interval_s == MINUTE_S:
+                    trades = self.trades_of((symbol, start_s))
+                    self._replace((symbol, start_s), [one for one in trades if one.number <= last])
+                else:
+                    self._join_minutes(symbol, interval_s, start_s)
+            self._go_on_at(last + 1)
+        self._newest_date = max(self._last_dates(), default=0)
+        return True
 
     def candles(
         self, symbol: str, interval: str, start_s: int | None, end_s: int | None, limit: int
@@ -239,12 +307,12 @@ class CandleStore:
         self._database.execute("INSERT OR REPLACE INTO position VALUES (1, ?)", (next_number,))
 
     def _take(self, trades: Trades, breaks: Breaks) -> None:
-        known = {match for (match,) in self._database.execute("SELECT match_number FROM breaks")}
+        known = dict(self._database.execute("SELECT match_number, number FROM breaks"))
         # A message after the gap may have busted a trade in the gap.
         broken_before = {
-            (symbol, match_number)
+            Break(known[match_number], symbol, match_number)
             for symbol, of_symbol in trades.items()
-            for match_number in (known.intersection(of_symbol[MATCH_NUMBER]) if known else ())
+            for match_number in (known.keys() & of_symbol[MATCH_NUMBER] if known else ())
         }
         kept = {
             (symbol, minute_s): of_minute
@@ -255,8 +323,8 @@ class CandleStore:
             self._keep(minute, rows)
         printed = {minute: candle for minute, rows in kept.items() if (candle := candle_of(rows))}
         self._join(printed)
-        for symbol, match_number in (*sorted(broken_before), *breaks):
-            self._break(symbol, match_number)
+        for each in (*sorted(broken_before), *breaks):
+            self._break(*each)
         if printed:
             self._forget_old_trades(max(minute_s for _, minute_s in printed))
 
@@ -278,10 +346,11 @@ class CandleStore:
             stored = self._stored(*key[:2], range(key[2], key[2] + 1))
             self._write(key, join_all([*stored, candle]))
 
-    def _break(self, symbol: str, match_number: int) -> None:
+    def _break(self, number: int, symbol: str, match_number: int) -> None:
         """Take a trade out of its candles."""
         database = self._database
-        database.execute("INSERT OR IGNORE INTO breaks VALUES (?, ?)", (match_number, symbol))
+        text = "INSERT OR IGNORE INTO breaks (match_number, symbol, number) VALUES (?, ?, ?)"
+        database.execute(text, (match_number, symbol, number))
         found = database.execute(
             "SELECT DISTINCT minute_s FROM trades"
             " WHERE symbol = ? AND first_match <= ? AND last_match >= ?",
@@ -290,23 +359,71 @@ class CandleStore:
         for (minute_s,) in found:
             minute = (symbol, minute_s)
             trades = self.trades_of(minute)
-            rest = packed(without(trades, match_number))
-            if len(rest) < len(trades) * TRADE_FIELDS:
-                database.execute("DELETE FROM trades WHERE symbol = ? AND minute_s = ?", minute)
-                if rest:
-                    self._keep(minute, rest)
-                self._make_again(minute, rest)
+            rest = without(trades, match_number)
+            if len(rest) < len(trades):
+                before, after = set(trades), set(rest)
+                changes = (
+                    packed(sorted(each)).tobytes() for each in (before - after, after - before)
+                )
+                database.execute(
+                    "UPDATE breaks SET minute_s = ?, removed = ?, added = ? WHERE match_number = ?",
+                    (minute_s, *changes, match_number),
+                )
+                self._replace(minute, rest)
 
-    def _make_again(self, minute: Minute, trades: PackedTrades) -> None:
-        """Rebuild a minute's candles from its trades, and the longer ones from the minutes."""
+    def _undo_breaks_after(self, last: int) -> int:
+        """Put busted trades back. Return `last`, or an earlier number if a minute would have to be
+        divided whose trades are not kept."""
+        database = self._database
+        while True:
+            for symbol, minute_s, removed, added in database.execute(
+                "SELECT symbol, minute_s, removed, added FROM breaks"
+                " WHERE number > ? AND removed NOT NULL ORDER BY number DESC",
+                (last,),
+            ).fetchall():
+                self._undo_break((symbol, minute_s), array("Q", removed), array("Q", added))
+            database.execute("DELETE FROM breaks WHERE number > ?", (last,))
+            (first,) = database.execute(
+                "SELECT min(first_number) FROM candles WHERE interval_s = :minute"
+                " AND first_number <= :last AND last_number > :last"
+                " AND (symbol, start_s) NOT IN (SELECT symbol, minute_s FROM trades)",
+                {"last": last, "minute": MINUTE_S},
+            ).fetchone()
+            if first is None:
+                return last
+            last = first - 1
+
+    def _undo_break(self, minute: Minute, removed: PackedTrades, added: PackedTrades) -> None:
+        """`added` is the rest of an auction that has lost one of its trades."""
         symbol, minute_s = minute
-        self._write((symbol, MINUTE_S, minute_s), candle_of(trades))
+        trades = self.trades_of(minute)
+        stored = self._stored(symbol, MINUTE_S, range(minute_s, minute_s + 1))
+        if trades or not stored:
+            self._replace(minute, sorted({*trades, *unpacked(removed)} - {*unpacked(added)}))
+        elif (back := candle_of(removed)) is not None:
+            if (rest := candle_of(added)) is not None:
+                shares, value = back.volume - rest.volume, back.value - rest.value
+                back = back._replace(volume=shares, trades=0, value=value)
+            self._set_minute(minute, join_all([*stored, back]))
+
+    def _replace(self, minute: Minute, trades: Sequence[Trade]) -> None:
+        """Give a minute other trades, and rebuild its candles."""
+        self._database.execute("DELETE FROM trades WHERE symbol = ? AND minute_s = ?", minute)
+        if rows := packed(trades):
+            self._keep(minute, rows)
+        self._set_minute(minute, candle_of(rows))
+
+    def _set_minute(self, minute: Minute, candle: Candle | None) -> None:
+        symbol, minute_s = minute
+        self._write((symbol, MINUTE_S, minute_s), candle)
         for interval_s in INTERVALS.values():
             if interval_s != MINUTE_S:
-                start_s = self.calendar.start_of(minute_s, interval_s)
-                seconds = self.calendar.seconds_of(start_s, interval_s)
-                stored = self._stored(symbol, MINUTE_S, seconds)
-                self._write((symbol, interval_s, start_s), join_all(stored))
+                self._join_minutes(symbol, interval_s, self.calendar.start_of(minute_s, interval_s))
+
+    def _join_minutes(self, symbol: str, interval_s: int, start_s: int) -> None:
+        """Rebuild a longer candle from the minutes."""
+        stored = self._stored(symbol, MINUTE_S, self.calendar.seconds_of(start_s, interval_s))
+        self._write((symbol, interval_s, start_s), join_all(stored))
 
     def _stored(self, symbol: str, interval_s: int, starts: range) -> list[Candle]:
         return [candle for _, candle in self.scan(symbol, interval_s, starts)]
@@ -326,7 +443,7 @@ class CandleStore:
         if date <= self._newest_date:
             return
         self._newest_date = date
-        dates = sorted(self._dates())
+        dates = sorted(self._last_dates())
         if len(dates) > TRADED_DATES_KEPT:
             first = self.calendar.seconds_of(dates[-TRADED_DATES_KEPT], DAY_S).start
             self._database.execute(
@@ -335,10 +452,16 @@ class CandleStore:
                 {"first": first},
             )
 
-    def _dates(self) -> list[int]:
-        """The dates that have a daily candle of any instrument."""
-        query = "SELECT DISTINCT start_s FROM candles WHERE interval_s = ?"
-        return [start for (start,) in self._database.execute(query, (DAY_S,))]
+    def _last_dates(self) -> set[int]:
+        """The last few dates on which each instrument has traded. The cost does not depend on the
+        age of the file."""
+        next_symbol = "SELECT min(symbol) FROM candles WHERE symbol > ?"
+        dates: set[int] = set()
+        symbol = ""
+        while symbol := self._database.execute(next_symbol, (symbol,)).fetchone()[0]:
+            newest, _ = self.candles(symbol, "1d", None, None, TRADED_DATES_KEPT + 1)
+            dates.update(start_s for start_s, _ in newest)
+        return dates
 
 
 def _by_minute(trades: PackedTrades) -> Mapping[int, PackedTrades]:

@@ -20,6 +20,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, TypeVar
 
+from cluster.storage.database import DamagedDatabase, noting_damage
 from marketdata.candle_store import Breaks, CandleStore, Trades
 from marketdata.candles import Candle
 from marketdata.depth import FeedError, MarketDepth
@@ -48,8 +49,6 @@ BUSY_SHARE: Final = 0.25
 """Maximum share of the time that this process and a node spend on a gap."""
 ATTEMPTS: Final = 30
 """Attempts to get the next messages of a gap."""
-QUIET_S: Final = 60.0
-"""Interval at which the position is written without trades, so that a restart reads less."""
 FEED_WAIT_S: Final = 10.0
 """A node that stays behind the stored candles for longer has a different feed."""
 
@@ -64,6 +63,8 @@ class TradeHistory:
     def __init__(self, path: Path, zone: tzinfo, nodes: Nodes) -> None:
         self.failed: str | None = None
         """The latest error in reading or writing the file."""
+        self.damage: str | None = None
+        """The finding and the remedy, once the file is damaged. It is then no longer used."""
         self.version = 0
         """Rises whenever candles may have changed."""
         self.is_whole = False
@@ -78,7 +79,8 @@ class TradeHistory:
         self._waiting = TradeTape()
         self._dated = 0
         """The number after the last message whose date is known."""
-        self._written_s = 0.0
+        self._written = 0
+        """The position of the file. It also advances without trades: a backup waits for it."""
 
     @property
     def today(self) -> date:
@@ -92,7 +94,8 @@ class TradeHistory:
     async def close(self) -> None:
         """Write the dated trades and close the file."""
         await self._write_dated()
-        await self._do(CandleStore.close)
+        if self._store is not None:
+            await self._in_thread(self._store.close)
         self._store = None
         self._thread.shutdown()
 
@@ -186,7 +189,9 @@ class TradeHistory:
             text = "%d trades are waiting for their date or the disk: they will be read again"
             log.error(text, MAX_WAITING)
             await self._do(lambda store: store.skip(end))
-        if not self._waiting and time.monotonic() < self._written_s + QUIET_S:
+        if self.damage:
+            self._waiting.drop_before(self._depth.next_sequence_number)
+        if self.damage or self._written >= self._depth.next_sequence_number:
             return
         first = self._waiting.first_number or self._depth.next_sequence_number
         answer = await self._nodes.dates(first)
@@ -200,6 +205,7 @@ class TradeHistory:
         waiting, end = self._waiting, min(self._dated, self._depth.next_sequence_number)
         self._depth.take_in_trades()
         stored = await self._do(lambda store: store.next_number)
+        self._written = stored or 0
         if stored is None or stored >= end:
             return
         # The node that supplied the books may have been behind the one at the previous start.
@@ -207,7 +213,7 @@ class TradeHistory:
         await self._do(lambda store: store.add(trades, breaks, end))
         if self.failed is None:
             waiting.drop_before(end)
-            self._written_s = time.monotonic()
+            self._written = end
             self.version += 1
 
     async def _fill_gaps(self) -> None:
@@ -268,18 +274,30 @@ class TradeHistory:
 
     async def _do(self, work: Callable[[CandleStore], T]) -> T | None:
         """Use the store; None if that fails or the store is not open."""
-        return await self._in_thread(partial(work, self._store)) if self._store else None
+        if self._store is None or self.damage:
+            return None
+        return await self._in_thread(partial(work, self._store))
 
     async def _in_thread(self, work: Callable[[], T]) -> T | None:
         """Run a file operation in the file's thread; None if it fails."""
+
+        def run() -> T:
+            with noting_damage(self._path):
+                return work()
+
         try:
-            result = await asyncio.get_running_loop().run_in_executor(self._thread, work)
+            result = await asyncio.get_running_loop().run_in_executor(self._thread, run)
+        except DamagedDatabase as error:
+            log.critical("candles: %s", error)
+            self.failed = self.damage = str(error)
+            self.version += 1
+            return None
         except (sqlite3.Error, OSError) as error:
             if self.failed is None:
                 log.error("candles: %s: %s", self._path, error)
             self.failed = f"{self._path}: {error}"
             return None
-        self.failed = None
+        self.failed = self.damage
         return result
 
 
@@ -303,8 +321,7 @@ def _prints(trades: Iterable[Trade], busted: set[int], limit: int) -> list[Trade
 def _dated(tape: TradeTape, dates: FeedDates) -> tuple[Trades, Breaks]:
     """The trades with times since 1970, without those that are older than the dates."""
     found = {symbol: _with_dates(trades, dates) for symbol, trades in tape.trades.items()}
-    breaks = [(each.symbol, each.match_number) for each in tape.breaks]
-    return {symbol: trades for symbol, trades in found.items() if trades}, breaks
+    return {symbol: trades for symbol, trades in found.items() if trades}, tape.breaks
 
 
 def _with_dates(trades: PackedTrades, dates: FeedDates) -> PackedTrades:

@@ -20,6 +20,7 @@ from cluster.client import ClusterClient
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
 from marketdata.candle_retention import expire_candles
+from marketdata.candle_store import file_name
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.feed import FeedDates
 from marketdata.history import TradeHistory
@@ -76,7 +77,7 @@ class LiveBooks:
             on_lost=lambda text: on_failure(FeedError(f"{text}: restart this process")),
         )
         self.history = TradeHistory(
-            settings.store_dir / f"candles-{session}.sqlite3", settings.time_zone, self.nodes
+            settings.store_dir / file_name(session), settings.time_zone, self.nodes
         )
         self._settings = settings
         self._cluster = cluster
@@ -123,6 +124,10 @@ class LiveBooks:
         return dated(self.depth.timestamp, self._applied_ns)
 
     def not_ready(self) -> str | None:
+        """The reason why the process is not ready; None if it is."""
+        return self.history.damage or self.books_not_ready()
+
+    def books_not_ready(self) -> str | None:
         """The reason why the books are currently unreliable; None if they are reliable."""
         if self._cluster.denial:
             return "the nodes deny the role of this process"

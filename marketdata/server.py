@@ -86,7 +86,7 @@ class MarketDataServer:
     def _complete_books(self) -> MarketDepth | None:
         """The books with everything received so far; None while they are unreliable."""
         self.books.receiver.read_waiting()
-        return None if self._stopped.done() or self.books.not_ready() else self.books.depth
+        return None if self._stopped.done() or self.books.books_not_ready() else self.books.depth
 
     def _stop_with(self, error: BaseException) -> None:
         """Make `run` raise the error."""

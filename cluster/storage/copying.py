@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import hashlib
+import sqlite3
 from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from cluster.storage.database import open_to_read
 from cluster.storage.disk import Disk
 
 _PIECE_BYTES: Final = 1 << 20
+_PIECE_PAGES: Final = 256
 
 
 class Copied(NamedTuple):
@@ -45,3 +48,27 @@ def copy_file(
     if left > 0:
         raise OSError(f"{source}: {left} bytes are missing at its end")
     return Copied(written, digest.hexdigest())
+
+
+def describe_file(path: Path) -> Copied:
+    """Read a whole file. Raises OSError."""
+    with path.open("rb") as file:
+        return Copied(path.stat().st_size, hashlib.file_digest(file, "sha256").hexdigest())
+
+
+def copy_database(disk: Disk, source: Path, target: Path, *, is_frozen: bool = False) -> None:
+    """Copy a SQLite file as of one transaction, while it is written, and sync the copy.
+    `is_frozen` is as in `open_to_read`. Raises sqlite3.Error and OSError.
+
+    SQLite starts its backup again after each write of another connection, so it might never end. A
+    read transaction around it hides those writes, and does not hold up the writer.
+    """
+    with (
+        closing(open_to_read(source, is_frozen=is_frozen)) as reader,
+        closing(disk.create(target)) as file,
+    ):
+        with closing(sqlite3.connect(target)) as writer:
+            writer.execute("PRAGMA journal_mode = OFF")
+            writer.execute("PRAGMA synchronous = OFF")
+            reader.backup(writer, pages=_PIECE_PAGES, progress=lambda *_: file.write_back(0, 0))
+        file.sync_data()

@@ -2,6 +2,9 @@
 
 A store keeps its rows and its position in the log in one transaction. After any crash it therefore
 has exactly the rows up to its position, and reads the rest from the nodes again.
+
+A start checks no page that it does not need. Damage that is found later is recorded in a file
+beside the database, so that a restart does not make the process ready again.
 """
 
 from __future__ import annotations
@@ -9,8 +12,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import os
 import sqlite3
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from functools import lru_cache
 from itertools import chain, islice
@@ -20,6 +24,8 @@ from weakref import WeakValueDictionary
 
 from cluster.codec import Position
 from cluster.server.failures import report_failure
+from cluster.server.small_files import write_file
+from cluster.storage.segment import JournalError
 
 UNWRITTEN_ROWS_MAX: Final = 200_000
 """Rows that may wait for the disk. Beyond them `Writer.add` blocks."""
@@ -44,12 +50,64 @@ class NewerFormat(sqlite3.DatabaseError):
     """A later release has written the file."""
 
 
+class DamagedDatabase(OSError, JournalError):
+    """The file must not be used any more. The text names it and gives the remedy."""
+
+    def __init__(self, path: Path, finding: str) -> None:
+        super().__init__(
+            f"{path} is damaged ({finding}). Stop this process and move its folder away. To keep "
+            f"the history, run `exchange restore BACKUP --process {path.parent.name}`. Then start "
+            "the process: it reads what the nodes still keep"
+        )
+        self.finding = finding
+
+
+def is_damage(error: BaseException) -> bool:
+    """Whether an error of SQLite is due to the content of a file, and not to a full disk, a lock or
+    a wrong statement."""
+    is_of_a_text = isinstance(error, sqlite3.Error) and str(error).startswith("Could not decode")
+    return type(error) is sqlite3.DatabaseError or is_of_a_text
+
+
+@contextlib.contextmanager
+def noting_damage(path: Path) -> Iterator[None]:
+    """Turn an error that shows damage into DamagedDatabase, and mark the file."""
+    try:
+        yield
+    except sqlite3.DatabaseError as error:
+        if not is_damage(error):
+            raise
+        finding = str(error).partition(" with text ")[0]
+        with contextlib.suppress(OSError):  # the disk may be failing
+            write_file(_mark_of(path), finding.encode())
+        raise DamagedDatabase(path, finding) from error
+
+
+def check_not_marked(path: Path) -> None:
+    """Raise DamagedDatabase if a process has found this file damaged."""
+    with contextlib.suppress(FileNotFoundError):
+        raise DamagedDatabase(path, _mark_of(path).read_text(errors="replace"))
+
+
+def stop_process(error: DamagedDatabase) -> None:
+    """Report damage to the running loop, whose handler stops the process."""
+    asyncio.get_running_loop().call_exception_handler({"message": str(error), "exception": error})
+
+
+def _mark_of(path: Path) -> Path:
+    return path.with_name(f"{path.name}.damaged")
+
+
 def open_database(path: Path, migrations: Sequence[Migration] = ()) -> sqlite3.Connection:
     """Open or create a file, and bring it to the version `len(migrations)`. Migration N leads from
     version N to N + 1, in one transaction. Without migrations the version is not checked.
 
-    The connection may be used by any one thread at a time. Raises sqlite3.Error.
+    The connection may be used by any one thread at a time. Raises sqlite3.Error, and
+    DamagedDatabase for a file that is marked.
     """
+    if not path.exists():
+        _mark_of(path).unlink(missing_ok=True)
+    check_not_marked(path)
     connection = sqlite3.connect(path, timeout=_BUSY_S, check_same_thread=False)
     try:
         (version,) = connection.execute("PRAGMA user_version").fetchone()
@@ -74,6 +132,51 @@ def open_database(path: Path, migrations: Sequence[Migration] = ()) -> sqlite3.C
         connection.close()
         raise
     return connection
+
+
+def open_to_read(path: Path, *, is_frozen: bool = False) -> sqlite3.Connection:
+    """Open a file beside its writer, in a transaction that sees one state of it. `is_frozen`: it
+    has no writer and no log, and nothing may be created beside it. Raises sqlite3.Error."""
+    if path.with_name(f"{path.name}-wal").exists() and not is_frozen:
+        mode = "mode=ro"
+    elif is_frozen or not (os.access(path.parent, os.W_OK) and os.access(path, os.W_OK)):
+        mode = "immutable=1"
+    else:
+        mode = "mode=rw"  # only such a connection removes the log that it creates
+    address = f"{path.absolute().as_uri()}?{mode}"
+    connection = sqlite3.connect(address, timeout=_BUSY_S, uri=True, isolation_level=None)
+    try:
+        connection.execute("BEGIN")
+        connection.execute("SELECT count(*) FROM sqlite_master").fetchall()
+    except BaseException:
+        connection.close()
+        raise
+    return connection
+
+
+def check_integrity(connection: sqlite3.Connection) -> None:
+    """Read every page, and compare each index with its table. Raises sqlite3.DatabaseError."""
+    (finding,) = connection.execute("PRAGMA integrity_check(1)").fetchone()
+    if finding != "ok":
+        raise sqlite3.DatabaseError(finding.splitlines()[-1])
+
+
+def version_of(connection: sqlite3.Connection, migrations: Sequence[Migration]) -> int:
+    """The number of migrations that a file has had. Raises NewerFormat."""
+    version: int = connection.execute("PRAGMA user_version").fetchone()[0]
+    if version > len(migrations):
+        raise NewerFormat(
+            f"it has version {version}, and this program reads up to {len(migrations)}"
+        )
+    return version
+
+
+def stored_position(connection: sqlite3.Connection) -> Position:
+    """The position that a Writer has stored."""
+    if not connection.execute("PRAGMA table_info(log_position)").fetchall():
+        return Position()
+    row = connection.execute("SELECT shard, epoch, number FROM log_position").fetchone()
+    return Position(*row or ())
 
 
 def insert_rows(connection: sqlite3.Connection, text: str, rows: Iterable[Sequence[Any]]) -> None:
@@ -115,9 +218,9 @@ class Writer(Generic[Row]):
         self._connection = connection
         self._store = store
         self._interval_s = interval_s
+        self._path = Path(connection.execute("PRAGMA database_list").fetchone()[2])
         connection.execute(_POSITION)
-        stored = connection.execute("SELECT shard, epoch, number FROM log_position").fetchone()
-        self.committed = Position(*stored or ())
+        self.committed = stored_position(connection)
         """The file has all rows up to this position."""
         self.position = self.committed
         """The position of the last call of `add`."""
@@ -192,7 +295,7 @@ class Writer(Generic[Row]):
             self._has_committed.clear()
 
     def _commit(self, rows: list[Row], position: Position) -> None:
-        with self._connection as connection:
+        with noting_damage(self._path), self._connection as connection:
             connection.execute("REPLACE INTO log_position VALUES (1, ?, ?, ?)", position)
             self._store(connection, rows)
 
@@ -209,15 +312,13 @@ class Readers:
 
     async def read(self, party: Hashable, query: Callable[[sqlite3.Connection], Result]) -> Result:
         """Return the result of `query`, whose statements all see the same state of the file. Raises
-        sqlite3.Error. A damaged file also stops the process, which must not serve parts of it."""
+        sqlite3.Error. DamagedDatabase also stops the process, which must not serve parts of it."""
         loop = asyncio.get_running_loop()
         try:
             async with self._turns.setdefault(party, asyncio.Lock()):
                 return await loop.run_in_executor(self._thread, self._run, query)
-        except sqlite3.DatabaseError as error:
-            if type(error) is sqlite3.DatabaseError:
-                message = f"{self._path} is damaged: move it away, and start this process again"
-                loop.call_exception_handler({"message": message, "exception": error})
+        except DamagedDatabase as error:
+            stop_process(error)
             raise
 
     def close(self) -> None:
@@ -226,6 +327,6 @@ class Readers:
         self._connection.close()
 
     def _run(self, query: Callable[[sqlite3.Connection], Result]) -> Result:
-        with self._connection as connection:
+        with noting_damage(self._path), self._connection as connection:
             connection.execute("BEGIN")
             return query(connection)

@@ -3,68 +3,166 @@
 The order of the steps makes the copy consistent. The gateways' folders come first: a gateway
 continues from the end of its stores, so it may lag behind the nodes but must not be ahead. Next, a
 marker passes through the log. The node then has everything acknowledged so far, and its state hash
-must equal the others'. Finally the node takes a snapshot, and append-only files are copied up to
-it.
+must equal the others'. The node takes a snapshot, and append-only files are copied up to it.
+
+The candles come last, and are cut back to the snapshot. They must not lag: market data can read
+missed trades only from the start of their day, which the nodes may have deleted.
 """
 
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import functools
+import sqlite3
 import time
-from contextlib import closing
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, suppress
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from cluster import admin
 from cluster.new_history import SECOND
 from cluster.replica import stored_identity
-from cluster.rescue import appearing_whole, partial_of
+from cluster.rescue import partial_of
 from cluster.snapshots.node_storage import EVENTS
 from cluster.snapshots.store import SnapshotStore, snapshot_name
-from cluster.storage.copying import Copied, copy_file
+from cluster.storage.copying import Copied, copy_database, copy_file
+from cluster.storage.database import NewerFormat, is_damage, open_to_read
 from cluster.storage.day_files import DayFileError, files_before
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.segment import JournalError
-from exchange.backups.manifest import FILE_NAME, GATEWAYS, NODE, BackupError, Manifest
+from exchange.backups.containers import Container, as_folder, new_archive, new_folder
+from exchange.backups.contents import UNKNOWN, Unusable, check_not_ahead, open_file
+from exchange.backups.encryption import Keys
+from exchange.backups.manifest import (
+    FILE_NAME,
+    NODE,
+    BackupError,
+    Manifest,
+    damaged_files,
+    is_backup,
+    read_manifest,
+)
+from exchange.backups.process_folders import cut_back_candles
 from exchange.config.file import FILE_NAME as CONFIG_NAME
 from exchange.config.file import Config
 from exchange.config.settings import client_tls, node_addresses
+from exchange.data_files import KINDS, Backup, Format, files_of, is_top_name, unknown_files
 from exchange.exchange_ids import FILE_NAME as ID_NAME
+from exchange.exchange_ids import configured_exchange, noted_exchange
+from marketdata.candle_store import file_name, last_message
 from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
 
 _SNAPSHOT_TIMEOUT_S: Final = 600.0
 _LOOK_EVERY_S: Final = 0.05
-_TEMPORARY: Final = (".new", ".tmp")
+_CANDLES_PATIENCE_S: Final = 10.0
+"""Market data writes once a second. A file that stands still for this long has no writer."""
+_DATABASES: Final = (Backup.DATABASE_BEFORE, Backup.DATABASE_CUT_BACK)
+_OF_PROCESSES: Final = [kind for kind in KINDS if kind.backup in (Backup.BEFORE, *_DATABASES)]
 _DISK: Final = RealDisk()
 
 
-def make_backup(config: Config, target: Path, node_id: int | None) -> Manifest:
-    """Back up the exchange to a new folder, from this node or from a local follower. The folder
-    appears atomically.
+class Made(NamedTuple):
+    """A new backup, and what it lacks."""
+
+    manifest: Manifest
+    unknown: list[str]
+    """Files of no kind in data_files.py."""
+    damaged: list[str]
+    """A sentence for each database that was left out."""
+    elsewhere: list[str]
+    """The processes of exchange.toml that have no folder here or in an included one."""
+    notes: list[str]
+
+    def warnings(self) -> Iterator[str]:
+        """A sentence for everything but `damaged`."""
+        yield from (f"{path}: {UNKNOWN}, so it is NOT in the backup" for path in self.unknown)
+        if self.elsewhere:
+            yield (
+                f"NOT in the backup: {', '.join(self.elsewhere)}. For processes on other machines, "
+                "run `exchange backup PART --no-node` there, and add --include PART here"
+            )
+        yield from self.notes
+
+
+class _Source(NamedTuple):
+    """A data folder, or a part of a backup, which has the same layout and never changes."""
+
+    root: Path
+    is_part: bool
+    exchange_id: str = ""
+
+
+def make_backup(
+    config: Config,
+    target: Path,
+    node_id: int | None,
+    *,
+    has_node: bool = True,
+    included: Sequence[Path] = (),
+    keys: Keys | None = None,
+) -> Made:
+    """Back up the exchange to a new folder, from this node or from a local follower. With `keys`
+    the backup is one encrypted file. It appears atomically. `included` are parts and other data
+    folders.
 
     Raises BackupError, or Unreachable or NoQuorum if the exchange is unavailable.
     """
     partial = partial_of(target)
     if target.exists():
-        raise BackupError(f"{target}: already exists and is not overwritten. Choose a new folder")
+        raise BackupError(f"{target}: already exists and is not overwritten. Choose a new name")
     if partial.exists():
         raise BackupError(
-            f"{partial}: another backup is running or was interrupted. If none is running, remove "
-            "this folder"
+            f"{partial}: another backup is running or was interrupted. If none is running, "
+            "remove it"
         )
-    node_id, status = asyncio.run(_choose_node(config, node_id))
+    chosen, status = asyncio.run(_choose_node(config, node_id)) if has_node else (0, {})
     try:
-        make_sure_of_room(config, target, node_id, status)
-        _DISK.make_directory(partial.parent)
-        partial.mkdir(mode=0o700)
-        with appearing_whole(target):
-            return _fill(config, partial, node_id)
-    except (OSError, DayFileError, JournalError) as error:
+        with ExitStack() as stack:
+            sources = [_Source(config.data_dir, is_part=False)]
+            for path in included:
+                sources.append(
+                    _source(path, stack.enter_context(as_folder(path, keys, config.data_dir)))
+                )
+            roots = [source.root for source in sources]
+            unknown = [
+                str(path) for one in sources if not one.is_part for path in unknown_files(one.root)
+            ]
+            make_sure_of_room(
+                config, target, chosen, status, roots[1:], is_encrypted=keys is not None
+            )
+            _DISK.make_directory(partial.parent)
+            form = (
+                new_folder(target) if keys is None else new_archive(target, keys, config.data_dir)
+            )
+            copier = _Copier(config, stack.enter_context(form), sources)
+            manifest = copier.fill(chosen)
+    except (OSError, DayFileError, JournalError, sqlite3.Error) as error:
         raise BackupError(f"{target} was not created: {error}") from error
+    names = [each.name for each in config.processes() if is_top_name(each.name, _OF_PROCESSES)]
+    absent = [name for name in names if not any((root / name).is_dir() for root in roots)]
+    elsewhere = [name for name in absent if has_node and name not in manifest.processes]
+    return Made(manifest, unknown, copier.damaged, elsewhere, copier.notes)
+
+
+def _source(path: Path, folder: Path) -> _Source:
+    if not is_backup(folder):
+        if not _process_files(folder):
+            raise BackupError(
+                f"--include {path}: neither a part of a backup nor a data folder. Name the folder "
+                "that contains gateway-* or marketdata"
+            )
+        return _Source(folder, is_part=False)
+    part = read_manifest(folder)
+    if not part.is_part:
+        raise BackupError(f"--include {path}: a whole backup. A part is made with --no-node")
+    for file, what in damaged_files(folder, part):
+        raise BackupError(f"{file}: {what}. Make this part again")
+    return _Source(folder, is_part=True, exchange_id=part.exchange_id)
 
 
 async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[str, Any]]:
@@ -74,7 +172,8 @@ async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[st
         raise BackupError(f"{_node_folder(config, wanted)}: not a node folder")
     if not here:
         raise BackupError(
-            f"{config.data_dir}: contains no node folder. Run this command on a node's machine"
+            f"{config.data_dir}: contains no node folder. Run this command on a node's machine, "
+            "or make a part of a backup with --no-node"
         )
     addresses, tls = node_addresses(config), client_tls(config)
     found, problem = {}, ""
@@ -98,25 +197,44 @@ def _node_folder(config: Config, node_id: int) -> Path:
     return config.data_dir / f"node-{node_id}"
 
 
-def _gateway_folders(config: Config) -> list[Path]:
-    return sorted(path for path in config.data_dir.glob(GATEWAYS) if path.is_dir())
+def _process_files(root: Path) -> list[Path]:
+    return [path for kind in _OF_PROCESSES for path in files_of(kind, root)]
 
 
-def make_sure_of_room(config: Config, target: Path, node_id: int, status: dict[str, Any]) -> None:
-    """Raise BackupError if the target's disk is too small."""
-    node = _node_folder(config, node_id)
-    copied = [*_gateway_folders(config), node / EVENTS, node / SINK_NAME]
-    needed = sum(_size(path) for folder in copied for path in folder.iterdir())
-    # The state has grown by at most the journal's growth since the last snapshot.
-    needed += SnapshotStore(_DISK, node / "snapshots").newest_size()
-    needed += status["journal_bytes_since_snapshot"]
-    existing = next(path for path in target.absolute().parents if path.exists())
-    free = _DISK.free_bytes(existing)
-    if free < needed:
-        raise BackupError(
-            f"not enough space for a backup: {existing} has {free:,} bytes free, {needed:,} are "
-            "needed"
+def make_sure_of_room(
+    config: Config,
+    target: Path,
+    node_id: int,
+    status: dict[str, Any],
+    included: Sequence[Path] = (),
+    *,
+    is_encrypted: bool = False,
+) -> None:
+    """Raise BackupError if the target's disk is too small, or that of the data folder, on which an
+    encrypted backup keeps one file at a time. Node 0 is none."""
+    paths = [path for root in (config.data_dir, *included) for path in _process_files(root)]
+    sizes = [_size(path) + _size(path.with_name(f"{path.name}-wal")) for path in paths]
+    day_files = 0
+    if node_id:
+        node = _node_folder(config, node_id)
+        day_files = sum(
+            _size(path) for name in (EVENTS, SINK_NAME) for path in (node / name).iterdir()
         )
+        # The state has grown by at most the journal's growth since the last snapshot.
+        newest = SnapshotStore(_DISK, node / "snapshots").newest_size()
+        sizes.append(newest + status["journal_bytes_since_snapshot"])
+    existing = next(path for path in target.absolute().parents if path.exists())
+    needs = [(existing, sum(sizes) + day_files)]
+    if is_encrypted:
+        largest = max(sizes, default=0)
+        is_one_disk = existing.stat().st_dev == config.data_dir.stat().st_dev
+        needs.append((config.data_dir, largest + is_one_disk * needs[0][1]))
+    for folder, needed in needs:
+        if (free := _DISK.free_bytes(folder)) < needed:
+            raise BackupError(
+                f"not enough space for a backup: {folder} has {free:,} bytes free, {needed:,} are "
+                "needed"
+            )
 
 
 def _size(path: Path) -> int:
@@ -126,60 +244,157 @@ def _size(path: Path) -> int:
         return 0
 
 
-def _fill(config: Config, folder: Path, node_id: int) -> Manifest:
-    files: dict[str, Copied] = {}
+class _Copier:
+    """Fills one backup. Its methods raise BackupError and the errors of files."""
 
-    def copy(source: Path, name: str, size: int | None = None) -> None:
-        _DISK.make_directory((folder / name).parent)
-        files[name] = copy_file(_DISK, source, folder / name, size=size)
+    def __init__(self, config: Config, container: Container, sources: list[_Source]) -> None:
+        self._config = config
+        self._container = container
+        self._sources = sources
+        self._files: dict[str, Copied] = {}
+        self._owners: dict[str, _Source] = {}
+        """The source of each process."""
+        self.damaged: list[str] = []
+        self.notes: list[str] = []
 
-    for gateway in _gateway_folders(config):
-        for path in _gateway_files(gateway):
-            copy(path, f"{gateway.name}/{path.name}")
-    index = asyncio.run(_take_snapshot(config, node_id))
-    node, made_at_s = _node_folder(config, node_id), int(time.time())
-    name = f"{NODE}/snapshots/{snapshot_name(index)}"
-    copy(node / "snapshots" / snapshot_name(index), name)
-    snapshot = SnapshotStore(_DISK, (folder / name).parent).load(index)
-    header, identity = snapshot.header, stored_identity(next(snapshot.parts))
-    next_message = int(header.derived[SINK_NAME]["next_sequence_number"])
-    for day_folder, kind, number in (
-        (EVENTS, EVENT_FILES, header.next_event_seq),
-        (SINK_NAME, MESSAGE_FILES, next_message),
-    ):
-        for file_name, size in files_before(kind, _DISK, node / day_folder, number):
-            copy(node / day_folder / file_name, f"{NODE}/{day_folder}/{file_name}", size)
-    if config.source is not None:
-        copy(config.source, CONFIG_NAME)
-    manifest = Manifest(
-        program=version("replicated-exchange"),
-        made_at=_utc(made_at_s),
-        exchange_id=identity.cluster_id,
-        members=identity.members,
-        node_id=node_id,
-        log_index=index,
-        restore_term=max(header.term + 1, made_at_s * SECOND),
-        event_seq=header.next_event_seq - 1,
-        event_time=_utc(header.time_ns / 1e9),
-        state_hash=header.state_hash,
-        feed_session=config.marketdata.feed_session,
-        feed_message=next_message - 1,
-        files=files,
-    )
-    with closing(_DISK.create(folder / FILE_NAME)) as file:
-        file.write_at(0, manifest.encode())
-        file.sync_data()
-    for each in {folder, *((folder / name).parent for name in files)}:
-        _DISK.sync_directory(each)
-    return manifest
+    def fill(self, node_id: int) -> Manifest:
+        """Add all files. Node 0: make a part."""
+        config, scratch = self._config, self._container.scratch
+        for _, path, name, _ in self._of_processes(Backup.BEFORE):
+            with suppress(FileNotFoundError):  # its process has deleted it since
+                self._copy(path, name)
+        journals = {
+            name: (form, position)
+            for source, path, name, form in self._of_processes(Backup.DATABASE_BEFORE)
+            if (position := self._add_database(source, path, name, form)) is not None
+        }
+        manifest = Manifest(
+            version("replicated-exchange"), _utc(time.time()), configured_exchange(config)
+        )
+        if node_id:
+            manifest = self._add_node(node_id, manifest)
+        for name, (form, position) in journals.items():
+            try:
+                check_not_ahead(Path(name), form, position, manifest)
+            except Unusable as error:
+                raise BackupError(
+                    f"{name} {error}: it is of another history. Move its folder away"
+                ) from error
+        for source, path, name, form in self._of_processes(Backup.DATABASE_CUT_BACK):
+            is_current = path.name == file_name(manifest.feed_session)
+            self._add_database(
+                source, path, name, form, manifest.feed_message if is_current else None
+            )
+        if not self._files:
+            raise BackupError(
+                f"{config.data_dir}: contains no files of a gateway or of market data"
+            )
+        exchange_id = self._one_exchange(manifest.exchange_id)
+        if config.source is not None:
+            self._copy(config.source, CONFIG_NAME)
+        manifest = dataclasses.replace(manifest, exchange_id=exchange_id, files=self._files)
+        (scratch / FILE_NAME).write_bytes(manifest.encode())
+        self._container.move(scratch / FILE_NAME, FILE_NAME)
+        return manifest
+
+    def _copy(self, path: Path, name: str, size: int | None = None) -> None:
+        self._files[name] = self._container.copy(path, name, size)
+
+    def _of_processes(self, treatment: Backup) -> Iterator[tuple[_Source, Path, str, Format]]:
+        """Source, path, name in the backup and format of files, in the order of the table."""
+        for kind in (kind for kind in KINDS if kind.backup is treatment):
+            for source in self._sources:
+                for path in files_of(kind, source.root):
+                    name = path.relative_to(source.root)
+                    if (other := self._owners.setdefault(name.parts[0], source)) is not source:
+                        raise BackupError(
+                            f"{name.parts[0]} is both in {other.root} and in {source.root}: a "
+                            "backup takes one folder of each process"
+                        )
+                    yield source, path, name.as_posix(), kind.format
+
+    def _one_exchange(self, exchange_id: str) -> str:
+        """The exchange to which all folders belong."""
+        for name, source in self._owners.items():
+            noted = source.exchange_id or noted_exchange(source.root / name / ID_NAME)
+            exchange_id = exchange_id or noted
+            if noted not in ("", exchange_id):
+                raise BackupError(
+                    f"{name} belongs to exchange {noted}, not to {exchange_id}: leave it out"
+                )
+        return exchange_id
+
+    def _add_database(
+        self, source: _Source, path: Path, name: str, form: Format, last: int | None = None
+    ) -> int | None:
+        """Add a checked copy and return its position; None if it is damaged. Candles are cut back
+        to message `last`."""
+        copy = self._container.scratch / path.name
+        try:
+            if last is not None and not source.is_part:
+                _wait_for_candles(path, last)
+            copy_database(_DISK, path, copy, is_frozen=source.is_part)
+            position = open_file(copy, form)
+        except (sqlite3.DatabaseError, Unusable) as error:
+            if not (isinstance(error, Unusable | NewerFormat) or is_damage(error)):
+                raise
+            copy.unlink(missing_ok=True)
+            self.damaged.append(f"{path} is NOT in the backup: {error}")
+            return None
+        if last is not None and position > last:
+            cut_back_candles(self._config, copy, last)
+        elif last is not None and position < last:
+            self.notes.append(
+                f"the candles end with feed message {position}. After a restore, market data reads "
+                f"the rest up to {last}, if the backup has the start of that day"
+            )
+        self._files[name] = self._container.move(copy, name)
+        return position
+
+    def _add_node(self, node_id: int, manifest: Manifest) -> Manifest:
+        """Set the position, and add the node's files up to it."""
+        index = asyncio.run(_take_snapshot(self._config, node_id))
+        node, made_at_s = _node_folder(self._config, node_id), int(time.time())
+        copies = SnapshotStore(_DISK, self._container.scratch)
+        copy_file(_DISK, node / "snapshots" / snapshot_name(index), copies.path(index))
+        snapshot = copies.load(index)
+        header, identity = snapshot.header, stored_identity(next(snapshot.parts))
+        name = f"{NODE}/snapshots/{snapshot_name(index)}"
+        self._files[name] = self._container.move(copies.path(index), name)
+        next_message = int(header.derived[SINK_NAME]["next_sequence_number"])
+        for folder, kind, number in (
+            (EVENTS, EVENT_FILES, header.next_event_seq),
+            (SINK_NAME, MESSAGE_FILES, next_message),
+        ):
+            for name, size in files_before(kind, _DISK, node / folder, number):
+                self._copy(node / folder / name, f"{NODE}/{folder}/{name}", size)
+        return dataclasses.replace(
+            manifest,
+            made_at=_utc(made_at_s),
+            exchange_id=identity.cluster_id,
+            members=identity.members,
+            node_id=node_id,
+            log_index=index,
+            restore_term=max(header.term + 1, made_at_s * SECOND),
+            event_seq=header.next_event_seq - 1,
+            event_time=_utc(header.time_ns / 1e9),
+            state_hash=header.state_hash,
+            feed_session=self._config.marketdata.feed_session,
+            feed_message=next_message - 1,
+        )
 
 
-def _gateway_files(folder: Path) -> list[Path]:
-    """The files to copy: no sockets, no temporary files, and not the exchange id, which a restore
-    writes. The progress file comes first, because the stores may be ahead of it but not behind."""
-    files = (path for path in folder.iterdir() if path.is_file())
-    found = [path for path in files if path.suffix not in _TEMPORARY and path.name != ID_NAME]
-    return sorted(found, key=lambda path: (path.name != "progress", path.name))
+def _wait_for_candles(path: Path, last: int) -> None:
+    """Wait until market data has written message `last`, for as long as it makes progress."""
+    reached, deadline_s = -1, 0.0
+    while path.with_name(f"{path.name}-wal").exists():  # else no process has the file open
+        with closing(open_to_read(path)) as connection:
+            position = last_message(connection)
+        if position > reached:
+            reached, deadline_s = position, time.monotonic() + _CANDLES_PATIENCE_S
+        if reached >= last or time.monotonic() > deadline_s:
+            return
+        time.sleep(_LOOK_EVERY_S)
 
 
 def _utc(seconds: float) -> str:

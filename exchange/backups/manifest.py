@@ -3,9 +3,10 @@
     manifest.json    what the backup holds, with size and sha256 of every other file
     exchange.toml    as it was, for reference; it may hold passwords
     node/            of one node: snapshots/ (one), and as far as that says events/ and itch/
-    gateway-fix/     of each gateway on that machine: sent messages, sequence numbers
+    gateway-fix/     of each gateway and of market data: the files that data_files.py names
 
 The manifest has its own checksum. The folder gets its final name when everything is on disk.
+Format 1 has no OUCH sessions and no candles, and has the web journal as plain copies of its files.
 """
 
 from __future__ import annotations
@@ -20,16 +21,15 @@ from typing import Any, Final
 
 from cluster.replica import Replica
 from cluster.snapshots.store import SnapshotHeader, SnapshotStore, restore
-from cluster.storage.copying import Copied
+from cluster.storage.copying import Copied, describe_file
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
-from cluster.verify import Problem, VerifyReport
 from exchange.service import ExchangeService
 
 FILE_NAME: Final = "manifest.json"
 NODE: Final = "node"
 GATEWAYS: Final = "gateway-*"
-FORMAT_VERSION: Final = 1
+FORMAT_VERSION: Final = 2
 
 
 class BackupError(Exception):
@@ -42,21 +42,23 @@ class Manifest:
 
     `event_seq` and `event_time` belong to the last event; `feed_message` is the last message of the
     feed. `restore_term` is the term of that log entry after a restore (restore.py).
+
+    A *part* has only the folders of processes on a machine without a node. Its numbers are 0.
     """
 
     program: str
     made_at: str
     exchange_id: str
-    members: tuple[int, ...]
-    node_id: int
-    log_index: int
-    restore_term: int
-    event_seq: int
-    event_time: str
-    state_hash: str
-    feed_session: str
-    feed_message: int
-    files: dict[str, Copied]
+    members: tuple[int, ...] = ()
+    node_id: int = 0
+    log_index: int = 0
+    restore_term: int = 0
+    event_seq: int = 0
+    event_time: str = ""
+    state_hash: str = ""
+    feed_session: str = ""
+    feed_message: int = 0
+    files: dict[str, Copied] = dataclasses.field(default_factory=dict)
     """By path below the folder."""
 
     @property
@@ -65,19 +67,34 @@ class Manifest:
         return sum(file.size for file in self.files.values())
 
     @property
-    def gateways(self) -> list[str]:
-        """Names of the gateways whose folders are here."""
+    def is_part(self) -> bool:
+        """Whether it has no node."""
+        return not self.node_id
+
+    @property
+    def processes(self) -> list[str]:
+        """Names of the gateways and of market data, as far as their folders are here."""
         folders = {Path(name).parts[0] for name in self.files if "/" in name}
         return sorted(folders - {NODE})
+
+    @property
+    def gateways(self) -> list[str]:
+        """Names of the gateways whose folders are here."""
+        return [name for name in self.processes if Path(name).match(GATEWAYS)]
 
     def facts(self) -> dict[str, Any]:
         """The manifest for JSON, without the list of files."""
         facts = dataclasses.asdict(self)
         del facts["files"]
-        return facts | {"gateways": self.gateways, "size": self.size}
+        return facts | {"gateways": self.gateways, "processes": self.processes, "size": self.size}
 
     def describe(self) -> str:
         """A one-sentence description."""
+        if self.is_part:
+            names = ", ".join(self.processes)
+            return (
+                f"part of a backup of exchange {self.exchange_id}, made at {self.made_at}: {names}"
+            )
         return (
             f"backup of exchange {self.exchange_id}, nodes "
             f"{', '.join(map(str, self.members))}, made at {self.made_at}: up to event "
@@ -115,10 +132,10 @@ def read_manifest(folder: Path) -> Manifest:
     except (ValueError, KeyError, TypeError) as error:
         raise damaged from error
     version = facts.pop("format")
-    if version != FORMAT_VERSION:
+    if version not in range(1, FORMAT_VERSION + 1):
         raise BackupError(
-            f"{path}: format version {version}, this program reads {FORMAT_VERSION}: restore it "
-            f"with the program that made it ({facts.get('program')}), or a newer one"
+            f"{path}: format version {version}, this program reads up to {FORMAT_VERSION}: "
+            f"restore it with the program that made it ({facts.get('program')}), or a newer one"
         )
     facts["members"] = tuple(facts["members"])
     facts["files"] = {name: Copied(*file) for name, file in facts["files"].items()}
@@ -133,8 +150,7 @@ def damaged_files(folder: Path, manifest: Manifest) -> Iterator[tuple[Path, str]
     for name, expected in manifest.files.items():
         path = folder / name
         try:
-            with path.open("rb") as file:
-                found = Copied(path.stat().st_size, hashlib.file_digest(file, "sha256").hexdigest())
+            found = describe_file(path)
         except OSError as error:
             yield path, f"cannot be read: {error.strerror}"
             continue
@@ -151,16 +167,3 @@ def load_state(folder: Path, manifest: Manifest) -> tuple[SnapshotHeader, Replic
         return snapshot.header, restore(ExchangeService, snapshot)
     except (JournalError, OSError) as error:
         raise BackupError(str(error)) from error
-
-
-def check_backup(folder: Path, report: VerifyReport) -> None:
-    """Add a backup's description and problems to a report."""
-    try:
-        manifest = read_manifest(folder)
-        damaged = [Problem(str(path), 0, what) for path, what in damaged_files(folder, manifest)]
-        report.problems += damaged
-        if not damaged:
-            load_state(folder, manifest)
-            report.notes.append(f"{folder}: {manifest.describe()}")
-    except BackupError as error:
-        report.problems.append(Problem(str(folder), 0, str(error)))

@@ -43,9 +43,9 @@ from exchange.backups.manifest import (
     damaged_files,
     load_state,
 )
+from exchange.backups.process_folders import clear_the_way, stage, stage_local_candles
 from exchange.config.file import Config
 from exchange.config.settings import client_tls, node_addresses
-from exchange.exchange_ids import note_exchange
 from exchange.processes import running_pid, unfinished_restore
 from exchange.service import ExchangeService
 from marketdata.publisher import SINK_NAME
@@ -54,13 +54,18 @@ from protocols import moldudp64
 _DISK: Final = RealDisk()
 
 
+def running_processes(config: Config) -> list[str]:
+    """The processes that run on this machine, and the nodes that answer on any."""
+    running = [each.name for each in config.processes() if running_pid(config, each.name)]
+    answers = asyncio.run(admin.ask_each(node_addresses(config), "ping", 1.0, client_tls(config)))
+    running += [f"node-{node}" for node in answers if answers[node] == "pong"]
+    return list(dict.fromkeys(running))
+
+
 def check_target(config: Config, node_ids: Iterable[int], *, with_gateways: bool) -> None:
     """Raise BackupError if the exchange is running or a target folder exists. A gateway's folder
     that is not in the backup is newer and does not match it."""
-    running = [each.name for each in config.processes() if running_pid(config, each.name)]
-    answers = asyncio.run(admin.ask_each(node_addresses(config), "ping", 1.0, client_tls(config)))
-    running += [f"node-{node}" for node in answers if answers[node] == "pong"]  # on any machine
-    if names := ", ".join(dict.fromkeys(running)):
+    if names := ", ".join(running_processes(config)):
         raise BackupError(f"{names}: still running. Stop every process first")
     staging = unfinished_restore(config)
     if staging.exists():
@@ -138,9 +143,9 @@ def restore(
                 become_voter(
                     ExchangeService, folder, node_id, term, identity, config.cluster.segment_bytes
                 )
-            for name in gateways:
-                _copy(backup, manifest, name, staging / name)
-                note_exchange(staging / name, identity.cluster_id)
+            stage(config, backup, manifest, identity.cluster_id, gateways, staging)
+            made += stage_local_candles(config, manifest, staging)
+            clear_the_way(config, made)
         except BaseException:
             shutil.rmtree(staging, ignore_errors=True)
             raise

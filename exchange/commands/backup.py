@@ -1,21 +1,44 @@
-"""backup, restore: copy a whole exchange, and recreate it from the copy."""
+"""backup, backup-key, restore, reset: copy a whole exchange, recreate it, and start again."""
 
 from __future__ import annotations
 
 import os
 import time
 from pathlib import Path
+from typing import TYPE_CHECKING, Final
 
 import click
 
 from exchange.backups.undone import undone_facts, undone_warning
 from exchange.commands import options
-from exchange.commands.options import FOLDER, PATH, Failed, check_nodes, cli, confirm, reraised
+from exchange.commands.options import PATH, Failed, check_nodes, cli, confirm, reraised
 from exchange.config.file import Config
-from exchange.output import joined, report, wants_json
+from exchange.output import first_lines, joined, report, say, wants_json
+
+if TYPE_CHECKING:
+    from exchange.backups.encryption import Keys
+    from exchange.backups.manifest import Manifest
 
 _NICENESS = 5
 _UNDONE = "the backup", "Restore a backup"
+EXISTING: Final = click.Path(path_type=Path, exists=True)
+key_option = click.option(
+    "--key",
+    type=PATH,
+    metavar="FILE",
+    envvar="EXCHANGE_BACKUP_KEY_FILE",
+    show_envvar=True,
+    help="The file with the key of an encrypted backup.",
+)
+
+
+def keys_in(path: Path | None) -> Keys | None:
+    """The content of the file that --key names. Raises UsageError."""
+    from exchange.backups.encryption import read_keys
+    from exchange.backups.manifest import BackupError
+
+    with reraised(BackupError, click.UsageError):
+        return None if path is None else read_keys(path)
 
 
 @options.changing_verb(cli, "backup", "exchange backup /backups/2026-10-01")
@@ -23,29 +46,82 @@ _UNDONE = "the backup", "Restore a backup"
 @click.option(
     "--node", type=int, help="Copy this node's folder.  [default: a follower on this machine]"
 )
-def backup(config: Config, target: Path, node: int | None) -> None:
+@click.option("--no-node", is_flag=True, help="Make a part: only gateways and market data.")
+@click.option(
+    "--include",
+    type=EXISTING,
+    multiple=True,
+    metavar="PART",
+    help="Add a part from another machine, or another data folder; repeatable.",
+)
+@click.option("--encrypt", is_flag=True, help="Create one file, encrypted for --key.")
+@key_option
+def backup(
+    config: Config,
+    target: Path,
+    node: int | None,
+    no_node: bool,
+    include: tuple[Path, ...],
+    encrypt: bool,
+    key: Path | None,
+) -> None:
     """Back up the exchange while it trades.
 
-    Creates DIR with the state, events and feed messages of one node, and the folders of the
-    gateways on this machine. It contains everything acknowledged before the command started.
-    `exchange verify DIR` checks it and `exchange restore DIR` restores it.
+    Creates DIR with the state, events and feed messages of one node, and the sessions, order
+    history and candles on this machine. It contains everything acknowledged before the command
+    started. `exchange verify DIR` checks it and `exchange restore DIR` restores it. Exit 1 if a
+    damaged database was left out. See docs/backups.md.
     """
     from exchange.backups.make import make_backup
     from exchange.backups.manifest import BackupError
 
     check_nodes(config, "--node", node)
+    if no_node and node is not None:
+        raise click.UsageError("--node and --no-node exclude each other")
+    if encrypt and key is None:
+        raise click.UsageError("--encrypt needs --key FILE. `exchange backup-key FILE` makes a key")
+    if key is not None and not encrypt:
+        raise click.UsageError(
+            "a key is named, but --encrypt is missing: nothing would be encrypted"
+        )
+    keys = keys_in(key)
     os.nice(_NICENESS)  # matching goes first
     begun_s = time.monotonic()
     with reraised(BackupError, Failed):
-        manifest = make_backup(config, target, node)
-    seconds = time.monotonic() - begun_s
+        made = make_backup(config, target, node, has_node=not no_node, included=include, keys=keys)
+    manifest, seconds = made.manifest, time.monotonic() - begun_s
+    for warning in first_lines(list(made.warnings())):
+        say(warning)
     facts = {"backup": str(target), "seconds": round(seconds, 3), **manifest.facts()}
+    facts |= {"encrypted": encrypt, "unknown": made.unknown, "damaged": made.damaged}
+    facts |= {"elsewhere": made.elsewhere}
     size = f"{len(manifest.files)} files, {manifest.size:,} bytes"
     report(facts, f"{target}: {manifest.describe()}; {size}, {seconds:.1f} s")
+    if made.damaged:
+        remedy = "Everything else can be restored. See 'A database is damaged' in docs/backups.md"
+        raise Failed(". ".join([*made.damaged, remedy]))
+
+
+@options.verb(cli, "backup-key", "exchange backup-key backup.key")
+@click.argument("path", metavar="FILE", type=PATH)
+@options.report_option
+def backup_key(path: Path) -> None:
+    """Make a key for encrypted backups.
+
+    Writes the secret key to FILE and the public key to FILE.pub, in the format of age. A backup
+    needs only the public key. Keep the secret key elsewhere: without it no backup can be read.
+    """
+    from exchange.backups.encryption import make_keys
+    from exchange.backups.manifest import BackupError
+
+    with reraised(BackupError, Failed):
+        public = make_keys(path)
+    text = f"created {path} (secret: for verify and restore) and {public} (public: for backup)"
+    report({"secret_key": str(path), "public_key": str(public)}, text)
 
 
 @options.config_verb(cli, "restore", "exchange restore /backups/2026-10-01")
-@click.argument("folder", metavar="DIR", type=FOLDER)
+@click.argument("backup", metavar="DIR", type=EXISTING)
 @click.option(
     "--node",
     type=int,
@@ -56,8 +132,15 @@ def backup(config: Config, target: Path, node: int | None) -> None:
     "--gateways/--no-gateways",
     default=True,
     show_default=True,
-    help="Also restore the folders of the gateways.",
+    help="Also restore the folders of the gateways and of market data.",
 )
+@click.option(
+    "--process",
+    multiple=True,
+    metavar="NAME",
+    help="Restore only this folder, such as gateway-web-1, and no node; repeatable.",
+)
+@key_option
 @click.option(
     "--as-copy",
     is_flag=True,
@@ -65,7 +148,14 @@ def backup(config: Config, target: Path, node: int | None) -> None:
 )
 @options.yes_option
 def restore_backup(
-    config: Config, folder: Path, node: tuple[int, ...], gateways: bool, as_copy: bool, yes: bool
+    config: Config,
+    backup: Path,
+    node: tuple[int, ...],
+    gateways: bool,
+    process: tuple[str, ...],
+    key: Path | None,
+    as_copy: bool,
+    yes: bool,
 ) -> None:
     """Restore an exchange from a backup.
 
@@ -74,20 +164,31 @@ def restore_backup(
     and lowered limits. exchange.toml sets the number of nodes, which may differ from the backup's.
     Read "Restore a backup" in docs/runbooks.md first.
     """
+    from exchange.backups.containers import as_folder
     from exchange.backups.manifest import BackupError, read_manifest
     from exchange.backups.restore import check_files, check_target, restore, restored_identity
 
     check_nodes(config, "--node", *node)
     nodes = sorted(set(node)) or list(config.node_ids)
-    with reraised(BackupError, Failed):
+    if process and (node or not gateways):
+        raise click.UsageError("--process excludes --node and --no-gateways: run two commands")
+    with reraised(BackupError, Failed), as_folder(backup, keys_in(key), config.data_dir) as folder:
         manifest = read_manifest(folder)
-        gateway_names = manifest.gateways if gateways else []
+        if manifest.is_part:
+            raise BackupError(
+                f"{backup}: a part of a backup. Restore the backup that has included it, with "
+                f"--process {manifest.processes[0]}"
+            )
+        if process:
+            _restore_processes(config, folder, manifest, sorted(set(process)), as_copy, yes)
+            return
+        gateway_names = manifest.processes if gateways else []
         names = [*(f"node-{each}" for each in nodes), *gateway_names]
         identity = restored_identity(config, manifest, as_copy=as_copy)
         check_target(config, nodes, with_gateways=gateways)
         check_files(folder, manifest)
         click.echo(
-            f"{folder}: {manifest.describe()}.\n"
+            f"{backup}: {manifest.describe()}.\n"
             "LOST, even if acknowledged: everything after this event.\n"
             f"{undone_warning(*_UNDONE)}",
             err=wants_json(),
@@ -99,3 +200,47 @@ def restore_backup(
         *_UNDONE
     )
     report(manifest.facts() | made, f"created {joined(names)}, starting in term {term}")
+
+
+def _restore_processes(
+    config: Config, folder: Path, manifest: Manifest, names: list[str], as_copy: bool, yes: bool
+) -> None:
+    from exchange.backups.process_folders import check_processes, restore_processes
+    from exchange.backups.restore import check_files, restored_identity, running_processes
+
+    exchange_id = restored_identity(config, manifest, as_copy=as_copy).cluster_id
+    check_processes(config, manifest, names)
+    check_files(folder, manifest)
+    question = f"Create {joined(names)} in {config.data_dir}, as of event {manifest.event_seq}?"
+    confirm(yes, question, "nothing was created")
+    is_repair = bool(running_processes(config))
+    restore_processes(config, folder, manifest, exchange_id, names, is_repair=is_repair)
+    made = {"made": names, "exchange_id": exchange_id}
+    report(manifest.facts() | made, f"created {joined(names)}, as of event {manifest.event_seq}")
+
+
+@options.config_verb(cli, "reset", "exchange reset")
+@options.yes_option
+def reset(config: Config, yes: bool) -> None:
+    """Set the data of a stopped exchange aside, so that it starts empty.
+
+    Moves the folders of all processes on this machine, and the keys of logins, into a new folder
+    below DATA/aside. Nothing is deleted. Read "Reset the exchange" in docs/runbooks.md first.
+    """
+    from exchange.backups.process_folders import set_aside, to_be_reset
+    from exchange.backups.restore import running_processes
+
+    if running := running_processes(config):
+        raise Failed(f"{joined(running)}: still running. Stop every process first")
+    paths = to_be_reset(config.data_dir)
+    names = [path.name for path in paths]
+    if not paths:
+        report({"moved": [], "to": None}, f"{config.data_dir} has no data of an exchange")
+        return
+    question = f"The exchange loses ALL orders, accounts and history. Set {joined(names)} aside?"
+    confirm(yes, question, "nothing was moved")
+    try:
+        folder = set_aside(config.data_dir, paths)
+    except OSError as error:
+        raise Failed(f"the reset is not complete: {error}. Repeat it before any start") from error
+    report({"moved": names, "to": str(folder)}, f"moved {joined(names)} to {folder}")

@@ -10,6 +10,7 @@ import click
 
 from cluster.admin import NoQuorum, Unreachable, state_hash
 from cluster.settings import Durability
+from exchange.commands.backup import EXISTING, key_option, keys_in
 from exchange.commands.nodes import on_nodes
 from exchange.commands.options import (
     EXIT_NO_QUORUM,
@@ -136,23 +137,19 @@ def compare_hashes(config: Config) -> int:
 
 
 @verb(cli, "verify", "exchange verify data/node-1 data/node-2 data/node-3")
-@click.argument("folders", nargs=-1, required=True, metavar="DIR...", type=FOLDER)
+@click.argument("folders", nargs=-1, required=True, metavar="DIR...", type=EXISTING)
+@key_option
 @report_option
-def verify_folders(folders: tuple[Path, ...]) -> int:
-    """Check the journals and snapshots of nodes, or a backup.
+def verify_folders(folders: tuple[Path, ...], key: Path | None) -> int:
+    """Check a backup, a data folder, or the folder of one process.
 
-    Each must be intact and all must agree: checksums, no missing entry, the same entry at the same
-    index. DIR is a node's folder, such as data/node-1, or data for all nodes. For a backup, every
-    file is checked and its state is loaded. Exit 1 on any problem.
+    Every file is opened and read to its end, and databases get a full integrity check. The journals
+    of nodes must agree: no missing entry, the same entry at the same index. Stop the nodes first.
+    DIR is a backup, a folder such as data/node-1, or data for all. Exit 1 on any problem.
     """
-    from cluster.verify import verify
-    from exchange.backups.manifest import check_backup, is_backup
-    from exchange.service import ExchangeService
+    from exchange.backups.contents import verify_all
 
-    nodes = [node for folder in folders if not is_backup(folder) for node in _nodes_in(folder)]
-    found = verify(ExchangeService, nodes)
-    for folder in filter(is_backup, folders):
-        check_backup(folder, found)
+    found = verify_all(folders, keys_in(key))
     report(found.as_dict(), *found.lines())
     return EXIT_OK if found.ok else EXIT_PROBLEM
 

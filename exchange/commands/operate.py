@@ -152,6 +152,7 @@ def rescue(config: Config, folder: Path, node_id: int, to: Path | None, yes: boo
     permanently" in docs/runbooks.md first.
     """
     from cluster.rescue import RescueError, check_target, inspect, make_member, stopped
+    from exchange.backups.process_folders import folders_ahead, is_rescued
     from exchange.service import ExchangeService
 
     check_nodes(config, "--as", node_id)
@@ -163,8 +164,10 @@ def rescue(config: Config, folder: Path, node_id: int, to: Path | None, yes: boo
         passed = max((seq for each in gateways for seq in _last_events(each)), default=None)
         for line in (*_what_may_be_lost(survivor), _advice_on_gateway(survivor, passed)):
             click.echo(line, err=wants_json())
+        for line in folders_ahead(config.data_dir, survivor.committed_event_seq):
+            click.echo(line, err=wants_json())
         confirm(yes, f"Create node {node_id} from it in {target}?", "nothing was created")
-        term = make_member(ExchangeService, survivor, node_id, target)
+        term = make_member(ExchangeService, survivor, node_id, target, is_rescued)
     made = {"gateway_event_seq": passed, "made": str(target), "as": node_id, "made_term": term}
     facts = asdict(survivor) | made | undone_facts(*_UNDONE)
     report(facts, f"created {target}: node {node_id}, starting in term {term}")

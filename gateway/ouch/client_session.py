@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import logging
+import marshal
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -14,9 +16,9 @@ from cluster.server.limited_log import LimitedLog
 from gateway.ouch.connection import Connection, ConnectionState
 from gateway.ouch.outbound import Outbound, rejection_text
 from gateway.ouch.request_templates import request_templates
-from gateway.ouch.saved_state import SESSION_FORMAT, marshal_tuple
+from gateway.ouch.saved_state import REBUILT, SESSION_FORMAT, marshal_tuple
 from gateway.ouch.settings import OuchUserSettings
-from gateway.ouch.stream import MessageStream, SavedStream
+from gateway.ouch.stream import MessageStream, SavedStream, is_as_saved
 from oms.events import Event
 from protocols.soupbintcp import LoginRejectReason, LoginRequest, normalized_credential
 
@@ -50,6 +52,27 @@ class SavedSession(NamedTuple):
 def session_path(directory: Path, username: str) -> Path:
     """The file in which this user's session is saved."""
     return directory / f"{username.encode().hex()}{SESSION}"
+
+
+def _stream_path(session: Path, day: int) -> Path:
+    return session.with_name(f"{session.stem}-{day}.messages")
+
+
+def check_session(path: Path) -> int:
+    """Read a saved session and its messages, and return its event. Raises OSError for damage."""
+    saved = SavedSession(*marshal.loads(SESSION_FORMAT.read_intact(path)))
+    for day, stream in ((saved.day, saved.stream), (saved.day - 1, saved.previous_stream)):
+        messages = _stream_path(path, day)
+        with suppress(FileNotFoundError):  # a change of day has deleted them since
+            if stream is not None and not is_as_saved(messages, stream):
+                raise OSError(f"{path}: its messages in {messages.name} are damaged. {REBUILT}")
+    return saved.event_seq
+
+
+def check_positions(path: Path) -> int:
+    """The same for the file with the positions of all sessions."""
+    positions: dict[str, tuple[int, int]] = marshal.loads(SESSION_FORMAT.read_intact(path))
+    return max((until for _, until in positions.values()), default=0)
 
 
 class ClientSession:
@@ -219,7 +242,7 @@ class ClientSession:
         return [numbered for numbered in events if numbered[0] > self.event_seq]
 
     def _path_of(self, day: int) -> Path:
-        return self._path.with_name(f"{self._path.stem}-{day}.messages")
+        return _stream_path(self._path, day)
 
     def save(self, first: str, event_seq: int) -> None:
         """Save the session as of event `event_seq` for the next process. Raises OSError."""

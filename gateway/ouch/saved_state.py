@@ -18,6 +18,7 @@ from cluster.server.small_files import PRIVATE, write_file
 
 logger = logging.getLogger(__name__)
 
+REBUILT: Final = "The gateway rebuilds it from the events that the nodes still keep"
 MARSHAL_VERSION: Final = 2
 """The last one in which a value does not refer to earlier ones, so values can be joined."""
 
@@ -55,6 +56,13 @@ class FileFormat(NamedTuple):
         if head != self._head_of(data):
             logger.warning("%s is damaged or has another format: events are read instead", path)
             return None
+        return data
+
+    def read_intact(self, path: Path) -> bytes:
+        """The data. Raises OSError if the file is not usable."""
+        head, _, data = path.read_bytes().partition(b"\n")
+        if head != self._head_of(data):
+            raise OSError(f"{path}: damaged. {REBUILT}")
         return data
 
     def _head_of(self, data: bytes) -> bytes:

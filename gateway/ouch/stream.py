@@ -150,6 +150,20 @@ class MessageStream:
             path.unlink(missing_ok=True)
 
 
+def is_as_saved(path: Path, saved: SavedStream) -> bool:
+    """Whether the files of a stream start with what was saved. Raises OSError."""
+    count, checksum, checksum_of_ends = saved
+    with path.with_suffix(".ends").open("rb") as file:
+        ends = file.read(8 * count)
+    if len(ends) != 8 * count or crc32c(ends) != checksum_of_ends:
+        return False
+    left, found = sum(array("Q", ends[-8:])) + HEADER_LENGTH * count, 0
+    with path.open("rb") as file:
+        while piece := file.read(min(left, _WRITE_BACK_BYTES)):
+            left, found = left - len(piece), crc32c(piece, found)
+    return not left and found == checksum
+
+
 def _open(path: Path, is_new: bool) -> int:
     """Open a file and lock it against other processes."""
     flags = os.O_RDWR | (os.O_CREAT | os.O_EXCL if is_new else 0)

@@ -9,12 +9,23 @@ from __future__ import annotations
 import sqlite3
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
+import msgspec
+
 from cluster.codec import Position
 from cluster.gaps import Gap, Gaps
-from cluster.storage.database import NewerFormat, Readers, Writer, open_database
+from cluster.storage.database import (
+    DamagedDatabase,
+    NewerFormat,
+    Readers,
+    Writer,
+    noting_damage,
+    open_database,
+    stop_process,
+)
 from gateway.web import journal_queries as queries
 from gateway.web import journal_statements as statements
 from gateway.web import journal_tables as tables
@@ -58,8 +69,10 @@ class Journal:
         self._kept_ns = kept_days * _DAY_NS
         self._drop_at_s = 0.0
         try:
-            connection = open_database(path, tables.MIGRATIONS)
-            self._facts: dict[str, int] = dict(connection.execute("SELECT * FROM facts"))
+            with noting_damage(path):
+                connection = open_database(path, tables.MIGRATIONS)
+                self._facts: dict[str, int] = dict(connection.execute("SELECT * FROM facts"))
+                self._writer = Writer(connection, self._store, interval_s=WRITE_INTERVAL_S)
         except NewerFormat as error:
             raise OSError(str(error)) from error
         except sqlite3.DatabaseError as error:
@@ -67,7 +80,6 @@ class Journal:
                 f"{path} cannot be read ({error}). Move it away: the gateway then reads the events "
                 "that the nodes still keep"
             ) from error
-        self._writer = Writer(connection, self._store, interval_s=WRITE_INTERVAL_S)
         self._readers = Readers(path)
         self._on_loop = open_database(path)
         """For the start, and for the single row of a closed order whose trade is busted."""
@@ -78,7 +90,7 @@ class Journal:
             if fact.startswith(_CARRIED):
                 session, _, name = fact.removeprefix(_CARRIED).partition("\n")
                 self._carried.setdefault(session, set()).add(name)
-        self.orders = Orders(lambda key: queries.order(self._on_loop, key))
+        self.orders = Orders(lambda key: self._read_now(partial(queries.order, key=key)))
         self.last_seq = self._writer.position.number
         """The last event that has passed, whether it has made a row or not."""
         self.gaps = Gaps()
@@ -88,8 +100,10 @@ class Journal:
 
     def add_account(self, name: str) -> Account:
         """Take the events of an account from now on, and load its open orders."""
-        connection, newest = self._on_loop, Span(limit=1)
-        account = Account(name)
+        return self._read_now(partial(self._load_account, name))
+
+    def _load_account(self, name: str, connection: sqlite3.Connection) -> Account:
+        account, newest = Account(name), Span(limit=1)
         for order in queries.versions(connection, name, OrderFilter(), newest).rows:
             account.last_version_us = order.version_ns // 1_000
         for fill in queries.fills(connection, name, newest, "").rows:
@@ -198,8 +212,12 @@ class Journal:
             "SELECT sequence, time_ns, event FROM old_events WHERE sequence > ? AND sequence < ? "
             "ORDER BY sequence LIMIT ?"
         )
-        found = self._on_loop.execute(text, (self.last_seq, before_seq, limit)).fetchall()
-        return [(seq, time_ns, tables.event_in(event)) for seq, time_ns, event in found]
+
+        def query(connection: sqlite3.Connection) -> list[tuple[int, int, Event]]:
+            found = connection.execute(text, (self.last_seq, before_seq, limit)).fetchall()
+            return [(seq, time_ns, tables.event_in(event)) for seq, time_ns, event in found]
+
+        return self._read_now(query)
 
     def drop_old_events(self) -> None:
         """Remove the old rows, once they are all taken over or read again."""
@@ -211,7 +229,16 @@ class Journal:
     async def read(self, account: str, query: Callable[[sqlite3.Connection], Result]) -> Result:
         """Run a function of journal_queries.py on all events so far, in the account's turn."""
         await self._writer.written()
-        return await self._readers.read(account, query)
+        return await self._readers.read(account, partial(_decoding, query))
+
+    def _read_now(self, query: Callable[[sqlite3.Connection], Result]) -> Result:
+        """Run a short query on the event loop. Damage stops the process, whoever the caller is."""
+        try:
+            with noting_damage(self.path):
+                return _decoding(query, self._on_loop)
+        except DamagedDatabase as error:
+            stop_process(error)
+            raise
 
     def abandon(self) -> None:
         """Write nothing any more."""
@@ -278,6 +305,16 @@ class Journal:
             before_ns, at_most = time.time_ns() - self._kept_ns, tables.DROPPED_TOGETHER + len(rows)
             if not tables.drop_old(connection, before_ns, at_most):
                 self._drop_at_s = time.monotonic() + _DROP_INTERVAL_S
+
+
+def _decoding(
+    query: Callable[[sqlite3.Connection], Result], connection: sqlite3.Connection
+) -> Result:
+    """Run a query. SQLite has no checksums, so a damaged value shows only when it is decoded."""
+    try:
+        return query(connection)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise sqlite3.DatabaseError(f"a row cannot be decoded: {error}") from error
 
 
 def _progress(order: Order) -> tuple[object, ...]:

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from cluster.storage.database import Migration, insert_rows
+from cluster.storage.database import Migration, insert_rows, stored_position, version_of
 from gateway.web import journal_statements as statements
 from gateway.web.journal_statements import Posted
 from gateway.web.orders import BUSTED, LISTED, Change, Order
@@ -152,6 +152,28 @@ def read_fact(connection: sqlite3.Connection, name: str) -> int:
     """The value of a Fact."""
     found = connection.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
     return int(found[0]) if found else 0
+
+
+def check_journal(connection: sqlite3.Connection) -> int:
+    """Decode every event and order, and return the position. Raises sqlite3.DatabaseError."""
+    version = version_of(connection, MIGRATIONS)
+    if version < 2:
+        return read_fact(connection, "last_seq") if version else 0
+    position = stored_position(connection).number
+    (newest,) = connection.execute("SELECT max(sequence) FROM events").fetchone()
+    if (newest or 0) > position:
+        raise sqlite3.DatabaseError(f"it has event {newest}, but its position is {position}")
+    for table, column, read in (
+        ("events", "event", _unpack),
+        ("orders", "state", order_in),
+        ("versions", "state", order_in),
+    ):
+        for row, blob in connection.execute(f"SELECT rowid, {column} FROM {table}"):
+            try:
+                read(blob)
+            except (msgspec.DecodeError, TypeError, UnicodeDecodeError) as error:
+                raise sqlite3.DatabaseError(f"row {row} of {table}: {error}") from error
+    return max(position, read_fact(connection, OLD_LAST_SEQ))
 
 
 def store(connection: sqlite3.Connection, rows: list[Row]) -> None:

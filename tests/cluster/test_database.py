@@ -12,7 +12,14 @@ import pytest
 
 from cluster.codec import Position
 from cluster.storage import database
-from cluster.storage.database import NewerFormat, Readers, Writer, insert_rows, open_database
+from cluster.storage.database import (
+    DamagedDatabase,
+    NewerFormat,
+    Readers,
+    Writer,
+    insert_rows,
+    open_database,
+)
 
 SCHEMA = ("CREATE TABLE numbers (number INTEGER PRIMARY KEY);",)
 
@@ -184,7 +191,7 @@ def test_a_damaged_file_stops_the_process(tmp_path):
 
     async def run():
         fatal = failures()
-        with closing(Readers(path)) as readers, pytest.raises(sqlite3.DatabaseError):
+        with closing(Readers(path)) as readers, pytest.raises(DamagedDatabase):
             await readers.read("a", stored)
         assert "is damaged" in fatal[0]["message"]
 

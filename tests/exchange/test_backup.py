@@ -291,7 +291,7 @@ def test_each_damaged_file_is_named(production: Production, target: Path, tmp_pa
     for name in names:
         path = backup / name
         whole = path.read_bytes()
-        for at in {0, len(whole) // 2, len(whole) - 1}:
+        for at in {0, len(whole) // 2, len(whole) - 1} if whole else ():
             path.write_bytes(whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :])
             assert f"{path}: damaged" in refusal(target, backup)
         path.write_bytes(whole)
@@ -355,7 +355,7 @@ def test_nodes_restored_one_by_one_are_one_cluster_and_refuse_one_that_was_left_
     data = load(target).data_dir
     restore(target, production.backup, "--node", "1")
     restore(target, production.backup, "--node", "2", "--no-gateways")
-    assert made_in(target) == ["gateway-fix", "node-1", "node-2"]
+    assert made_in(target) == [*production.manifest.processes, "node-1", "node-2"]
     for node in (1, 2):
         marker = find_marker(RealDisk(), data / f"node-{node}" / "wal")
         assert counts_as_voter(marker)

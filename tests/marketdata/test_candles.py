@@ -20,7 +20,7 @@ from marketdata.candles import (
     candle_of,
     join_all,
 )
-from marketdata.trades import Trade, packed
+from marketdata.trades import Break, Trade, packed
 
 NS_PER_S = 1_000_000_000
 NOON = int(datetime(2026, 1, 5, 12, tzinfo=UTC).timestamp())
@@ -101,12 +101,12 @@ def test_a_busted_trade_leaves_all_its_candles(tmp_path: Path) -> None:
     store.add(
         of_aapl([trade(1, 0, 100), trade(2, 1, 900), trade(3, 61, 50), trade(4, 62, 60)]), [], 5
     )
-    store.add({}, [("AAPL", 2)], 6)
+    store.add({}, [Break(5, "AAPL", 2)], 6)
     assert candles(store) == [(0, 100, 100, 100, 100, 10, 1), (60, 50, 60, 50, 60, 20, 2)]
     assert candles(store, "1h") == [(0, 100, 100, 50, 60, 30, 3)]
-    store.add({}, [("AAPL", 1), ("AAPL", 4711)], 7)
+    store.add({}, [Break(6, "AAPL", 1), Break(6, "AAPL", 4711)], 7)
     assert candles(store) == [(60, 50, 60, 50, 60, 20, 2)]
-    store.add({}, [("AAPL", 3), ("AAPL", 4)], 8)
+    store.add({}, [Break(7, "AAPL", 3), Break(7, "AAPL", 4)], 8)
     assert [candles(store, interval) for interval in INTERVALS] == [[]] * 5
 
 
@@ -114,9 +114,9 @@ def test_a_busted_trade_of_an_auction_takes_its_part_off(tmp_path: Path) -> None
     store = CandleStore(tmp_path / "candles")
     parts = [trade(1, 0, 100, 30, is_part=1), trade(2, 0, 100, 70, is_part=1)]
     store.add(of_aapl([*parts, trade(3, 0, 100, 100), trade(4, 1, 90, 5)]), [], 5)
-    store.add({}, [("AAPL", 1)], 6)
+    store.add({}, [Break(5, "AAPL", 1)], 6)
     assert candles(store) == [(0, 100, 100, 90, 90, 75, 2)]
-    store.add({}, [("AAPL", 2)], 7)
+    store.add({}, [Break(6, "AAPL", 2)], 7)
     assert candles(store) == [(0, 90, 90, 90, 90, 5, 1)]
 
 
@@ -124,7 +124,7 @@ def test_a_gap_is_filled_later_and_busts_that_came_first_count(tmp_path: Path) -
     store = CandleStore(tmp_path / "candles")
     store.add(of_aapl([trade(1, 0, 100)]), [], 2)
     store.skip(10)
-    store.add(of_aapl([trade(10, 50, 110)]), [("AAPL", 5)], 12)
+    store.add(of_aapl([trade(10, 50, 110)]), [Break(11, "AAPL", 5)], 12)
     assert store.gaps == [(2, 10)]
     store.fill(of_aapl([trade(4, 10, 200), trade(5, 11, 999)]), [], (2, 10), 6)
     assert store.gaps == [(6, 10)]
@@ -162,7 +162,7 @@ def test_the_last_trade_outlasts_restarts_busts_and_days_without_trades(tmp_path
     auction = [trade(20, 6 * DAY_S, 90, 30, is_part=1), trade(21, 6 * DAY_S, 90, 30)]
     store.add(of_aapl(auction), [], 22)
     assert store.last_trade("AAPL") == auction[1]
-    store.add({}, [("AAPL", 20)], 23)
+    store.add({}, [Break(22, "AAPL", 20)], 23)
     assert store.last_trade("AAPL") == trade(3, 71, 102, 7)
     store.close()
 
@@ -172,7 +172,7 @@ def test_trades_come_newest_first_also_around_a_gap_that_was_filled(tmp_path: Pa
     store.add(of_aapl([trade(1, 0, 100)]), [], 2)
     store.add(of_aapl([trade(2, 1, 100), trade(3, 60, 100), trade(4, 61, 100)]), [], 5)
     store.skip(7)
-    store.add(of_aapl([trade(7, 64, 100), trade(8, 65, 100)]), [("AAPL", 4)], 9)
+    store.add(of_aapl([trade(7, 64, 100), trade(8, 65, 100)]), [Break(8, "AAPL", 4)], 9)
     store.fill(of_aapl([trade(5, 62, 100), trade(6, 63, 100)]), [], (5, 7), 7)
     assert [each.number for each in store.newest_first("AAPL", 9)] == [8, 7, 6, 5, 3, 2, 1]
     assert [each.number for each in store.newest_first("AAPL", 6)] == [5, 3, 2, 1]
@@ -182,7 +182,7 @@ def test_trades_come_newest_first_also_around_a_gap_that_was_filled(tmp_path: Pa
 def test_a_file_of_a_later_release_is_refused_and_keeps_its_version(tmp_path):
     path = tmp_path / "candles.db"
     with closing(sqlite3.connect(path)) as database:
-        database.execute("PRAGMA user_version = 2")
+        database.execute("PRAGMA user_version = 99")
         with pytest.raises(sqlite3.Error, match="start the release that has written it"):
             CandleStore(path)
-        assert database.execute("PRAGMA user_version").fetchone() == (2,)
+        assert database.execute("PRAGMA user_version").fetchone() == (99,)

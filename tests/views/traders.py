@@ -251,8 +251,13 @@ class OuchTrader(Trader):
         expected = [
             (self._user_ref_num(one, day), *(getattr(one, name) for name in fields[type(one)]))
             for *_, day, one in self.world.truth.records_of(*fields, owner=self.name)
+            if day >= self.first_day()
         ]
         return seen, expected
+
+    def first_day(self):
+        """The trading day on which it has first logged in."""
+        return 1
 
     def _user_ref_num(self, event, day):
         """The bust of a trade of the previous day has 0, because the numbers have started again."""

@@ -57,6 +57,8 @@ class World:
         self.web = WebLab(exchange, http)
         self.http = http
         self.truth = Truth()
+        self.events = []
+        """Number, time and values of all that the truth has taken."""
         self.keys = {}
         self.symbols = list(SYMBOLS)
         self.resting = []
@@ -78,6 +80,7 @@ class World:
     def _take(self, batch):
         for seq, event in batch.events:
             self.truth.take(seq, batch.time_ns, event)
+            self.events.append((seq, batch.time_ns, event))
 
     def chance(self, name):
         """The random numbers of one part, which do not depend on the timing of the others."""
@@ -143,10 +146,11 @@ def _witness_of(config, folder):
 
 
 @asynccontextmanager
-async def a_world(folder, seed):
+async def a_world(folder, seed, changes=None):
+    changes = CHANGES | (changes or {})
     async with AsyncExitStack() as stack:
         enter = stack.enter_async_context
-        exchange = await enter(local_exchange(folder / "x", CHANGES, more=DROP_COPY + FEES))
+        exchange = await enter(local_exchange(folder / "x", changes, more=DROP_COPY + FEES))
         witness = _witness_of(exchange.config, folder / "witness")
         stack.push_async_callback(witness.stop)
         await witness.restart(MARKET_DATA.name)

@@ -1,0 +1,288 @@
+"""`exchange verify`: opens each file with the code that its process reads it with. Changes nothing.
+
+The journals and snapshots of nodes are checked by cluster/verify.py.
+"""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Final
+
+from cluster.snapshots.node_storage import EVENTS
+from cluster.snapshots.store import SnapshotError, SnapshotStore
+from cluster.storage.database import (
+    DamagedDatabase,
+    check_integrity,
+    check_not_marked,
+    is_damage,
+    open_to_read,
+)
+from cluster.storage.day_files import DayFileError, FileKind, files_before, read_files
+from cluster.storage.disk import RealDisk
+from cluster.storage.event_store import EVENT_FILES
+from cluster.storage.marker import find_marker
+from cluster.storage.segment import JournalError
+from cluster.verify import Problem, VerifyReport, verify
+from exchange.backups.containers import as_folder
+from exchange.backups.encryption import Keys
+from exchange.backups.manifest import (
+    FILE_NAME,
+    NODE,
+    BackupError,
+    Manifest,
+    damaged_files,
+    is_backup,
+    load_state,
+    read_manifest,
+)
+from exchange.backups.scratch import scratch_folder
+from exchange.data_files import KINDS, Format, files_of, is_top_name, kind_of, unknown_files
+from exchange.exchange_ids import check_noted_exchange
+from exchange.service import ExchangeService
+from gateway.fix.session_layer.store import ProgressFile, check_store
+from gateway.http.tokens import read_or_make_key
+from gateway.ouch.client_session import check_positions, check_session
+from gateway.web.journal_tables import check_journal
+from marketdata.candle_store import check_candles, file_name
+from marketdata.message_store import MESSAGE_FILES
+from marketdata.publisher import SINK_NAME
+
+_DISK: Final = RealDisk()
+_DATABASES: Final = {Format.WEB_JOURNAL: check_journal, Format.CANDLES: check_candles}
+
+
+class Unusable(Exception):
+    """A file cannot be used. The text gives the finding, without the name of the file."""
+
+
+def open_file(path: Path, form: Format, *, is_in_use: bool = False) -> int:
+    """Read a whole file, and return its position: a feed message for candles, else an event; 0 if
+    it has none. `is_in_use`: a process may be writing it. Raises Unusable."""
+    try:
+        if form in _DATABASES:
+            with _database(path, is_in_use) as connection:
+                check_integrity(connection)
+                return _DATABASES[form](connection)
+        return _FILES[form](path)
+    except DamagedDatabase as error:
+        raise Unusable(f"damaged, as its process has found: {error.finding}") from error
+    except sqlite3.Error as error:
+        raise Unusable(f"{'damaged' if is_damage(error) else 'cannot be read'}: {error}") from error
+    except OSError as error:
+        text = f"cannot be read: {error.strerror}" if error.strerror else str(error)
+        raise Unusable(text.removeprefix(str(path)).lstrip(": ")) from error
+
+
+@contextmanager
+def _database(path: Path, is_in_use: bool) -> Iterator[sqlite3.Connection]:
+    check_not_marked(path)
+    log = path.with_name(f"{path.name}-wal")
+    if is_in_use or not log.exists():
+        with closing(open_to_read(path, is_frozen=not is_in_use)) as connection:
+            yield connection
+        return
+    # A backup of format 1 has the log beside the file. Reading it there would change the backup.
+    with scratch_folder() as scratch:
+        shutil.copyfile(log, scratch / log.name)
+        with closing(open_to_read(shutil.copyfile(path, scratch / path.name))) as connection:
+            yield connection
+
+
+def _fix_progress(path: Path) -> int:
+    with scratch_folder() as scratch:  # ProgressFile opens it for writing
+        copy = shutil.copyfile(path, scratch / path.name)
+        try:
+            with closing(ProgressFile(copy)) as progress:
+                return progress.event_seq
+        except OSError as error:
+            raise OSError(str(error).replace(str(copy), str(path))) from error
+
+
+def _exchange_id(path: Path) -> int:
+    check_noted_exchange(path)
+    return 0
+
+
+def _login_key(path: Path) -> int:
+    if path.stat().st_size:  # an empty one is made again at the next start
+        read_or_make_key(path)
+    return 0
+
+
+_FILES: Final[dict[Format, Callable[[Path], int]]] = {
+    Format.FIX_PROGRESS: _fix_progress,
+    Format.FIX_STORE: check_store,
+    Format.OUCH_POSITIONS: check_positions,
+    Format.OUCH_SESSION: check_session,
+    Format.EXCHANGE_ID: _exchange_id,
+    Format.LOGIN_KEY: _login_key,
+}
+
+
+def verify_all(paths: Iterable[Path], keys: Keys | None) -> VerifyReport:
+    """Check backups, data folders, and the folders of single nodes and other processes."""
+    nodes: list[Path] = []
+    rest = VerifyReport([])
+    for path in paths:
+        if not path.is_dir() or is_backup(path):
+            _check_backup(path, keys, rest)
+        elif (path / "wal").is_dir():
+            nodes.append(path)
+        elif (path / NODE / "snapshots").is_dir():
+            rest.problems.append(Problem(str(path), 0, f"not a backup: it has no {FILE_NAME}"))
+        elif not (_check_data_folder(path, nodes, rest) or _check_process_folder(path, rest)):
+            nodes.append(path)  # a journal's folder itself, or nothing of an exchange
+    report = verify(ExchangeService, nodes)
+    for node in nodes:
+        _check_node(node, report)
+    report.problems += rest.problems
+    report.notes += rest.notes
+    return report
+
+
+def _check_data_folder(data: Path, nodes: list[Path], report: VerifyReport) -> bool:
+    """Add its nodes to `nodes`, and check all else. False if it is no data folder."""
+    own = [path.parent for path in sorted(data.glob("node-*/wal"))]
+    names = _checked_names(data)
+    if not own and not names:
+        return False
+    nodes += own
+    _check_files(data, names, None, report)
+    try:
+        report.notes += [f"{path}: {UNKNOWN}, and is not checked" for path in unknown_files(data)]
+    except OSError as error:
+        report.problems.append(Problem(str(error.filename), 0, f"cannot be read: {error.strerror}"))
+    return True
+
+
+def _check_process_folder(folder: Path, report: VerifyReport) -> bool:
+    folder = folder if is_top_name(folder.name) else folder.resolve()
+    if not is_top_name(folder.name):
+        return False
+    names = [name for name in _checked_names(folder.parent) if name.parts[0] == folder.name]
+    _check_files(folder.parent, names, None, report)
+    return bool(names)
+
+
+UNKNOWN: Final = "no process of the exchange writes this"
+
+
+def _checked_names(data: Path) -> list[Path]:
+    kinds = (kind for kind in KINDS if kind.format not in (Format.UNCHECKED, Format.OF_NODE))
+    return [path.relative_to(data) for kind in kinds for path in files_of(kind, data)]
+
+
+def _check_files(
+    root: Path, names: list[Path], backup: Manifest | None, report: VerifyReport
+) -> None:
+    """Add a problem for each bad file, and a note for each process without one."""
+    positions: dict[str, list[int]] = {}
+    units: dict[str, str] = {}
+    bad: set[str] = set()
+    for name in names:
+        kind, top = kind_of(name), name.parts[0]
+        if kind is None or kind.format is Format.UNCHECKED:
+            continue
+        units.setdefault(top, "feed message" if kind.format is Format.CANDLES else "event")
+        try:
+            position = open_file(root / name, kind.format, is_in_use=backup is None)
+            if backup is not None:
+                check_not_ahead(name, kind.format, position, backup)
+            positions.setdefault(top, []).append(position)
+        except Unusable as error:
+            report.problems.append(Problem(str(root / name), 0, str(error)))
+            bad.add(top)
+    for top in sorted(positions.keys() - bad):
+        last = max(positions[top])
+        report.notes.append(f"{root / top}: intact{f', up to {units[top]} {last}' if last else ''}")
+
+
+def check_not_ahead(name: Path, form: Format, position: int, backup: Manifest) -> None:
+    """Raise Unusable if a file knows more than the nodes of a backup."""
+    if form is Format.CANDLES:
+        unit, last = "feed message", backup.feed_message
+        if name.name != file_name(backup.feed_session):  # of an earlier feed, with its own numbers
+            return
+    else:
+        unit, last = "event", backup.event_seq
+    if position > last and not backup.is_part:
+        raise Unusable(f"has {unit} {position}, but the backup ends with {unit} {last}")
+
+
+def _check_backup(backup: Path, keys: Keys | None, report: VerifyReport) -> None:
+    found = VerifyReport([])
+    try:
+        with as_folder(backup, keys, None) as folder:
+            manifest = read_manifest(folder)
+            found.problems += [
+                Problem(str(at), 0, what) for at, what in damaged_files(folder, manifest)
+            ]
+            if found.ok:
+                found.notes.append(f"{folder}: {manifest.describe()}")
+                _check_contents(folder, manifest, found)
+    except BackupError as error:
+        report.problems.append(Problem(str(backup), 0, str(error).removeprefix(f"{backup}: ")))
+        return
+
+    def shown(text: str) -> str:
+        return text.replace(str(folder), str(backup))
+
+    report.problems += [Problem(shown(one.file), 0, shown(one.what)) for one in found.problems]
+    report.notes += map(shown, found.notes)
+
+
+def _check_contents(folder: Path, manifest: Manifest, report: VerifyReport) -> None:
+    if not manifest.is_part:
+        load_state(folder, manifest)
+        _check_day_files(EVENT_FILES, folder / NODE / EVENTS, manifest.event_seq + 1, report)
+        _check_day_files(
+            MESSAGE_FILES, folder / NODE / SINK_NAME, manifest.feed_message + 1, report
+        )
+    _check_files(folder, [Path(name) for name in manifest.files], manifest, report)
+
+
+def _check_node(folder: Path, report: VerifyReport) -> None:
+    """Check the files that cluster/verify.py leaves out."""
+    if not (folder / "wal").is_dir():
+        return
+    next_event = next_message = 1
+    try:
+        find_marker(_DISK, folder / "wal")
+    except JournalError as error:
+        report.problems.append(Problem(str(folder / "wal"), 0, str(error)))
+    try:
+        snapshots = SnapshotStore(_DISK, folder / "snapshots")
+        for index in snapshots.indexes()[-1:]:
+            header = snapshots.load(index).header
+            next_event = header.next_event_seq
+            next_message = int(header.derived.get(SINK_NAME, {}).get("next_sequence_number", 1))
+    except (SnapshotError, OSError):
+        pass  # it is in the report already
+    _check_day_files(EVENT_FILES, folder / EVENTS, next_event, report)
+    _check_day_files(MESSAGE_FILES, folder / SINK_NAME, next_message, report)
+
+
+def _check_day_files(kind: FileKind, folder: Path, durable: int, report: VerifyReport) -> None:
+    """The files must reach item `durable`. A crash may have cut off the last one after it."""
+    if not folder.is_dir():
+        return
+    paths: list[Path] = []
+    try:
+        whole = files_before(kind, _DISK, folder, durable)
+        firsts = sorted(kind.firsts(_DISK.list_directory(folder)))
+        paths = [folder / kind.name(first) for first in firsts[max(0, len(whole) - 1) :]]
+        for _ in read_files(
+            kind, _DISK, paths if paths and paths[-1].stat().st_size else paths[:-1]
+        ):
+            pass
+    except DayFileError as error:
+        if not (
+            paths and str(error).startswith(str(paths[-1])) and str(error).endswith("cut short")
+        ):
+            report.problems.append(Problem(str(folder), 0, str(error)))
+    except OSError as error:
+        report.problems.append(Problem(str(folder), 0, f"cannot be read: {error}"))

@@ -1,0 +1,222 @@
+"""The folders of gateways and market data in a restore, a rescue and a reset, by the table in
+exchange/data_files.py."""
+
+from __future__ import annotations
+
+import sqlite3
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, suppress
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+from cluster.storage.copying import copy_database, copy_file
+from cluster.storage.disk import RealDisk
+from exchange.backups.contents import Unusable, check_not_ahead, open_file
+from exchange.backups.manifest import BackupError, Manifest
+from exchange.backups.scratch import scratch_folder
+from exchange.config.file import Config
+from exchange.config.process_table import MARKET_DATA
+from exchange.config.settings import marketdata_settings
+from exchange.data_files import (
+    ASIDE,
+    KINDS,
+    Format,
+    Rescue,
+    Reset,
+    Restore,
+    files_of,
+    is_top_name,
+    kind_of,
+)
+from exchange.exchange_ids import FILE_NAME as ID_NAME
+from exchange.exchange_ids import note_exchange
+from exchange.output import joined, say
+from exchange.processes import running_pid
+from marketdata.candle_store import CandleStore, file_name
+
+_DISK: Final = RealDisk()
+
+
+def stage(
+    config: Config,
+    backup: Path,
+    manifest: Manifest,
+    exchange_id: str,
+    names: Sequence[str],
+    staging: Path,
+) -> None:
+    """Create the folders of these processes in `staging`. A damaged database is left out with a
+    warning: it must not keep the exchange from starting. Raises OSError."""
+    for name in names:
+        _DISK.make_directory(staging / name)
+        if kind_of(f"{name}/{ID_NAME}") is not None:
+            note_exchange(staging / name, exchange_id)
+    for file in map(Path, manifest.files):
+        if file.parts[0] in names and (kind := kind_of(file)) is not None:
+            if kind.format is Format.CANDLES:
+                _stage_candles(config, manifest, backup / file, staging / file)
+            elif kind.format is Format.WEB_JOURNAL:
+                _stage_journal(manifest, backup, file, staging)
+            elif kind.restore is Restore.FROM_BACKUP:
+                _DISK.make_directory((staging / file).parent)
+                copy_file(_DISK, backup / file, staging / file)
+    for folder in (path for path in staging.rglob("*") if path.is_dir()):
+        _DISK.sync_directory(folder)
+
+
+def stage_local_candles(config: Config, manifest: Manifest, staging: Path) -> list[str]:
+    """If the backup has supplied no candles, cut back those of this machine. Return the name of
+    their folder if it was created. Raises OSError."""
+    local, folder = config.data_dir / MARKET_DATA.name, staging / MARKET_DATA.name
+    name, current = file_name(manifest.feed_session), file_name(config.marketdata.feed_session)
+    if (folder / current).exists() or not any((local / each).exists() for each in (name, current)):
+        return []
+    is_new = not folder.exists()
+    if is_new and name == current:
+        with suppress(Unusable):
+            if open_file(local / name, Format.CANDLES, is_in_use=True) <= manifest.feed_message:
+                return []
+    _DISK.make_directory(folder)
+    if (local / name).exists():
+        _stage_candles(config, manifest, local / name, folder / name, is_in_use=True)
+    _DISK.sync_directory(folder)
+    return [MARKET_DATA.name] * is_new
+
+
+def _stage_journal(manifest: Manifest, backup: Path, name: Path, staging: Path) -> None:
+    """A backup of format 1 has the database and its log as separate copies, which may not fit."""
+    with scratch_folder(staging) as scratch:
+        for path in (backup / name, backup / f"{name}-wal"):
+            if path.exists():
+                copy_file(_DISK, path, scratch / path.name)
+        try:
+            position = open_file(scratch / name.name, Format.WEB_JOURNAL, is_in_use=True)
+            check_not_ahead(name, Format.WEB_JOURNAL, position, manifest)
+        except Unusable as error:
+            say(f"{name} is left out: {error}. The gateway reads the events that the backup has")
+        else:
+            for path in scratch.iterdir():
+                _DISK.rename(path, staging / name.parent / path.name)
+
+
+def _stage_candles(
+    config: Config, manifest: Manifest, source: Path, target: Path, *, is_in_use: bool = False
+) -> None:
+    """The feed keeps its numbers under a new session name, so the candles get that name too."""
+    current = file_name(config.marketdata.feed_session)
+    if source.name != file_name(manifest.feed_session):
+        if source.name != current:
+            copy_file(_DISK, source, target)
+        return
+    try:
+        open_file(source, Format.CANDLES, is_in_use=is_in_use)
+    except Unusable as error:
+        say(f"{source} is left out: {error}. Market data reads the messages that the backup has")
+        return
+    try:
+        copy_database(_DISK, source, target.with_name(current), is_frozen=not is_in_use)
+        cut_back_candles(config, target.with_name(current), manifest.feed_message)
+    except sqlite3.Error as error:
+        raise OSError(f"{source}: {error}") from error
+
+
+def cut_back_candles(config: Config, path: Path, last_message: int) -> None:
+    """Remove the later messages from a file that no process has open. Raises sqlite3.Error."""
+    with closing(CandleStore(path, marketdata_settings(config).time_zone)) as store:
+        store.cut_back(last_message)
+
+
+def clear_the_way(config: Config, made: Sequence[str], *, with_keys: bool = True) -> None:
+    """Set aside what a restore replaces. Raises OSError."""
+    data = config.data_dir
+    paths = [data / name for name in made if name == MARKET_DATA.name and (data / name).exists()]
+    for kind in KINDS if with_keys else ():
+        paths += files_of(kind, data) if kind.restore is Restore.SET_ASIDE else ()
+    if paths:
+        say(f"moved {joined(path.name for path in paths)} to {set_aside(data, paths)}")
+
+
+def check_processes(config: Config, manifest: Manifest, names: Sequence[str]) -> None:
+    """Raise BackupError unless the folders of these processes can be restored."""
+    configured = {process.name for process in config.processes()}
+    for name in names:
+        folder = config.data_dir / name
+        if name not in manifest.processes and not (name == MARKET_DATA.name and folder.is_dir()):
+            held = joined(manifest.processes) or "none"
+            raise BackupError(f"--process {name}: not in this backup, which has {held}")
+        if name in configured and running_pid(config, name):
+            raise BackupError(f"{name}: still running. Stop it first")
+        if name != MARKET_DATA.name and folder.exists():
+            raise BackupError(f"{folder}: already exists and is not overwritten. Move it away")
+
+
+def restore_processes(
+    config: Config,
+    backup: Path,
+    manifest: Manifest,
+    exchange_id: str,
+    names: Sequence[str],
+    *,
+    is_repair: bool,
+) -> None:
+    """Restore only the folders of these processes. `is_repair`: the exchange runs, so logins stay
+    valid. Raises BackupError."""
+    try:
+        _DISK.make_directory(config.data_dir)
+        with scratch_folder(config.data_dir) as staging:
+            stage(config, backup, manifest, exchange_id, names, staging)
+            if MARKET_DATA.name in names:
+                stage_local_candles(config, manifest, staging)
+            clear_the_way(config, names, with_keys=not is_repair)
+            for name in names:
+                _DISK.rename(staging / name, config.data_dir / name)
+        _DISK.sync_directory(config.data_dir)
+    except OSError as error:
+        raise BackupError(f"{joined(names)}: not created: {error}") from error
+
+
+def is_rescued(name: Path) -> bool:
+    """Whether a rescue copies a file, by its path below the survivor's folder."""
+    kind = kind_of("node-1" / name)
+    return kind is not None and kind.rescue is Rescue.COPIED
+
+
+def folders_ahead(data: Path, event_seq: int) -> Iterator[str]:
+    """For a rescue: a sentence for each folder that has events after this one, or is damaged."""
+    found: dict[str, str] = {}
+    for kind in KINDS:
+        if kind.rescue is Rescue.KEPT_UNLESS_AHEAD and kind.format is not Format.UNCHECKED:
+            for path in files_of(kind, data):
+                name = path.relative_to(data).parts[0]
+                try:
+                    if (position := open_file(path, kind.format, is_in_use=True)) > event_seq:
+                        found.setdefault(name, f"has event {position}, which may be lost")
+                except Unusable as error:
+                    found.setdefault(name, f"has an unusable file, {path.name} ({error})")
+    for name, finding in sorted(found.items()):
+        yield (
+            f"{data / name} {finding}. Move it away. `exchange restore BACKUP --process {name}` "
+            "brings back its history."
+        )
+
+
+def to_be_reset(data: Path) -> list[Path]:
+    """The entries of a data folder that a reset sets aside."""
+    kinds = [kind for kind in KINDS if kind.reset is Reset.SET_ASIDE]
+    return [path for path in sorted(data.glob("*")) if is_top_name(path.name, kinds)]
+
+
+def set_aside(data: Path, paths: Iterable[Path]) -> Path:
+    """Move entries of a data folder into a new folder below DATA/aside, and return that. Raises
+    OSError."""
+    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    names = (f"{now}-{number}" if number > 1 else now for number in count(1))
+    folder = next(data / ASIDE / name for name in names if not (data / ASIDE / name).exists())
+    _DISK.make_directory(folder)
+    for path in paths:
+        _DISK.rename(path, folder / path.name)
+    for each in (folder, data):
+        _DISK.sync_directory(each)
+    return folder
