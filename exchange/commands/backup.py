@@ -222,7 +222,7 @@ def _restore_processes(
 @options.config_verb(cli, "reset", "exchange reset")
 @options.yes_option
 def reset(config: Config, yes: bool) -> None:
-    """Set the data of a stopped exchange aside, so that it starts empty.
+    """Set all data aside, so the exchange starts empty.
 
     Moves the folders of all processes on this machine, and the keys of logins, into a new folder
     below DATA/aside. Nothing is deleted. Read "Reset the exchange" in docs/runbooks.md first.

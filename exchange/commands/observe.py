@@ -141,7 +141,7 @@ def compare_hashes(config: Config) -> int:
 @key_option
 @report_option
 def verify_folders(folders: tuple[Path, ...], key: Path | None) -> int:
-    """Check a backup, a data folder, or the folder of one process.
+    """Check a backup, a data folder, or a part of one.
 
     Every file is opened and read to its end, and databases get a full integrity check. The journals
     of nodes must agree: no missing entry, the same entry at the same index. Stop the nodes first.
