@@ -76,6 +76,17 @@ ALTER TABLE breaks ADD COLUMN removed BLOB;
 ALTER TABLE breaks ADD COLUMN added BLOB;
 """
 MIGRATIONS: Final = (_SCHEMA, _UNDOABLE_BREAKS)
+_UNDIVIDABLE: Final = """
+SELECT min(first_number) FROM candles AS one WHERE first_number <= :last AND last_number > :last
+AND CASE interval_s
+    WHEN :minute THEN (symbol, start_s) NOT IN (SELECT symbol, minute_s FROM trades)
+    WHEN :day THEN NOT EXISTS (
+        SELECT 1 FROM candles WHERE symbol = one.symbol AND interval_s = :minute
+        AND start_s BETWEEN one.start_s - :day AND one.start_s + 2 * :day
+        AND first_number = one.first_number
+    )
+END
+"""
 _CANDLE: Final = ", ".join(Candle._fields)
 
 Key = tuple[str, int, int]
@@ -174,7 +185,7 @@ class CandleStore:
 
     def cut_back(self, last: int) -> bool:
         """Undo all messages after number `last`; False if there are none. If the trades of its
-        minute are no longer kept, the file ends before that minute. Reads all candles."""
+        minute are no longer kept, the file ends before that minute or day. Reads all candles."""
         if self.next_number <= last + 1:
             return False
         with self._database as database:
@@ -372,8 +383,8 @@ class CandleStore:
                 self._replace(minute, rest)
 
     def _undo_breaks_after(self, last: int) -> int:
-        """Put busted trades back. Return `last`, or an earlier number if a minute would have to be
-        divided whose trades are not kept."""
+        """Put busted trades back. Return `last`, or an earlier number if a candle would have to be
+        divided whose trades or minutes are not kept."""
         database = self._database
         while True:
             for symbol, minute_s, removed, added in database.execute(
@@ -384,10 +395,7 @@ class CandleStore:
                 self._undo_break((symbol, minute_s), array("Q", removed), array("Q", added))
             database.execute("DELETE FROM breaks WHERE number > ?", (last,))
             (first,) = database.execute(
-                "SELECT min(first_number) FROM candles WHERE interval_s = :minute"
-                " AND first_number <= :last AND last_number > :last"
-                " AND (symbol, start_s) NOT IN (SELECT symbol, minute_s FROM trades)",
-                {"last": last, "minute": MINUTE_S},
+                _UNDIVIDABLE, {"last": last, "minute": MINUTE_S, "day": DAY_S}
             ).fetchone()
             if first is None:
                 return last
@@ -455,10 +463,9 @@ class CandleStore:
     def _last_dates(self) -> set[int]:
         """The last few dates on which each instrument has traded. The cost does not depend on the
         age of the file."""
-        next_symbol = "SELECT min(symbol) FROM candles WHERE symbol > ?"
         dates: set[int] = set()
         symbol = ""
-        while symbol := self._database.execute(next_symbol, (symbol,)).fetchone()[0]:
+        while symbol := self.symbol_after(symbol) or "":
             newest, _ = self.candles(symbol, "1d", None, None, TRADED_DATES_KEPT + 1)
             dates.update(start_s for start_s, _ in newest)
         return dates

@@ -21,7 +21,7 @@ from cluster.storage.database import (
     is_damage,
     open_to_read,
 )
-from cluster.storage.day_files import DayFileError, FileKind, files_before, read_files
+from cluster.storage.day_files import HEADER_BYTES, DayFileError, FileKind, files_before, read_files
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.marker import find_marker
@@ -275,9 +275,9 @@ def _check_day_files(kind: FileKind, folder: Path, durable: int, report: VerifyR
         whole = files_before(kind, _DISK, folder, durable)
         firsts = sorted(kind.firsts(_DISK.list_directory(folder)))
         paths = [folder / kind.name(first) for first in firsts[max(0, len(whole) - 1) :]]
-        for _ in read_files(
-            kind, _DISK, paths if paths and paths[-1].stat().st_size else paths[:-1]
-        ):
+        if paths and paths[-1].stat().st_size < HEADER_BYTES:
+            paths.pop()
+        for _ in read_files(kind, _DISK, paths) if paths else ():
             pass
     except DayFileError as error:
         if not (

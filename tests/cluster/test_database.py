@@ -7,19 +7,24 @@ import sqlite3
 import threading
 from contextlib import closing
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
 from cluster.codec import Position
 from cluster.storage import database
+from cluster.storage.copying import copy_database
 from cluster.storage.database import (
     DamagedDatabase,
     NewerFormat,
     Readers,
     Writer,
+    check_integrity,
     insert_rows,
     open_database,
+    open_to_read,
 )
+from cluster.storage.disk import RealDisk
 
 SCHEMA = ("CREATE TABLE numbers (number INTEGER PRIMARY KEY);",)
 
@@ -196,3 +201,52 @@ def test_a_damaged_file_stops_the_process(tmp_path):
         assert "is damaged" in fatal[0]["message"]
 
     asyncio.run(run())
+
+
+async def test_damage_in_a_write_stops_the_process_and_every_later_start(tmp_path):
+    path = tmp_path / "a.db"
+    with closing(new_writer(path)) as writer:
+        writer.add(range(5_000), Position(number=1))
+    data = path.read_bytes()
+    path.write_bytes(data[:12_288] + b"\xff" * (len(data) - 12_288))
+    fatal = failures()
+    with closing(new_writer(path)) as writer:
+        writer.add([5_000], Position(number=2))
+        with pytest.raises(OSError, match="no longer written"):
+            await writer.written()
+    assert "exchange restore BACKUP --process" in str(fatal[0]["exception"])
+    with pytest.raises(DamagedDatabase, match="malformed"):
+        new_writer(path)
+    path.unlink()
+    new_writer(path).close()
+
+
+@pytest.mark.parametrize("checkpoint", ["PASSIVE", "TRUNCATE"])
+def test_a_copy_is_one_transaction_and_ends_although_each_step_meets_a_write(checkpoint, tmp_path):
+    """A plain backup of SQLite would start again after each of these writes."""
+    source, writes = tmp_path / "a.db", []
+    with closing(open_database(source, ["CREATE TABLE pages (turn, filling);"])) as writer:
+        writer.execute("PRAGMA busy_timeout = 0")
+        with writer:
+            insert_rows(writer, "INSERT INTO pages VALUES {}", [(0, bytes(3_000))] * 1_500)
+
+        def write(*_):
+            writes.append(1)
+            assert len(writes) < 50, "the copy does not end"
+            with writer:
+                writer.execute("UPDATE pages SET turn = turn + 1")
+            writer.execute(f"PRAGMA wal_checkpoint({checkpoint})").fetchall()
+
+        class WritingDisk(RealDisk):
+            def create(self, path):
+                file = super().create(path)
+                return Mock(wraps=file, write_back=write)
+
+        write()
+        copy_database(WritingDisk(), source, tmp_path / "copy.db")
+    assert len(writes) > 5
+    with closing(open_to_read(tmp_path / "copy.db", is_frozen=True)) as copy:
+        check_integrity(copy)
+        assert copy.execute("SELECT turn, count(*) FROM pages GROUP BY 1").fetchall() == [
+            (1, 1_500)
+        ]
