@@ -416,7 +416,7 @@ class InstrumentBooks(Generic[O]):
             limit = self.reach(order, order.price, free_range)
             if limit is None or not is_within(best, side, limit):
                 continue
-            if not self.groups.prices_of(opposite_side(side), order.self_trade_group):
+            if not self.groups.has_orders(opposite_side(side), order.self_trade_group):
                 return order
             held_up += 1
             if held_up > _FEW_ORDERS:
@@ -438,7 +438,7 @@ class InstrumentBooks(Generic[O]):
                 order.price if free_range is None else self.reach(order, order.price, free_range)
             ),
             AvailableQuantity(self.displayed, self.hidden, other_side),
-            lambda order: bool(self.groups.prices_of(other_side, order.self_trade_group)),
+            lambda order: self.groups.has_orders(other_side, order.self_trade_group),
         )
 
     def invalidate_search(self) -> None:

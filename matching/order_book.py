@@ -12,11 +12,12 @@ any state changes.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice, pairwise
 from typing import Final, Generic, TypeVar, cast
 
 from matching.level_keys import LevelKeys
+from matching.self_trade_groups import GroupOfSide, sizes_of
 from matching.types import (
     BookOrder,
     Executed,
@@ -315,6 +316,10 @@ class OrderBook(Generic[O]):
     def find(self, order_reference_number: int) -> O | None:
         """The resting order with this number."""
         return self._orders.get(order_reference_number)
+
+    def group_sizes(self) -> Mapping[GroupOfSide, int]:
+        """The number of orders of each self-trade group and side. O(orders)."""
+        return sizes_of(self)
 
     def __contains__(self, order: O) -> bool:
         """Whether this order object rests in the book."""

@@ -6,10 +6,11 @@ condition is not met, and the orders collected for an auction.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Generic, cast
 
 from matching.order_book import BookSide, O, PriceLevel
+from matching.self_trade_groups import GroupOfSide, sizes_of
 from matching.types import BUY, BookOrder
 
 
@@ -83,6 +84,10 @@ class OrderPool(Generic[O]):
 
     def __len__(self) -> int:
         return len(self._orders)
+
+    def group_sizes(self) -> Mapping[GroupOfSide, int]:
+        """The number of orders of each self-trade group and side. O(orders)."""
+        return sizes_of(self)
 
     def __contains__(self, order: O) -> bool:
         return self._orders.get(order.order_reference_number) is order

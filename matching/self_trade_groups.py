@@ -1,33 +1,48 @@
-"""The prices at which each self-trade group has resting orders in an instrument."""
+"""The sides on which each self-trade group has resting orders in an instrument."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable
-from itertools import chain
-from typing import Final, TypeAlias
+from collections.abc import Iterable, Mapping
+from typing import Final, Protocol, TypeAlias
 
 from matching.types import BUY, SELL, BookOrder
 
 GroupOfSide: TypeAlias = tuple[int, tuple[str, int]]
 """BUY or SELL, and a self-trade group."""
 
-_ORDERS_PER_COMMAND: Final = 16
+_ORDERS_PER_COMMAND: Final = 256
 """Counting so many orders takes about as long as one command."""
 
 
+class Place(Protocol):
+    """A book or a pool."""
+
+    def group_sizes(self) -> Mapping[GroupOfSide, int]: ...
+    def __len__(self) -> int: ...
+
+
+def sizes_of(orders: Iterable[BookOrder]) -> Mapping[GroupOfSide, int]:
+    """The number of orders of each group and side."""
+    return Counter(
+        (BUY if order.side == BUY else SELL, order.self_trade_group)
+        for order in orders
+        if order.self_trade_group is not None
+    )
+
+
 class SelfTradeGroups:
-    """Counts the resting orders of each group by price, from the first query until `forget`."""
+    """Counts the resting orders of each group and side, from the first query until `forget`."""
 
-    __slots__ = ("_places", "_prices", "_unused", "_worth", "is_known")
+    __slots__ = ("_places", "_sizes", "_unused", "_worth", "is_known")
 
-    def __init__(self, *places: Iterable[BookOrder]) -> None:
+    def __init__(self, *places: Place) -> None:
         self._places = places
         self.forget()
 
     def forget(self) -> None:
         """Drop the counts, because orders will change without being counted."""
-        self._prices: dict[GroupOfSide, Counter[int]] = {}
+        self._sizes: Counter[GroupOfSide] = Counter()
         self.is_known = False
         self._unused = self._worth = 0
 
@@ -43,33 +58,28 @@ class SelfTradeGroups:
         if not self.is_known or order.self_trade_group is None:
             return False
         key = BUY if order.side == BUY else SELL, order.self_trade_group
-        prices = self._prices.setdefault(key, Counter())
-        prices[order.price] += change
-        if prices[order.price] == 0:
-            del prices[order.price]
-        if not prices:
-            del self._prices[key]
-        return not prices
+        self._sizes[key] += change
+        if self._sizes[key]:
+            return False
+        del self._sizes[key]
+        return True
 
-    def prices_of(self, side: int, group: tuple[str, int] | None) -> Collection[int]:
-        """The prices at which a group has orders on a side. O(orders) if a recount is needed."""
+    def has_orders(self, side: int, group: tuple[str, int] | None) -> bool:
+        """Whether a group has orders on a side. O(orders) if a recount is needed."""
         if group is None:
-            return ()
+            return False
         if not self.is_known:
-            self._count_all()
+            self._sizes, self.is_known = self._count_all(), True
+            self._worth = 1 + sum(map(len, self._places)) // _ORDERS_PER_COMMAND
         self._unused = 0
-        return self._prices.get((side, group), ())
+        return (side, group) in self._sizes
 
-    def _count_all(self) -> None:
-        self._prices, self.is_known = {}, True
-        counted = 0
-        for order in chain(*self._places):
-            self.count(order, 1)
-            counted += 1
-        self._worth = 1 + counted // _ORDERS_PER_COMMAND
+    def _count_all(self) -> Counter[GroupOfSide]:
+        sizes: Counter[GroupOfSide] = Counter()
+        for place in self._places:
+            sizes.update(place.group_sizes())
+        return sizes
 
     def check_invariants(self) -> None:
         if self.is_known:
-            counted = self._prices
-            self._count_all()
-            assert counted == self._prices, f"{counted} are the groups of {self._prices}"
+            assert self._sizes == self._count_all(), f"{self._sizes} are not the groups"

@@ -526,6 +526,67 @@ OF_POOL(slots_by_arrival, 0)
     return slots;
 }
 
+/* Count orders under (side, group). The reference to the group is stolen. */
+static void count_in_group(PyObject *sizes, bool is_buy, PyObject *group, size_t count)
+{
+    PyObject *key = allocated(Py_BuildValue("iN", is_buy ? BUY : SELL, group));
+    PyObject *before = PyDict_GetItem(sizes, key);
+    PyObject *size = new_unsigned(count + (before ? PyLong_AsSize_t(before) : 0));
+    if (PyDict_SetItem(sizes, key, size) < 0)
+        allocated(NULL);
+    Py_DECREF(key);
+    Py_DECREF(size);
+}
+
+/* Compact orders of one session and self-trade group. */
+typedef struct {
+    uint32_t session, group;
+    size_t count;
+} Tally;
+
+static void count_tally(const Store *store, PyObject *sizes, bool is_buy, const Tally *tally)
+{
+    if (tally->count == 0)
+        return;
+    PyObject *account = FIELD(store->sessions[tally->session]->object, Session, account);
+    PyObject *group = Py_BuildValue("OI", FIELD(account, Account, firm), tally->group);
+    count_in_group(sizes, is_buy, allocated(group), tally->count);
+}
+
+OF_POOL(group_sizes, 0)
+{
+    enum { TALLIES = 1024 };
+    PyObject *sizes = allocated(PyDict_New());
+    for (int is_buy = 0; is_buy < 2; is_buy++) {
+        Tally tallies[TALLIES] = {0}; /* a cache that spares most orders the dict */
+        for (uint32_t slot = first_of_side(store, pool, is_buy); slot != NO_SLOT;
+             slot = slot_behind(store, slot)) {
+            const Record *record = record_at(store, slot);
+            if (record->flags & MATERIALIZED) {
+                PyObject *order = materialized_order(store, record);
+                PyObject *group = Py_IS_TYPE(order, layout.SpecialOrder)
+                                      ? FIELD(order, SpecialOrder, self_trade_group)
+                                      : Py_None;
+                if (group != Py_None)
+                    count_in_group(sizes, is_buy, Py_NewRef(group), 1);
+                continue;
+            }
+            uint32_t group = special_at(store, slot)->terms.self_trade_group;
+            if (group == 0)
+                continue;
+            Tally *tally = &tallies[(record->session + 37 * group) % TALLIES];
+            if (tally->session != record->session || tally->group != group) {
+                count_tally(store, sizes, is_buy, tally);
+                *tally = (Tally){record->session, group, 0};
+            }
+            tally->count++;
+        }
+        for (size_t i = 0; i < TALLIES; i++)
+            count_tally(store, sizes, is_buy, &tallies[i]);
+    }
+    return sizes;
+}
+
 OF_POOL(resting_order, 1)
 {
     uint64_t slot;
@@ -797,7 +858,7 @@ PyTypeObject StoreType = {
         FAST(join), FAST(leave), FAST(is_member), FAST(members), FAST(member_count),
         FAST(resting_parts), FAST(closed_parts), FAST(load_resting), FAST(load_closed),
         {"end_load", METHOD(end_load), METH_NOARGS, NULL},
-        FAST(member_count_of), FAST(moving_pegs),
+        FAST(group_sizes), FAST(member_count_of), FAST(moving_pegs),
         {0},
     },
 };

@@ -5,7 +5,7 @@ Each class has the interface of the Python class that it replaces, as in oms/sta
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import groupby, pairwise, takewhile
 from operator import attrgetter
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from matching.order_book import MatchNumbers, OrderBook
 from matching.order_pool import OrderPool
+from matching.self_trade_groups import GroupOfSide
 from matching.types import BUY, DAY, LIMIT, Executed, Side, TimeInForce, is_within, opposite_side
 from oms.state.compact import CompactOrders
 from oms.state.order_set import OrderSet
@@ -46,6 +47,9 @@ class _Levels(CompactOrders):
 
     def load_part(self, rows: bytes, last_number: int, load_order: Callable[[bytes], None]) -> int:
         return self._store.load_resting(self._pool, rows, last_number, load_order)
+
+    def group_sizes(self) -> Mapping[GroupOfSide, int]:
+        return self._store.group_sizes(self._pool)
 
     def levels(self, side: int) -> Iterator[tuple[int, int, int]]:
         price = None
