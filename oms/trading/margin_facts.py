@@ -45,6 +45,7 @@ def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
         ("calls_total", "Calls since the exchange started", "counter", calls.issued),
         ("liquidation_orders_total", "Orders sent for called accounts", "counter", orders),
         ("waiting_jobs", "Tasks that continue in later log entries", "gauge", waiting),
+        ("waiting_commands", "Commands of members that wait", "gauge", state.waiting.count),
     ]
 
 

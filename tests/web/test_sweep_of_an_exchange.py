@@ -50,6 +50,7 @@ async def test_the_answer_has_all_fills_and_a_new_leader_completes_a_sweep(tmp_p
         await wait_for(lambda: count("CLIENT1", "F") >= 5 * ORDERS, "the order is filled", 60)
         fills = [each for each in reports["CLIENT1"] if each.get(150) == "F"]
         assert [int(each.get(14)) for each in fills] == list(range(1, 5 * ORDERS + 1))
+        await exchange.restart(f"node-{leader}")
         await exchange.wait_until_whole()
         assert len(set((await exchange.state_hashes()).values())) == 1
         for client in clients:
