@@ -213,26 +213,37 @@ async def submit(
     tls: Tls = None,
     owners: tuple[str, ...] | None = None,
     is_done: Callable[[list[Event]], bool] = lambda events: True,
+    is_under_way: Callable[[list[Event]], bool] = lambda events: False,
     on_answer: Callable[[list[Event]], None] = lambda events: None,
 ) -> list[Event]:
     """Put commands through the log, each in a log entry of its own and within `timeout_s`. Returns
     the events of the last one: those of its entry, which may include those of other commands, and
     after a failover possibly earlier ones. `owners` limits them as for ClusterClient.
 
-    `is_done` gets the events of that entry and of each later one; the first True ends the wait.
+    `is_done` gets the events so far, and then those of each later entry; True ends the wait.
+    `is_under_way` is asked first, with all events since the submission, until it answers False.
+    Meanwhile each entry renews the time limit, because the command is committed.
     `on_answer` gets the events of each command before the next one is submitted; whatever it raises
     ends the series."""
     seen: list[Event] = []
     loop = asyncio.get_running_loop()
     answered = loop.create_future()
-    number = 0
+    number = ended = 0
 
     def on_batch(batch: EventBatch) -> None:
+        nonlocal ended
         if number and not answered.done():
             events = [event for _, event in batch.events]
             seen.extend(events)
-            if batch.answered >= number and is_done(events):
+            if batch.answered < number:
+                return
+            if ended != number and is_under_way(seen):
+                if not limit.expired():
+                    limit.reschedule(loop.time() + timeout_s)
+                return
+            if is_done(events if ended == number else seen):
                 answered.set_result(None)
+            ended = number
 
     def on_state(state: ConnectionState) -> None:
         if state is ConnectionState.REFUSED and number and not answered.done():

@@ -149,7 +149,7 @@ class Replica:
 
     def audit(self) -> list[tuple[Any, ...]]:
         """The actions of operators and those that the service keeps, oldest first."""
-        own = map(tuple, self.actions)
+        own = ((*each[:-1], self.service.record_now(each.record)) for each in self.actions)
         return list(merge(own, self.service.other_actions(), key=itemgetter(0)))
 
     def apply(self, log_index: int, term: int, payload: bytes) -> AppliedBatch:

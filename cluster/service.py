@@ -173,6 +173,10 @@ class Service(ABC):
         Advance each number that clients see in proportion to `clock_ms` (cluster/gaps.py)."""
         return []
 
+    def record_now(self, record: tuple[Any, ...]) -> tuple[Any, ...]:
+        """Return the `record` of an Operated as later log entries have left the action."""
+        return record
+
     def other_actions(self) -> Iterable[tuple[Any, ...]]:
         """Yield the actions of people who are not operators, for the audit list. They have the
         fields of cluster.replica.Action, oldest first."""

@@ -148,6 +148,10 @@ class ExchangeService(Service):
     def renumber(self, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool) -> list[Event]:
         return renumber(self.state, clock_ms, gap, is_rescue=is_rescue)
 
+    def record_now(self, record: tuple[Any, ...]) -> tuple[Any, ...]:
+        kept = Record(*record)
+        return tuple(kept.up_to_date(self.state.tasks)) if kept.task else record
+
     def other_actions(self) -> Iterator[tuple[Any, ...]]:
         record = tuple(Record(outcome=str(Outcome.CARRIED_OUT)))
         return ((*each[:4], each.authority, record) for each in self.state.firm_actions)

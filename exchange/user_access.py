@@ -20,6 +20,7 @@ class UserAccess(ServiceAccess):
     operator_kinds = frozenset(
         {
             EventKind.OPERATOR_ACTED,
+            EventKind.TASK_PROGRESSED,
             EventKind.COMMAND_REFUSED,
             EventKind.CHANGE_PROPOSED,
             EventKind.CHANGE_ENDED,

@@ -111,11 +111,13 @@ _RARE: dict[int, type] = {
     int(EventKind.CIRCUIT_BREAKERS_SET): e.CircuitBreakersSet,
     int(EventKind.CIRCUIT_BREAKER_TRIPPED): e.CircuitBreakerTripped,
     int(EventKind.OPERATOR_ACTED): e.OperatorActed,
+    int(EventKind.TASK_PROGRESSED): e.TaskProgressed,
     int(EventKind.SHARES_CONVERTED): e.SharesConverted,
     int(EventKind.CORPORATE_ACTION_APPLIED): e.CorporateActionApplied,
 }
 _REVISING = (
     e.OperatorActed,
+    e.TaskProgressed,
     e.SharesConverted,
     e.CorporateActionApplied,
     e.TradeBusted,

@@ -34,9 +34,10 @@ from oms.handlers import (
     user_commands,
     watchlist_commands,
 )
-from oms.operators.approvals import with_approval, with_overtaking
+from oms.operators.approvals import with_overtaking
 from oms.operators.declaration import Handler
 from oms.operators.table import DECLARED
+from oms.operators.turns import in_turn
 from oms.state import sessions, work
 from oms.state.exchange_state import ExchangeState
 from oms.state.invariants import check_invariants
@@ -96,7 +97,7 @@ HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.QUERY_USERS: user_commands.query_users,
     CommandKind.END_LOGIN: user_commands.end_login,
     CommandKind.CHANGE_PASSWORD: user_commands.change_password,
-    **dict.fromkeys(DECLARED, partial(with_approval, DECLARED)),
+    **dict.fromkeys(DECLARED, in_turn),
 }
 """The handler of each command kind: it changes the state and returns the events. The commands of
 operators are declared in oms/operators, and the dispatcher handles ContinueWork."""

@@ -60,7 +60,16 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
 }
 """(name, type, default) of a command's optional trailing fields: the terms of an order
 (oms/terms.py), its memo (oms/attribution.py) and the order_id that the client specified."""
+_SIDE_FIELDS: Final[list[Any]] = [
+    (name, _NAME if hint is str else hint, *([0] if name == "fee" else []))
+    for name, hint in get_type_hints(oms_commands.ExecutedSide).items()
+]
+"""The program of release d73f73d leaves the fee out."""
+_SIDE: Final = msgspec.defstruct(
+    "ExecutedSide", _SIDE_FIELDS, array_like=True, forbid_unknown_fields=True, gc=False
+)
 _BOUNDED_FIELDS: Final[dict[tuple[int, str], Any]] = {
+    (CommandKind.BUST_TRADES, "sides"): GenericAlias(tuple, (_SIDE, ...)),
     (CommandKind.CHANGE_ORDER, "terms"): Annotated[tuple[int | None, ...], _MOST_TERMS],
     (CommandKind.QUERY_ACCOUNT_ORDERS, "order_ids"): Annotated[tuple[int, ...], _LONGEST],
 }

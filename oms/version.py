@@ -116,6 +116,8 @@ class Rules:
         proposal holds only what it changes, and a wrong command is refused instead of ignored."""
         self.waiting_actions_keep_closed = since_5
         """An instrument does not open while a corporate action waits for a second operator."""
+        self.operates_in_pieces = since_5
+        """A command waits for what it needs, and large work continues in later entries."""
         self.ignores_outdated_prices = since_5
         """The prices in a BustTrades are not used if they count trades that the day has not."""
 

@@ -276,6 +276,7 @@ ACCOUNT_DESCRIPTIONS = {
         f"{owner} is told: the exchange sends {name} for {account}"
     ),
     EventKind.SHORT_DISKS_SET: lambda _, nodes: f"the nearly full disks are {list(nodes)}",
+    EventKind.TASK_PROGRESSED: lambda _, number, stage: f"task {number} is at stage {stage}",
     EventKind.MARK_RULES_SET: lambda _, value: f"marks move from {value}",
     EventKind.MARGIN_RULES_SET: lambda _, *rules: f"margin rules: {rules}",
     EventKind.MARGIN_RATES_SET: lambda _, symbol, initial, short: (

@@ -45,7 +45,7 @@ from oms.price import (
 Position: TypeAlias = tuple[str, str, int, int]
 """Account, symbol, quantity, cost."""
 
-_TOGETHER: Final = 500
+_TOGETHER: Final = 200
 """Positions in one command: orders of others must not wait for 100,000."""
 _FORMATS: Final = {
     "available": format_amount,

@@ -20,11 +20,8 @@ from oms.commands import ApplyCorporateAction, CommandKind, ExerciseRights
 from oms.events import (
     AccountBooked,
     BookingReason,
-    CancelReason,
     CorporateActionApplied,
-    Event,
-    OrderCanceled,
-    OrdersCanceled,
+    EventKind,
     RightsExercised,
 )
 from oms.events.table import decode
@@ -32,8 +29,6 @@ from oms.operators.settings import money_text
 from oms.price import HIGHEST_PRICE, format_price
 from oms.trading.action_checks import HIGHEST_RATIO_TERM
 
-_TIMEOUT_S: Final = 60.0
-"""Long enough to cancel hundreds of thousands of orders."""
 _NUMBER: Final = re.compile(r"[0-9]{1,13}(\.[0-9]{1,30})?")
 _SHARE_DECIMALS: Final = 9
 _MONEY: Final = ("cash", "cash_for_fractions", "value_before", "value_after")
@@ -193,6 +188,8 @@ def exercise(config: Config, account: str, rights: str, quantity: int) -> None:
 def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) -> None:
     """Print the effect of an action, and apply it. The nodes decide whether it needs `force`."""
     symbol, effect = terms.symbol, ask(config, "action_effect", *terms)
+    while "continue_with" in effect:
+        effect = ask(config, "action_effect", *terms, effect["continue_with"])
     if problem := effect.get("problem") or (not dry_run and effect["not_yet"]):
         raise Failed(problem)
     if dry_run:
@@ -203,12 +200,11 @@ def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) ->
         return
     if not wants_json():
         report(None, *_effect_parts(terms, effect))
-    cancels = _Cancels(symbol)
     command = ApplyCorporateAction(CommandKind.APPLY_CORPORATE_ACTION, *terms, force)
-    answer = act_or_fail(config, command, timeout_s=_TIMEOUT_S, is_done=cancels.is_done)
-    events = [decode(event) for event in answer]
+    events = [decode(event) for event in act_or_fail(config, command)]
     done = next(e for e in events if isinstance(e, CorporateActionApplied) and e.symbol == symbol)
-    canceled = effect["open_orders"] if terms.ends_instrument else cancels.count
+    counts = (e.canceled for e in events if e[:4] == (EventKind.ORDERS_CANCELED, "", "", symbol))
+    canceled = next(counts, effect["open_orders"])
     sentence = f"{done.positions:,} positions; {money_text(done.paid)} paid, net of short ones"
     if terms.action == ActionKind.SPLIT:
         sentence = (
@@ -237,21 +233,3 @@ def _effect_parts(terms: ActionTerms, effect: dict[str, Any]) -> list[str | Tabl
     ]
     orders = f"open orders to cancel: {effect['open_orders']:,}"
     return [Table(f"holders get {terms.describe()}", rows), prices, orders]
-
-
-class _Cancels:
-    """Follows the cancellations of an action, which may continue in later log entries."""
-
-    def __init__(self, symbol: str) -> None:
-        self._symbol = symbol
-        self._has_started = self._has_ended = False
-        self.count = 0
-
-    def is_done(self, events: list[Event]) -> bool:
-        for event in map(decode, events):
-            match event:
-                case OrderCanceled(symbol=self._symbol, reason=CancelReason.CORPORATE_ACTION):
-                    self._has_started = True
-                case OrdersCanceled(owner="", symbol=self._symbol):
-                    self._has_ended, self.count = True, event.canceled
-        return self._has_ended or not self._has_started

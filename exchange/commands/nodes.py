@@ -18,7 +18,7 @@ from exchange.config.settings import client_tls, node_addresses
 from exchange.output import first_lines, listed, report, say
 from oms.commands import Command
 from oms.events import ChangeProposed, CommandRefused, Event, EventKind
-from oms.operators.outcomes import answer_to, result_of
+from oms.operators.outcomes import TaskWatch, answer_to, result_of
 
 T = TypeVar("T")
 
@@ -67,9 +67,9 @@ def act(
     on_answer: Callable[[list[Event]], None] = lambda events: None,
     **options: Any,
 ) -> list[Any]:
-    """Put commands of an operator into the log; options and result as of admin.submit. The caller
-    must look for a refusal and for a change that waits, as `act_or_fail` does. Side effects, such
-    as a dropped proposal, are reported on stderr."""
+    """Put commands of an operator into the log, and wait for the end of their work; options and
+    result as of admin.submit. The caller must look for a refusal and for a change that waits, as
+    `act_or_fail` does. Side effects, such as a dropped proposal, are reported on stderr."""
     name, why = operator_name(config), reason()
     unanswered = iter(commands)
     last: list[Event] = []
@@ -81,6 +81,7 @@ def act(
         on_answer(list(last))
 
     submit = admin.submit_operator_command
+    options["is_under_way"] = TaskWatch(commands, name, why).is_under_way
     on_nodes(config, submit, *commands, operator=name, reason=why, on_answer=take, **options)
     return last
 

@@ -37,7 +37,7 @@ from oms.events.codes import TradingState
 from oms.operators import outcomes
 from oms.operators.limits import limits_change
 from oms.operators.market import state_change
-from oms.operators.outcomes import answer_to, result_of
+from oms.operators.outcomes import TaskWatch, answer_to, result_of
 from oms.price import PAYMENT_DECIMALS, parse_amount
 
 _NOTES_SHOWN: Final = 5
@@ -265,7 +265,13 @@ class Actions:
         operator, reason = call.identity.user.name, call.body.reason.strip()
         try:
             events = await admin.submit_operator_command(
-                self._nodes, command, operator=operator, reason=reason, tls=self._tls, owners=("",)
+                self._nodes,
+                command,
+                operator=operator,
+                reason=reason,
+                tls=self._tls,
+                owners=("",),
+                is_under_way=TaskWatch([command], operator, reason).is_under_way,
             )
         except admin.Unreachable as error:
             raise ApiError(Code.EXCHANGE_AWAY, f"nothing was done: {error}") from error

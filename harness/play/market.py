@@ -6,7 +6,6 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable
-from functools import partial
 from math import gcd
 from typing import Any, Final, TypeVar
 
@@ -20,7 +19,7 @@ from harness.play.requests import Action
 from harness.play.survey import Profile
 from oms.commands import AddReferenceData, Command, CommandKind, ResumeTrading, SetTradingState
 from oms.events import Event, TradingState
-from oms.operators.outcomes import Outcome, answer_to, result_of
+from oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
 from oms.price import format_price
 from oms.state.reference_data import HIGHEST_STOCK_LOCATE
 from oms.state.replicated_configuration import ReplicatedConfiguration
@@ -93,8 +92,18 @@ class Market:
             if result.outcome == Outcome.PROPOSED:
                 waiting.append(result.change)
 
-        submit = partial(admin.submit_operator_command, tls=self._tls, on_answer=take)
-        await self._patiently(lambda: submit(self._nodes, *unanswered, **self._author))
+        async def submit() -> None:
+            watch = TaskWatch(list(unanswered), **self._author)
+            await admin.submit_operator_command(
+                self._nodes,
+                *unanswered,
+                **self._author,
+                tls=self._tls,
+                on_answer=take,
+                is_under_way=watch.is_under_way,
+            )
+
+        await self._patiently(submit)
         if waiting:
             approve = self.command(f"approvals approve {' '.join(map(str, waiting))}")
             raise Obstacle(f"a second operator must agree first, with {approve}: then play again")

@@ -29,7 +29,7 @@ static inline __attribute__((always_inline)) Weighed weighed(PyObject *position)
 {
     bool fits = true;
     Weighed it = {position,
-                  FIELD(FIELD(position, Position, security), Security, rates),
+                  FIELD(position, Position, rates),
                   NUMBER(position, Position, quantity),
                   NUMBER(position, Position, mark),
                   NUMBER(position, Position, low),
@@ -137,7 +137,7 @@ bool margin_passes(PyObject *position, bool is_buy, Held before, Held after)
     wide most_bps = NUMBER(limits, Limits, max_concentration_bps);
     if (most_bps && exposure > floor_divide(credit * most_bps, BASIS_POINTS))
         return false;
-    PyObject *sector = FIELD(FIELD(position, Position, security), Security, sector);
+    PyObject *sector = FIELD(position, Position, sector);
     most_bps = NUMBER(limits, Limits, max_sector_bps);
     if (most_bps && PyUnicode_GET_LENGTH(sector) > 0) {
         wide total = sum_of_sector(account, sector, &fits) - exposure_before + exposure;
@@ -223,7 +223,7 @@ static inline __attribute__((always_inline)) bool reweigh(PyObject *position, bo
     if (!tracks_margin(position))
         return true;
     PyObject *account = FIELD(position, Position, account);
-    PyObject *sector = FIELD(FIELD(position, Position, security), Security, sector);
+    PyObject *sector = FIELD(position, Position, sector);
     Weighed it = weighed(position);
     Weight bought = outcome(&it, true, 0, 0, 0), sold = outcome(&it, false, 0, 0, 0);
     struct {
@@ -297,7 +297,7 @@ void prefetch_margin(PyObject *position)
     prefetch(FIELD(position, Position, buy_loss));
     prefetch(FIELD(position, Position, sell_loss));
     prefetch(FIELD(position, Position, recent_prices));
-    prefetch(&FIELD(FIELD(position, Position, security), Security, rates));
+    prefetch(FIELD(position, Position, rates));
 }
 
 void prefetch_margin_further(PyObject *position)
@@ -307,7 +307,6 @@ void prefetch_margin_further(PyObject *position)
         return;
     for (Py_ssize_t at = 0; at < PyByteArray_GET_SIZE(recent); at += 64)
         prefetch(PyByteArray_AS_STRING(recent) + at);
-    prefetch(FIELD(FIELD(position, Position, security), Security, rates));
 }
 
 bool review_after_trade(PyObject *account)

@@ -29,7 +29,7 @@
     X(AccountState, haircut) X(AccountState, is_in_doubt) X(AccountState, maintenance)             \
     X(AccountState, needs_review) X(Order, worst_price) X(Position, buy_loss)                      \
     X(Position, haircut) X(Position, high) X(Position, low) X(Position, maintenance)               \
-    X(Position, mark) X(Position, sell_loss) X(Position, counted_prices) X(Security, rates)        \
+    X(Position, mark) X(Position, sell_loss) X(Position, counted_prices) X(Position, rates)        \
     X(Position, recent_prices)                                                                     \
     X(Rates, initial_long_bps) X(Rates, initial_short_bps) X(Rates, long_bps)                      \
     X(Rates, low_price_minimum) X(Rates, min_equity) X(Rates, short_bps) X(Rates, short_minimum)   \
@@ -76,7 +76,7 @@
     X(PriceProtection, anchor_price) X(PriceProtection, limit_since_ns)                            \
     X(PriceProtection, luld_bps) X(PriceProtection, volatility_bps)                                \
     X(Row, count) X(Row, high) X(Row, low) X(Row, total)                                           \
-    X(Security, is_hard_to_borrow) X(Security, mark) X(Security, rate_bps) X(Security, sector)     \
+    X(Security, is_hard_to_borrow) X(Security, mark) X(Security, rate_bps) X(Position, sector)     \
     X(Security, volume)                                                                            \
     X(SelfTradeGroups, is_known)                                                                   \
     X(Session, account) X(Session, cancel_on_disconnect) X(Session, guard) X(Session, is_open)     \

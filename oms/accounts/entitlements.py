@@ -140,7 +140,7 @@ def entitlement(terms: ActionTerms, prices: ActionPrices, quantity: int, cost: i
     if terms.ends_instrument:
         return Entitlement(0, 0, whole, cost_of_whole(cost), *cash)
     value_of_both = prices.before * CASH_PER_UNIT - per_share
-    moved = share(cost, prices.into * CASH_PER_UNIT * new, value_of_both * old)
+    moved = share(cost, prices.into * CASH_PER_UNIT * new, value_of_both * old) if cost else 0
     return Entitlement(quantity, cost - moved, whole, cost_of_whole(moved), *cash)
 
 

@@ -141,6 +141,12 @@ class Tariff:
             most = max(most, rate.per_share * ONE + beyond * (ONE - 1))
         self.held_per_share = -(-most // MILLION) + (self.held_per_value > 0)
 
+    def become(self, other: Tariff) -> Tariff:
+        """Take the rates of another tariff, and return this one."""
+        self.rates, self.low_rates = other.rates, other.low_rates
+        self.held_per_share, self.held_per_value = other.held_per_share, other.held_per_value
+        return self
+
     def rate(self, liquidity: int, price: int) -> Rate:
         return (self.low_rates if price < ONE else self.rates)[liquidity]
 

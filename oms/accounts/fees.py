@@ -18,12 +18,19 @@ class Fees:
     balance_before: int = 0  # at the start of the trading day
     tariffs: dict[str, Tariff] = field(default_factory=dict)  # of the tiers that are not free
 
-    def put_in_force(self, schedule: Schedule) -> None:
-        """Change the schedule. The caller gives each account its new tariff."""
+    def put_in_force(self, schedule: Schedule) -> bool:
+        """Change the schedule. A tariff changes in place, and so for all its accounts at once.
+        Return whether a tier has become free or ceased to be: the caller then gives all accounts
+        their tariffs, and otherwise only those that have another tier."""
+        before = self.tariffs
         if schedule.rates != self.schedule.rates:
             tariffs = schedule.tariffs().items()
             self.tariffs = {tier: tariff for tier, tariff in tariffs if not tariff.is_free}
+            for tier, tariff in self.tariffs.items():
+                if tier in before:
+                    self.tariffs[tier] = before[tier].become(tariff)
         self.schedule = schedule
+        return before.keys() != self.tariffs.keys()
 
     def tariff_of(self, account: str) -> Tariff | None:
         """None if the account trades without fees."""

@@ -17,9 +17,11 @@ not reached.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from bisect import bisect_left, insort
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from itertools import islice
+from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 from oms.accounts.calls import Calls
@@ -36,7 +38,7 @@ from oms.accounts.limits import (
 )
 from oms.accounts.margin import ONE_RATE, MarginRules, Rates
 from oms.accounts.quote_guard import QuoteGuard
-from oms.accounts.sums import DaySums
+from oms.accounts.sums import EVERY_ACCOUNT, DaySums
 from oms.price import BASIS_POINTS
 
 DEFAULT_RATE_BPS: Final = 2_500
@@ -45,10 +47,13 @@ _CASH: Final = int(AccountType.CASH)
 _HOUSE: Final = int(AccountType.HOUSE)
 _MARGIN: Final = int(AccountType.MARGIN)
 
+number_of: Final = attrgetter("number")
+
 
 @dataclass(slots=True, eq=False)
 class Sweep:
-    """A revaluation in pieces. It has done the accounts whose number is below `next_account`."""
+    """A revaluation or an operator's change in pieces. It has done the accounts whose number is
+    below `next_account`."""
 
     started_ns: int
     closes: bool  # it is the day's last
@@ -56,10 +61,12 @@ class Sweep:
 
 
 class Before(NamedTuple):
-    """The prices of an instrument for the accounts that a sweep has not reached."""
+    """The values of an instrument for the accounts that a sweep has not reached."""
 
     mark: int
     close: int
+    rates: Rates
+    sector: str
     sweep: Sweep
 
 
@@ -91,37 +98,25 @@ class Security:
         self.close = self.mark
         self.rates = Rates.of(self.rules, self.rate_bps, self.initial_bps, self.short_bps)
 
-    def set_terms(self, sector: str, rate_bps: int, volume: int, is_hard_to_borrow: bool) -> None:
-        """Change the risk parameters. O(positions)."""
-        if sector != self.sector:
-            for position in self.positions.values():
-                position.count_in_sector(-position.exposure)
-            self.sector = sector
-            for position in self.positions.values():
-                position.count_in_sector(position.exposure)
-        self.rate_bps = rate_bps
-        self.volume = volume
-        self.is_hard_to_borrow = is_hard_to_borrow
-        self.apply_rules(self.rules)
-
-    def apply_rules(self, rules: MarginRules) -> None:
-        """Derive the rates, after a change of the rules or of its own rates. O(positions)."""
-        self.rules = rules
-        if self.derive_rates():
-            self._review_holders()
-
-    def derive_rates(self) -> bool:
-        """Bring the rates and the margin of all positions up to date. Return whether they changed.
-        Shares that have ended cannot be sold, so they need their whole value."""
+    def derived_rates(self) -> Rates:
+        """The rates that follow from its own and the exchange's. Shares that have ended cannot be
+        sold, so they need their whole value."""
         long_bps = max(self.rate_bps, BASIS_POINTS) if self.has_ended else self.rate_bps
-        rates = Rates.of(self.rules, long_bps, self.initial_bps, self.short_bps)
-        if rates == self.rates:
-            return False
-        self.rates = rates
+        return Rates.of(self.rules, long_bps, self.initial_bps, self.short_bps)
+
+    def values_for(self, account: AccountState) -> tuple[int, int, Rates, str]:
+        """The mark, the previous close, the rates and the sector with which an account counts."""
+        before = self.before
+        if before is not None and account.number >= before.sweep.next_account:
+            return before[:4]
+        return self.mark, self.close, self.rates, self.sector
+
+    def update_positions(self) -> None:
+        """Give all positions the rates and the sector with which they count. O(positions)."""
         for position in self.positions.values():
+            position.set_terms(*self.values_for(position.account)[2:])
             if position.account.tracks_margin:
                 position.update_margin()
-        return True
 
     def split(self, new_shares: int, old_shares: int, price: int, last_match_number: int) -> None:
         """Replace `old_shares` by `new_shares`, marked at `price`. Fractions are paid in cash.
@@ -242,10 +237,8 @@ class AccountState(DaySums):
         """The position in an instrument, created if necessary."""
         position = self.positions.get(security.symbol)
         if position is None:
-            position = Position(self, security)
-            mark, close, before = security.mark, security.close, security.before
-            if before is not None and self.number >= before.sweep.next_account:
-                mark, close, _ = before
+            mark, close, rates, sector = security.values_for(self)
+            position = Position(self, security, rates, sector)
             position.mark, position.low, position.high = mark, min(mark, close), max(mark, close)
             self.positions[security.symbol] = security.positions[self.name] = position
         return position
@@ -257,12 +250,16 @@ class AccountState(DaySums):
 
     def review_after_trade(self) -> None:
         """The same for a change of cash or equity, which costs a sound account no review."""
-        if (
+        if self.may_break_its_rule:
+            self.review()
+
+    @property
+    def may_break_its_rule(self) -> bool:
+        return (
             self.is_in_doubt
             or (self.account_type == _MARGIN and self.equity < self.maintenance)
             or (self.account_type == _CASH and self.cash < self.held_buys)
-        ):
-            self.review()
+        )
 
     def end_day(self) -> None:
         """Record the equity as the base of the next day, and clear today's locates. Later locates
@@ -281,7 +278,7 @@ class AccountState(DaySums):
 
     def note_loss_limit(self) -> None:
         """Call this after a change of the firm, or of the limits of the account or the firm."""
-        self.has_loss_limit = bool(self.limits.max_day_loss or self.firm.limits.max_day_loss)
+        self.has_loss_limit = self.limits.max_day_loss > 0 or self.number < self.firm.watched_below
         self.count_result()
 
     def count_order(self) -> None:
@@ -319,6 +316,8 @@ class Position:
 
     account: AccountState
     security: Security
+    rates: Rates  # these two: those of the instrument, unless a sweep has yet to reach the account
+    sector: str
     quantity: int = 0  # negative for a short position
     paid: int = 0  # the cost of all purchases minus the proceeds of all sales
     cost: int = 0  # the part of `paid` that belongs to the current shares, at average cost
@@ -490,6 +489,24 @@ class Position:
         if account.tracks_margin and (self.quantity or prices or self.exposure):
             self.update_margin()
 
+    def set_terms(self, rates: Rates, sector: str) -> None:
+        """Count with these rates and in this sector. `update_margin` must follow."""
+        self.rates = rates
+        if sector != self.sector:
+            self.count_in_sector(-self.exposure)
+            self.sector = sector
+            self.count_in_sector(self.exposure)
+
+    def take_terms(self) -> None:
+        """Like `revalue`, and with the latest rates and sector of the instrument."""
+        self.set_terms(self.security.rates, self.security.sector)
+        self.revalue()
+
+    @property
+    def close(self) -> int:
+        """The previous close that belongs to `mark`."""
+        return self.low + self.high - self.mark
+
     def unconfirmed_gain(self) -> int:
         """The part of the value at the mark that the previous close does not confirm."""
         return self.quantity * (self.mark - (self.low if self.quantity > 0 else self.high))
@@ -540,7 +557,7 @@ class Position:
         above = value - shares * self.mark
         if above > 0:
             exposure += above * after // shares if held < 0 else above
-        rates = self.security.rates
+        rates = self.rates
         need = rates.initial_long(exposure) if is_buy else rates.initial_short(after, exposure)
         return exposure, need + loss
 
@@ -550,7 +567,7 @@ class Position:
             exposure, need = map(max, self.outcome(True), self.outcome(False))
         else:
             exposure, need = self.outcome(self.quantity > 0)
-        maintenance = self.security.rates.maintenance(self.quantity, self.mark)
+        maintenance = self.rates.maintenance(self.quantity, self.mark)
         return exposure, need, maintenance, self.unconfirmed_gain()
 
     def update_margin(self) -> None:
@@ -560,13 +577,13 @@ class Position:
         account.need += need - self.need
         account.maintenance += maintenance - self.maintenance
         account.haircut += haircut - self.haircut
-        if self.security.sector:
+        if self.sector:
             self.count_in_sector(exposure - self.exposure)
         self.exposure, self.need = exposure, need
         self.maintenance, self.haircut = maintenance, haircut
 
     def count_in_sector(self, exposure: int) -> None:
-        sector, sectors = self.security.sector, self.account.sectors
+        sector, sectors = self.sector, self.account.sectors
         if sector and exposure:
             sectors[sector] = sectors.get(sector, 0) + exposure
 
@@ -597,7 +614,7 @@ class Ledger:
     securities: dict[str, Security] = field(default_factory=dict)
     firms: dict[str, DaySums] = field(default_factory=dict)
     accounts: dict[str, AccountState] = field(default_factory=dict)
-    accounts_of: dict[str, dict[str, AccountState]] = field(default_factory=dict)
+    accounts_of: dict[str, list[AccountState]] = field(default_factory=dict)
     """An index by firm, in the order of definition."""
     frozen: dict[tuple[str, str], tuple[int, int]] = field(default_factory=dict)
     """By account and symbol: the end of a market maker's block, and the Status that follows it."""
@@ -610,6 +627,8 @@ class Ledger:
     calls: Calls = field(default_factory=Calls)
     roster: list[AccountState] = field(default_factory=list)  # in the order of definition
     sweep: Sweep | None = None
+    changing: list[Security] = field(default_factory=list)
+    """The instruments for which the current command has called `keep_terms`."""
 
     def add_account(self, name: str, firm_name: str, account_type: int, cash: int) -> None:
         firm = self.firm_named(firm_name)
@@ -622,7 +641,8 @@ class Ledger:
         account.set_type(account_type)
         account.pay(cash)
         account.note_loss_limit()
-        self.accounts[name] = self.accounts_of.setdefault(firm_name, {})[name] = account
+        self.accounts[name] = account
+        self.accounts_of.setdefault(firm_name, []).append(account)
 
     def firm_named(self, name: str) -> DaySums:
         """The sums of a firm, created if necessary. They stay when its last account leaves."""
@@ -638,9 +658,9 @@ class Ledger:
         new.add(account, 1)
         account.firm = new
         account.note_loss_limit()
-        del self.accounts_of[old.name][name]
-        members = sorted((*self.accounts_in(new), account), key=lambda each: each.number)
-        self.accounts_of[firm_name] = {each.name: each for each in members}
+        members = self.accounts_of[old.name]
+        del members[bisect_left(members, account.number, key=number_of)]
+        insort(self.accounts_of.setdefault(firm_name, []), account, key=number_of)
         self.touched += (account, *islice(self.accounts_in(old), 1))
         if not self.accounts_of[old.name]:  # no account would have the meters read
             for meter in old.meters:
@@ -651,21 +671,41 @@ class Ledger:
         return self.firms if scope == Scope.FIRM else self.accounts
 
     def set_limits(self, scope: int, name: str, setter: int, limits: Limits) -> None:
-        """Set the limits of an existing firm or account. The lowest of all setters apply."""
+        """Set the limits of an existing firm or account. The lowest of all setters apply.
+        For a firm, `watch_losses` must follow."""
         by_setter = self.limits.setdefault((scope, name), {})
         by_setter[setter] = limits
         sums = self.sums_of(scope)[name]
-        had_loss_limit = bool(sums.limits.max_day_loss)
         sums.set_limits(lowest(by_setter.values()))
-        if had_loss_limit != bool(sums.limits.max_day_loss):
-            for account in self.accounts_in(sums):
-                account.note_loss_limit()
+        if isinstance(sums, AccountState):
+            sums.note_loss_limit()
 
-    def accounts_in(self, sums: DaySums) -> Iterable[AccountState]:
+    def watch_losses(self, firm: DaySums, most: int) -> int:
+        """Let up to `most` further accounts of a firm follow a change of its limit on the loss.
+        Return how many they were."""
+        members = self.accounts_in(firm)
+        first = last = bisect_left(members, firm.watched_below, key=number_of)
+        if firm.limits.max_day_loss:
+            last = min(first + most, len(members))
+            firm.watched_below = members[last].number if last < len(members) else EVERY_ACCOUNT
+        else:
+            first = max(last - most, 0)
+            firm.watched_below = members[first].number if first else 0
+        for account in members[first:last]:
+            account.note_loss_limit()
+        return last - first
+
+    def knows_loss_of(self, sums: DaySums) -> bool:
+        """A firm's loss is unknown until all its accounts count for it, and while some of them have
+        new marks and others old ones."""
+        is_whole = self.sweep is None and sums.watched_below == EVERY_ACCOUNT
+        return is_whole or sums.scope != Scope.FIRM
+
+    def accounts_in(self, sums: DaySums) -> Sequence[AccountState]:
         """The accounts of a firm, or the account itself."""
         if isinstance(sums, AccountState):
             return (sums,)
-        return self.accounts_of.get(sums.name, {}).values()
+        return self.accounts_of.get(sums.name, ())
 
     def start_day(self) -> None:
         """Reset the day's totals. Open orders may already use much of a limit."""
@@ -680,11 +720,25 @@ class Ledger:
         for firm in self.firms.values():
             firm.start_day()
 
-    def set_margin_rules(self, rules: MarginRules) -> None:
-        """O(positions) if a rate or a minimum changes."""
-        self.margin_rules = rules
-        for security in self.securities.values():
-            security.apply_rules(rules)
+    def keep_terms(self, security: Security) -> None:
+        """Let the positions keep the present values of an instrument that is about to change, until
+        a sweep reaches them. No earlier sweep may be under way."""
+        if not self.changing:
+            assert self.sweep is None, "another sweep is under way"
+            self.sweep = Sweep(0, closes=False)
+        if security.before is None:
+            assert self.sweep is not None
+            terms = security.mark, security.close, security.rates, security.sector
+            security.before = Before(*terms, self.sweep)
+            self.changing.append(security)
+
+    def change_terms(self, security: Security, sector: str) -> None:
+        """Give an instrument this sector, and the rates that follow from its fields.
+        `restate_positions` must follow."""
+        rates = security.derived_rates()
+        if (rates is not security.rates and rates != security.rates) or sector != security.sector:
+            self.keep_terms(security)
+            security.rates, security.sector = rates, sector
 
     def start_sweep(
         self, prices: Iterable[tuple[Security, int, int]], now_ns: int, closes: bool
@@ -693,7 +747,8 @@ class Ledger:
         self.sweep = sweep = Sweep(now_ns, closes)
         for security, mark, close in prices:
             if (mark, close) != (security.mark, security.close):
-                security.before = Before(security.mark, security.close, sweep)
+                terms = security.mark, security.close, security.rates, security.sector
+                security.before = Before(*terms, sweep)
             security.mark, security.close, security.marked_ns = mark, close, now_ns
 
     def end_sweep(self) -> None:
@@ -703,7 +758,7 @@ class Ledger:
             security.before = None
         for firm in self.firms.values():
             if firm.limits.max_day_loss and (accounts := self.accounts_of.get(firm.name)):
-                self.touched.append(next(iter(accounts.values())))
+                self.touched.append(accounts[0])
 
     def positions(self) -> Iterator[Position]:
         """All non-empty positions, by account, then by instrument in listing order."""

@@ -6,6 +6,7 @@ Rates are in 1/100 percent, amounts in 1/10,000. Every requirement is rounded up
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from oms.price import BASIS_POINTS, HIGHEST_PRICE, format_amount
@@ -66,15 +67,23 @@ class Rates:
     low_price_minimum: int
     min_equity: int
 
-    @classmethod
-    def of(cls, rules: MarginRules, long_bps: int, initial_bps: int, short_bps: int) -> Rates:
+    @staticmethod
+    @lru_cache(maxsize=4096)
+    def of(rules: MarginRules, long_bps: int, initial_bps: int, short_bps: int) -> Rates:
         """Combine the rates of an instrument (0: none of its own) with those of the exchange. No
         rate is below the long one, and no initial rate below that of maintenance."""
         short_bps = max(short_bps or rules.short_bps, long_bps)
         initial_bps = initial_bps or rules.initial_bps
         initial = max(initial_bps, long_bps), max(initial_bps, short_bps)
         minimums = rules.short_minimum, rules.low_price_minimum, rules.min_equity
-        return cls(long_bps, short_bps, *initial, *minimums)
+        return Rates(long_bps, short_bps, *initial, *minimums)
+
+    @property
+    def values(self) -> tuple[int, ...]:
+        """The arguments of the constructor."""
+        initial = self.initial_long_bps, self.initial_short_bps
+        minimums = self.short_minimum, self.low_price_minimum, self.min_equity
+        return self.long_bps, self.short_bps, *initial, *minimums
 
     def maintenance(self, quantity: int, price: int) -> int:
         """The equity that an account must keep for a position."""

@@ -17,6 +17,7 @@ ORDERS: Final = "orders"
 DAY_LOSS: Final = "day loss"
 CHECKED_AFTERWARDS: Final = (NET_VALUE, DAY_LOSS)
 """These limits reject no order. Reaching one leads to the breach action."""
+EVERY_ACCOUNT: Final = 2**62
 
 
 class Meter:
@@ -67,6 +68,9 @@ class DaySums:
     day_result: int = 0
     """As of the last AccountState.count_result, which keeps it current under a limit on the loss.
     That of a firm is the sum over its accounts."""
+    watched_below: int = 0
+    """Of a firm: its accounts with a lower number keep their result current for its limit on the
+    loss. It is EVERY_ACCOUNT with such a limit and 0 without, except during a change."""
     limits: Limits = NO_LIMITS
     most_gross_value: int = HIGHEST_VALUE  # the `most_...` fields are the limits in comparable form
     most_orders: int = HIGHEST_VALUE

@@ -69,6 +69,7 @@ from oms.events.margin import MarginRulesSet as MarginRulesSet
 from oms.events.marks import MarkRulesSet as MarkRulesSet
 from oms.events.restores import ExchangeRestored as ExchangeRestored
 from oms.events.restores import SessionRestored as SessionRestored
+from oms.events.tasks import TaskProgressed as TaskProgressed
 from oms.events.users import UsersReported as UsersReported
 from oms.events.waiting import SessionContinues as SessionContinues
 from oms.events.waiting import SessionWaits as SessionWaits
@@ -171,6 +172,7 @@ class EventKind(IntEnum):
     PAYOUTS_BLOCKED = 122
     SESSION_REMOVED = 135
     ACCOUNT_MOVED = 136
+    TASK_PROGRESSED = 150
     FIRM_REQUEST_ANSWERED = 137
     EXCHANGE_RESTORED = 155
     SESSION_RESTORED = 156

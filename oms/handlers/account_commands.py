@@ -30,18 +30,18 @@ from oms.price import format_amount
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account
 from oms.state.trading_state import CLOSED_STATES
-from oms.state.work import JobKind
 from oms.trading.account_checks import available_cash
 from oms.trading.account_descriptions import describe_account, report_accounts, report_positions
 from oms.trading.blocks import put_status
 from oms.trading.bookings import book, book_reversibly
 from oms.trading.holds import is_held_again
+from oms.trading.loss_watch import follow_loss_limit
 from oms.trading.margin_checks import need_of
 from oms.trading.margin_facts import credit_facts
 from oms.trading.payouts import refusal_of_cash_out, refusal_of_deliveries, refusal_of_type
 from oms.trading.records import define_accounts
+from oms.trading.restatement import restate_positions
 from oms.trading.risk import price_to_hold
-from oms.trading.work import finish_job
 
 POSITIONS_LISTED = 500
 """Most positions in one answer to QueryPositions. An account with more must query by symbol."""
@@ -190,6 +190,8 @@ def set_limits(state: ExchangeState, command: Command) -> list[Event]:
     sums = find(Scope(scope).name.lower(), name, ledger.sums_of(scope))
     before = ledger.limits.get((scope, name), {}).get(setter, NO_LIMITS)
     ledger.set_limits(int(scope), name, int(setter), before.replaced_by(values))
+    if scope == Scope.FIRM:
+        follow_loss_limit(state, sums)
     ledger.touched += islice(ledger.accounts_in(sums), 1)  # usage may already exceed the new limit
     return [(int(EventKind.LIMITS_SET), "", int(scope), name, sums.limits.values())]
 
@@ -228,7 +230,11 @@ def set_securities(state: ExchangeState, command: Command) -> list[Event]:
         if len(sector) > _LONGEST_SECTOR:
             raise RefusedError(f"{symbol}: a sector has at most {_LONGEST_SECTOR} characters")
     for symbol, sector, rate_bps, volume, is_hard_to_borrow in rows:
-        ledger.securities[symbol].set_terms(sector, rate_bps, volume, bool(is_hard_to_borrow))
+        security = ledger.securities[symbol]
+        security.rate_bps, security.volume = rate_bps, volume
+        security.is_hard_to_borrow = bool(is_hard_to_borrow)
+        ledger.change_terms(security, sector)
+    restate_positions(state)
     return []
 
 
@@ -237,9 +243,8 @@ def locate_shares(state: ExchangeState, command: Command) -> list[Event]:
     account, security = _account(state, name), _security(state, symbol)
     if not 0 <= quantity <= HIGHEST_VALUE:
         raise RefusedError(f"{quantity} shares are not in 0..{HIGHEST_VALUE}")
-    events = finish_job(state, JobKind.CLOSE_ACCOUNTS)  # which clears the locates of the past day
     account.position_in(security).located = quantity
-    return events
+    return []
 
 
 def protect_quotes(state: ExchangeState, command: Command) -> list[Event]:

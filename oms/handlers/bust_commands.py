@@ -5,25 +5,25 @@ See docs/trading-rules.md, "Busted trades", and docs/corporate-actions.md, "Bust
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
 
 from matching.types import Side
 from oms.accounts.ledger import Ledger, Position
-from oms.commands import Command, ExecutedSide
+from oms.commands import Command, CommandKind, ExecutedSide
 from oms.events import BustRefusal, Event, EventKind, OrderExecuted, OrdStatus
 from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import HIGHEST_QUANTITY
+from oms.state.tasks import Findings
 from oms.state.trades import Bust
 from oms.state.trading_state import HIGHEST_VALUE, Listing
-from oms.state.work import JobKind
 from oms.trading import reports
 from oms.trading.account_descriptions import report_positions
 from oms.trading.action_checks import price_after
 from oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
+from oms.trading.day_prices import Counted, DayPrices, count_further
 from oms.trading.past_prices import correct_past_prices
-from oms.trading.work import finish_job
 
 _EXECUTION_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 _BUST_REFUSED: Final = int(EventKind.BUST_REFUSED)
@@ -46,11 +46,11 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
         return [(_BUST_REFUSED, "", match_number, int(BustRefusal.UNKNOWN_TRADE))]
     if refusal := refusal_of_reversal(state, sides):
         return [(_BUST_REFUSED, "", match_number, int(refusal))]
-    events = _finish_close(state) + _bust(state, sides, reason)
+    events = _bust(state, sides, reason)
     listing = state.listings[sides[0].symbol]
     _take_off_statistics(state, listing, sides[0])
-    prices = trades.prices_of(sides[0].symbol)
-    _correct_prices(state, listing, len(prices), prices[:1], prices)
+    (counted,) = _surveyed(state) or _count(state, [Counted(listing.symbol, 0, DayPrices())])
+    _correct_prices(state, listing, counted.prices)
     correct_past_prices(state, sides[:1])
     return events
 
@@ -72,31 +72,67 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
         if refusal is not None:
             events.append((_BUST_REFUSED, "", match_number, int(refusal)))
             continue
-        events += _finish_close(state) + _bust(state, sides, reason)
+        events += _bust(state, sides, reason)
         busted.append(sides[0])
         listing = state.listings[sides[0].symbol]
         if match_number > last_uncounted and listing.day.trade_count > 0:
             _take_off_statistics(state, listing, sides[0])
-    for symbol, last_number, count, *ends in prices:
-        listed = state.listings.get(symbol)
-        if listed is None:
-            continue
-        later = state.trades.prices_of(symbol, after=last_number)
+    told = _told(state, prices)
+    counted = _surveyed(state) or _count(state, told)
+    for given, (symbol, _, day) in zip(told, counted, strict=True):
+        listing = state.listings[symbol]
         # While the command waited, another bust or a new day may have outdated its prices.
-        is_outdated = count + len(later) > listed.day.trade_count
-        if symbol in standing or (is_outdated and state.rules.ignores_outdated_prices):
-            kept = state.trades.prices_of(symbol)
-            _correct_prices(state, listed, len(kept), kept[:1], kept)
-        elif all(0 <= price <= HIGHEST_PRICE for price in ends):
-            known = ends if count > 0 else []
-            _correct_prices(state, listed, count + len(later), known or later, [*known, *later])
+        is_outdated = day.trades > listing.day.trade_count and state.rules.ignores_outdated_prices
+        if symbol in standing or is_outdated:
+            (kept,) = _count(state, [Counted(symbol, 0, DayPrices())])
+            _correct_prices(state, listing, kept.prices)
+        elif all(0 <= price <= HIGHEST_PRICE for price in given.prices[1:]):
+            _correct_prices(state, listing, day)
     correct_past_prices(state, busted, earlier)
     return events
 
 
-def _finish_close(state: ExchangeState) -> list[Event]:
-    """A bust must not find some accounts before the close and others after it."""
-    return finish_job(state, JobKind.CLOSE_ACCOUNTS)
+def survey_prices(
+    state: ExchangeState, command: Command, findings: Findings, room: int
+) -> tuple[Findings, int, bool]:
+    """The survey of both commands: the prices of the day's trades without the busted ones."""
+    rows, void = _rows_in(findings), []
+    if command[0] == CommandKind.BUST_TRADE:
+        void = [command[1]]
+        if not rows and (sides := state.trades.find(command[1])):
+            rows = [Counted(OrderExecuted(*sides[0][1]).symbol, 0, DayPrices())]
+    elif not rows:
+        rows = _told(state, command[2])
+        last = max((ExecutedSide(*side).match_number for side in command[1]), default=0)
+        if any(row.through < last for row in rows):  # which no verb sends
+            return (), 0, True
+    if findings and findings[0] != state.trades.last_numbers:  # the day's trades are others now
+        return (), 1, False
+    rows, units, is_done = count_further(state, rows, void, room)
+    found = ((symbol, through, *prices) for symbol, through, prices in rows)
+    return (state.trades.last_numbers, *found), units, is_done
+
+
+def _rows_in(findings: Findings) -> list[Counted]:
+    return [Counted(symbol, through, DayPrices(*rest)) for symbol, through, *rest in findings[1:]]
+
+
+def _surveyed(state: ExchangeState) -> list[Counted]:
+    return _rows_in(state.findings)
+
+
+def _count(state: ExchangeState, rows: list[Counted]) -> list[Counted]:
+    """Like the survey, in one piece. O(events kept)."""
+    return count_further(state, rows, ())[0]
+
+
+def _told(state: ExchangeState, prices: Iterable[Sequence[Any]]) -> list[Counted]:
+    """The rows of BustTrades.prices whose instruments exist."""
+    return [
+        Counted(symbol, max(through, 0), DayPrices(min(max(count, 0), HIGHEST_QUANTITY), *ends))
+        for symbol, through, count, *ends in prices
+        if symbol in state.listings
+    ]
 
 
 def _refusal(
@@ -143,7 +179,7 @@ def _remembered_side(state: ExchangeState, event_seq: int, side: OrderExecuted) 
     """Describe a remembered execution in the form that BustTrades uses."""
     last = side
     if state.sessions[side.owner].known_order(side.order_id) is None:
-        last = state.trades.of_order(side.order_id)[-1]
+        last = state.trades.last_of_order(side.order_id)
     of_the_trade = ("last_qty", "last_price", "match_number", "fee")
     trade = {name: getattr(side, name) for name in of_the_trade}
     known = dict(last._asdict(), **trade, event_seq=event_seq, last_match_number=last.match_number)
@@ -163,7 +199,7 @@ def _bust(state: ExchangeState, sides: list[ExecutedSide], reason: str) -> list[
             changed += positions
     order_ids = tuple(side.order_id for side in sides)
     bust = Bust(state.match_numbers.last, trade.last_qty, trade.last_price, order_ids)
-    state.trades.busted[trade.match_number] = bust
+    state.trades.add_bust(trade.match_number, bust)
     facts = state.listings[trade.symbol], trade.match_number, trade.last_qty, trade.last_price
     busted += report_positions(state, changed)
     return [reports.instrument_event(EventKind.TRADE_BUSTED, *facts, reason), *busted]
@@ -217,22 +253,14 @@ def _take_off_statistics(state: ExchangeState, listing: Listing, trade: Executed
     day.trade_count -= 1
 
 
-def _correct_prices(
-    state: ExchangeState,
-    listing: Listing,
-    count: int,
-    first: Sequence[int],
-    prices: Sequence[int],
-) -> None:
-    """Recompute the day's prices if all `count` remaining trades are known: `first` is the open,
-    and `prices` contains the high and the low and ends with the last price. Otherwise correct only
-    the last price. If the day has ended, also correct its close."""
+def _correct_prices(state: ExchangeState, listing: Listing, known: DayPrices) -> None:
+    """Take the day's prices from the remaining trades if all are known. Otherwise correct only the
+    last price. If the day has ended, also correct its close."""
     day = listing.day
-    if count == day.trade_count:
-        day.open_price = first[0] if first else 0
-        day.high_price, day.low_price = max(prices, default=0), min(prices, default=0)
-    if prices:
-        listing.record_last_price(_last_price_now(state, listing, prices[-1]))
+    if known.trades == day.trade_count:
+        day.open_price, day.high_price, day.low_price = known[1:4] if known.trades else (0, 0, 0)
+    if known.trades:
+        listing.record_last_price(_last_price_now(state, listing, known.last))
     elif day.trade_count == 0:
         listing.record_last_price(listing.price_before)
     if not state.market_hours_started:

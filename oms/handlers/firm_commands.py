@@ -81,9 +81,10 @@ def change_firm_limits(state: ExchangeState, command: Command) -> list[Event]:
 def _loss_waits(state: ExchangeState, scope: int, name: str) -> bool:
     """Whether a firm's limit on the loss cannot be judged yet (see `watch_limits`)."""
     ledger = state.ledger
-    if ledger is None or ledger.sweep is None or scope != Scope.FIRM:
+    if ledger is None or scope != Scope.FIRM:
         return False
-    return ledger.firms[name].limits.max_day_loss > 0
+    firm = ledger.firms[name]
+    return firm.limits.max_day_loss > 0 and not ledger.knows_loss_of(firm)
 
 
 def _wanted_limits(

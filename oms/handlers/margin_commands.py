@@ -10,6 +10,7 @@ from oms.commands import Command
 from oms.events import Event, EventKind
 from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
 from oms.state.exchange_state import ExchangeState
+from oms.trading.restatement import restate_positions
 
 
 def checked_rules(state: ExchangeState, command: Command) -> MarginRules:
@@ -24,7 +25,12 @@ def checked_rules(state: ExchangeState, command: Command) -> MarginRules:
 
 def set_margin_rules(state: ExchangeState, command: Command) -> list[Event]:
     rules = checked_rules(state, command)
-    _ledger(state).set_margin_rules(rules)
+    ledger = _ledger(state)
+    ledger.margin_rules = rules
+    for security in ledger.securities.values():
+        security.rules = rules
+        ledger.change_terms(security, security.sector)
+    restate_positions(state)
     return [(int(EventKind.MARGIN_RULES_SET), "", *rules)]
 
 
@@ -47,10 +53,11 @@ def set_margin_rates(state: ExchangeState, command: Command) -> list[Event]:
     events: list[Event] = []
     for security, initial_bps, short_bps in checked_rates(state, command):
         security.initial_bps, security.short_bps = initial_bps, short_bps
-        security.apply_rules(security.rules)
+        _ledger(state).change_terms(security, security.sector)
         events.append(
             (int(EventKind.MARGIN_RATES_SET), "", security.symbol, initial_bps, short_bps)
         )
+    restate_positions(state)
     return events
 
 

@@ -30,6 +30,7 @@ from oms.trading.fee_changes import start_fee_day
 from oms.trading.liquidation import liquidate, liquidation_is_due
 from oms.trading.phases import change_state, change_state_by_clock
 from oms.trading.records import finish_closing_balances, note_closing_date
+from oms.trading.restatement import restate_positions
 from oms.trading.revaluation import revaluation_is_due, revalue
 from oms.trading.safeguards import (
     end_pauses,
@@ -179,6 +180,7 @@ def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
     if symbol and reason == DELISTING_REASON and state.rules.marks_ended_instruments:
         status = state.statuses.of(Party(int(Scope.EVERYBODY), "", symbol))
         state.set_ended(symbol, status == Status.HALTED)
+        restate_positions(state)
         reason = ""
     holds = trading_state in _NO_ENTRY
     leaves_held = not symbol and not holds and not all(listing.is_held for listing in listings)

@@ -6,7 +6,7 @@ from typing import Final
 
 from oms.accounts.limits import NO_LIMITS, Scope, Setter, Status, limit_text
 from oms.accounts.statuses import Party
-from oms.accounts.sums import DaySums
+from oms.accounts.sums import DAY_LOSS, EVERY_ACCOUNT, DaySums
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.events.codes import ChangeEnding
@@ -51,7 +51,7 @@ def remove_sessions(state: ExchangeState, command: Command) -> list[Event]:
         if session.is_open:
             ends.append((int(EventKind.SESSION_CLOSED), session.name, session.gateway_id, count))
         session.remove()
-    state.choose_warned_sessions()
+    state.choose_warned_sessions(sessions)
     return continue_cancels(state) + ends
 
 
@@ -82,6 +82,8 @@ def check_move(state: ExchangeState, command: Command) -> None:
         after.add(account, sign)
         after.day_result += sign * (account.equity - account.equity_before - account.day_result)
         for meter in sums.meters:
+            if meter.control == DAY_LOSS and sums.watched_below != EVERY_ACCOUNT:
+                continue  # the firm's loss is not added up yet
             limit, used = f"max_{meter.control.replace(' ', '_')}", after.used(meter.control)
             if used >= meter.most and used > sums.used(meter.control):
                 raise RefusedError(

@@ -28,8 +28,7 @@ def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:
     opened = [] if state.ledger is None else add_to_ledger(state, added, funds)
     for session in returning:
         session.is_removed = False
-    if returning:
-        state.choose_warned_sessions()
+    state.choose_warned_sessions(returning)
     with_new_sessions, defined = [], [session.name for session in returning]
     for name, account_name in sessions:
         if name and name not in state.sessions and account_name in state.accounts:
@@ -75,6 +74,7 @@ def change_accounts(state: ExchangeState, command: Command) -> list[Event]:
             raise RefusedError("; ".join(problems))
         changed[name] = account
     state.accounts.update(changed)
-    for session in state.sessions.values():
-        session.account = changed.get(session.account.account, session.account)
+    for name, account in changed.items():
+        for session in state.sessions_of.get(name, ()):
+            state.sessions[session].account = account
     return define_accounts(state, changed)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from oms.accounts.cost import cost_after, share
 from oms.accounts.entitlements import CASH_PER_UNIT
-from oms.accounts.ledger import Ledger, Position
+from oms.accounts.ledger import Ledger
 from oms.accounts.limits import HIGHEST_VALUE, AccountType
 from oms.commands import Command
 from oms.events import BookingReason, Event, EventKind
 from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
 from oms.price import format_amount, format_due
 from oms.state.exchange_state import ExchangeState
-from oms.state.recent_actions import Rights
 from oms.trading.account_checks import available_cash
 from oms.trading.account_descriptions import report_positions
+from oms.trading.assignment import assign
 from oms.trading.bookings import book
 
 
@@ -78,55 +78,5 @@ def exercise_rights(state: ExchangeState, command: Command) -> list[Event]:
             is_result=True,
         ),
         *report_positions(state, (rights, bought)),
-        *(_assign(state, ledger, symbol, quantity) if state.rules.assigns_exercises else ()),
-    ]
-
-
-def _assign(state: ExchangeState, ledger: Ledger, symbol: str, quantity: int) -> list[Event]:
-    """Assign exercised rights to the short positions, in proportion to their size. The issuer
-    honors only the rest, which is never more than it has issued. O(positions)."""
-    held = ledger.securities[symbol].positions
-    shorts = [held[name] for name in sorted(name for name in held if held[name].quantity < 0)]
-    owed = -sum(position.quantity for position in shorts)
-    assigned = min(quantity, owed)
-    events: list[Event] = []
-    counted = done = 0
-    for position in shorts:
-        counted -= position.quantity
-        if part := counted * assigned // owed - done:
-            events += _deliver(state, ledger, position, state.recent_actions.rights[symbol], part)
-            done += part
-    return events
-
-
-def _deliver(
-    state: ExchangeState, ledger: Ledger, short: Position, terms: Rights, quantity: int
-) -> list[Event]:
-    """Close so many short rights by a sale of their shares at the subscription price. For a
-    fraction of a share the account pays what that sale would lose at the mark."""
-    account, reason = short.account, BookingReason.RIGHTS_ASSIGNMENT
-    sold = account.position_in(ledger.securities[terms.symbol])
-    shares, fraction = divmod(quantity * terms.new_shares, terms.old_shares)
-    loss = max(state.listings[terms.symbol].mark_price * CASH_PER_UNIT - terms.price, 0)
-    cash = (shares * terms.price - fraction * loss // terms.old_shares) // CASH_PER_UNIT
-    of_rights = share(short.cost, quantity, -short.quantity)
-    value = of_rights - cash
-    cost = cost_after(sold.quantity, sold.cost, -shares, value) - sold.cost if shares else 0
-    short.note_transfer(quantity, -of_rights)
-    if shares:
-        sold.note_transfer(-shares, value)
-    return [
-        *book(state, account, reason, 0, short.security, quantity, -of_rights, is_result=True),
-        *book(
-            state,
-            account,
-            reason,
-            cash,
-            sold.security,
-            -shares,
-            cost,
-            realized=cost - value,
-            is_result=True,
-        ),
-        *report_positions(state, (short, sold)),
+        *(assign(state, symbol, quantity) if state.rules.assigns_exercises else ()),
     ]

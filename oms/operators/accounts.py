@@ -11,7 +11,7 @@ from oms.commands import Command, CommandKind
 from oms.handlers import account_commands
 from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
-from oms.operators.margin_effects import effect_lines, liquidates_at_once
+from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
 from oms.operators.settings import (
     Field,
     Setting,
@@ -101,7 +101,8 @@ COMMANDS: Final = (
         ),
         alone=ByValues,
         makes_trades=liquidates_at_once,
-        rows=effect_lines,
+        survey=survey_margins,
+        effects=effect_lines,
         settings=_types,
     ),
     OperatorCommand(

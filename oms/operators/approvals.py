@@ -26,13 +26,17 @@ Declared: TypeAlias = Mapping[int, OperatorCommand]
 MOST_APPROVALS: Final = 2
 
 
+def check_length(command: Command) -> None:
+    """Raise ValueError for a command that no client can submit."""
+    if len(command) not in LENGTHS.get(command[0], (len(GrantRole._fields),)):
+        raise ValueError(f"too many or not enough values to unpack in {command!r}")
+
+
 def with_approval(table: Declared, state: ExchangeState, command: Command) -> list[Event]:
     """Carry an operator command out, or keep it as a proposal."""
     declared = table[command[0]]
     if not state.rules.lists_what_passes_alone:
         return rules_4.with_approval(declared.handler, state, command)
-    if len(command) not in LENGTHS.get(command[0], (len(GrantRole._fields),)):
-        raise ValueError(f"too many or not enough values to unpack in {command!r}")
     waiting = state.proposals.waiting
     for number in [each for each in waiting if waiting[each].is_of_rules_4]:
         if (proposal := state.proposals.find(number, state.last_time_ns)) is not None:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from oms.accounts.limits import stored
 from oms.commands import Command
 from oms.handlers.account_commands import RefusedError
-from oms.operators.declaration import UNPRINTABLE, OperatorCommand
+from oms.operators.declaration import EFFECT, UNPRINTABLE, OperatorCommand
 from oms.operators.settings import Setting, with_values
 from oms.state.exchange_state import ExchangeState
 from oms.state.proposals import Proposal
@@ -66,10 +66,12 @@ class Change:
                 raise RefusedError(f"{subject} is named {count} times: name it once")
         staying = [(each, None) for each in self._settings if each.key not in self._keys]
         keeps_closed = self.declared.keeps_closed
+        effects = self.declared.effects and self.declared.effects(self._state, self.whole())
         return author._replace(
             command=with_values(self.command, staying),
             before=tuple((*each.key, _plain(each.now)) for each in self._set),
             symbols=tuple(keeps_closed(self.command)) if keeps_closed else (),
+            effects=tuple(effects or ()),
         )
 
     def check_still_from(self, proposal: Proposal) -> None:
@@ -104,9 +106,10 @@ def adopted(declared: OperatorCommand, state: ExchangeState, proposal: Proposal)
 
 
 def detail_lines(
-    declared: OperatorCommand, state: ExchangeState, command: Command
+    declared: OperatorCommand, state: ExchangeState, command: Command, effects: Iterable[str] = ()
 ) -> Iterator[str]:
-    """Yield one line for each value that a command would change and for each row of its tables."""
+    """Yield one line for each value that a command would change, for each row of its tables, and
+    for its effects. `effects` are those of its proposal."""
     try:
         if declared.settings is not None:
             for each in declared.settings(state, command):
@@ -114,6 +117,10 @@ def detail_lines(
                     yield _setting_text(each, value)
         if declared.rows is not None:
             yield from declared.rows(state, command)
+        if declared.effects is not None:
+            earlier = (line.replace(EFFECT, f"{EFFECT}when proposed, ", 1) for line in effects)
+            now = declared.effects(state, command)
+            yield from earlier if now is None else now
     except RefusedError as problem:
         yield f"this cannot be carried out: {problem}"
     except UNPRINTABLE:

@@ -11,10 +11,11 @@ from oms.commands import Command, CommandKind, ExecutedSide
 from oms.events import OrderExecuted
 from oms.handlers import bust_commands, corporate_actions, rights_commands
 from oms.handlers.account_commands import RefusedError
-from oms.operators.declaration import OperatorCommand
+from oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand
 from oms.operators.settings import price_text
 from oms.state.exchange_state import ExchangeState
-from oms.trading.action_checks import doubts_about, prices_of, problem_of_terms
+from oms.trading.action_checks import doubts_about, no_holders, problem_of_form, problem_of_terms
+from oms.trading.action_survey import count_holders
 
 
 def _action_text(
@@ -47,13 +48,17 @@ def _busts_text(sides: Sequence[Any] | int, *_: Any) -> str:
 
 
 def _action_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    """With many accounts, the lines follow from the first of them. The check knows all."""
     terms, _ = corporate_actions.terms_in(command)
-    if problem := problem_of_terms(state, terms):
+    if problem := problem_of_form(state, terms):
+        raise RefusedError(problem)
+    holders, _, _ = count_holders(state, terms, no_holders(state, terms), UNITS_OF_A_LOOK)
+    if problem := problem_of_terms(state, terms, holders):
         raise RefusedError(problem)
     if not terms.ends_instrument:
-        before, after, _ = map(price_text, prices_of(state, terms))
+        before, after, _ = map(price_text, holders.prices)
         yield f"instrument {terms.symbol}: price {before} -> {after}"
-    yield from doubts_about(state, terms)
+    yield from doubts_about(state, terms, holders)
 
 
 def _side_text(side: ExecutedSide | OrderExecuted) -> str:
@@ -81,7 +86,15 @@ def _busted_sides(state: ExchangeState, command: Command) -> Iterator[str]:
 
 def _check_bust(state: ExchangeState, command: Command) -> None:
     """Spare the second operator a bust that can only fail. Where one operator suffices, the handler
-    answers with BustRefused."""
+    answers with BustRefused. The program of release d73f73d names no fees."""
+    lacks_fees = command[0] == CommandKind.BUST_TRADES and any(
+        len(fields) < len(ExecutedSide._fields) for fields in command[1]
+    )
+    if lacks_fees and state.ledger is not None and state.ledger.fees.balance:
+        raise RefusedError(
+            "this program is too old to return the fees of a trade: update it to the release of "
+            "the nodes"
+        )
     if state.proposals.approvals == 1:
         return
     if command[0] == CommandKind.BUST_TRADE:
@@ -100,6 +113,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.APPLY_CORPORATE_ACTION,
         handler=corporate_actions.apply_action,
+        survey=corporate_actions.survey_holders,
         check=corporate_actions.check_action,
         text=_action_text,
         alone=False,
@@ -116,6 +130,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SPLIT_SHARES,
         handler=corporate_actions.apply_action,
+        survey=corporate_actions.survey_holders,
         check=corporate_actions.check_action,
         text=lambda symbol, new, old: f"market split {symbol} {new} {old}",
         alone=False,
@@ -125,6 +140,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.CONVERT_SHARES,
         handler=corporate_actions.apply_action,
+        survey=corporate_actions.survey_holders,
         check=corporate_actions.check_action,
         text=_conversion_text,
         alone=False,
@@ -136,6 +152,7 @@ COMMANDS: Final = (
         handler=bust_commands.bust_trade,
         text=lambda match_number, reason: f"bust {match_number}",
         alone=False,
+        survey=bust_commands.survey_prices,
         check=_check_bust,
         rows=_remembered_sides,
         is_idempotent=True,
@@ -145,6 +162,7 @@ COMMANDS: Final = (
         handler=bust_commands.bust_trades,
         text=_busts_text,
         alone=False,
+        survey=bust_commands.survey_prices,
         check=_check_bust,
         rows=_busted_sides,
         is_idempotent=True,

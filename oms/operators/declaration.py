@@ -11,11 +11,18 @@ from oms.commands import Command, CommandKind
 from oms.events import Event
 from oms.operators.settings import Setting
 from oms.state.exchange_state import ExchangeState
+from oms.state.tasks import Findings
 
 Handler: TypeAlias = Callable[[ExchangeState, Command], list[Event]]
+Survey: TypeAlias = Callable[[ExchangeState, Command, Findings, int], tuple[Findings, int, bool]]
+"""Takes the findings so far and a number of units, and visits the next accounts for about so many.
+Returns the findings, the units that it has used, and whether it has visited all accounts."""
+
+UNITS_OF_A_LOOK: Final = 1_000
+"""The most that the lines of one command may spend on a look at the accounts."""
 
 EFFECT: Final = "effect: "
-"""The start of a line of `rows` that states a consequence which the command does not name."""
+"""The start of a line of `effects`, which states a consequence which the command does not name."""
 
 UNPRINTABLE: Final = (ArithmeticError, LookupError, TypeError, ValueError)
 """Errors of `text` and `rows` for values that no verb sends. They must not stop the nodes."""
@@ -55,11 +62,17 @@ class OperatorCommand:
     makes_trades: Callable[[ExchangeState, Command], bool] | None = None
     """Whether the command would cause trades at once. It then waits, whatever `alone` says."""
     senders: Sender = Sender.VERBS
+    survey: Survey | None = None
+    """Collects what the other functions must know about all accounts, in pieces. They find the
+    result in `state.findings`. If it raises RefusedError, they find none."""
     check: Callable[[ExchangeState, Command], object] | None = None
     """Raises RefusedError for a wrong command, and changes nothing. It runs before the command is
     proposed, and again before the handler. Entries of rules 3 and 4 are not checked."""
     rows: Callable[[ExchangeState, Command], Iterable[str]] | None = None
     """Yields one line for each row of the command's tables, for the second operator."""
+    effects: Callable[[ExchangeState, Command], list[str] | None] | None = None
+    """Returns lines about the consequences, or None if there are too many accounts to find them
+    without `state.findings`. The second operator then sees those of the time of the proposal."""
     settings: Callable[[ExchangeState, Command], Iterable[Setting]] | None = None
     """Yields the values that the command replaces, or raises RefusedError for an unknown name. The
     command may have None for a value that stays; the handler gets the present value instead. A

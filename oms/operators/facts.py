@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Any, Final
 
 from oms.operators.changes import detail_lines
+from oms.operators.declaration import UNITS_OF_A_LOOK
 from oms.operators.table import DECLARED, command_text
 from oms.state.exchange_state import ExchangeState
 from oms.state.proposals import LIFETIME_NS, Proposal
@@ -19,9 +20,10 @@ def proposal_facts(state: ExchangeState) -> dict[str, Any]:
     """The number of operators that a change takes, and the proposals that wait. `details` is None
     for those whose lines exceed the size of one answer; `one_proposal` has them."""
     waiting, room = [], _LINES_LISTED
+    look_lines = min(len(state.accounts), UNITS_OF_A_LOOK // 2) // 5  # which take as long
     for number, proposal in state.proposals.pending(state.last_time_ns):
         lines = list(islice(_lines(state, proposal), room + 1)) if room >= 0 else []
-        room -= len(lines)
+        room -= len(lines) + (look_lines if DECLARED[proposal.command[0]].survey else 0)
         waiting.append(_facts(number, proposal, lines if room >= 0 else None))
     return {"approvals": state.proposals.approvals, "waiting": waiting}
 
@@ -33,7 +35,7 @@ def one_proposal(state: ExchangeState, number: int) -> dict[str, Any] | None:
 
 
 def _lines(state: ExchangeState, proposal: Proposal) -> Iterator[str]:
-    return detail_lines(DECLARED[proposal.command[0]], state, proposal.command)
+    return detail_lines(DECLARED[proposal.command[0]], state, proposal.command, proposal.effects)
 
 
 def _facts(number: int, proposal: Proposal, details: list[str] | None) -> dict[str, Any]:

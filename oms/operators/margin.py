@@ -10,7 +10,7 @@ from oms.handlers import margin_commands
 from oms.handlers.account_commands import find
 from oms.operators.accounts import ledger_of
 from oms.operators.declaration import ByValues, OperatorCommand
-from oms.operators.margin_effects import effect_lines, liquidates_at_once
+from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
 from oms.operators.settings import (
     Field,
     Setting,
@@ -68,7 +68,8 @@ COMMANDS: Final = (
         text=lambda *values: "risk margin" + options_text(_RULES, values),
         alone=ByValues,
         makes_trades=liquidates_at_once,
-        rows=effect_lines,
+        survey=survey_margins,
+        effects=effect_lines,
         check=margin_commands.checked_rules,
         settings=_rules,
     ),
@@ -78,7 +79,8 @@ COMMANDS: Final = (
         text=lambda rows: table_text("instruments change", rows, _row_text),
         alone=ByValues,
         makes_trades=liquidates_at_once,
-        rows=effect_lines,
+        survey=survey_margins,
+        effects=effect_lines,
         check=margin_commands.checked_rates,
         settings=_rates,
     ),

@@ -6,111 +6,148 @@ alone only if it starts none at once.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator
-from typing import Final, NamedTuple
+from collections.abc import Callable, Sequence
+from typing import Any, Final, NamedTuple
 
-from oms.accounts.ledger import AccountState, Ledger, Security
-from oms.accounts.limits import AccountType
+from oms.accounts.ledger import AccountState, Ledger, Position, Security
+from oms.accounts.limits import AccountType, clamped
 from oms.accounts.margin import MarginRules, Rates
 from oms.commands import Command, CommandKind
 from oms.handlers import margin_commands
 from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
-from oms.operators.declaration import EFFECT
+from oms.operators.declaration import EFFECT, UNITS_OF_A_LOOK
 from oms.price import format_cents, format_due
 from oms.state.exchange_state import ExchangeState
+from oms.state.tasks import Findings
 
 _ACCOUNTS_NAMED: Final = 5
+_MARGIN: Final = int(AccountType.MARGIN)
+_POSITION_UNITS: Final = 2
+_SHORTFALL_UNITS: Final = 4
 
 
 class Shortfall(NamedTuple):
-    """An account whose maintenance margin rises to `maintenance`, which is above its equity."""
+    """An account whose maintenance margin rises above its equity. Liquidations sort first."""
 
-    account: AccountState
+    has_time: bool  # it is not liquidated at once
+    name: str
+    is_called: bool
+    equity: int
+    maintenance_before: int
     maintenance: int
-    is_liquidated: bool  # at once
+
+
+class Shortfalls(NamedTuple):
+    """The findings about the first `visited` accounts that a command concerns."""
+
+    visited: int = 0
+    total: int = 0
+    liquidated: int = 0
+    first: tuple[tuple[Any, ...], ...] = ()  # the fields of a Shortfall each
+
+
+def survey_margins(
+    state: ExchangeState, command: Command, findings: Findings, room: int
+) -> tuple[Findings, int, bool]:
+    """Nothing depends on the findings where one operator suffices."""
+    if state.proposals.approvals == 1:
+        return (), 0, True
+    found, units, is_done = _find_some(state, command, Shortfalls(*findings), room)
+    return tuple(found), units, is_done
 
 
 def liquidates_at_once(state: ExchangeState, command: Command) -> bool:
-    """Whether the exchange would close positions without further notice. O(their holders)."""
-    return any(each.is_liquidated for each in _shortfalls(state, command))
+    """Whether the exchange would close positions without further notice."""
+    return Shortfalls(*state.findings).liquidated > 0
 
 
-def effect_lines(state: ExchangeState, command: Command) -> Iterator[str]:
-    """Yield a line for each of the first accounts that would lack margin, liquidations first."""
-    found = sorted(_shortfalls(state, command), key=lambda each: not each.is_liquidated)
-    for account, maintenance, is_liquidated in found[:_ACCOUNTS_NAMED]:
-        fate = "owes more on its call" if account.is_called else "is called"
-        yield (
-            f"{EFFECT}{account.name} {'is liquidated at once' if is_liquidated else fate}: "
-            f"equity {format_cents(account.equity)}, maintenance margin "
-            f"{format_due(_maintenance(account))} -> {format_due(maintenance)}"
+def effect_lines(state: ExchangeState, command: Command) -> list[str] | None:
+    """A line for each of the first accounts that would lack margin, liquidations first."""
+    found = Shortfalls(*state.findings)
+    if not state.findings:
+        found, _, is_done = _find_some(state, command, found, UNITS_OF_A_LOOK)
+        if not is_done:
+            return None
+    lines = []
+    for each in map(Shortfall._make, found.first):
+        fate = "owes more on its call" if each.is_called else "is called"
+        lines.append(
+            f"{EFFECT}{each.name} {fate if each.has_time else 'is liquidated at once'}: "
+            f"equity {format_cents(each.equity)}, maintenance margin "
+            f"{format_due(each.maintenance_before)} -> {format_due(each.maintenance)}"
         )
-    if len(found) > _ACCOUNTS_NAMED:
-        liquidated = sum(each.is_liquidated for each in found)
-        yield f"{EFFECT}{len(found):,} accounts lack margin; liquidated at once: {liquidated:,}"
+    if found.total > _ACCOUNTS_NAMED:
+        counts = f"{found.total:,} accounts lack margin; liquidated at once: {found.liquidated:,}"
+        lines.append(EFFECT + counts)
+    return lines
 
 
-def _shortfalls(state: ExchangeState, command: Command) -> Iterator[Shortfall]:
+def _find_some(
+    state: ExchangeState, command: Command, found: Shortfalls, room: int
+) -> tuple[Shortfalls, int, bool]:
     ledger = state.ledger
     if ledger is None:
         raise RefusedError(NOT_COUNTED)
     rules = ledger.margin_rules
     if command[0] == CommandKind.SET_MARGIN_RULES:
         rules = margin_commands.checked_rules(state, command)
-    if command[0] == CommandKind.SET_ACCOUNT_TYPES:
-        rises = _rises_by_type(ledger, command)
-    else:
-        rises = _rises_by_rate(rules, _own_rates(state, ledger, command))
-    for name in sorted(rises):
-        account, call = ledger.accounts[name], ledger.calls.open.get(name)
-        maintenance = _maintenance(account) + rises[name]
-        if rises[name] > 0 and account.equity < maintenance:
+    accounts, is_concerned, rise_of = _concerned(state, ledger, rules, command)
+    place, units, short = found.visited, 0, []
+    while place < len(accounts) and units < room:
+        account = accounts[place]
+        place += 1
+        units += 1
+        if not is_concerned(account):
+            continue
+        rises = [rise_of(each) for each in account.positions.values() if each.quantity]
+        units += 1 + _POSITION_UNITS * len(rises)
+        before = account.maintenance if account.account_type == _MARGIN else 0
+        after = before + sum(rises)
+        if after > before and account.equity < after:
+            units += _SHORTFALL_UNITS
+            call = ledger.calls.open.get(account.name)
             is_late = call.deadline_ns <= state.last_time_ns if call else not rules.call_deadline_s
-            is_urgent = 2 * account.equity < maintenance
-            yield Shortfall(account, maintenance, bool(rules.liquidates) and (is_late or is_urgent))
+            has_time = not (rules.liquidates and (is_late or 2 * account.equity < after))
+            sums = map(clamped, (account.equity, before, after))
+            short.append((has_time, account.name, account.is_called, *sums))
+    first = tuple(sorted((*found.first, *short))[:_ACCOUNTS_NAMED])
+    counts = found.total + len(short), found.liquidated + sum(not each[0] for each in short)
+    return Shortfalls(place, *counts, first), units, place >= len(accounts)
 
 
-def _maintenance(account: AccountState) -> int:
-    return account.maintenance if account.account_type == AccountType.MARGIN else 0
+def _concerned(
+    state: ExchangeState, ledger: Ledger, rules: MarginRules, command: Command
+) -> tuple[Sequence[AccountState], Callable[[AccountState], bool], Callable[[Position], int]]:
+    """The accounts to visit, whether the margin of one may rise, and the rise for a position."""
+    if command[0] == CommandKind.SET_ACCOUNT_TYPES:
+        types = dict(command[1])
+        return (
+            [find("account", name, ledger.accounts) for name in types],
+            lambda account: types[account.name] == _MARGIN != account.account_type,
+            lambda held: held.rates.maintenance(held.quantity, held.mark),
+        )
+    own = {each.symbol: Rates.of(rules, *rates) for each, *rates in _own_rates(state, command)}
+    is_for_all = command[0] == CommandKind.SET_MARGIN_RULES
+
+    def rise_of(held: Position) -> int:
+        each = held.security
+        rates = own.get(each.symbol)
+        if is_for_all:
+            rates = Rates.of(rules, each.rate_bps, each.initial_bps, each.short_bps)
+        return rates.maintenance(held.quantity, held.mark) - held.maintenance if rates else 0
+
+    return ledger.roster, lambda account: account.account_type == _MARGIN, rise_of
 
 
-def _rises_by_type(ledger: Ledger, command: Command) -> Counter[str]:
-    rises: Counter[str] = Counter()
-    for name, account_type in dict(command[1]).items():
-        account = find("account", name, ledger.accounts)
-        if account_type == AccountType.MARGIN != account.account_type:
-            for held in account.positions.values():
-                rises[name] += held.security.rates.maintenance(held.quantity, held.mark)
-    return rises
-
-
-def _rises_by_rate(
-    rules: MarginRules, changes: list[tuple[Security, int, int, int]]
-) -> Counter[str]:
-    rises: Counter[str] = Counter()
-    for security, *own_rates in changes:
-        rates = Rates.of(rules, *own_rates)
-        for name, held in security.positions.items() if rates != security.rates else ():
-            if held.account.account_type == AccountType.MARGIN:
-                rises[name] += rates.maintenance(held.quantity, held.mark) - held.maintenance
-    return rises
-
-
-def _own_rates(
-    state: ExchangeState, ledger: Ledger, command: Command
-) -> list[tuple[Security, int, int, int]]:
-    """The instruments that a command concerns, with their long, initial and short rate after it."""
-    if command[0] == CommandKind.SET_MARGIN_RULES:
-        every = ledger.securities.values()
-        return [(each, each.rate_bps, each.initial_bps, each.short_bps) for each in every]
+def _own_rates(state: ExchangeState, command: Command) -> list[tuple[Security, int, int, int]]:
+    """The instruments that a command names, with their long, initial and short rate after it."""
+    assert state.ledger is not None, "nobody counts"
     if command[0] == CommandKind.SET_MARGIN_RATES:
         rows = margin_commands.checked_rates(state, command)
-        changes = [(each, each.rate_bps, initial, short) for each, initial, short in rows]
-    else:
-        changes = []
-        for symbol, _, rate_bps, *_ in command[1]:
-            each = find("instrument", symbol, ledger.securities)
-            long_bps = each.rate_bps if rate_bps is None else rate_bps
-            changes.append((each, long_bps, each.initial_bps, each.short_bps))
-    return list({row[0].symbol: row for row in changes}.values())  # the last row of a symbol holds
+        return [(each, each.rate_bps, initial, short) for each, initial, short in rows]
+    changes = []
+    for symbol, _, rate_bps, *_ in command[1] if command[0] == CommandKind.SET_SECURITIES else ():
+        each = find("instrument", symbol, state.ledger.securities)
+        long_bps = each.rate_bps if rate_bps is None else rate_bps
+        changes.append((each, long_bps, each.initial_bps, each.short_bps))
+    return changes

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
+from itertools import islice
 from typing import Final, NamedTuple
 
 from oms.commands import Command
@@ -19,10 +20,15 @@ from oms.events import (
     EventKind,
     OpeningHeld,
     OperatorActed,
+    TaskProgressed,
 )
+from oms.events.tasks import TaskStage
 from oms.trading.consequences import breach_in, move_lines
 
 _BUSTS_NAMED: Final = 10
+_TASK_PROGRESSED: Final = int(EventKind.TASK_PROGRESSED)
+_BOUNDS: Final = frozenset({int(EventKind.OPERATOR_ACTED), _TASK_PROGRESSED})
+"""The events that separate those of two commands."""
 _VERDICTS: Final = (
     EventKind.COMMAND_REFUSED,
     EventKind.BUST_REFUSED,
@@ -41,6 +47,7 @@ class Outcome(StrEnum):
     PROPOSED = "proposed"
     REJECTED = "rejected"
     WITHDRAWN = "withdrawn"
+    UNDER_WAY = "under way"
 
 
 class Result(NamedTuple):
@@ -60,13 +67,56 @@ class Result(NamedTuple):
 
 def answer_to(command: Command, operator: str, reason: str, events: list[Event]) -> list[Event]:
     """Select a command's own events from those that arrived while its sender waited. Leaves out all
-    earlier events, and the verdicts on the commands that follow it."""
+    earlier events, and the verdicts on other commands."""
+    start = _start_of(command, operator, reason, events)
+    if start is None:
+        return events  # the nodes of release 4fe7170 record no operator
+    starts = _TASK_PROGRESSED, "", task_in(islice(events, start, None)), TaskStage.STARTS
+    own, is_own = [events[start]], True
+    for event in islice(events, start + 1, None):
+        if event[0] in _BOUNDS:
+            is_own = tuple(event) == starts
+        if is_own or event[0] not in _VERDICTS:
+            own.append(event)
+    return own
+
+
+def _start_of(command: Command, operator: str, reason: str, events: list[Event]) -> int | None:
     starts = [at for at, event in enumerate(events) if event[0] == EventKind.OPERATOR_ACTED]
     own = [at for at in starts if _records(OperatorActed(*events[at]), command, operator, reason)]
-    if not own:
-        return events  # the nodes of release 4fe7170 record no operator
-    end = next((at for at in starts if at > own[-1]), len(events))
-    return events[own[-1] : end] + [each for each in events[end:] if each[0] not in _VERDICTS]
+    return own[-1] if own else None
+
+
+def task_in(events: Iterable[Event]) -> int:
+    """The number of the task that a command has become, or 0. `events` start with its own."""
+    for place, event in enumerate(events):
+        if event[0] == _TASK_PROGRESSED:
+            progress = TaskProgressed(*event)
+            return progress.number if progress.stage == TaskStage.CONTINUES else 0
+        if place and event[0] == EventKind.OPERATOR_ACTED:
+            break
+    return 0
+
+
+class TaskWatch:
+    """Follows the commands of one sender, one after the other, to the end of their work."""
+
+    def __init__(self, commands: Iterable[Command], operator: str, reason: str) -> None:
+        self._commands, self._author = iter(commands), (operator, reason)
+        self._task = self._read = 0
+
+    def is_under_way(self, events: list[Event]) -> bool:
+        """Take all events since the current command was submitted, the first time with those of its
+        own log entry. After the answer False, the next command is the current one."""
+        if not self._task:
+            start = _start_of(next(self._commands), *self._author, events)
+            self._task = 0 if start is None else task_in(islice(events, start, None))
+            self._read = 0
+        ended = _TASK_PROGRESSED, "", self._task, TaskStage.ENDED
+        if any(tuple(each) == ended for each in events[self._read :] if each[0] == ended[0]):
+            self._task = 0
+        self._read = len(events)
+        return self._task > 0
 
 
 def _records(acted: OperatorActed, command: Command, operator: str, reason: str) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -10,9 +10,10 @@ from oms.commands import Command, CommandKind
 from oms.events import Event
 from oms.operators import persons
 from oms.operators.changes import detail_lines
-from oms.operators.outcomes import Outcome, result_of
+from oms.operators.outcomes import Outcome, Result, result_of, task_in
 from oms.operators.table import DECLARED, command_text
 from oms.state.exchange_state import ExchangeState
+from oms.state.tasks import Tasks
 
 _LINES_KEPT: Final = 10
 _LINE_LENGTH: Final = 300
@@ -33,9 +34,20 @@ class Record(NamedTuple):
     notes: tuple[str, ...] = ()
     has_ended: bool = False
     """Whether the command has ended proposal `change`."""
+    task: int = 0
+    """The number of the task that the command has become, if it did not end in its log entry."""
 
-    def with_result(self, events: Iterable[Event]) -> Record:
-        result = result_of(events)
+    def with_result(self, events: Sequence[Event]) -> Record:
+        return self._with(result_of(events))._replace(task=task_in(events))
+
+    def up_to_date(self, tasks: Tasks) -> Record:
+        """Return the record with the present outcome of its task."""
+        if self.task in tasks.open:
+            return self._replace(outcome=str(Outcome.UNDER_WAY))
+        result = tasks.results.get(self.task)
+        return self if result is None else self._with(Result(*result))
+
+    def _with(self, result: Result) -> Record:
         return self._replace(
             outcome=str(result.outcome),
             problem=result.problem[:_LINE_LENGTH],

@@ -14,7 +14,7 @@ from oms.handlers import account_commands, corporate_actions, reference_commands
 from oms.handlers.account_commands import RefusedError, find
 from oms.operators.accounts import ledger_of, type_text
 from oms.operators.declaration import ByValues, OperatorCommand
-from oms.operators.margin_effects import effect_lines, liquidates_at_once
+from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
 from oms.operators.settings import (
     Field,
     Setting,
@@ -136,7 +136,7 @@ def _check_additions(state: ExchangeState, command: Command) -> None:
         _refuse(account_problems(account))
         if account.account in state.accounts:
             _check_same("account", account.account, state.accounts[account.account], account)
-    new = {row[0] for row in accounts} - state.accounts.keys()
+    new = {row[0] for row in accounts if row[0] not in state.accounts}
     for name, account_type, cash in funds:
         if name not in new:
             raise RefusedError(
@@ -209,7 +209,8 @@ COMMANDS: Final = (
         alone=ByValues,
         check=_check_sectors,
         makes_trades=liquidates_at_once,
-        rows=effect_lines,
+        survey=survey_margins,
+        effects=effect_lines,
         settings=_terms,
     ),
 )

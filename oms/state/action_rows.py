@@ -52,8 +52,10 @@ def restore_action_rows(state: ExchangeState, rows: Iterable[Sequence[Any]]) -> 
             case "ended", symbol:
                 state.ended.add(symbol)
                 if state.ledger is not None:
-                    state.ledger.securities[symbol].has_ended = True
-                    state.ledger.securities[symbol].derive_rates()
+                    security = state.ledger.securities[symbol]
+                    security.has_ended = True
+                    security.rates = security.derived_rates()
+                    security.update_positions()
             case "exercised", name, symbol, match_number:
                 recent.exercised[name, symbol] = match_number
             case _:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from bisect import insort
+from bisect import bisect_left, insort
 from collections import defaultdict, deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 import native
@@ -21,7 +22,7 @@ from oms.accounts.ledger import AccountState, Ledger, Position, Security, Sessio
 from oms.accounts.limits import Limits
 from oms.accounts.margin import Rates
 from oms.accounts.statuses import Statuses
-from oms.accounts.sums import DAY_LOSS, GROSS_VALUE, NET_VALUE, DaySums, Meter
+from oms.accounts.sums import DAY_LOSS, EVERY_ACCOUNT, GROSS_VALUE, NET_VALUE, DaySums, Meter
 from oms.events import CancelReason
 from oms.state.adjustments import Adjustments
 from oms.state.bookings import Bookings
@@ -45,13 +46,14 @@ from oms.state.restores import Restores
 from oms.state.sessions import Session
 from oms.state.short_disks import ShortDisks
 from oms.state.spellings import Spellings
+from oms.state.tasks import Findings, Tasks
 from oms.state.trades import Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import Containers, DayStatistics, Listing
 from oms.state.users import Users
 from oms.state.waiting import Waiting
 from oms.state.watchlists import Watchlists
-from oms.state.work import Work
+from oms.state.work import JobKind, Work
 from oms.terms import Terms
 from oms.version import CURRENT_RULES, Rules
 
@@ -113,6 +115,7 @@ class ExchangeState:
     """The symbols that are delisted, merged or expired. All are halted for everybody."""
     closes: Closes = field(default_factory=Closes)
     restores: Restores = field(default_factory=Restores)
+    tasks: Tasks = field(default_factory=Tasks)
 
     # Not replicated:
     rules: Rules = CURRENT_RULES  # those under which the current commands were proposed
@@ -124,6 +127,7 @@ class ExchangeState:
     operator: str = ""  # the submitter of the current command
     certificate: str = ""  # the names in the certificate with which it came
     reason: str = ""  # the operator's reason for it
+    findings: Findings = ()  # of its survey (oms.operators.turns)
     roles: Mapping[str, tuple[str, tuple[str, ...]]] = field(default_factory=dict)
     """(role, sessions) by the name of a certificate. The cluster replicates them."""
     retired_names: deque[Names] = field(default_factory=deque)  # of past days, until they are freed
@@ -242,15 +246,16 @@ class ExchangeState:
             security = Security(listing.symbol, listing.mark_price, rules=self.ledger.margin_rules)
             self.ledger.securities[listing.symbol] = security
             security.has_ended = listing.symbol in self.ended
-            security.derive_rates()
+            security.rates = security.derived_rates()
 
     def set_ended(self, symbol: str, has_ended: bool) -> None:
-        """End an instrument, so that it gives no credit and does not open, or list it again."""
+        """End an instrument, so that it gives no credit and does not open, or list it again.
+        `restate_positions` must follow."""
         (self.ended.add if has_ended else self.ended.discard)(symbol)
         if self.ledger is not None:
             security = self.ledger.securities[symbol]
             security.has_ended = has_ended
-            security.apply_rules(security.rules)
+            self.ledger.change_terms(security, security.sector)
 
     def note_status(self, session: Session) -> None:
         """Record the statuses that apply to a session."""
@@ -274,29 +279,43 @@ class ExchangeState:
             session.guard = SessionGuard(self.ledger, of_account)
             _offer_for_warnings(session, of_account)
 
-    def choose_warned_sessions(self) -> None:
-        """Choose the first session of each account and firm again. O(sessions, firms)."""
-        if self.ledger is None:
-            return
-        guarded = [(each, each.guard.account) for each in self.sessions.values() if each.guard]
-        for sums in (*self.ledger.firms.values(), *(account for _, account in guarded)):
-            sums.session = ""
-        for session, account in guarded:
-            _offer_for_warnings(session, account)
+    def choose_warned_sessions(self, changed: Iterable[Session]) -> None:
+        """Choose the first session of accounts and firms again, after these sessions have come or
+        gone. O(sessions up to the first of a firm), if that one has gone."""
+        for session in changed:
+            if session.guard is not None:
+                account = session.guard.account
+                own = (self.sessions[name] for name in self.sessions_of[account.name])
+                account.session = next((each.name for each in own if not each.is_removed), "")
+                self._choose_for_firm(account.firm, session)
+
+    def _choose_for_firm(self, firm: DaySums, changed: Session) -> None:
+        def is_fit(session: Session) -> bool:
+            return session.account.firm == firm.name and not session.is_removed
+
+        if is_fit(changed):
+            if not firm.session or changed.place < self.sessions[firm.session].place:
+                firm.session = changed.name
+        elif firm.session == changed.name:
+            later = islice(self.sessions.values(), changed.place, None)
+            firm.session = next((each.name for each in later if is_fit(each)), "")
 
     def move_account(self, name: str, firm: str) -> None:
         """Let an account belong to another firm, and its sessions have that firm's statuses."""
         old_firm = self.accounts[name].firm
-        self.accounts_of[old_firm].remove(name)
+        del self.accounts_of[old_firm][bisect_left(self.accounts_of[old_firm], name)]
         if not self.accounts_of[old_firm]:
             del self.accounts_of[old_firm]
         self.add_account(account := self.accounts[name]._replace(firm=firm))
-        for session in (self.sessions[each] for each in self.sessions_of.get(name, ())):
+        sessions = [self.sessions[each] for each in self.sessions_of.get(name, ())]
+        for session in sessions:
             session.account = account
             self.note_status(session)
         if self.ledger is not None:
             self.ledger.move_account(name, firm)
-            self.choose_warned_sessions()
+            self.choose_warned_sessions(sessions)
+            for session in sessions:
+                self._choose_for_firm(self.ledger.firms[old_firm], session)
 
     def tie_to_position(self, order: Order, price: int) -> None:
         """Hold the remainder of an open order against its account, at this price."""
@@ -304,6 +323,16 @@ class ExchangeState:
         assert guard is not None, f"{order.owner} has no account in the ledger"
         order.position = guard.account.position_in(guard.ledger.securities[order.symbol])
         order.hold(order.leaves_qty, price)
+
+    def note_loss_limits(self) -> None:
+        """Let the accounts follow their firms' limits on the loss, after a restore."""
+        ledger = self.ledger
+        for firm in () if ledger is None else ledger.firms.values():
+            whole = EVERY_ACCOUNT if firm.limits.max_day_loss else 0
+            cursor = self.work.waiting.get((int(JobKind.WATCH_LOSSES), firm.name))
+            firm.watched_below = cursor[0] if cursor else whole
+        for account in () if ledger is None else ledger.roster:
+            account.note_loss_limit()
 
     def note_busy(self) -> None:
         """Mark the instruments that have jobs and the sessions that wait, after a restore."""

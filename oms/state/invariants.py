@@ -137,7 +137,7 @@ def _check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
         positions = account.positions
         worth = sum(each.quantity * each.mark for each in positions.values())
         assert account.equity == account.cash + worth, f"{name} has equity {account.equity}"
-        has_limit = bool(account.limits.max_day_loss or account.firm.limits.max_day_loss)
+        has_limit = account.limits.max_day_loss > 0 or account.number < account.firm.watched_below
         assert account.has_loss_limit is has_limit, f"{name} has a limit on its loss: {has_limit}"
         result = account.equity - account.equity_before
         assert account.day_result == result or not has_limit, f"{name} has the result {result}"
@@ -173,9 +173,8 @@ def _check_weights(position: Position, worst_prices: Counter[int]) -> None:
     """Assert that margin and exposure are current, or 0 if the account does not track them."""
     account, security = position.account, position.security
     where = f"{account.name} in {security.symbol}"
-    mark, close, before = security.mark, security.close, security.before
-    if before is not None and account.number >= before.sweep.next_account:
-        mark, close, _ = before
+    mark, close, rates, sector = security.values_for(account)
+    assert (position.rates, position.sector) == (rates, sector), f"{where} has other terms"
     prices = position.mark, position.low, position.high
     assert prices == (mark, min(mark, close), max(mark, close)), f"{where} counts at {prices}"
     assert position.worst_prices == worst_prices, f"{where}: orders at {position.worst_prices}"

@@ -7,7 +7,7 @@ from typing import Any
 
 from oms.accounts.calls import Call
 from oms.accounts.ledger import Before, Ledger, Sweep
-from oms.accounts.margin import ONE_RATE, MarginRules
+from oms.accounts.margin import ONE_RATE, MarginRules, Rates
 
 
 def margin_values(ledger: Ledger) -> tuple[Any, ...]:
@@ -17,7 +17,7 @@ def margin_values(ledger: Ledger) -> tuple[Any, ...]:
     values = (
         () if ledger.margin_rules == ONE_RATE else tuple(ledger.margin_rules),
         tuple(
-            (symbol, each.close, each.initial_bps, each.short_bps, (each.before or ())[:2])
+            (symbol, each.close, each.initial_bps, each.short_bps, _old_values(each.before))
             for symbol, each in ledger.securities.items()
             if each.close != each.mark or each.initial_bps or each.short_bps or each.before
         ),
@@ -27,6 +27,12 @@ def margin_values(ledger: Ledger) -> tuple[Any, ...]:
         counters if any(counters) else (),
     )
     return values if any(values) else ()
+
+
+def _old_values(before: Before | None) -> tuple[Any, ...]:
+    return (
+        () if before is None else (before.mark, before.close, *before.rates.values, before.sector)
+    )
 
 
 def restore_margin(ledger: Ledger, values: Sequence[Sequence[Any]]) -> None:
@@ -40,8 +46,12 @@ def restore_margin(ledger: Ledger, values: Sequence[Sequence[Any]]) -> None:
         security.close, security.initial_bps, security.short_bps = close, initial_bps, short_bps
         if before:
             assert ledger.sweep is not None, f"{symbol} has old marks without a revaluation"
-            security.before = Before(before[0], before[1], ledger.sweep)
-    ledger.set_margin_rules(MarginRules(*rules))
+            old_mark, old_close, *rates, sector = before
+            security.before = Before(old_mark, old_close, Rates(*rates), sector, ledger.sweep)
+    ledger.margin_rules = MarginRules(*rules)
+    for security in ledger.securities.values():
+        security.rules = ledger.margin_rules
+        security.rates = security.derived_rates()
     calls = ledger.calls
     for name, *call in called:
         calls.open[name] = Call(*call)

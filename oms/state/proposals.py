@@ -30,6 +30,8 @@ class Proposal(NamedTuple):
     symbols: tuple[str, ...] = ()
     """The instruments that stay closed meanwhile. Such a proposal does not expire, because they
     would then open without their corporate action."""
+    effects: tuple[str, ...] = ()
+    """Sentences about the consequences that it had at the time of the proposal."""
 
     @property
     def is_of_rules_4(self) -> bool:

@@ -67,6 +67,7 @@ from oms.state.released_orders import (
 from oms.state.restores import Restores
 from oms.state.sessions import Session
 from oms.state.short_disks import ShortDisks
+from oms.state.tasks import Tasks
 from oms.state.trades import Bust, Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import DayStatistics, Listing
@@ -113,6 +114,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "short_disks": ShortDisks,
     "closes": Closes,
     "restores": Restores,
+    "tasks": Tasks,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""
@@ -230,6 +232,7 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
     state.note_short_disks()
     state.note_leaving()
     state.note_busy()
+    state.note_loss_limits()
     if state.store is not None:
         state.store.compact()
     return state
@@ -430,7 +433,7 @@ def _restore_trades(
     before, today, counted = last_numbers
     trades.last_numbers = before, today, counted
     for number, last_match_number, quantity, price, order_ids in busted:
-        trades.busted[number] = Bust(last_match_number, quantity, price, tuple(order_ids))
+        trades.add_bust(number, Bust(last_match_number, quantity, price, tuple(order_ids)))
     for row in chain.from_iterable(take(parts, count)):
         trades.restore_row(*row)
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterator, Sequence
+from itertools import islice
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -21,6 +22,8 @@ from oms.events import Event, EventKind, OrderExecuted
 
 EVENTS_KEPT = 40_000
 """Events of commands that traded: 10,000 trades, where one order fills another."""
+TRADES_CONSULTED: Final = 400
+"""So many of the last trades of an instrument decide about its mark after a bust."""
 
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 _SYMBOL: Final = OrderExecuted._fields.index("symbol")
@@ -71,13 +74,16 @@ class Trades:
     before the trades that count for the current day's statistics.
     """
 
-    __slots__ = ("_count", "_events_kept", "_made", "busted", "last_numbers")
+    __slots__ = ("_count", "_events_kept", "_made", "_taken_off", "busted", "last_numbers")
 
     def __init__(self) -> None:
         self._made: deque[Made] = deque()
         self._count = 0
         self._events_kept = EVENTS_KEPT  # a slot, so that the compiled core can read it
         self.busted: dict[int, Bust] = {}
+        self._taken_off: dict[int, list[tuple[int, int, int]]] = {}
+        """An index by order_id: for each bust of the order its last match number, and the shares
+        and the value of all busts up to it."""
         self.last_numbers = (0, 0, 0)
 
     def remember(self, first_event_seq: int, events: list[Event], last_match_number: int) -> None:
@@ -98,6 +104,7 @@ class Trades:
         """Start a new day under rules 3."""
         self._forget_executions()
         self.busted.clear()
+        self._taken_off.clear()
 
     def _forget_executions(self) -> None:
         self._made.clear()
@@ -108,15 +115,23 @@ class Trades:
         self._forget_executions()
         _, last_number, last_uncounted = self.last_numbers
         self.last_numbers = (last_number, last_match_number, last_uncounted)
-        self.busted = {number: bust for number, bust in self.busted.items() if number > last_number}
+        busted, self.busted, self._taken_off = self.busted, {}, {}
+        for number, bust in busted.items():
+            if number > last_number:
+                self.add_bust(number, bust)
+
+    def add_bust(self, match_number: int, bust: Bust) -> None:
+        self.busted[match_number] = bust
+        for order_id in set(bust.order_ids):
+            sums = self._taken_off.setdefault(order_id, [(0, 0, 0)])
+            _, quantity, value = sums[-1]
+            more = quantity + bust.quantity, value + bust.quantity * bust.price
+            sums.append((bust.last_match_number, *more))
 
     def begin_market_hours(self, last_match_number: int) -> None:
         """Start the statistics of the day."""
         self._forget_executions()
         self.last_numbers = (*self.last_numbers[:2], last_match_number)
-
-    def _executions(self) -> Iterator[Event]:
-        return (event for made in self._made for _, event in _unpacked(made))
 
     def find(self, match_number: int) -> list[tuple[int, Event]]:
         """(event number, OrderExecuted) of both sides, in order; empty for a forgotten or unknown
@@ -132,33 +147,48 @@ class Trades:
             if event[_MATCH_NUMBER] == match_number
         ]
 
-    def of_order(self, order_id: int) -> list[OrderExecuted]:
-        """The remembered executions of an order, in order. O(events kept)."""
-        return [OrderExecuted(*each) for each in self._executions() if each[_ORDER_ID] == order_id]
+    def last_of_order(self, order_id: int) -> OrderExecuted:
+        """The last remembered execution of an order that has one."""
+        events = self._latest_first(_encode(order_id))
+        return OrderExecuted(*next(each for each in events if each[_ORDER_ID] == order_id))
+
+    def _latest_first(self, mentioned: bytes) -> Iterator[Event]:
+        """The executions of the commands that may have these bytes. A search for bytes takes a
+        twentieth of the time of decoding."""
+        for made in reversed(self._made):
+            if isinstance(made[3], tuple) or mentioned in made[3]:
+                yield from (event for _, event in reversed(_unpacked(made)))
 
     def taken_off(self, order_id: int, match_number: int) -> tuple[int, int]:
-        """(shares, value) that busts have removed from an order since this trade. O(busts)."""
-        lost = [
-            (bust.quantity, bust.quantity * bust.price)
-            for bust in self.busted.values()
-            if order_id in bust.order_ids and bust.last_match_number >= match_number
-        ]
-        return sum(quantity for quantity, _ in lost), sum(value for _, value in lost)
+        """(shares, value) that busts have removed from an order since this trade."""
+        sums = self._taken_off.get(order_id)
+        if sums is None:
+            return 0, 0
+        _, quantity, value = sums[bisect_left(sums, (match_number,), lo=1) - 1]
+        return sums[-1][1] - quantity, sums[-1][2] - value
 
-    def prices_of(self, symbol: str, after: int = 0) -> list[int]:
-        """The prices of an instrument's unbusted trades after match number `after`, in trade order.
-        O(events kept)."""
-        of_symbol = (each for each in self._executions() if each[_SYMBOL] == symbol)
-        prices = {each[_MATCH_NUMBER]: each[_LAST_PRICE] for each in of_symbol}
-        return [prices[number] for number in prices if number > after and number not in self.busted]
+    def prices_after(self, after: int, most: int) -> tuple[list[tuple[int, str, int]], int]:
+        """(match number, symbol, price) of the next unbusted trades after match number `after`, in
+        trade order: those of whole commands, until they are `most`. Also the last match number of
+        these commands, or 0 if no others follow."""
+        first = bisect_left(self._made, after + 1, key=_last_match_number)
+        trades: dict[int, tuple[int, str, int]] = {}
+        for place, made in enumerate(islice(self._made, first, None), first + 1):
+            for _, event in _unpacked(made):
+                if (number := event[_MATCH_NUMBER]) > after:
+                    trades[number] = number, event[_SYMBOL], event[_LAST_PRICE]
+            if len(trades) >= most and place < len(self._made):
+                return [each for each in trades.values() if each[0] not in self.busted], made[2]
+        return [each for each in trades.values() if each[0] not in self.busted], 0
 
     def sides_of(self, symbol: str) -> list[tuple[OrderExecuted, OrderExecuted]]:
-        """Both sides of an instrument's unbusted trades, in trade order. O(events kept)."""
-        sides = [
-            OrderExecuted(*each)
-            for each in self._executions()
+        """Both sides of an instrument's last TRADES_CONSULTED unbusted trades, in trade order."""
+        standing = (
+            each
+            for each in self._latest_first(_encode(symbol))
             if each[_SYMBOL] == symbol and each[_MATCH_NUMBER] not in self.busted
-        ]
+        )
+        sides = [OrderExecuted(*each) for each in islice(standing, 2 * TRADES_CONSULTED)][::-1]
         return list(zip(sides[::2], sides[1::2], strict=True))
 
     def rows(self) -> Iterator[tuple[int, int, Executions]]:

@@ -216,6 +216,10 @@ class Listing:
         outside = self.stops, triggered, self.pegs.parked(), self.collected, for_close
         return *resting, *outside, self.in_turn
 
+    @property
+    def order_count(self) -> int:
+        return sum(map(len, self.places()))
+
     def open_orders(self) -> Iterator[Order]:
         return chain(*self.places())
 

@@ -40,10 +40,23 @@ class JobKind(IntEnum):
     STATE_OPENING = 10
     STATE_CLOSING = 11
     SETTLE = 20
+    OPERATE = 40
+    APPLY_ACTION = 41
+    RECEIVE_SHARES = 42
+    RESTATE = 43
+    ASSIGN = 44
+    COVER_FEES = 45
+    WATCH_LOSSES = 46
 
+
+OF_A_TASK: Final = (JobKind.APPLY_ACTION, JobKind.RESTATE, JobKind.ASSIGN, JobKind.COVER_FEES)
+"""The jobs that the handler of an operator's command starts, and for which its task waits."""
 
 OF_AN_INSTRUMENT: Final = frozenset(
     {
+        JobKind.APPLY_ACTION,
+        JobKind.ASSIGN,
+        JobKind.RECEIVE_SHARES,
         JobKind.SETTLE,
     }
 )

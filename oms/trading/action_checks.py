@@ -13,16 +13,16 @@ from oms.accounts.entitlements import (
     ActionKind,
     ActionPrices,
     ActionTerms,
-    entitlement,
     exact_payout,
     payout,
 )
-from oms.accounts.ledger import Position
 from oms.accounts.limits import HIGHEST_VALUE, Scope, Status, clamped
 from oms.accounts.statuses import Party
 from oms.price import HIGHEST_PRICE, format_price
+from oms.state import work
 from oms.state.exchange_state import ExchangeState
 from oms.state.trading_state import CLOSED_STATES, Listing
+from oms.trading.action_survey import Holders, Totals, count_holders
 
 HIGHEST_RATIO_TERM: Final = 10**13
 """The maximum on either side of a ratio: 10,000 with nine decimals."""
@@ -31,6 +31,7 @@ MOST_SHARES: Final = 10_000
 MOST_RECENT_ACTIONS: Final = 100
 """Of one instrument in two trading days. Each is kept for that time, and each bust reads it."""
 
+_LONGEST_PROGRESS: Final = 1_000
 _PLAUSIBLE_SPLIT: Final = 100
 _PENNY_STOCK_BELOW: Final = 5_0000
 _WITH_OTHER_SHARES: Final = (ActionKind.SPIN_OFF, ActionKind.MERGER, ActionKind.RIGHTS)
@@ -46,16 +47,12 @@ def price_after(listing: Listing, terms: ActionTerms, into_price: int, price: in
     return max((price - payout(terms, into_price)) // tick * tick, tick)
 
 
-def prices_of(state: ExchangeState, terms: ActionTerms) -> ActionPrices:
+def no_holders(state: ExchangeState, terms: ActionTerms) -> Holders:
+    """The start of a survey at the present prices, for terms without a `problem_of_form`."""
     listing = state.listings[terms.symbol]
     before, into = listing.mark_price, state.listings[terms.into].mark_price if terms.into else 0
-    return ActionPrices(before, price_after(listing, terms, into, before), into)
-
-
-def holders(state: ExchangeState, symbol: str) -> list[Position]:
-    """The long and short positions in an instrument, by account."""
-    positions = {} if state.ledger is None else state.ledger.securities[symbol].positions
-    return [positions[name] for name in sorted(positions) if positions[name].quantity]
+    prices = ActionPrices(before, price_after(listing, terms, into, before), into)
+    return Holders(prices, listing.day.trade_count)
 
 
 def problem_of_state(listing: Listing) -> str:
@@ -67,16 +64,13 @@ def problem_of_state(listing: Listing) -> str:
     )
 
 
-def problem_of_terms(state: ExchangeState, terms: ActionTerms) -> str:
-    """Why the action is impossible whenever it is applied, or ""."""
-    return (
-        _problem_of_form(state, terms)
-        or _problem_of_value(state, terms)
-        or _problem_of_rights(state, terms)
-    )
+def problem_of_terms(state: ExchangeState, terms: ActionTerms, holders: Holders) -> str:
+    """Why an action without a `problem_of_form` is impossible whenever it is applied, or ""."""
+    return _problem_of_value(state, terms, holders) or _problem_of_rights(state, terms, holders)
 
 
-def _problem_of_form(state: ExchangeState, terms: ActionTerms) -> str:
+def problem_of_form(state: ExchangeState, terms: ActionTerms) -> str:
+    """Why the terms are wrong, whatever the prices and the positions are, or ""."""
     symbol, action, into, new, old, cash = terms
     if action not in tuple(ActionKind):
         return f"{action} is no kind of corporate action"
@@ -107,9 +101,9 @@ def _problem_of_form(state: ExchangeState, terms: ActionTerms) -> str:
     return ""
 
 
-def _problem_of_value(state: ExchangeState, terms: ActionTerms) -> str:
+def _problem_of_value(state: ExchangeState, terms: ActionTerms, holders: Holders) -> str:
     symbol, action, _, new, old, _ = terms
-    listing, recent, prices = state.listings[symbol], state.recent_actions, prices_of(state, terms)
+    listing, recent, prices = state.listings[symbol], state.recent_actions, holders.prices
     price, paid_out = format_price(prices.before), payout(terms, prices.into)
     if action == ActionKind.SPLIT:
         if not listing.tick_size * new <= prices.before * old <= HIGHEST_PRICE * new:
@@ -123,20 +117,19 @@ def _problem_of_value(state: ExchangeState, terms: ActionTerms) -> str:
     if sum(each.terms.symbol == symbol for each in recent.applied) >= MOST_RECENT_ACTIONS:
         return f"{symbol} has had {MOST_RECENT_ACTIONS} actions in two trading days: wait for a day"
     new, old, _ = terms.distribution
-    most = max((abs(each.quantity) for each in holders(state, symbol)), default=0)
+    most = holders.largest
     if most * new // old > HIGHEST_VALUE:
         return f"a position of {most:,} shares would become more than can be counted"
     return ""
 
 
-def _problem_of_rights(state: ExchangeState, terms: ActionTerms) -> str:
+def _problem_of_rights(state: ExchangeState, terms: ActionTerms, holders: Holders) -> str:
     """Refuse what would void outstanding rights, or make more of them than their issue gave."""
     symbol, action, into = terms[:3]
     outstanding = state.recent_actions.rights
     if into in outstanding:
         return f"{into} are rights to {outstanding[into].symbol} already: list a new instrument"
-    held = sum(each.quantity for each in holders(state, into)) if into else 0
-    if action == ActionKind.RIGHTS and held:
+    if holders.held_into:
         return f"accounts hold {into} already: list a new instrument for the rights"
     if action == ActionKind.SPLIT:
         return ""
@@ -145,7 +138,7 @@ def _problem_of_rights(state: ExchangeState, terms: ActionTerms) -> str:
             f"{symbol} are rights, which pay nothing out: apply the action to "
             f"{outstanding[symbol].symbol}"
         )
-    paid_out = exact_payout(terms, prices_of(state, terms).into)
+    paid_out = exact_payout(terms, holders.prices.into)
     for name, rights in outstanding.items():
         if rights.symbol == symbol and (terms.ends_instrument or paid_out > rights.price):
             return (
@@ -156,9 +149,9 @@ def _problem_of_rights(state: ExchangeState, terms: ActionTerms) -> str:
     return ""
 
 
-def doubts_about(state: ExchangeState, terms: ActionTerms) -> list[str]:
+def doubts_about(state: ExchangeState, terms: ActionTerms, holders: Holders) -> list[str]:
     """The reasons for which a possible action is probably a mistake."""
-    doubts = [_doubt_about_value(state, terms, prices_of(state, terms))]
+    doubts = [_doubt_about_value(state, terms, holders)]
     if any(_is_same(each.terms, terms) for each in state.recent_actions.applied):
         doubts.append(f"{terms.symbol} has had the same action on this trading day or the last")
     if terms.into in state.ended:
@@ -173,8 +166,8 @@ def _is_same(one: ActionTerms, other: ActionTerms) -> bool:
     return is_same_ratio and (*one[:3], one.cash) == (*other[:3], other.cash)
 
 
-def _doubt_about_value(state: ExchangeState, terms: ActionTerms, prices: ActionPrices) -> str:
-    symbol, action, into, new, old, cash = terms
+def _doubt_about_value(state: ExchangeState, terms: ActionTerms, holders: Holders) -> str:
+    (symbol, action, into, new, old, cash), prices = terms, holders.prices
     before, paid_out = prices.before, payout(terms, prices.into)
     for_a_share = f"holders get {format_price(paid_out)} for a share at {format_price(before)}"
     if action == ActionKind.SPLIT:
@@ -184,7 +177,7 @@ def _doubt_about_value(state: ExchangeState, terms: ActionTerms, prices: ActionP
             return f"rounding to {format_price(prices.after)} changes all values by more than 1 %"
     elif action == ActionKind.EXPIRY and not cash:
         is_valuable = before >= _PENNY_STOCK_BELOW and symbol not in state.recent_actions.rights
-        return for_a_share if is_valuable and holders(state, symbol) else ""
+        return for_a_share if is_valuable and holders.positions else ""
     elif terms.ends_instrument:
         if not before <= 2 * paid_out <= 4 * before:
             return f"{for_a_share}, which is below half or above twice its price"
@@ -202,39 +195,45 @@ def _doubt_about_value(state: ExchangeState, terms: ActionTerms, prices: ActionP
 
 def action_effect(state: ExchangeState, *fields: Any) -> dict[str, Any]:
     """The answer to a query with the fields of ActionTerms: the `problem` of an impossible action,
-    or what the action would do now. O(positions)."""
-    if tuple(map(type, fields)) != (str, int, str, int, int, int):
+    or what the action would do now. With many accounts the answer is `continue_with`, a text that
+    the next query has as a further field."""
+    types = tuple(map(type, fields))
+    if types[:6] != (str, int, str, int, int, int) or types[6:] not in ((), (str,)):
         raise ValueError(f"the terms of a corporate action are {', '.join(ActionTerms._fields)}")
-    terms = ActionTerms(*fields)
-    if problem := problem_of_terms(state, terms):
+    terms = ActionTerms(*fields[:6])
+    if problem := problem_of_form(state, terms):
         return {"problem": problem}
-    listing, prices = state.listings[terms.symbol], prices_of(state, terms)
-    positions = holders(state, terms.symbol)
+    holders = _resumed(*fields[6:]) if fields[6:] else no_holders(state, terms)
+    holders, _, is_done = count_holders(state, terms, holders, work.UNITS_TOGETHER)
+    if not is_done:
+        return {"continue_with": " ".join(map(str, holders.findings))}
+    if problem := problem_of_terms(state, terms, holders):
+        return {"problem": problem}
+    listing, prices = state.listings[terms.symbol], holders.prices
     return {
         "not_yet": problem_of_state(listing),
-        "doubts": doubts_about(state, terms),
+        "doubts": doubts_about(state, terms, holders),
         "price_before": prices.before,
         "price_after": 0 if terms.ends_instrument else prices.after,
         "into_price": prices.into,
-        "open_orders": sum(map(len, listing.places())),
-        "long": _totals(terms, prices, [each for each in positions if each.quantity > 0]),
-        "short": _totals(terms, prices, [each for each in positions if each.quantity < 0]),
+        "open_orders": listing.order_count,
+        "long": _totals(prices, holders.long),
+        "short": _totals(prices, holders.short),
     }
 
 
-def _totals(terms: ActionTerms, prices: ActionPrices, positions: list[Position]) -> dict[str, int]:
-    outcomes = [entitlement(terms, prices, each.quantity, 0) for each in positions]
-    before, kept = sum(each.quantity for each in positions), sum(e.kept_quantity for e in outcomes)
-    received = sum(each.new_quantity for each in outcomes)
-    cash, in_lieu = sum(each.cash for each in outcomes), sum(e.fraction_cash for e in outcomes)
-    totals = {
-        "positions": len(positions),
-        "shares_before": before,
-        "shares_after": kept,
-        "shares_received": received,
-        "cash": cash,
-        "cash_for_fractions": in_lieu,
-        "value_before": before * prices.before,
-        "value_after": kept * prices.after + received * prices.into + cash + in_lieu,
+def _resumed(text: str) -> Holders:
+    """Raises ValueError or TypeError for a text that no answer has given."""
+    holders = Holders.of(tuple(text[:_LONGEST_PROGRESS].split()))
+    if holders.next_account < 0 or min(holders.prices) < 0 or not holders.prices.before:
+        raise ValueError("the last field must be the continue_with of the previous answer")
+    return holders
+
+
+def _totals(prices: ActionPrices, totals: Totals) -> dict[str, int]:
+    shares = totals.shares_after * prices.after + totals.shares_received * prices.into
+    values = {
+        "value_before": totals.shares_before * prices.before,
+        "value_after": shares + totals.cash + totals.cash_for_fractions,
     }
-    return {name: clamped(value) for name, value in totals.items()}
+    return {name: clamped(value) for name, value in (totals._asdict() | values).items()}

@@ -21,6 +21,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.sessions import Session
 from oms.trading.cancels import continue_cancels, queue_halts
 from oms.trading.margin_calls import count_prices, review
+from oms.trading.restatement import restate_positions
 
 _STATUS_SET: Final = int(EventKind.STATUS_SET)
 _STATUS_OF: Final = {
@@ -36,12 +37,13 @@ def sessions_of(state: ExchangeState, party: Party) -> list[Session]:
     scope, name, _ = party
     if scope == Scope.SESSION:
         return [state.sessions[name]] if name in state.sessions else []
-    return [
-        session
-        for session in state.sessions.values()
-        if scope == Scope.EVERYBODY
-        or name == (session.account.firm if scope == Scope.FIRM else session.account.account)
-    ]
+    if scope == Scope.EVERYBODY:
+        return list(state.sessions.values())
+    accounts = state.accounts_of.get(name, []) if scope == Scope.FIRM else [name]
+    if len(accounts) > len(state.sessions):
+        return [each for each in state.sessions.values() if each.account.firm == name]
+    names = (each for account in accounts for each in state.sessions_of.get(account, ()))
+    return sorted((state.sessions[each] for each in names), key=attrgetter("place"))
 
 
 def put_status(
@@ -52,6 +54,7 @@ def put_status(
     state.statuses.set(party, status, by_firm=by_firm)
     if party.scope == Scope.EVERYBODY and party.symbol in state.ended and status != Status.HALTED:
         state.set_ended(party.symbol, False)
+        restate_positions(state)
     if state.ledger is not None and party.scope == Scope.ACCOUNT and not by_firm:
         state.ledger.frozen.pop((party.name, party.symbol), None)
     events = announce_status(state, party, status, sessions_of(state, party), by_firm=by_firm)
@@ -111,8 +114,8 @@ def watch_limits(state: ExchangeState) -> list[Event]:
         firms = sorted(dict.fromkeys(account.firm for account in accounts), key=_name)
         for sums in (*accounts, *firms):
             for meter in sums.meters:
-                if ledger.sweep and meter.control == DAY_LOSS and sums.scope == Scope.FIRM:
-                    continue  # some of its accounts have the new marks, and others the old ones
+                if meter.control == DAY_LOSS and not ledger.knows_loss_of(sums):
+                    continue
                 used = sums.used(meter.control)
                 has_risen = used > meter.used
                 level = meter.read(used)

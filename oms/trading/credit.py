@@ -39,7 +39,7 @@ def buying_power(ledger: Ledger, account: AccountState, rules: Rules) -> int:
 def worth_at_the_close(account: AccountState) -> int:
     """Cash plus today's positions at the marks of the previous close. O(positions)."""
     held = account.positions.values()
-    return account.cash + sum(each.quantity * each.security.close for each in held)
+    return account.cash + sum(each.quantity * each.close for each in held)
 
 
 def _cautious_equity(account: AccountState) -> int:
@@ -114,7 +114,7 @@ def refusal_of_removal(
         return f"{account.name} has {free:,} {symbol} that no open sale holds, not {shares:,}"
     if account.account_type == _HOUSE:
         return ""
-    value = shares * position.security.close
+    value = shares * position.close
     credit = account.equity
     if rules.withholds_gains:
         confirmed = _cautious_equity(account) - shares * position.low
@@ -123,7 +123,7 @@ def refusal_of_removal(
         credit -= shares * position.mark
     need = 0
     if account.account_type == _MARGIN:
-        rates = position.security.rates
+        rates = position.rates
         freed = position.outcome(True)[1] - rates.initial_long(shares * position.mark)
         sold_short = position.outcome(False)[1]
         need = account.need - position.need + max(freed, sold_short) + account.held_fees()

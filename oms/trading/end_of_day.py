@@ -9,7 +9,7 @@ from oms.trading import reports
 from oms.trading.past_prices import record_close
 from oms.trading.records import state_closing
 from oms.trading.revaluation import close_some_accounts
-from oms.trading.work import Piece, start_job, step_of
+from oms.trading.work import Piece, start_job, step_of, take_turn
 
 
 def end_trading_day(state: ExchangeState) -> list[Event]:
@@ -37,6 +37,9 @@ def end_trading_day(state: ExchangeState) -> list[Event]:
 def _close_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
     """The day ends with the last piece of its last revaluation."""
     assert state.ledger is not None, "nobody counts"
+    for job in ((JobKind.APPLY_ACTION, state.tasks.adjusted), (JobKind.RESTATE, "")):
+        if state.work.has(*job):  # the sweep of an operator's command ends first
+            return take_turn(state, *job, room), ()
     if close_some_accounts(state, state.ledger, room):
         return _end_system_hours(state), None
     return [], ()

@@ -3,19 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from heapq import merge
+from itertools import islice
 from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
 from matching.types import BUY
 from oms.accounts.fee_rates import STANDARD, Schedule
 from oms.accounts.ledger import AccountState
-from oms.accounts.limits import AccountType
+from oms.accounts.limits import AccountType, stored
 from oms.events import CancelReason, Event, EventKind
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
+from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import cancel_open_orders
+from oms.trading.restatement import ACCOUNTS_PER_UNIT
+from oms.trading.work import CANCEL_UNITS, Piece, begin_job, spend, step_of
 
 TIERS_PER_EVENT: Final = 500
+
+_CASH: Final = int(AccountType.CASH)
+_ORDER_UNITS: Final = 2 * CANCEL_UNITS
+_order_id: Final = attrgetter("order_id")
 
 
 def start_fee_day(state: ExchangeState) -> list[Event]:
@@ -28,43 +37,82 @@ def start_fee_day(state: ExchangeState) -> list[Event]:
 
 
 def put_in_force(state: ExchangeState, schedule: Schedule, named: Collection[str]) -> list[Event]:
-    """Give accounts their new tariffs, and cancel the purchases whose higher fees the cash does not
-    cover. Only the `named` accounts may have another tier. O(accounts) if rates change, plus the
-    open orders of accounts that lose some."""
+    """Give accounts their new tariffs, and start to cancel the purchases whose higher fees the cash
+    does not cover. Only the `named` accounts may have another tier.
+
+    All tariffs change in one step, or a trade could pay an old rebate out of a new fee. That is
+    O(accounts) if a tier becomes free or ceases to be."""
     assert state.ledger is not None, "fees need a ledger"
-    fees, accounts = state.ledger.fees, state.ledger.accounts
+    ledger, fees = state.ledger, state.ledger.fees
     events = changes_of(fees.schedule, schedule, named, is_in_force=True)
-    if schedule.rates == fees.schedule.rates:
-        accounts = {name: accounts[name] for name in named}
-    fees.put_in_force(schedule)
-    tiers, tariffs = schedule.tiers, fees.tariffs
-    uncovered: dict[str, AccountState] = {}
-    for name, account in accounts.items():
-        is_checked = account.open_buy and account.account_type == AccountType.CASH
-        held = account.held_fees() if is_checked else 0
-        account.tariff = tariffs.get(tiers.get(name, STANDARD))
-        if is_checked and account.held_fees() > max(held, account.cash - account.held_buys):
-            uncovered[name] = account
-    orders = _purchases_to_cancel(state, uncovered)
-    return events + cancel_open_orders(state, orders, int(CancelReason.FEES_RAISED))
+    if fees.put_in_force(schedule):
+        standard, named = fees.tariffs.get(STANDARD), {*named, *schedule.tiers}
+        for account in ledger.roster:
+            account.tariff = standard
+    for name in named:
+        ledger.accounts[name].tariff = fees.tariff_of(name)
+    if not (events and fees.tariffs and state.last_order_reference_number):
+        return events
+    return events + begin_job(state, JobKind.COVER_FEES, "", (0,))
 
 
-def _purchases_to_cancel(state: ExchangeState, accounts: dict[str, AccountState]) -> list[Order]:
-    """The newest purchases of each account, without which its cash covers the others."""
-    purchases: dict[str, list[Order]] = {name: [] for name in accounts}
-    for session in state.sessions.values() if accounts else ():
-        if (own := purchases.get(session.account.account)) is not None:
-            own += (order for order in session.open_orders.values() if order.side == BUY)
-    canceled: list[Order] = []
-    for name, account in accounts.items():
-        shares = value = 0
-        for order in sorted(purchases[name], key=attrgetter("order_id"), reverse=True):
-            if account.held_buys - value + account.held_fees(-shares, -value) <= account.cash:
+@step_of(JobKind.COVER_FEES)
+def _cover_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
+    """The cursor has the number of the next account, and then how far its orders are done."""
+    assert state.ledger is not None, "fees need a ledger"
+    roster, (first, *within) = state.ledger.roster, cursor
+    events: list[Event] = []
+    place, units = first, 0
+    while place < len(roster) and units + (place - first) // ACCOUNTS_PER_UNIT < room:
+        account = roster[place]
+        if account.open_buy and account.account_type == _CASH and not account.is_called:
+            units += 1
+            if _lacks_cash(account, 0, 0):
+                most = (room - units) // _ORDER_UNITS + 1
+                canceled, visited, within = _cancel_some(state, account, within, most)
+                events += canceled
+                units += _ORDER_UNITS * visited
+                if within:
+                    break
+        place, within = place + 1, []
+    spend(state, units + (place - first) // ACCOUNTS_PER_UNIT)
+    return events, (place, *within) if place < len(roster) else None
+
+
+def _cancel_some(
+    state: ExchangeState, account: AccountState, done: list[Any], most: int
+) -> tuple[list[Event], int, list[Any]]:
+    """Keep the oldest purchases that the cash covers, and cancel the others. `done` has the last
+    order_id so far, and the shares and value of the purchases up to it. Return the events, the
+    number of orders visited, and the next `done`, which is empty after the last order."""
+    after, shares, value = map(int, done or (0, 0, 0))
+    sessions = (state.sessions[name] for name in state.sessions_of[account.name])
+    own = merge(*(each.open_orders_after(after, "") for each in sessions), key=_order_id)
+    orders = list(islice(own, most))
+    beyond: list[Order] = []
+    for order in orders:
+        if order.side == BUY:
+            if state.listings[order.symbol].is_busy:
                 break
-            shares += order.held_qty
-            value += order.held_qty * order.held_price
+            shares, value = shares + order.held_qty, value + order.held_qty * order.held_price
+            if _lacks_cash(account, account.open_buy - shares, account.held_buys - value):
+                beyond.append(order)
+        after = order.order_id
+    is_last = len(orders) < most and (not orders or after == orders[-1].order_id)
+    following = [] if is_last else [after, stored(shares), stored(value)]
+    canceled: list[Order] = []
+    shares = value = 0
+    for order in reversed(beyond):  # fewer may suffice if others have left meanwhile
+        if _lacks_cash(account, shares, value):
+            shares, value = shares + order.held_qty, value + order.held_qty * order.held_price
             canceled.append(order)
-    return canceled
+    events = cancel_open_orders(state, canceled, int(CancelReason.FEES_RAISED))
+    return events, len(orders), following
+
+
+def _lacks_cash(account: AccountState, shares: int, value: int) -> bool:
+    """Whether the cash does not cover the open purchases without so many shares of this value."""
+    return account.held_buys - value + account.held_fees(-shares, -value) > account.cash
 
 
 def changes_of(

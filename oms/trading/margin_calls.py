@@ -38,7 +38,7 @@ def review(state: ExchangeState, ledger: Ledger, account: AccountState) -> list[
     if not state.rules.calls_accounts:
         return []
     calls, name = ledger.calls, account.name
-    reason = _broken_rule(account)
+    reason = _broken_rule(state, account)
     if reason == CallReason.MARGIN and name in calls.unconfirmed:
         return []
     calls.unconfirmed.discard(name)
@@ -74,8 +74,9 @@ def call_facts(ledger: Ledger, account: AccountState) -> tuple[int, ...]:
     return call.reason, *sums, call.since_ns, deadline_ns
 
 
-def _broken_rule(account: AccountState) -> int:
-    """The CallReason of an account, or 0."""
+def _broken_rule(state: ExchangeState, account: AccountState) -> int:
+    """The CallReason of an account, or 0. Orders that the exchange is about to cancel cause no
+    call: sales of the shares from before a corporate action, and purchases after a rise of fees."""
     if account.account_type == _MARGIN:
         lacks = (
             _amount_due(account) > 0 if account.is_called else account.equity < account.maintenance
@@ -83,9 +84,12 @@ def _broken_rule(account: AccountState) -> int:
         return int(CallReason.MARGIN) if lacks else 0
     if account.account_type != _CASH:
         return 0
-    if any(each.open_sell > each.quantity for each in account.positions.values()):
+    uncovered = (each for each in account.positions.values() if each.open_sell > each.quantity)
+    if any(each.quantity < 0 or each.security.symbol != state.tasks.adjusted for each in uncovered):
         return int(CallReason.SHARES)
-    return int(CallReason.CASH) if account.held_buys + account.held_fees() > account.cash else 0
+    is_spared = state.work.has(JobKind.COVER_FEES) and not account.is_called
+    fees = 0 if is_spared else account.held_fees()
+    return int(CallReason.CASH) if account.held_buys + fees > account.cash else 0
 
 
 def _amount_due(account: AccountState) -> int:

@@ -69,7 +69,7 @@ def refusal_of_margin(
         rises = total > account.need + account.held_fees()
         if total > credit and (rises or (shares > 0 and need > 0)):
             return _margin_refused(account, total, credit)
-        least = position.security.rates.min_equity
+        least = position.rates.min_equity
         is_paid = is_buy and account.held_buys + value + fees <= account.cash
         if least and credit < least and not is_paid and (shares > 0 or is_buy):
             facts = f"{account.name}: {format_amount(least)} of equity needed to borrow"
@@ -77,7 +77,7 @@ def refusal_of_margin(
     exposure = max(exposure, other_exposure)
     if exposure <= position.exposure:
         return None
-    of_sector = account.sectors.get(position.security.sector, 0) - position.exposure
+    of_sector = account.sectors.get(position.sector, 0) - position.exposure
     return _refusal_of_exposure(position, exposure, of_sector + exposure, credit)
 
 
@@ -96,10 +96,10 @@ def _refusal_of_exposure(
         if exposure > most:
             facts = f"{account.name} in {security.symbol}: {format_amount(exposure)}"
             return RejectReason.CONCENTRATION_LIMIT, facts, format_amount(most)
-    if limits.max_sector_bps and security.sector:
+    if limits.max_sector_bps and position.sector:
         most = credit * limits.max_sector_bps // BASIS_POINTS
         if of_sector > most:
-            facts = f"{account.name} in {security.sector}: {format_amount(of_sector)}"
+            facts = f"{account.name} in {position.sector}: {format_amount(of_sector)}"
             return RejectReason.SECTOR_LIMIT, facts, format_amount(most)
     return None
 
@@ -112,13 +112,13 @@ def _at_the_mark(position: Position, more_bought: int = 0, more_sold: int = 0) -
     bought = position.quantity + position.open_buy + more_bought
     sold = position.open_sell + more_sold - position.quantity
     exposure = max(abs(bought), abs(sold)) * position.mark
-    return exposure, position.security.rates.initial_long(exposure)
+    return exposure, position.rates.initial_long(exposure)
 
 
 def _refusal_at_the_mark(
     position: Position, side: int, shares: int, rules: Rules
 ) -> Refusal | None:
-    account, sector = position.account, position.security.sector
+    account, sector = position.account, position.sector
     exposure_before, need_before = _at_the_mark(position)
     exposure, need = _at_the_mark(position, *((shares, 0) if side == BUY else (0, shares)))
     if exposure <= exposure_before:
@@ -129,5 +129,5 @@ def _refusal_at_the_mark(
         if total > credit:
             return _margin_refused(account, total, credit)
     held = account.positions.values() if account.limits.max_sector_bps else ()
-    of_sector = sum(_at_the_mark(each)[0] for each in held if each.security.sector == sector)
+    of_sector = sum(_at_the_mark(each)[0] for each in held if each.sector == sector)
     return _refusal_of_exposure(position, exposure, of_sector - exposure_before + exposure, credit)

@@ -14,6 +14,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.trading_state import Listing
 from oms.trading.action_checks import price_after
 from oms.trading.marks import moves_mark
+from oms.trading.restatement import restate_positions
 
 
 def record_close(state: ExchangeState) -> None:
@@ -40,17 +41,19 @@ def correct_past_prices(
     state: ExchangeState, busted: Sequence[ExecutedSide], earlier: Iterable[Sequence[Any]] = ()
 ) -> None:
     """Take back each price that stems from a trade just busted. `earlier` are rows of EarlierTrade.
-    O(events kept) for each instrument in which that happens, and O(positions) for a close."""
+    A corrected close reaches the accounts in pieces."""
     if not state.rules.busts_correct_the_close:
         return
     told = [EarlierTrade(*row) for row in earlier]
+    corrections: dict[str, int] = {}
     for symbol in dict.fromkeys(trade.symbol for trade in busted):
         listing = state.listings[symbol]
         void = [each for each in busted if each.symbol == symbol]
         close = state.closes.mark_of(listing) if state.closes.recent else 0
         _correct_listing(state, listing, void, [each for each in told if each.symbol == symbol])
         if state.ledger is not None and close and close != state.closes.mark_of(listing):
-            _restate_close(state, state.ledger, listing, close)
+            corrections[symbol] = _restate_close(state, state.ledger, listing) - close
+    restate_positions(state, corrections)
 
 
 def _correct_listing(
@@ -131,14 +134,11 @@ def _price_now(state: ExchangeState, trade: ExecutedSide | EarlierTrade) -> int:
     return price
 
 
-def _restate_close(state: ExchangeState, ledger: Ledger, listing: Listing, wrong: int) -> None:
-    """Correct the base of the day's result, and with it the mark: a loss limit must never compare
-    a corrected amount with an uncorrected one."""
+def _restate_close(state: ExchangeState, ledger: Ledger, listing: Listing) -> int:
+    """Correct the previous close, and return it. The mark changes with it: a loss limit must never
+    compare a corrected amount with an uncorrected one."""
     security = ledger.securities[listing.symbol]
+    ledger.keep_terms(security)
     security.close = state.closes.mark_of(listing)
-    for name, quantity in sorted(state.closes.shares.get(listing.symbol, {}).items()):
-        if quantity:
-            account = ledger.accounts[name]
-            account.equity_before += quantity * (security.close - wrong)
-            account.review()
-    security.take_mark(listing.mark_price, state.last_time_ns)
+    security.mark, security.marked_ns = listing.mark_price, state.last_time_ns
+    return security.close

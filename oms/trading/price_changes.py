@@ -40,7 +40,7 @@ def end_instrument(state: ExchangeState, listing: Listing) -> list[Event]:
     """Halt an instrument that has no shares any more, and cancel its orders."""
     listing.held = (int(TradingState.HALTED), "")  # it starts the next day halted
     listing.phase_ends_ns = 0
-    if state.rules.marks_ended_instruments:
+    if state.rules.marks_ended_instruments and listing.symbol not in state.ended:
         state.set_ended(listing.symbol, True)
     return put_status(state, Party(int(Scope.EVERYBODY), "", listing.symbol), int(Status.HALTED))
 

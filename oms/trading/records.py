@@ -133,7 +133,7 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
 
 def _position_rows(account: AccountState) -> list[tuple[str, int, int, int]]:
     return sorted(
-        (symbol, clamped(each.quantity), clamped(each.cost), each.security.mark)
+        (symbol, clamped(each.quantity), clamped(each.cost), each.mark)
         for symbol, each in account.positions.items()
         if each.quantity
     )

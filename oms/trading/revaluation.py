@@ -62,7 +62,7 @@ def revalue(state: ExchangeState) -> list[Event]:
     room = max(room_left(state), 0)
     most = room // POSITION_UNITS
     held = list(islice((each for each in positions if not each.is_empty), most + 1))
-    units = sum(map(_units, held))
+    units = sum(map(position_units, held))
     if units + CALL_UNITS * sum(each.account.is_called for each in held) > room:
         ledger.start_sweep(((each, price, each.close) for each, price in due), now_ns, closes=False)
         return start_job(state, JobKind.REVALUE)
@@ -85,13 +85,15 @@ def _revalue_by_instrument(due: Iterable[tuple[Security, int]], now_ns: int) -> 
         security.set_mark(price, now_ns)
 
 
-def _units(position: Position) -> int:
+def position_units(position: Position) -> int:
     """The cost of revaluing a position, and of reading a limit on the loss afterwards."""
     return POSITION_UNITS * (1 + 2 * position.account.has_loss_limit) + len(position.worst_prices)
 
 
 def _is_busy(state: ExchangeState) -> bool:
-    return state.work.has(JobKind.REVALUE) or state.work.has(JobKind.CLOSE_ACCOUNTS)
+    """Whether a sweep is under way, or an operator's command waits for the end of one."""
+    is_sweeping = state.work.has(JobKind.REVALUE) or state.work.has(JobKind.CLOSE_ACCOUNTS)
+    return is_sweeping or state.tasks.needs_all_accounts
 
 
 @step_of(JobKind.REVALUE)
@@ -136,7 +138,7 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
             if is_behind:
                 position.revalue()
             if position.quantity or not position.is_empty:
-                units += _units(position) if is_behind else 1
+                units += position_units(position) if is_behind else 1
                 has_changed |= is_behind
         if sweep.closes:
             account.end_day()

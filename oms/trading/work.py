@@ -55,6 +55,24 @@ def room_left(state: ExchangeState) -> int:
     return work.UNITS_TOGETHER - state.work.spent(state.last_time_ns)
 
 
+def room_of_a_command(state: ExchangeState) -> int:
+    """The units for the first piece of an operator's command. A small command ends at once, also
+    if jobs have used the budget of the entry."""
+    return max(room_left(state), work.UNITS_TOGETHER // 4, 1)
+
+
+def begin_job(state: ExchangeState, kind: JobKind, subject: str, cursor: Cursor) -> list[Event]:
+    """Like `start_job` for an operator's command, which always gets a first piece."""
+    queue_job(state, kind, subject, cursor)
+    return take_turn(state, kind, subject, room_of_a_command(state))
+
+
+def take_turn(state: ExchangeState, kind: JobKind, subject: str, room: int) -> list[Event]:
+    """Perform a piece of a job, if it waits. A step that must follow another job gives it its own
+    room in this way."""
+    return _take_turn(state, (int(kind), subject), room) if state.work.has(kind, subject) else []
+
+
 def start_job(
     state: ExchangeState, kind: JobKind, subject: str = "", cursor: Cursor = ()
 ) -> list[Event]:

@@ -162,6 +162,7 @@ OF_THE_MARKET: Final = {
     EventKind.APPROVALS_SET,
     EventKind.MARK_RULES_SET,
     EventKind.SHORT_DISKS_SET,
+    EventKind.TASK_PROGRESSED,
     EventKind.MARGIN_RULES_SET,
     EventKind.MARGIN_RATES_SET,
 }

@@ -102,6 +102,7 @@ def test_a_client_is_told_of_everything_but_what_the_gateway_or_another_protocol
         "NUMBERS_REPORTED",
         "MARK_RULES_SET",
         "SHORT_DISKS_SET",
+        "TASK_PROGRESSED",
         "MARGIN_RULES_SET",
         "MARGIN_RATES_SET",
         "FEE_RATES_SET",

@@ -24,10 +24,13 @@ from native.events import PackedEvents
 from oms.commands import CommandKind
 from oms.events import EventKind
 from oms.events.table import decode
+from oms.state import work
 from oms.state_machine import ExchangeStateMachine
 
 COMMANDS = 5_000
 """Of one seed: about twenty trading days."""
+TINY_BUDGET = 40
+"""Of an entry, for the even seeds: corporate actions and revaluations then take many pieces."""
 START_NS = 1_800_000_000 * 10**9
 OF_INTEREST = (EventKind.ORDER_ACCEPTED, EventKind.INSTRUMENT_ADDED)
 
@@ -48,18 +51,20 @@ def search(seed: int, is_compiled: bool, checks_invariants: bool = True) -> Outc
         for number, given in enumerate(islice(players.commands(), COMMANDS)):
             command = given
             now_ns += 10**9 if command[0] == CommandKind.CLOCK_TICK else 10**7
+            events = []
             while command is not None:
                 latest.append((number, command))
                 packed = PackedEvents()
-                machine.apply_packed(pack([command]), now_ns, event_seq, packed)
+                machine.apply_packed(pack([command]), now_ns, event_seq + len(events), packed)
                 digest.update(packed.packed(0, len(packed)))
-                events = list(packed)
-                broker.take(event_seq, now_ns, events, machine.state.ledger)
-                event_seq += len(events)
-                for event in events:
-                    if event[0] in OF_INTEREST:
-                        players.saw(decode(event))
+                events += packed
                 command = machine.continuation()
+                now_ns += command is not None  # each entry has its own budget
+            broker.take(event_seq, now_ns, events, machine.state.ledger)
+            event_seq += len(events)
+            for event in events:
+                if event[0] in OF_INTEREST:
+                    players.saw(decode(event))
             if checks_invariants and number % 1_000 == 999:
                 machine.check_invariants()
     except Exception as error:
@@ -84,7 +89,9 @@ def main() -> int:
     seen, failures = Counter(), 0
     for seed in range(first, first + seeds):
         try:
-            seen += search_both(seed)
+            units = work.UNITS_TOGETHER if seed % 2 else TINY_BUDGET
+            with patch.object(work, "UNITS_TOGETHER", units):
+                seen += search_both(seed)
         except AssertionError as error:
             failures += 1
             print(error, *getattr(error, "__notes__", ()), sep="\n", flush=True)

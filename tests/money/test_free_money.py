@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 from broker import Objection
-from free_money import search, search_both
+from free_money import TINY_BUDGET, search, search_both
 
 from matching.types import OrderType
+from oms.state import work
 from oms.version import CURRENT_RULES
 
 MUST_HAPPEN = (
@@ -27,9 +28,12 @@ CORRECTIONS = {
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
-def test_a_broker_has_no_objection_with_and_without_the_compiled_core(seed):
+def test_a_broker_has_no_objection_with_and_without_the_compiled_core(seed, monkeypatch):
+    if seed % 2 == 0:
+        monkeypatch.setattr(work, "UNITS_TOGETHER", TINY_BUDGET)
     seen = search_both(seed)
     assert [what for what in MUST_HAPPEN if not seen[what]] == []
+    assert seen["TaskProgressed"] or seed % 2
 
 
 @pytest.mark.slow

@@ -195,7 +195,7 @@ def test_the_close_notes_positions_in_pieces_and_follows_a_delivery_between_them
     broker = Broker("50000.00")
     broker.trade("A1", "X1", 100)
     monkeypatch.setattr(work, "UNITS_TOGETHER", 1)
-    machine, now_ns = broker.machine, broker.now_ns
+    machine, now_ns = broker.machine, broker.now_ns + 1
     machine.apply((CommandKind.END_DAY,), now_ns)
     sweep = broker.state.ledger.sweep
     assert 0 < sweep.next_account <= broker.state.ledger.accounts["X"].number

@@ -155,7 +155,7 @@ def test_the_next_day_and_its_locates_wait_for_the_close(small_pieces, command):
     crowd = Crowd()
     small_pieces()
     crowd.do(END_DAY)
-    assert EventKind.TRADING_DAY_ENDED in [event[0] for event in crowd.do(command)]
+    assert EventKind.TRADING_DAY_ENDED in [event[0] for event in crowd.do(command) + crowd.finish()]
     assert not crowd.machine.state.work.has(JobKind.CLOSE_ACCOUNTS)
     located = crowd.machine.state.ledger.accounts["A39"].positions["AAPL"].located
     assert located == (0 if command is OPEN else 7)

@@ -143,7 +143,7 @@ def test_a_short_sale_of_rights_makes_neither_money_nor_shares(exchange, kind, q
     assert (accounts["B"].equity, accounts["Y"].equity) == (money("10000"), 0)
 
 
-@pytest.mark.parametrize(("quantity", "of_m", "of_x"), [(100, 9, 91), (12, 1, 11)])
+@pytest.mark.parametrize(("quantity", "of_m", "of_x"), [(96, 9, 87), (12, 2, 10)])
 def test_short_positions_share_an_exercise_and_pay_for_fractions(exchange, quantity, of_m, of_x):
     exchange.open()
     exchange.trade("Y1", "M1", 10, "4.00", "AAPLR")

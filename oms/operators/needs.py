@@ -1,0 +1,62 @@
+"""What each operator command must have to itself, and therefore what it may wait for.
+
+A command that stops a member or lowers a limit needs nothing, so it never waits.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from oms.accounts.limits import Scope
+from oms.commands import Command, ExecutedSide
+from oms.commands import CommandKind as Kind
+from oms.events.codes import DELISTING_REASON
+from oms.handlers.corporate_actions import terms_in
+from oms.state.exchange_state import ExchangeState
+from oms.state.tasks import LedgerUse, Needs
+
+_NONE, _SOME, _ALL = map(int, LedgerUse)
+_EVERY: Final = ("",)
+_SYMBOL_OF_SIDE: Final = ExecutedSide._fields.index("symbol")
+_BY_KIND: Final[dict[int, Needs]] = {
+    Kind.END_DAY: Needs(_NONE, _EVERY),
+    Kind.SET_PROTECTION: Needs(_NONE, _EVERY),
+    Kind.START_LEDGER: Needs(_SOME, _EVERY),
+    Kind.MOVE_ACCOUNT: Needs(_SOME, _EVERY),
+    Kind.BUST_TRADE: Needs(_ALL, _EVERY),  # finding its instrument would take as long as the bust
+    Kind.ADD_REFERENCE_DATA: Needs(_SOME),
+    Kind.ADJUST_POSITIONS: Needs(_SOME),
+    Kind.TRANSFER_ASSETS: Needs(_SOME),
+    Kind.REVERSE_BOOKING: Needs(_SOME),
+    Kind.SET_ACCOUNT_TYPES: Needs(_SOME),
+    Kind.SET_FEES: Needs(_SOME),
+    Kind.SET_MARGIN_RULES: Needs(_ALL),
+    Kind.SET_MARGIN_RATES: Needs(_ALL),
+    Kind.SET_SECURITIES: Needs(_ALL),
+    Kind.LOCATE_SHARES: Needs(_ALL),  # the close of the accounts clears the locates of its day
+}
+
+
+def needs_of(state: ExchangeState, command: Command) -> Needs:
+    """The needs of a command that has the right number of fields, and is otherwise unchecked."""
+    match command[0]:
+        case Kind.APPROVE_CHANGE:
+            proposal = state.proposals.find(command[1], state.last_time_ns)
+            return needs_of(state, proposal.command) if proposal and command[2] else Needs()
+        case Kind.APPLY_CORPORATE_ACTION | Kind.SPLIT_SHARES | Kind.CONVERT_SHARES:
+            terms, _ = terms_in(command)
+            return Needs(_ALL, tuple(filter(None, (terms.symbol, terms.into))))
+        case Kind.EXERCISE_RIGHTS:
+            rights = state.recent_actions.rights.get(command[2])
+            return Needs(_SOME, (command[2], rights.symbol) if rights else ())
+        case Kind.BUST_TRADES:
+            return Needs(_ALL, tuple(dict.fromkeys(side[_SYMBOL_OF_SIDE] for side in command[1])))
+        case Kind.ADJUST_CASH:  # a deposit may end a call, and fits in anywhere
+            return Needs(_NONE if command[2] > 0 else _SOME)
+        case Kind.CHANGE_INSTRUMENTS:
+            return Needs(_NONE, tuple(row[0] for row in command[1]))
+        case Kind.SET_TRADING_STATE | Kind.RESUME_TRADING:
+            return Needs(_ALL if command[-1] == DELISTING_REASON else _NONE, (command[1],))
+        case Kind.SET_STATUS if command[1] == Scope.EVERYBODY and command[3] in state.ended:
+            return Needs(_ALL, (command[3],))  # it may list the instrument again
+    return _BY_KIND.get(command[0], Needs())

@@ -1,0 +1,163 @@
+"""Operator commands that do not end in their own log entry. See docs/state-machine.md.
+
+Such a command is a task, which passes up to three steps:
+
+1. It waits until it has what it needs (needs.py). Commands with a common need keep their order.
+2. Its survey visits the accounts in pieces, if its checks depend on all of them.
+3. It is checked, and proposed or carried out. The task lasts until the jobs of its handler end.
+
+Most commands pass all steps at once. They are no task, and have no TaskProgressed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+
+from oms.commands import Command, CommandKind
+from oms.events import CancelReason, Event, EventKind
+from oms.events.tasks import TaskStage
+from oms.handlers.account_commands import RefusedError
+from oms.operators.approvals import check_length, with_approval
+from oms.operators.needs import needs_of
+from oms.operators.outcomes import result_of
+from oms.operators.table import DECLARED
+from oms.state.exchange_state import ExchangeState
+from oms.state.tasks import TASKS_MAX, LedgerUse, Needs, Task
+from oms.state.work import OF_A_TASK, Cursor, JobKind
+from oms.trading.blocks import watch_limits
+from oms.trading.work import Piece, queue_job, room_of_a_command, spend, step_of
+
+_SWEEPS: Final = (JobKind.REVALUE, JobKind.CLOSE_ACCOUNTS)
+_START_UNITS: Final = 1_000
+"""The cost of carrying a command out, which may have many rows."""
+_PROBLEM_KEPT: Final = 300
+_NOTES_KEPT: Final = 10
+
+
+def in_turn(state: ExchangeState, command: Command) -> list[Event]:
+    """The handler of all operator commands."""
+    if not state.rules.operates_in_pieces:
+        return with_approval(DECLARED, state, command)
+    check_length(command)
+    tasks, needs = state.tasks, needs_of(state, command)
+    task = Task(state.operator, state.certificate, state.reason, needs, tuple(command))
+    events: list[Event] = []
+    is_ready = _is_free(state, needs, (each.needs for each in tasks.open.values()))
+    if is_ready:
+        task, units, is_ready = _survey(state, task, max(room_of_a_command(state) // 2, 1))
+        if not is_ready:  # a command that is refused at once leaves no trace
+            spend(state, units)
+    if is_ready:
+        events = _carry_out(state, task)
+        task = task._replace(command=(), findings=())
+        if (left := _needs_left(state, needs)) is None:
+            return events
+        task = task._replace(needs=left)
+    elif len(tasks.open) >= TASKS_MAX:
+        raise RefusedError(
+            f"{TASKS_MAX} commands of operators wait for earlier ones, the most that are allowed: "
+            "give this one again when `exchange audit list` shows fewer that are under way"
+        )
+    queue_job(state, JobKind.OPERATE, "", ())
+    return [*events, _progress(tasks.add(task), TaskStage.CONTINUES)]
+
+
+@step_of(JobKind.OPERATE)
+def _operate_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
+    """End the tasks whose work is done, and advance the first one that has its needs."""
+    tasks = state.tasks
+    events: list[Event] = []
+    earlier: dict[Needs, None] = {}
+    for number in list(tasks.open):
+        task = tasks.open[number]
+        has_turn = bool(task.command) and _is_free(state, task.needs, earlier)
+        if has_turn:
+            task, units, is_ready = _survey(state, task, room)
+            spend(state, units + len(tasks.open))
+            if is_ready:
+                events += _start(state, number, task)
+                task = task._replace(command=(), findings=())
+        needs = task.needs if task.command else _needs_left(state, task.needs)
+        if needs is None:
+            del tasks.open[number]
+            events.append(_progress(number, TaskStage.ENDED))
+        else:
+            tasks.open[number] = task._replace(needs=needs)
+            earlier[needs] = None
+        if has_turn:
+            break
+    return events, () if tasks.open else None
+
+
+def _is_free(state: ExchangeState, needs: Needs, earlier: Iterable[Needs]) -> bool:
+    if any(map(needs.meets, earlier)):
+        return False
+    if needs.ledger == LedgerUse.ALL_ACCOUNTS and any(map(state.work.has, _SWEEPS)):
+        return False
+    if "" in needs.symbols:
+        return not state.work.busy
+    listings = (state.listings.get(symbol) for symbol in needs.symbols)
+    return not any(listing is not None and listing.is_busy for listing in listings)
+
+
+def _survey(state: ExchangeState, task: Task, room: int) -> tuple[Task, int, bool]:
+    """Continue the survey of a command, or of the one that it approves. Return the task with the
+    findings, the units that they have cost, and whether they are complete."""
+    command = task.command
+    if command[0] == CommandKind.APPROVE_CHANGE and command[2]:
+        proposal = state.proposals.find(command[1], state.last_time_ns)
+        command = command if proposal is None else proposal.command
+    survey = DECLARED[command[0]].survey
+    if survey is not None:
+        with suppress(RefusedError):  # the check of the command reports the problem
+            findings, units, is_done = survey(state, command, task.findings, room)
+            return task._replace(findings=findings), units, is_done
+    return task._replace(findings=()), 0, True
+
+
+def _carry_out(state: ExchangeState, task: Task) -> list[Event]:
+    state.findings = task.findings
+    try:
+        return with_approval(DECLARED, state, task.command)
+    except RefusedError as problem:
+        return [(int(EventKind.COMMAND_REFUSED), "", str(problem))]
+    finally:
+        state.findings = ()
+
+
+def _start(state: ExchangeState, number: int, task: Task) -> list[Event]:
+    """Carry out a command that has waited, in the name of its operator, and keep its result."""
+    author = state.operator, state.certificate, state.reason
+    state.operator, state.certificate, state.reason = task[:3]
+    events = _carry_out(state, task)
+    state.operator, state.certificate, state.reason = author
+    if state.ledger is not None:
+        events += watch_limits(state)
+    spend(state, _START_UNITS)
+    outcome, problem, change, proposed_by, notes = result_of(events)
+    kept = str(outcome), problem[:_PROBLEM_KEPT], change, proposed_by, notes[: _NOTES_KEPT + 1]
+    state.tasks.keep_result(number, kept)
+    return [_progress(number, TaskStage.STARTS), *events]
+
+
+def _needs_left(state: ExchangeState, needs: Needs) -> Needs | None:
+    """What a command that is carried out still needs for its jobs; None if it has ended. Only
+    one task uses the ledger at a time, so all jobs of tasks are its own."""
+    tasks = state.tasks
+    if not needs.ledger:
+        return None
+    subjects = "", *needs.symbols
+    if any(state.work.has(kind, subject) for kind in OF_A_TASK for subject in subjects):
+        return needs
+    if symbol := tasks.adjusted:
+        is_canceling = state.cancels.waiting.in_lane(CancelReason.CORPORATE_ACTION, None, symbol)
+        if is_canceling or (symbol in state.ended and state.listings[symbol].order_count):
+            return Needs(int(LedgerUse.SOME_ACCOUNTS))
+    tasks.adjusted = ""
+    return None
+
+
+def _progress(number: int, stage: TaskStage) -> Event:
+    return int(EventKind.TASK_PROGRESSED), "", number, int(stage)

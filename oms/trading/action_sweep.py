@@ -1,0 +1,212 @@
+"""The work of a corporate action on the accounts, in pieces. See docs/corporate-actions.md.
+
+The prices of the instrument change at once. A sweep then visits the accounts in the order of their
+definition, and each account changes in one step: until then it has its old shares at the old mark.
+Its equity is therefore right at any time. Both instruments stay busy until the sweep ends.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from oms.accounts.cost import Holding, cost_after, share
+from oms.accounts.entitlements import ActionKind, ActionTerms, entitlement
+from oms.accounts.ledger import AccountState, Ledger, Position, Security
+from oms.accounts.limits import HIGHEST_VALUE
+from oms.events import BookingReason, CancelReason, Event
+from oms.state.exchange_state import ExchangeState
+from oms.state.recent_actions import AppliedAction
+from oms.state.work import Cursor, JobKind
+from oms.trading.account_descriptions import report_positions
+from oms.trading.bookings import book
+from oms.trading.cancels import cancel_for_everybody
+from oms.trading.price_changes import end_instrument
+from oms.trading.restatement import ACCOUNTS_PER_UNIT
+from oms.trading.revaluation import CALL_UNITS, position_units
+from oms.trading.work import Piece, room_of_a_command, spend, start_job, step_of, take_turn
+
+_REASONS: Final[dict[int, BookingReason]] = {
+    ActionKind.SPLIT: BookingReason.SPLIT,
+    ActionKind.DIVIDEND: BookingReason.DIVIDEND,
+    ActionKind.SPIN_OFF: BookingReason.SPIN_OFF,
+    ActionKind.MERGER: BookingReason.MERGER,
+    ActionKind.EXPIRY: BookingReason.MERGER,
+    ActionKind.RIGHTS: BookingReason.RIGHTS_ISSUE,
+}
+_HOLDER_UNITS: Final = 25
+_EVENT_UNITS: Final = 8
+_LIMITS_UNITS: Final = 3
+_POSITIONS_PER_UNIT: Final = 3
+"""The review of an account that has had a booking reads all its positions."""
+
+
+def apply_to_accounts(state: ExchangeState, action: AppliedAction) -> list[Event]:
+    """Book the latest action for all holders, and then cancel the open orders, which refer to the
+    old shares."""
+    terms, ledger = action.terms, state.ledger
+    state.tasks.adjusted = terms.symbol
+    if ledger is None:
+        return _end_orders(state, terms)
+    _change_securities(state, ledger, action)
+    events, following = _apply_some(state, terms.symbol, (), room_of_a_command(state))
+    if following is not None:
+        events += start_job(state, JobKind.APPLY_ACTION, terms.symbol)
+    if terms.into and state.work.has(JobKind.APPLY_ACTION, terms.symbol):
+        events += start_job(state, JobKind.RECEIVE_SHARES, terms.into, (terms.symbol,))
+    return events
+
+
+def _change_securities(state: ExchangeState, ledger: Ledger, action: AppliedAction) -> None:
+    """The previous close moves in proportion to the mark, because an action is no gain of the
+    day."""
+    terms, (before, after, into_price) = action.terms, action.prices
+    security, into = ledger.securities[terms.symbol], ledger.securities.get(terms.into)
+    for each, price in ((security, after), (into, into_price)):
+        if each is not None:
+            ledger.keep_terms(each)
+            each.mark, each.marked_ns = price, state.last_time_ns
+    security.close = after if security.close == before else security.close * after // before
+    if terms.action == ActionKind.SPLIT and security.volume:  # 0 is unknown
+        security.volume = max(terms.in_new_shares(security.volume), 1)
+    if terms.ends_instrument:
+        state.set_ended(terms.symbol, True)
+        if terms.symbol not in state.closes.ended:
+            state.closes.ended.append(terms.symbol)
+    ledger.changing = []
+
+
+@step_of(JobKind.APPLY_ACTION)
+def _apply_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) -> Piece:
+    ledger, action = state.ledger, state.recent_actions.applied[-1]
+    assert ledger is not None, "nobody counts"
+    assert ledger.sweep is not None, "no sweep is under way"
+    terms, sweep, roster = action.terms, ledger.sweep, ledger.roster
+    security, into = ledger.securities[symbol], ledger.securities.get(terms.into)
+    held, held_into = security.positions, {} if into is None else into.positions
+    note = f"{symbol} ended without a payment" if terms.gives_nothing else terms.describe()
+    is_split = terms.action == ActionKind.SPLIT
+    events: list[Event] = []
+    changed: list[Position] = []
+    units, first = 0, sweep.next_account
+    for place in range(first, len(roster)):
+        if units + (place - first) // ACCOUNTS_PER_UNIT >= room:
+            break
+        account, sweep.next_account = roster[place], place + 1
+        if (other := held_into.get(account.name)) is not None:
+            units += _end_period(action, other)
+        if (position := held.get(account.name)) is not None:
+            # A move of the price since the last revaluation is a result of the day. So is the
+            # difference between the mark and the payout of an instrument that ends.
+            result = account.equity - account.equity_before
+            result += position.quantity * (action.prices.before - position.mark)
+            units += _end_period(action, position)
+            if position.quantity:
+                booked = _give_entitlement(state, action, position, into, note, changed)
+                events += booked
+                units += _HOLDER_UNITS + _EVENT_UNITS * len(booked) + _review_units(account)
+            if not terms.ends_instrument:  # other actions only round
+                account.equity_before = account.equity - result
+        if is_split:
+            units += _split_counts(state, account, position, terms)
+    spend(state, units + (sweep.next_account - first) // ACCOUNTS_PER_UNIT)
+    events += report_positions(state, changed)
+    if sweep.next_account < len(roster):
+        return events, ()
+    ledger.end_sweep()
+    return events + _end_orders(state, terms), None
+
+
+@step_of(JobKind.RECEIVE_SHARES)
+def _receive_some(state: ExchangeState, into: str, cursor: Cursor, room: int) -> Piece:
+    """Keep the instrument that holders receive busy. A trade in it would enter the history of some
+    positions before the action, and of others after it, so a bust could not replay it."""
+    job = JobKind.APPLY_ACTION, cursor[0]
+    events = take_turn(state, *job, room)
+    return events, cursor if state.work.has(*job) else None
+
+
+def _end_orders(state: ExchangeState, terms: ActionTerms) -> list[Event]:
+    if terms.ends_instrument:
+        return end_instrument(state, state.listings[terms.symbol])
+    return cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, terms.symbol)
+
+
+def _end_period(action: AppliedAction, position: Position) -> int:
+    """Give a position the new mark, and move its history to the record of the action. Return the
+    units that it has cost."""
+    position.take_terms()
+    account = position.account
+    if position.quantity or position.history:
+        held = Holding(position.quantity, position.cost, position.history or bytearray())
+        action.holdings[account.name, position.security.symbol] = held
+        position.history = bytearray()
+    elif position.is_empty:
+        return 0
+    if not account.may_break_its_rule:
+        return 2 * position_units(position)
+    account.review()
+    return 2 * position_units(position) + CALL_UNITS // 2
+
+
+def _review_units(account: AccountState) -> int:
+    return sum(1 for each in account.positions.values() if each.quantity) // _POSITIONS_PER_UNIT
+
+
+def _give_entitlement(
+    state: ExchangeState,
+    action: AppliedAction,
+    position: Position,
+    into: Security | None,
+    note: str,
+    changed: list[Position],
+) -> list[Event]:
+    """Book the outcome for one holder, and add the positions whose shares change to `changed`."""
+    terms, account, security = action.terms, position.account, position.security
+    reason = BookingReason.EXPIRY if terms.gives_nothing else _REASONS[terms.action]
+    got = entitlement(terms, action.prices, position.quantity, position.cost)
+    more, more_cost = got.kept_quantity - position.quantity, got.kept_cost - position.cost
+    realized = more_cost + got.new_cost + got.cash
+    moved = got.cash, security, more, more_cost
+    book_it = partial(book, state, account, is_result=terms.ends_instrument, note=note)
+    events = book_it(reason, *moved, realized=realized)
+    if more:
+        changed.append(position)
+    if into is not None and got.new_quantity:
+        other = account.position_in(into)
+        other.history = bytearray()
+        changed.append(other)
+        cost = cost_after(other.quantity, other.cost, got.new_quantity, got.new_cost) - other.cost
+        moved = 0, into, got.new_quantity, cost
+        events += book_it(reason, *moved, realized=cost - got.new_cost)
+    if cash := got.fraction_cash:
+        reason = BookingReason.CASH_IN_LIEU
+        events += book_it(reason, cash, security, realized=cash)
+    return events
+
+
+def _split_counts(
+    state: ExchangeState, account: AccountState, position: Position | None, terms: ActionTerms
+) -> int:
+    """Convert everything else of an account that counts shares of the instrument. Return the units
+    that it has cost."""
+    symbol, in_new_shares = terms.symbol, terms.in_new_shares
+    if position is not None:
+        position.located = in_new_shares(position.located)
+        position.sold_short = in_new_shares(position.sold_short)
+        position.traded_qty = in_new_shares(position.traded_qty)
+    at_close = state.closes.shares.get(symbol)
+    if at_close and account.name in at_close:
+        at_close[account.name] = share(at_close[account.name], terms.new_shares, terms.old_shares)
+    limits, guard = account.share_limits(symbol), account.quotes.get(symbol)
+    if guard is None and limits == (HIGHEST_VALUE, HIGHEST_VALUE):
+        return 1
+
+    def new_limit(shares: int) -> int:
+        return shares if shares == HIGHEST_VALUE else min(in_new_shares(shares), HIGHEST_VALUE)
+
+    account.set_share_limits(symbol, *map(new_limit, limits))
+    if guard is not None and guard.rules.max_quantity:
+        most = max(new_limit(guard.rules.max_quantity), 1)  # 0 is no limit
+        guard.rules = guard.rules._replace(max_quantity=most)
+    return _LIMITS_UNITS
