@@ -318,7 +318,7 @@ def test_the_folder_opens_whole_and_again_after_new_snapshots(
             assert await exchange.leader() == node
             await opened.check_events()
             await opened.check_feed()
-        await exchange.verb("snapshot")
+        await exchange.verb("snapshot", "--check")
 
     asyncio.run(while_running(exchange, expected, each_node_serves_it))
     asyncio.run(while_running(exchange, expected, members_continue))
