@@ -11,6 +11,7 @@ from random import Random
 import pytest
 from order_lab import BID, SYMBOLS, in_lab, over_fix
 
+from cluster.storage.database import DamagedDatabase
 from gateway.http.errors import ApiError
 from gateway.web import journal_queries as queries
 from gateway.web import journal_tables as tables
@@ -276,4 +277,30 @@ def test_a_newer_or_damaged_file_is_refused_with_a_remedy(tmp_path, content, tex
     if content:
         path.write_bytes(content)
     with pytest.raises(OSError, match=text):
+        Journal(path, 1)
+
+
+@pytest.mark.parametrize("is_on_loop", [False, True], ids=["in a query", "for a new account"])
+def test_a_row_that_cannot_be_decoded_stops_the_gateway_for_good(tmp_path, is_on_loop):
+    async def enter(lab):
+        await (await lab.start()).trading.enter("ACC1", BID, None)
+
+    async def read():
+        reported = []
+        asyncio.get_running_loop().set_exception_handler(lambda _, found: reported.append(found))
+        with contextlib.closing(Journal(path, 1)) as journal, pytest.raises(DamagedDatabase):  # noqa: PT012
+            if is_on_loop:
+                journal.add_account("ACC1")
+            await journal.read("ACC1", partial(queries.order, key=1))
+        assert "a row cannot be decoded" in str(reported[0]["exception"])
+
+    in_lab(tmp_path, enter)
+    with contextlib.closing(sqlite3.connect(path := tmp_path / "one")) as connection:
+        assert tables.check_journal(connection) > 0
+        connection.execute("UPDATE orders SET state = substr(state, 1, 20)")
+        connection.commit()
+        with pytest.raises(sqlite3.DatabaseError, match="row 1 of orders"):
+            tables.check_journal(connection)
+    asyncio.run(read())
+    with pytest.raises(DamagedDatabase, match="exchange restore BACKUP --process"):
         Journal(path, 1)
