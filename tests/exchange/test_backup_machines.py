@@ -89,7 +89,8 @@ async def damage_and_repair(machines, backup):
     ruin_table(data / MARKET_DATA / file_name(apart.config.marketdata.feed_session), "trades")
     await asyncio.gather(*map(machines.start_apart, (WEB, MARKET_DATA)))
 
-    assert (await machines.market_data("/trades/AAPL"))[0] == 503
+    await machines.market_data("/trades/AAPL")
+    assert (await machines.market_data("/v1/history/AAPL?interval=1h"))[0] == 503
     status, readiness = await machines.market_data("/readyz")
     assert status == 503
     assert "exchange restore BACKUP --process marketdata" in readiness["reason"]
