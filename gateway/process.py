@@ -192,9 +192,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         except ClientRefused as refused:
             if refused.code not in _AHEAD:
                 raise
-            raise ClientRefused(
-                str(self._refused(refused.code, str(refused))), refused.code
-            ) from None
+            raise ClientRefused(f"{refused}.{self._advice(refused.code)}", refused.code) from None
         if not stopped.done():
             self._send_first_commands()
         # The answers to these first commands follow all earlier events.
@@ -251,9 +249,11 @@ class GatewayProcess(ABC, Generic[Settings]):
         logger.info("cluster: %s", state)
         if state is ConnectionState.REFUSED:
             assert self._cluster is not None, "start() comes first"
-            self._fail(self._refused(self._cluster.refusal_code, self._cluster.refusal))
+            code, refusal = self._cluster.refusal_code, self._cluster.refusal
+            problem = f"the cluster refuses gateway {self.settings.gateway_id}: {refusal}"
+            self._fail(RuntimeError(f"{problem}. This process stops.{self._advice(code)}"))
 
-    def _refused(self, code: Refusal | None, refusal: str) -> RuntimeError:
+    def _advice(self, code: Refusal | None) -> str:
         advice = ""
         if code is Refusal.TAKEN_OVER:
             advice = " Each gateway needs its own id"
@@ -265,8 +265,7 @@ class GatewayProcess(ABC, Generic[Settings]):
                 "after a backup was restored, or belongs to another exchange: move it away and "
                 "start this gateway again; FIX clients log on with ResetSeqNumFlag(141)=Y"
             )
-        problem = f"the cluster refuses gateway {self.settings.gateway_id}: {refusal}"
-        return RuntimeError(f"{problem}. This process stops.{advice}")
+        return advice
 
     def _fail(self, error: BaseException) -> None:
         if self._order_entry is not None:

@@ -162,7 +162,8 @@ class TradeHistory:
         return await self._do(read)
 
     async def _find_place(self, first: int) -> None:
-        """Record the messages that the process missed as a gap."""
+        """Remove the trades that a restore or a rescue has undone, and record the messages that
+        the process missed as a gap."""
         stored = await self._do(lambda store: store.next_number) or 1
         deadline_s = time.monotonic() + FEED_WAIT_S
         while True:
@@ -178,6 +179,12 @@ class TradeHistory:
                     await self._do(CandleStore.clear)
                     break
             await asyncio.sleep(INTERVAL_S)
+        while await self._nodes.first_kept() is None:  # which reports the gaps
+            await asyncio.sleep(INTERVAL_S)
+        if (gap := self._nodes.gaps.around(stored - 1)) is not None:
+            log.warning("%s is cut back: %s", self._path, gap.describe("message", stored - 1))
+            await self._do(lambda store: store.cut_back(gap.kept))
+            self.version += 1
         await self._do(lambda store: store.skip(first))
 
     async def _write(self) -> None:

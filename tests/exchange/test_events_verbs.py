@@ -17,6 +17,7 @@ from click.testing import CliRunner
 from test_old_exchange import run, trade
 from test_roles import verb
 
+from cluster.reader import EventReader
 from exchange.cli import cli
 from exchange.config.settings import node_addresses
 from harness.deadlines import scaled
@@ -120,7 +121,8 @@ async def test_the_consumer_of_the_guide_continues_and_notices_a_restore(tmp_pat
     restored = SeparateExchange(local.config)
     try:
         await restored.start()
-        await trade(restored, "OUCH2", "CLIENT2", 1)
+        _, restored_s = await EventReader("test", node_addresses(local.config)).ask("restored_s")
+        await trade(restored, "OUCH2", "CLIENT2", 1, restored_s)
         await run(restored, "market", "halt")
         assert "the exchange was restored or rescued" in await consume()
     finally:

@@ -53,13 +53,13 @@ async def add_members(local, number):
     await run(local, "apply")
 
 
-async def trade(local, user, comp_id, day):
+async def trade(local, user, comp_id, day, restored_s=0):
     """The OUCH user sells one share to the FIX session. Returns the user's messages."""
     seller, reports = OuchTrader(local.config.addresses.ouch, user, "S"), []
     buyer = FixClient(local.config.fix_address(comp_id), comp_id, lambda m, _: reports.append(m))
     await seller.client.start()
     await buyer.start()
-    assert seller.client.session == session_of_day(local.config.ouch.session, day)
+    assert seller.client.session == session_of_day(local.config.ouch.session, day, restored_s)
     seller.client.send(EnterOrder(1, "S", 1, "AAPL", 100_0000, "0", "Y", "P", "N", "N", "a"))
     await wait_for(lambda: seller.accepted[1], "the order rests", 30)
     buyer.send("D", order("b", 1))
