@@ -168,7 +168,7 @@ class TradeHistory:
         deadline_s = time.monotonic() + FEED_WAIT_S
         while True:
             answer = await self._nodes.dates(1)
-            if answer is not None:
+            if answer is not None and await self._nodes.first_kept():  # which brings the gaps
                 self._dates.merge(answer.dates)
                 if answer.next_sequence_number >= stored:
                     break
@@ -178,8 +178,6 @@ class TradeHistory:
                     log.warning(text, self._path, stored, answer.next_sequence_number)
                     await self._do(CandleStore.clear)
                     break
-            await asyncio.sleep(INTERVAL_S)
-        while await self._nodes.first_kept() is None:  # which reports the gaps
             await asyncio.sleep(INTERVAL_S)
         if (gap := self._nodes.gaps.around(stored - 1)) is not None:
             log.warning("%s is cut back: %s", self._path, gap.describe("message", stored - 1))
