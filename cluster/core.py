@@ -20,15 +20,7 @@ from typing import Final, Protocol
 
 from cluster.access import Grant, narrowed
 from cluster.clock import LeaderClock, steady_clock_ns
-from cluster.codec import (
-    GRANT,
-    IDENTIFY,
-    RENUMBER,
-    TOOL_PREFIX,
-    ClientFrame,
-    encode_batch,
-    pack_commands,
-)
+from cluster.codec import GRANT, IDENTIFY, RENUMBER, ClientFrame, pack_commands
 from cluster.consensus.member import Consensus
 from cluster.gaps import Gaps
 from cluster.garbage import EVENTS_PER_COLLECTION
@@ -38,6 +30,7 @@ from cluster.marks import MarkGate, StateHashes
 from cluster.new_history import unrecorded_loss
 from cluster.replica import ClientRecord
 from cluster.runtime import Runtime, Timer
+from cluster.sequencer import Sequencer
 from cluster.service import Command, Service
 from cluster.settings import NodeSettings
 from cluster.snapshots.node_storage import EVENTS, NodeStorage
@@ -46,8 +39,6 @@ from cluster.storage.marker import counts_as_voter, read_marker, remove_marker, 
 from cluster.storage.segment import JournalError
 from cluster.timings import Timings
 
-_FRAME_OVERHEAD_BYTES: Final = 64
-_QUICK_BYTES: Final = 4 << 10
 _RECENT_COMMITS: Final = 4_096
 _SLOWNESS_KNOWN_FOR: Final = 2_000
 """Commands that are applied before `Service.may_take_long` is asked again."""
@@ -74,64 +65,6 @@ class Clients(Protocol):
     def access_changed(self) -> None: ...
 
 
-class Sequencer:
-    """The leader's queue: turns frames into log entries, with one time stamp per entry. Pure.
-
-    An idle cluster sends each command at once; a busy one sends all that arrived in one round trip.
-    When the queue is full the node stops reading from its clients, so no command is dropped.
-    """
-
-    def __init__(self, max_batch_bytes: int, max_pending_bytes: int, rules_version: int) -> None:
-        self._rules_version = rules_version
-        self._max_batch_bytes = max_batch_bytes
-        self._max_pending_bytes = max_pending_bytes
-        self._frames: deque[ClientFrame] = deque()
-        self.pending_bytes = 0
-        self.is_quick = False
-        """Whether the last batch has few commands, and all are those of clients."""
-        self.batches = 0
-
-    def add(self, frame: ClientFrame) -> None:
-        """Queue a frame."""
-        self._frames.append(frame)
-        self.pending_bytes += len(frame.commands) + _FRAME_OVERHEAD_BYTES
-
-    @property
-    def is_full(self) -> bool:
-        """Whether the node must stop reading from clients."""
-        return self.pending_bytes > self._max_pending_bytes
-
-    @property
-    def has_room_again(self) -> bool:
-        """Whether reading may resume. The limit is half the bound, to avoid oscillation."""
-        return self.pending_bytes <= self._max_pending_bytes // 2
-
-    def take_batch(self, now_ns: int) -> bytes | None:
-        """Return the payload of the next log entry, or None. It holds at most `max_batch_bytes`,
-        unless a single frame is larger; the client port limits frames."""
-        if not self._frames:
-            return None
-        taken: list[ClientFrame] = []
-        size = 0
-        while self._frames:
-            frame_bytes = len(self._frames[0].commands) + _FRAME_OVERHEAD_BYTES
-            if taken and size + frame_bytes > self._max_batch_bytes:
-                break
-            taken.append(self._frames.popleft())
-            size += frame_bytes
-        self.pending_bytes -= size
-        self.is_quick = size <= _QUICK_BYTES and all(
-            frame.client_id and not frame.client_id.startswith(TOOL_PREFIX) for frame in taken
-        )
-        self.batches += 1
-        return encode_batch(now_ns, taken, self._rules_version)
-
-    def clear(self) -> None:
-        """Drop all frames. Clients send them again to the next leader."""
-        self._frames.clear()
-        self.pending_bytes = 0
-
-
 class NodeCore:
     """One member of the cluster. Raises JournalError if the folder is another node's.
 
@@ -140,6 +73,7 @@ class NodeCore:
     * `wall_clock_ns` stamps batches. `steady_clock_ns` cannot be set and so reveals clock jumps.
     * `scheduled_commands` returns the commands that are due as time passes.
     * `collect_garbage()` follows each few thousand events, once they are published and released.
+    * `cpu_clock_ns` is the CPU time of this thread. The leader sizes its entries by it.
     """
 
     def __init__(
@@ -157,6 +91,7 @@ class NodeCore:
         rng: random.Random | None = None,
         scheduled_commands: LeaderTask | None = None,
         collect_garbage: Callable[[], None] = lambda: None,
+        cpu_clock_ns: Callable[[], int] = lambda: 0,
     ) -> None:
         self.settings = settings
         self.node_id = settings.node_id
@@ -170,6 +105,9 @@ class NodeCore:
         }
         self.recent_commits: deque[tuple[int, float]] = deque(maxlen=_RECENT_COMMITS)
         """Time stamp of a batch, and when it was committed here, by time.perf_counter."""
+        self.recent_cpu: deque[tuple[int, int]] = deque(maxlen=_RECENT_COMMITS)
+        """Time stamp of a batch, and the leader's `cpu_clock_ns` once it had published it."""
+        self._cpu_clock_ns = cpu_clock_ns
         self.sequencer = Sequencer(
             settings.max_batch_bytes, settings.max_pending_bytes, self.service.rules_version
         )
@@ -406,7 +344,9 @@ class NodeCore:
 
     def _apply_and_publish(self, index: int, term: int, payload: bytes) -> None:
         begun_s = time.perf_counter()
-        batch = self.replica.apply(index, term, payload)
+        cpu_clock_ns = self._cpu_clock_ns if self.raft.is_ready else None
+        begun_cpu_ns = cpu_clock_ns() if cpu_clock_ns else 0
+        batch = self.replica.apply(index, term, payload, cpu_clock_ns)
         self.clock.log_reached(batch.time_ns)
         if self.replica.identity is not self._identity:
             self._identified()
@@ -429,6 +369,10 @@ class NodeCore:
         self.clients.publish(batch, self.replica.last_client_ids)
         for client_id in self.replica.last_gaps:
             self.clients.cut(client_id)  # it says hello again, and sends again what is missing
+        if cpu_clock_ns is not None:
+            cpu_ns = cpu_clock_ns()
+            self.sequencer.measured(self.replica.last_costs, cpu_ns - begun_cpu_ns)
+            self.recent_cpu.append((batch.time_ns, cpu_ns))
         # Behind what clients have sent meanwhile.
         if (more := self.service.continuation()) is not None and self.can_take_more:
             self._submit_own(more)
@@ -576,6 +520,9 @@ class NodeCore:
     def _grace_over(self, client_id: str) -> None:
         self._grace.pop(client_id, None)
         if not self.raft.is_ready or client_id in self.clients.clients:
+            return
+        if self.sequencer.has_frames_of(client_id):  # its loss must not overtake them
+            self.client_left(client_id)
             return
         commands = self.service.lost_client_commands(client_id)
         if commands:

@@ -111,6 +111,7 @@ class Node:
             on_fatal=self._fatal,
             scheduled_commands=self._scheduled_commands,
             collect_garbage=IncrementalGc().collect,
+            cpu_clock_ns=time.thread_time_ns,
         )
         self._space = DiskSpace(self.core, storage, runtime)
         self._port = ClientPort(
@@ -323,6 +324,7 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
     "grants": lambda node: [(name, *grant) for name, grant in node.core.grants.items()],
     "audit": lambda node: node.core.replica.audit(),
     "commits": lambda node: list(node.core.recent_commits),
+    "cpu": lambda node: list(node.core.recent_cpu),
 }
 """Queries without values; cluster/access.py says who may ask them."""
 

@@ -134,6 +134,8 @@ class Replica:
         self._unpacked_commands = 0
         self.last_client_ids: list[str] = []
         """Clients that had a frame in the last applied entry."""
+        self.last_costs: list[tuple[ClientFrame, int]] = []
+        """The frames of the last applied entry with their CPU time, if that was measured."""
         self.last_gaps: list[str] = []
         """Clients whose commands in the last applied entry followed a gap in their numbers."""
 
@@ -152,7 +154,13 @@ class Replica:
         own = ((*each[:-1], self.service.record_now(each.record)) for each in self.actions)
         return list(merge(own, self.service.other_actions(), key=itemgetter(0)))
 
-    def apply(self, log_index: int, term: int, payload: bytes) -> AppliedBatch:
+    def apply(
+        self,
+        log_index: int,
+        term: int,
+        payload: bytes,
+        cpu_clock_ns: Callable[[], int] | None = None,
+    ) -> AppliedBatch:
         """Apply one log entry and return its events (there may be none).
 
         Time never goes back: a new leader's clock may be behind the old one's."""
@@ -166,11 +174,16 @@ class Replica:
         events: list[Event] | PackedEvents = PackedEvents() if self.service.apply_packed else []
         self.last_client_ids = [frame.client_id for frame in batch.frames]
         self.last_gaps.clear()
+        self.last_costs.clear()
+        cpu_ns = cpu_clock_ns() if cpu_clock_ns else 0
         for frame in batch.frames:
             if frame.client_id and frame.first_number == 0:
                 self._open(frame.client_id, frame.incarnation, opening_number(frame))
             else:
                 self._apply_frame(frame, log_index, now_ns, events)
+            if cpu_clock_ns is not None:
+                before_ns, cpu_ns = cpu_ns, cpu_clock_ns()
+                self.last_costs.append((frame, cpu_ns - before_ns))
         first_event_seq = self.next_event_seq
         self.next_event_seq += len(events)
         return AppliedBatch(log_index, term, now_ns, first_event_seq, events, batch.rules)

@@ -10,8 +10,8 @@ from cluster.codec import (
     opening_frame,
     pack_commands,
 )
-from cluster.core import Sequencer
 from cluster.replica import CLIENTS_MAX, Replica
+from cluster.sequencer import Sequencer
 from exchange.service import ExchangeService
 from oms.commands import (
     CommandKind,

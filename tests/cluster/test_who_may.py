@@ -152,6 +152,7 @@ MAY_ASK: Final = {
     "trading_day": WITH_A_ROLE | {"node"},
     "restored_s": WITH_A_ROLE | {"node"},
     "commits": WITH_A_ROLE | {"node"},
+    "cpu": WITH_A_ROLE | {"node"},
     "configuration": WITH_A_ROLE | {"node"},
     "mark": WITH_A_ROLE | {"node"},
     "accounts": {"operator", "page"},
