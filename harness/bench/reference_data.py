@@ -34,7 +34,7 @@ _LISTS: Final = re.compile(r"^\[\[(?:instruments|accounts)\]\]\n(?:[^\[\n].*\n|\
 async def run_reference_data(accounts: int, instruments: int, durability: str) -> Facts:
     """Time of `exchange apply`, and the waits of a client before, during and after it."""
     async with temporary_exchange(with_durability(durability)) as exchange:
-        source = _write_files(exchange.config, accounts, instruments)
+        source = write_larger_files(exchange.config, accounts, instruments)
         probe = _Probe(exchange.config)
         await probe.client.start()
         await probe.waits_during(asyncio.sleep(1))  # warm up
@@ -58,7 +58,7 @@ async def run_reference_data(accounts: int, instruments: int, durability: str) -
     }
 
 
-def _write_files(config: Config, accounts: int, instruments: int) -> Path:
+def write_larger_files(config: Config, accounts: int, instruments: int) -> Path:
     """Write a second configuration whose CSV files have the old members and so many new ones."""
     assert config.source is not None, "a local exchange has a file"
     folder = config.source.parent

@@ -369,6 +369,47 @@ def reference_data(**options: Any) -> Run:
     return run_reference_data(**options)
 
 
+@verb(bench, "stalls", "exchange bench stalls --orders 100000 --only hash,sweep-limit --json")
+@_number("--orders", 1_000_000, 10_000, 5_000_000, "Open orders. One command has a tenth as many.")
+@click.option(
+    "--only",
+    metavar="NAME,...",
+    multiple=True,
+    help="Run only these scenarios; repeatable. A wrong name lists all.",
+)
+@_number("--limit-ms", 25.0, 0.1, 600_000, "Longest wait, in CPU time of the leader.")
+@durability_option
+@json_option
+def stalls(only: tuple[str, ...], as_json: bool, **options: Any) -> int:
+    """How long expensive commands make others wait.
+
+    Runs hashes, snapshots, auctions, sweeps, mass cancels, queries and the commands of operators
+    while another client enters one order after the other in another instrument. Exit 1 if an order
+    waits for longer than the limit, or if a command has not done its work. Needs Linux.
+    """
+    from harness.bench.stalls.run import run_stalls
+    from harness.bench.stalls.scenarios import SCENARIOS
+
+    names = [name.strip() for each in only for name in each.split(",")]
+    if unknown := [name for name in names if name not in SCENARIOS]:
+        known = ", ".join(SCENARIOS)
+        raise click.UsageError(f"there is no scenario {unknown[0]!r}. --only takes: {known}")
+    if not Path("/proc/self/schedstat").exists():
+        raise click.UsageError("this measurement reads /proc/PID/schedstat: run it on Linux")
+    facts = _run(run_stalls(only=names, **options), "stalls")
+    if as_json:
+        print_json(facts)
+    else:
+        keys = ("seconds", "wait_ms", "wait_cpu_ms")
+        results = facts["scenarios"].items()
+        rows = [[name, *(str(each.get(key, "")) for key in keys)] for name, each in results]
+        columns = ["scenario", "took s", "longest wait ms", "in the leader's CPU ms"]
+        print_table(f"stalls with {facts['open_orders']:,} open orders", columns, rows)
+    for problem in facts["problems"]:
+        say(problem)
+    return EXIT_PROBLEM if facts["problems"] else EXIT_OK
+
+
 @_measurement("web", "--rate 2000 --readers 1000 --json")
 @_number("--rate", 2_000, 1, 100_000)
 @_number("--seconds", 8.0, 0.1, 3_600)

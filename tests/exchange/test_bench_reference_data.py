@@ -5,13 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 from exchange.config.file import load
-from harness.bench.reference_data import _write_files
+from harness.bench.reference_data import write_larger_files
 from harness.local import new_local_exchange
 
 
 def test_the_larger_configuration_has_the_old_members_and_the_new_ones(tmp_path: Path) -> None:
     config = new_local_exchange(tmp_path).config
-    larger = load(_write_files(config, 30, 20))
+    larger = load(write_larger_files(config, 30, 20))
     assert (larger.accounts[:-30], larger.instruments[:-20]) == (
         config.accounts,
         config.instruments,
