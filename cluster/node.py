@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Mapping
+from contextlib import contextmanager
+from collections.abc import Generator, Iterator, Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
 import native
+from cluster.clients.long_answers import Steps
 from cluster.clients.port import ClientPort
 from cluster.codec import safe_repr
 from cluster.core import NodeCore
@@ -187,14 +189,9 @@ class Node:
         all nodes by asking each in turn."""
         if sink == "node" and type(request) is tuple and request[:1] in _REQUESTS:
             return self._carry_out(request)
-        try:
-            return self._read(sink, request)
-        except ValueError:
-            raise
-        except Exception as error:
-            _of_queries.warning("a query of %r failed", sink, exc_info=error)
-            text = f"the query failed: {type(error).__name__}; the node's log has the traceback"
-            raise ValueError(text) from error
+        with _bugs_as_refusals(sink):
+            answer = self._read(sink, request)
+        return _guarded(answer) if isinstance(answer, Generator) else answer
 
     def _carry_out(self, request: tuple[Any, ...]) -> int:
         if request == ("snapshot",):
@@ -222,7 +219,8 @@ class Node:
         if not values and kind in _READS:
             return _READS[kind](self)
         if kind in self._queries and all(type(value) in (int, str) for value in values):
-            return self._queries[kind](self.state, *values)
+            query = self._queries[kind]
+            return getattr(query, "steps", query)(self.state, *values)
         raise ValueError(
             f"unknown node query {safe_repr(kind)} with {len(values)} values; there are "
             f"{known_queries(self._service)}"
@@ -317,6 +315,25 @@ class Node:
 
 _REQUESTS: Final = (("snapshot",), ("check",), ("transfer",))
 """Queries that start something."""
+
+
+@contextmanager
+def _bugs_as_refusals(sink: str) -> Iterator[None]:
+    try:
+        yield
+    except ValueError:
+        raise
+    except Exception as error:
+        _of_queries.warning("a query of %r failed", sink, exc_info=error)
+        text = f"the query failed: {type(error).__name__}; the node's log has the traceback"
+        raise ValueError(text) from error
+
+
+def _guarded(steps: Steps) -> Steps:
+    with _bugs_as_refusals("node"):
+        return (yield from steps)
+
+
 _READS: Final[dict[str, Callable[[Node], Any]]] = {
     "ping": lambda node: "pong",
     "exchange": lambda node: node.core.cluster_id,

@@ -125,6 +125,9 @@ class Store:
     ) -> tuple[list[int], int, int]:
         """Session.look_through."""
 
+    def count_open(self, session: int, after: int, through: int, symbol: str, side: int, /) -> int:
+        """Session.count_orders."""
+
     def append_closed(self, session: int, order: Any, /) -> None: ...
     def closed_order(self, session: int, place: int, /) -> Any: ...
     def find_closed(self, session: int, order_id: int, /) -> Any: ...

@@ -39,6 +39,9 @@ class Rules:
         self.works_in_pieces = since_5
         """Large sweeps, chains of stop orders and moves of pegged orders continue in later entries,
         and commands wait for them. A post-only order passes only so many of its own group."""
+        self.bounds_queries = since_5
+        """A long answer counts as work, many users are listed in pieces, and a list of positions
+        says how many it omits."""
         self.replace_may_omit_time_in_force = since_5
         """A ReplaceOrder with SAME_TIME_IN_FORCE keeps the order's time in force."""
 

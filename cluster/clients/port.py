@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
+from functools import partial
 from itertools import chain
 from typing import Any, Final
 
@@ -27,6 +28,7 @@ from cluster.access import (
     names_in,
 )
 from cluster.clients.event_stream import EventStream, Subscriptions, past_events
+from cluster.clients.long_answers import LongAnswers, Steps
 from cluster.clients.readers import Readers, Reading, wanted_kinds
 from cluster.clients.slots import ClientSlots
 from cluster.clients.turns import SLICE_S, Turns
@@ -93,14 +95,15 @@ class ClientPort:
         runtime: Runtime,
         tls: TlsSettings | None = None,
     ) -> None:
-        """`answer(sink, request)` answers a query or raises ValueError with the reason. Raises
-        TlsError."""
+        """`answer(sink, request)` answers a query or raises ValueError with the reason; for a long
+        answer it returns Steps. Raises TlsError."""
         self.host = host
         self.runtime = runtime
         self.events = events
         self.answer = answer
         self.read_commands = reader_of(type(host.service))
         self.turns = Turns(runtime)
+        self.long_answers = LongAnswers(runtime)
         self.has_roles = tls is not None and tls.has_roles
         """Whether roles restrict each name's permissions."""
         self._bind = bind
@@ -239,6 +242,7 @@ class ClientPort:
         self._connections.pop(connection, None)
         self._leaving.pop(connection, None)
         self.slots.leave(connection)
+        self.long_answers.drop(connection)
         if connection.reading is not None:
             self.readers.remove(connection.reading)
         if connection.welcomed and connection.hello is not None:
@@ -439,10 +443,17 @@ class ClientConnection(TcpConnection):
 
     def _query(self, request: Query) -> None:
         try:
-            answer = (FrameKind.ANSWER, request.query_id, True, self._answer(request))
+            answer = self._answer(request)
         except ValueError as error:
-            answer = (FrameKind.ANSWER, request.query_id, False, str(error))
-        self.write(answer)
+            self._reply(request.query_id, False, str(error))
+            return
+        if isinstance(answer, Generator):
+            self._port.long_answers.add(self, answer, partial(self._reply, request.query_id))
+        else:
+            self._reply(request.query_id, True, answer)
+
+    def _reply(self, query_id: int, is_answered: bool, value: Any) -> None:
+        self.write((FrameKind.ANSWER, query_id, is_answered, value))
 
     def _answer(self, request: Query) -> Any:
         assert self.transport is not None
@@ -460,7 +471,8 @@ class ClientConnection(TcpConnection):
                 return self._port.readers.facts(), None
             case (query_id, "node", ("log", str(question), *values)):
                 answer = self._ask_node(Query(query_id, "node", (question, *values)))
-                return self._port.readers.facts(), answer
+                facts = self._port.readers.facts()
+                return _with_facts(facts, answer) if isinstance(answer, Generator) else (facts, answer)
         return self._ask_node(request)
 
     def _ask_node(self, request: Query) -> Any:
@@ -654,6 +666,11 @@ class ClientConnection(TcpConnection):
         assert self.hello is not None
         record = self._host.client_record(self.hello.client_id)
         return 0 if record is None else record.last_number
+
+
+def _with_facts(facts: Any, steps: Steps) -> Steps:
+    """`facts` are those before the first step, so that no row is older than they say."""
+    return facts, (yield from steps)
 
 
 def _with_certificate(commands: bytes, names: Names) -> bytes:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from functools import partial
 from itertools import starmap
 from typing import Any
 
@@ -15,6 +16,7 @@ from exchange.commands.options import acting_verb, cli, config_verb, read_passwo
 from exchange.config.file import Config
 from exchange.output import Table, report, tell, wants_json
 from gateway.http.api_keys import new_key
+from gateway.http.user_directory import has_last_users
 from oms.commands import (
     AddUser,
     AddUserKey,
@@ -108,7 +110,8 @@ def _lines(shown: dict[str, str]) -> list[str]:
 def list_users(config: Config) -> None:
     """Show each user, the account or firm, the role and the ids of the keys."""
     question = QueryUsers(CommandKind.QUERY_USERS, "", secrets.token_hex(8))
-    events = on_nodes(config, admin.submit, question)
+    is_done = partial(has_last_users, request_id=question.request_id)
+    events = on_nodes(config, partial(admin.submit, is_done=is_done), question)
     rows: list[dict[str, Any]] = [
         {"name": user.name, "account": user.account, "role": UserRole(user.role).name.lower()}
         | {"keys": [key_id for key_id, _ in user.keys]}

@@ -5,18 +5,24 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
 from gateway.http.errors import ApiError, Code
 from oms.commands import ChangePassword, Command, CommandKind, EndLogin, QueryUsers
-from oms.events import EventKind, UsersReported
+from oms.events import Event, EventKind, UsersReported
 from oms.state.users import User, Users
 
 CONFIRMATION_S: Final = 5.0
 """How long a request waits for the exchange to confirm a change."""
 _USERS_REPORTED: Final = int(EventKind.USERS_REPORTED)
+
+
+def has_last_users(events: Iterable[Event], request_id: str) -> bool:
+    """Whether the answer to a QueryUsers ends with one of these events."""
+    answers = (UsersReported(*each) for each in events if each[0] == _USERS_REPORTED)
+    return any(each.request_id == request_id and not each.remaining for each in answers)
 
 
 class UserDirectory:
@@ -34,6 +40,7 @@ class UserDirectory:
         self.distrust = ""
         """Why the users may be out of date, so that no credentials are accepted; set by the
         process."""
+        self._awaited = ""  # the id of the last query, until its answer is complete
         self._unanswered: deque[tuple[int, asyncio.Event]] = deque()
 
     @property
@@ -48,7 +55,7 @@ class UserDirectory:
 
         def on_batch(batch: EventBatch) -> None:
             self.on_batch(batch)
-            if batch.answered:
+            if batch.answered and not self.is_listing:
                 answered.set()
 
         cluster = connect(
@@ -69,7 +76,13 @@ class UserDirectory:
     def query(self) -> None:
         """Ask for all users. The answer follows all earlier events."""
         kind = int(CommandKind.QUERY_USERS)
-        self._cluster.submit(QueryUsers(kind, self.owner, secrets.token_hex(8)))
+        self._awaited = secrets.token_hex(8)
+        self._cluster.submit(QueryUsers(kind, self.owner, self._awaited))
+
+    @property
+    def is_listing(self) -> bool:
+        """Whether parts of the last query's answer are still to come."""
+        return bool(self._awaited)
 
     def on_batch(self, batch: EventBatch) -> None:
         """Take the users from a batch, and ignore all other events."""
@@ -77,6 +90,8 @@ class UserDirectory:
             if event[0] == _USERS_REPORTED:
                 users = (User(*row) for row in UsersReported(*event).users)
                 self._put([user for user in users if user.owner == self.owner])
+                if has_last_users([event], self._awaited):
+                    self._awaited = ""
         while self._unanswered and self._unanswered[0][0] <= batch.answered:
             self._unanswered.popleft()[1].set()
 

@@ -117,7 +117,8 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         self._site.accounts.learn_all()
 
     def _has_first_answers(self, cluster: ClusterClient) -> bool:
-        return not (cluster.pending or self._site.accounts.is_learning)
+        site = self._site
+        return not (cluster.pending or site.accounts.is_learning or site.users.is_listing)
 
     async def _on_listening(self, cluster: ClusterClient) -> None:
         with contextlib.suppress(ApiError):  # subscriptions then work while no node leads

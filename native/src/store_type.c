@@ -343,6 +343,26 @@ OF_SESSION(open_window, 5)
     return Py_BuildValue("NKK", found, visited, last);
 }
 
+/* Session.count_orders */
+OF_SESSION(count_open, 4)
+{
+    uint64_t after, through, side, count = 0;
+    Text symbol;
+    PyObject *keeper;
+    if (!as_number(args[0], UINT64_MAX, &after) || !as_number(args[1], UINT64_MAX, &through) ||
+        !as_number(args[3], SELL + 1, &side) || !text_of_str(args[2], &symbol, &keeper))
+        return NULL;
+    bool takes_all = side == 0 && symbol.size == 0;
+    size_t end = open_place_of(session, through + 1);
+    for (size_t i = open_place_of(session, after + 1); i < end; i++) {
+        uint32_t slot = session->open[i].slot;
+        count += slot != NO_SLOT &&
+                 (takes_all || fits_choice(store, record_at(store, slot), args[2], symbol, side));
+    }
+    Py_XDECREF(keeper);
+    return new_unsigned(count);
+}
+
 OF_SESSION(append_closed, 1)
 {
     if (!as_order(args[0]))
@@ -849,7 +869,7 @@ PyTypeObject StoreType = {
         FAST(use_name), FAST(has_name), FAST(target), FAST(bind), FAST(name_count),
         FAST(target_bytes), FAST(names_part), FAST(load_names_part), FAST(next_day),
         FAST(open_order), FAST(set_open), FAST(pop_open), FAST(open_count), FAST(open_ids),
-        FAST(open_window),
+        FAST(open_window), FAST(count_open),
         FAST(append_closed), FAST(closed_order), FAST(find_closed), FAST(pop_closed),
         FAST(closed_count),
         FAST(rest), FAST(take_out), FAST(lower), FAST(rests), FAST(resting_count), FAST(best_price),

@@ -52,6 +52,14 @@ class Statuses:
             for symbol, status in by_symbol.items()
         )
 
+    def parties(self) -> list[tuple[int, str, bool]]:
+        """(scope, name, whether the firm has set them) of all that have statuses."""
+        return list(self._by_party)
+
+    def by_symbol(self, scope: int, name: str, by_firm: bool) -> dict[str, int]:
+        """The statuses of one of the `parties`. The caller must not change them."""
+        return self._by_party.get((scope, name, by_firm), {})
+
     def rows_of(self, scope: int, name: str) -> list[tuple[str, int, bool]]:
         """(symbol, status, whether the firm has set it) of one firm, account or session."""
         return [

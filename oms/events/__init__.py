@@ -620,7 +620,8 @@ class AccountDescribed(NamedTuple):
 
 class PositionListed(NamedTuple):
     """One position in the answer to QueryPositions. The first event has no symbol; its `total` is
-    the number of positions that follow, or -1 if the ledger is disabled."""
+    the number of positions that follow, or -1 if the ledger is disabled. `omitted` counts those
+    that do not fit into one answer."""
 
     kind: int
     owner: str
@@ -635,6 +636,7 @@ class PositionListed(NamedTuple):
     previous_close: int
     total: int
     remaining: int
+    omitted: int = 0
 
 
 class CashAdjusted(NamedTuple):

@@ -28,7 +28,8 @@ class UserRole(IntEnum):
 
 class UsersReported(NamedTuple):
     """The current state of users: one user changed by a command (`request_id` is ""), or part of
-    the answer to QueryUsers, with `remaining` users in later events.
+    the answer to QueryUsers, with at most `remaining` users in later events. The last part has 0,
+    and may come in a later log entry.
 
     `users` are rows of oms.state.users.User. If `owner` is "", their hashes are empty.
     """

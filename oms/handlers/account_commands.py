@@ -25,7 +25,7 @@ from oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
 from oms.accounts.statuses import Party
 from oms.commands import Command
 from oms.events import BookingReason, Event, EventKind
-from oms.handlers.query_commands import in_parts
+from oms.handlers.query_commands import POSITION_UNITS, charge, in_parts
 from oms.price import format_amount
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account
@@ -297,7 +297,9 @@ def query_description(state: ExchangeState, command: Command) -> list[Event]:
     if session is None:
         return []
     positions = () if session.guard is None else session.guard.account.positions.values()
-    return describe_account(state, owner, request_id, (each for each in positions if each.quantity))
+    held = [each for each in positions if each.quantity]
+    charge(state, len(held))
+    return describe_account(state, owner, request_id, held)
 
 
 def query_positions(state: ExchangeState, command: Command) -> list[Event]:
@@ -310,13 +312,14 @@ def query_positions(state: ExchangeState, command: Command) -> list[Event]:
     if state.ledger is None:
         return [(*head, int(AccountType.HOUSE), "", 0, 0, 0, 0, -1, 0)]
     of_account = state.ledger.accounts[account.account]
-    held = sorted(
-        name
-        for name, position in of_account.positions.items()
-        if symbol in ("", name) and position.quantity
-    )[:POSITIONS_LISTED]
+    positions = of_account.positions
+    asked = positions.keys() & {symbol} if symbol else positions
+    found = [name for name in asked if positions[name].quantity]
+    held = sorted(found)[:POSITIONS_LISTED]
+    charge(state, len(found) // 2 + POSITION_UNITS * len(held))
     kind, total = of_account.account_type, len(held)
-    events: list[Event] = [(*head, kind, "", 0, 0, 0, 0, total, total)]
+    omitted = (len(found) - total,) if len(found) > total and state.rules.bounds_queries else ()
+    events: list[Event] = [(*head, kind, "", 0, 0, 0, 0, total, total, *omitted)]
     for place, name in enumerate(held, 1):
         position = of_account.positions[name]
         prices = (position.mark, state.listings[name].previous_close)
@@ -339,6 +342,7 @@ def _account_report(
         active = each.open_buy, each.open_sell, clamped(each.traded_qty)
         if any(held + active):  # a position may have only a locate
             rows.append((symbol, *held, each.mark, *active))
+    charge(state, POSITION_UNITS * len(rows))
     facts = account.account_type, status, True, *sums, account.order_count
     parts = in_parts((*head, *facts), rows, POSITIONS_PER_EVENT)
     if not state.rules.calls_accounts:

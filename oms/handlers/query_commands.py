@@ -2,23 +2,24 @@
 
 A query changes only the session's highest message number, and is answered from the state at its
 position in the log. Answers are bounded, because matching waits while one is built and because the
-events of a log entry travel together.
+events of a log entry travel together. A long answer counts as work of its session.
 
 Unless stated otherwise, an undefined session gets no events.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 from matching.types import BUY, SELL
 from oms.commands import Command
 from oms.events import Event, EventKind, TradingState
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder
+from oms.state.sessions import VISITS_PER_UNIT
 from oms.trading import reports
+from oms.trading.work import spend
 
 ORDERS_PER_PAGE = 500
 """OrderListed events in one answer to QueryOrders: about 30 kB."""
@@ -28,6 +29,14 @@ INSTRUMENTS_PER_EVENT = 50
 
 BOOK_LEVELS_MAX = 500
 """Price levels of each side in one BookReported."""
+
+ORDER_UNITS: Final = 4
+POSITION_UNITS: Final = 2
+"""The work (oms.state.work) of listing one order, and one position."""
+
+_WINDOW: Final = 2_048
+_SMALL_UNITS: Final = 200
+_LISTINGS_PER_UNIT: Final = 5
 
 
 def query_order(state: ExchangeState, command: Command) -> list[Event]:
@@ -44,25 +53,37 @@ def query_order(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_orders(state: ExchangeState, command: Command) -> list[Event]:
-    """Each page collects all matching orders, because `total` and `remaining` count them: O(open
-    orders), with a larger constant if filtered by symbol or side. An index would slow every order
-    entry for a query that is used after a disconnect.
-    """
+    """Each page counts all matching orders for `total` and `remaining`. With a filter that visits
+    all orders of the session. An index would slow every order entry, for a query that is used after
+    a disconnect."""
     _, owner, msg_seq_num, request_id, symbol, side, after_order_id = command
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return []
-    order_ids = session.order_ids_that_fit(symbol, side)
-    first = bisect_right(order_ids, after_order_id)
-    page = [session.open_orders[each] for each in order_ids[first : first + ORDERS_PER_PAGE]]
-    if not page:
+    through = state.last_order_reference_number
+    after = min(max(after_order_id, 0), through)
+    later = session.count_orders(after, through, symbol, side) if side in (0, BUY, SELL) else 0
+    listed = min(later, ORDERS_PER_PAGE)
+    visits = len(session.open_orders) if symbol or side else 0
+    charge(state, visits // VISITS_PER_UNIT + ORDER_UNITS * listed)
+    if not listed:
         nothing = reports.without_order(EventKind.ORDER_LISTED, owner, "", "", symbol, side)
         return [(*nothing, request_id, 0, 0)]
-    total = len(order_ids)
+    total = session.count_orders(0, after, symbol, side) + later
+    order_ids: list[int] = []
+    while len(order_ids) < listed:
+        found, _, after = session.look_through(after, through, _WINDOW, symbol, side)
+        order_ids += found
     return [
-        _described(EventKind.ORDER_LISTED, order, request_id, total, total - place)
-        for place, order in enumerate(page, start=first + 1)
+        _described(EventKind.ORDER_LISTED, session.open_orders[each], request_id, total, later - n)
+        for n, each in enumerate(order_ids[:listed], start=1)
     ]
+
+
+def charge(state: ExchangeState, units: int) -> None:
+    """Count the work for an answer, unless it is a small one."""
+    if units > _SMALL_UNITS and state.rules.bounds_queries:
+        spend(state, units)
 
 
 def _described(kind: EventKind, order: Order, *more: Any) -> Event:
@@ -82,10 +103,18 @@ def query_instruments(state: ExchangeState, command: Command) -> list[Event]:
     _, owner, msg_seq_num, request_id, symbol = command
     if state.session_that_asks(owner, msg_seq_num) is None:
         return []
-    rows = []
-    for listing in state.listings_of(symbol):
-        _, _, *described = reports.instrument_added(listing)
-        rows.append((*described, int(listing.trading_state)))
+    rows = [
+        (
+            each.symbol,
+            each.stock_locate,
+            each.lot_size,
+            each.tick_size,
+            each.instrument.reference_price,
+            int(each.trading_state),
+        )
+        for each in state.listings_of(symbol)
+    ]
+    charge(state, len(rows))
     head = (int(EventKind.INSTRUMENTS_LISTED), owner, request_id, len(rows))
     return in_parts(head, rows, INSTRUMENTS_PER_EVENT)
 
@@ -107,6 +136,7 @@ def query_market_status(state: ExchangeState, command: Command) -> list[Event]:
     if state.session_that_asks(owner, msg_seq_num) is None:
         return []
     states = [listing.trading_state for listing in state.listings.values()]
+    charge(state, len(states) // _LISTINGS_PER_UNIT)
     counts = [states.count(trading_state) for trading_state in TradingState]
     return [(int(EventKind.MARKET_STATUS_REPORTED), owner, request_id, *counts)]
 
@@ -121,4 +151,5 @@ def query_book(state: ExchangeState, command: Command) -> list[Event]:
         return [(*head, False, 0, (), (), ())]
     levels = min(depth, BOOK_LEVELS_MAX) if depth > 0 else BOOK_LEVELS_MAX
     bids, asks = listing.depth(BUY, levels), listing.depth(SELL, levels)
+    charge(state, len(bids) + len(asks))
     return [(*head, True, listing.last_price, tuple(bids), tuple(asks), listing.day.values())]

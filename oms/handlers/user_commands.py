@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterable
+from itertools import islice
+from typing import Any, Final
 
 from oms.commands import Command
 from oms.events import Event, EventKind
@@ -12,8 +14,14 @@ from oms.handlers.query_commands import in_parts
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import ENDED_LOGINS_MAX, USERS_MAX, User, user_problem, web_session
 from oms.trading.records import define_sessions
+from oms.state.work import Cursor, JobKind
+from oms.trading.work import Piece, finish_job, spend, start_job, step_of
 
 USERS_PER_EVENT: Final = 100
+USERS_LISTED_AT_ONCE = 1_000
+_USER_UNITS: Final = 3
+_QUERIES_WAITING_MAX: Final = 1_024
+"""One for each client that the cluster can have. A further query completes them at once."""
 _USERS_REPORTED: Final = int(EventKind.USERS_REPORTED)
 
 
@@ -97,16 +105,44 @@ def change_password(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_users(state: ExchangeState, command: Command) -> list[Event]:
+    """Many users are listed by a job, which answers the queries of one owner in turn."""
     _, owner, request_id = command
     if not state.rules.separates_users:
-        owner, rows = TO_WEB_GATEWAYS, state.users.rows()
-    elif owner in (TO_WEB_GATEWAYS, TO_OPERATIONS_PAGES):
-        rows = tuple(user.row() for user in state.users if user.owner == owner)
-    elif not owner:
-        rows = tuple(_without_hashes(user).row() for user in state.users)
-    else:
+        head = _USERS_REPORTED, TO_WEB_GATEWAYS, request_id
+        return in_parts(head, state.users.rows(), USERS_PER_EVENT)
+    if owner not in (TO_WEB_GATEWAYS, TO_OPERATIONS_PAGES, ""):
         return []
-    return in_parts((_USERS_REPORTED, owner, request_id), rows, USERS_PER_EVENT)
+    if len(state.users) <= USERS_LISTED_AT_ONCE:
+        return in_parts(
+            (_USERS_REPORTED, owner, request_id), _rows(owner, state.users), USERS_PER_EVENT
+        )
+    job, events = (int(JobKind.LIST_USERS), owner), []
+    if len(state.work.waiting.get(job, ())) > _QUERIES_WAITING_MAX:
+        events = finish_job(state, JobKind.LIST_USERS, owner)
+    cursor = (*state.work.waiting.get(job, (0,)), request_id)
+    return events + start_job(state, JobKind.LIST_USERS, owner, cursor)
+
+
+@step_of(JobKind.LIST_USERS)
+def _list_some(state: ExchangeState, owner: str, cursor: Cursor, room: int) -> Piece:
+    """The cursor is the place in the list of users, and the ids of the unanswered queries. Each row
+    has the present state of its user, so it is never older than an event before it."""
+    place, request_id, *later = cursor
+    count = min(room // _USER_UNITS + 1, len(state.users) - place)
+    spend(state, _USER_UNITS * count)
+    rows = _rows(owner, islice(state.users, place, place + count))
+    unseen = len(state.users) - place - count
+    parts = in_parts((_USERS_REPORTED, owner, request_id), rows, USERS_PER_EVENT)
+    if not unseen:
+        return parts, (0, *later) if later else None
+    events = [(*head, left + unseen, some) for *head, left, some in parts if some]
+    return events, (place + count, request_id, *later)
+
+
+def _rows(owner: str, users: Iterable[User]) -> list[tuple[Any, ...]]:
+    if owner:
+        return [user.row() for user in users if user.owner == owner]
+    return [_without_hashes(user).row() for user in users]
 
 
 def _without_hashes(user: User) -> User:

@@ -218,6 +218,9 @@ class CompactSession(Session):
     def look_through(self, after: int, through: int, most: int, symbol: str, side: int) -> Window:
         return Window(*self._store.open_window(self._number, after, through, most, symbol, side))
 
+    def count_orders(self, after: int, through: int, symbol: str, side: int) -> int:
+        return self._store.count_open(self._number, after, through, symbol, side)
+
     def known_order(self, order_id: int) -> Order | None:
         order: Order | None = self._store.open_order(self._number, order_id)
         return order or self._store.find_closed(self._number, order_id)

@@ -43,6 +43,13 @@ class _Block(NamedTuple):
             fits = map(and_, of_symbol, fits) if side else of_symbol
         return list(compress(order_ids, fits))
 
+    def count_fitting(self, start: int, end: int, symbol: str, side: int) -> int:
+        if symbol and side:
+            return len(self.fitting(start, end, symbol, side))
+        if symbol:
+            return self.symbols[start:end].count(symbol)
+        return self.buys[start:end].count(side == BUY) if side else end - start
+
 
 class OpenOrders(dict[int, Order]):
     """Orders by order_id, in entry order, with an index that finds the orders after any order_id in
@@ -102,6 +109,16 @@ class OpenOrders(dict[int, Order]):
             if end < len(order_ids):
                 break
         return Window(found, visited, last)
+
+    def count(self, after: int, through: int, symbol: str, side: int) -> int:
+        """See `Session.count_orders`."""
+        found = 0
+        for block in self._blocks_from(after):
+            start, end = (bisect_right(block.order_ids, each) for each in (after, through))
+            found += block.count_fitting(start, max(start, end), symbol, side)
+            if end < len(block.order_ids):
+                break
+        return found
 
     def _blocks_from(self, order_id: int) -> Iterator[_Block]:
         first = max(bisect_right(self._firsts, order_id) - 1, 0)

@@ -10,6 +10,9 @@ from typing import Any, NamedTuple
 from oms.state.exchange_state import ExchangeState
 from oms.state.protection_rules import InstrumentProtection, ProtectionRules
 from oms.state.reference_data import Account, Instrument, SessionDefinition
+from oms.state.sessions import Session
+from oms.state.steps import Steps, Stepwise, mapped
+from oms.state.trading_state import Listing
 
 
 class ReplicatedConfiguration(NamedTuple):
@@ -34,19 +37,26 @@ class ReplicatedConfiguration(NamedTuple):
         )
 
 
-def replicated_configuration(state: ExchangeState) -> ReplicatedConfiguration | None:
-    """None before the first entry of the log. O(instruments, accounts, sessions)."""
+@Stepwise
+def replicated_configuration(state: ExchangeState) -> Steps[ReplicatedConfiguration | None]:
+    """None before the first entry of the log. It has the entries that exist at its first step."""
     if not state.is_loaded:
         return None
-    listings = state.listings.values()
-    present = (session for session in state.sessions.values() if not session.is_removed)
-    sessions = [(session.name, session.account.account) for session in present]
-    protections = []
-    for each in listings:
-        band = each.protection
-        widths = (0, 0) if band is None else (band.luld_bps, band.volatility_bps)
-        protections.append((each.symbol, *widths, each.index_weight))
-    instruments = [listing.instrument for listing in listings]
-    return ReplicatedConfiguration.of_values(
-        (instruments, state.accounts.values(), sessions, state.protection, protections)
+    listings, accounts = list(state.listings.values()), tuple(state.accounts.values())
+    instruments = tuple(listing.instrument for listing in listings)
+    sessions = yield from mapped(_definition, state.session_list)
+    protections = yield from mapped(_protection, listings)
+    present = tuple(filter(None, sessions))
+    return ReplicatedConfiguration(
+        instruments, accounts, present, state.protection, tuple(protections)
     )
+
+
+def _definition(session: Session) -> SessionDefinition | None:
+    return None if session.is_removed else SessionDefinition(session.name, session.account.account)
+
+
+def _protection(listing: Listing) -> InstrumentProtection:
+    band = listing.protection
+    widths = (0, 0) if band is None else (band.luld_bps, band.volatility_bps)
+    return InstrumentProtection(listing.symbol, *widths, listing.index_weight)

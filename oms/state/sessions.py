@@ -7,7 +7,6 @@ from collections.abc import Iterator, MutableMapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol, cast
 
-from matching.types import BUY, SELL
 from oms.accounts.ledger import SessionGuard
 from oms.events import OrdStatus
 from oms.state.expiries import Expiries
@@ -96,12 +95,10 @@ class Session:
         O(log(open orders) + most)."""
         return cast(OpenOrders, self.open_orders).window(after, through, most, symbol, side)
 
-    def order_ids_that_fit(self, symbol: str, side: int) -> list[int]:
-        """Return the order_ids that `look_through` selects from all open orders; none for another
-        side. O(open orders)."""
-        if side not in (0, BUY, SELL):
-            return []
-        return self.look_through(0, _HIGHEST_ID, _HIGHEST_ID, symbol, side).order_ids
+    def count_orders(self, after: int, through: int, symbol: str, side: int) -> int:
+        """The number of orders that `look_through` would select without a bound. It makes no object
+        of any, and without a filter it visits none."""
+        return cast(OpenOrders, self.open_orders).count(after, through, symbol, side)
 
     def open_orders_after(self, order_id: int, symbol: str) -> Iterator[Order]:
         """Yield the open orders for `symbol` ("": all) that were entered after `order_id`."""

@@ -47,6 +47,7 @@ class JobKind(IntEnum):
     ASSIGN = 44
     COVER_FEES = 45
     WATCH_LOSSES = 46
+    LIST_USERS = 60
 
 
 OF_A_TASK: Final = (JobKind.APPLY_ACTION, JobKind.RESTATE, JobKind.ASSIGN, JobKind.COVER_FEES)

@@ -3,6 +3,7 @@ never blocks a node for long."""
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import chain, islice
 from typing import Any, Final
 
@@ -22,6 +23,7 @@ from oms.accounts.sums import DAY_LOSS, DaySums
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument
+from oms.state.steps import Steps, Stepwise, mapped
 from oms.trading.account_checks import available_cash
 from oms.trading.margin_facts import payout_facts
 
@@ -162,12 +164,14 @@ def positions_page(state: ExchangeState, name: str, first: int) -> dict[str, Any
     return {"total": len(held), "positions": list(map(_fitting, rows))}
 
 
-def risk_facts(state: ExchangeState, scope: int, name: str) -> dict[str, Any]:
+@Stepwise
+def risk_facts(state: ExchangeState, scope: int, name: str) -> Steps[dict[str, Any]]:
     """The effective limits of a firm or an account, the limits of each setter, and the usage."""
     ledger = state.ledger
     known = None if ledger is None else ledger.sums_of(scope).get(name)
     if ledger is None or known is None:
         return {"is_counted": ledger is not None, "is_known": False}
+    loss = yield from day_loss.steps(ledger, known)
     return {
         "is_counted": True,
         "is_known": True,
@@ -177,7 +181,7 @@ def risk_facts(state: ExchangeState, scope: int, name: str) -> dict[str, Any]:
             for setter, limits in ledger.limits.get((scope, name), {}).items()
             if limits != NO_LIMITS
         },
-        "used": _fitting(_of_day(known) | {"day_loss": day_loss(ledger, known)}),
+        "used": _fitting(_of_day(known) | {"day_loss": loss}),
         "limits_after_splits": [
             _split_limits(symbol, *limits)
             for symbol, limits in (
@@ -199,11 +203,13 @@ def _split_limits(symbol: str, most_long: int, most_short: int) -> dict[str, Any
     }
 
 
-def day_loss(ledger: Ledger, sums: DaySums) -> int:
+@Stepwise
+def day_loss(ledger: Ledger, sums: DaySums) -> Steps[int]:
     """The loss of the day; 0 after a gain. O(accounts) for a firm without a limit on it."""
     if sums.limits.max_day_loss:
         return sums.used(DAY_LOSS)
-    return max(sum(each.equity_before - each.equity for each in ledger.accounts_in(sums)), 0)
+    losses = yield from mapped(lambda each: each.equity_before - each.equity, ledger.accounts_in(sums))
+    return max(sum(losses), 0)
 
 
 def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
@@ -237,15 +243,17 @@ def _limits(limits: Limits) -> dict[str, int]:
     return {name: value for name, value in limits._asdict().items() if value}
 
 
-def status_rows(state: ExchangeState) -> list[dict[str, Any]]:
+@Stepwise
+def status_rows(state: ExchangeState) -> Steps[list[dict[str, Any]]]:
     """The parties that an operator, a limit or a firm's risk user has restricted."""
-    return [
-        {
-            "scope": Scope(scope).name.lower(),
-            "name": name,
-            "symbol": symbol,
-            "status": Status(status).name,
-            **({"set_by": "firm"} if by_firm else {}),
-        }
-        for scope, name, symbol, status, *by_firm in state.statuses.rows()
-    ]
+    rows: list[dict[str, Any]] = []
+    for scope, name, by_firm in state.statuses.parties():
+        by_symbol = state.statuses.by_symbol(scope, name, by_firm)
+        rows += yield from mapped(partial(_status_row, scope, name, by_firm), by_symbol.items())
+    return rows
+
+
+def _status_row(scope: int, name: str, by_firm: bool, entry: tuple[str, int]) -> dict[str, Any]:
+    symbol, status = entry
+    row = {"scope": Scope(scope).name.lower(), "name": name, "symbol": symbol}
+    return row | {"status": Status(status).name} | ({"set_by": "firm"} if by_firm else {})

@@ -88,8 +88,9 @@ def announce_status(
 def withdraw_orders(state: ExchangeState, sessions: list[Session], symbol: str) -> list[int]:
     """Keep the open orders of these sessions in an instrument ("": all) from trading, and queue
     their cancels. Return their number for each session. `continue_cancels` must follow."""
+    through = state.last_order_reference_number
     counts = [
-        len(session.order_ids_that_fit(symbol, 0) if symbol else session.open_orders)
+        session.count_orders(0, through, symbol, 0) if symbol else len(session.open_orders)
         for session in sessions
     ]
     queue_halts(state, [session.name for session in compress(sessions, counts)], symbol)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from oms.accounts.limits import NO_LIMITS, OF_FIRMS, Limits, Scope, Setter, Status, clamped
@@ -16,6 +16,8 @@ from oms.trading.margin_calls import call_facts
 ACCOUNTS_PER_PAGE: Final = 100
 ACCOUNTS_ADDED_UP = 5_000
 """Accounts in one part of a firm's totals."""
+_CALLS_COST: Final = 10
+"""Finding and sorting one call takes as long as checking this many accounts."""
 
 
 def firm_facts(
@@ -59,11 +61,14 @@ def _accounts(
     state: ExchangeState, firm: str, start: str, after: str, limit: int, only_called: int = 0
 ) -> dict[str, Any]:
     """The accounts whose names have this `start` and follow `after`, by name. `only_called`
-    selects those with a call, and costs O(calls of all firms)."""
+    selects those with a call, from the calls of all firms or the accounts of this one."""
     names = state.accounts_of.get(firm, [])
     if only_called:
-        called = () if state.ledger is None else state.ledger.calls.open
-        names = sorted(name for name in called if state.accounts[name].firm == firm)
+        called: Collection[str] = () if state.ledger is None else state.ledger.calls.open
+        if len(called) * _CALLS_COST < len(names):
+            names = sorted(name for name in called if state.accounts[name].firm == firm)
+        else:
+            names = list(filter(called.__contains__, names))
     lowest = bisect_left(names, start)
     end = bisect_right(names, start, key=lambda name: name[: len(start)])
     first = max(lowest, bisect_right(names, after))

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from oms.events import AuctionIndicated, TradingState
 from oms.state.exchange_state import ExchangeState
+from oms.state.steps import Steps, Stepwise, mapped
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import AUCTIONS, Listing
 from oms.trading.auctions import indicate
 
 
-def market_status(state: ExchangeState) -> dict[str, Any]:
+@Stepwise
+def market_status(state: ExchangeState) -> Steps[dict[str, Any]]:
     """Return the status as plain values. O(instruments), plus O(orders) of each in an auction.
 
     * `time_ns`: the time of the last command.
@@ -26,6 +29,7 @@ def market_status(state: ExchangeState) -> dict[str, Any]:
 
     States are TradingState names. Prices are in 1/10,000, or 0 for none.
     """
+    instruments = yield from mapped(partial(_instrument, state), state.listings.values(), 1)
     day = state.trading_day
     next_phase = day.next_phase
     return {
@@ -39,7 +43,7 @@ def market_status(state: ExchangeState) -> dict[str, Any]:
             (number, day.begins_ns[number], TradingState(day.phases[number][1]).name)
             for number in range(day.begun, len(day.phases))
         ],
-        "instruments": [_instrument(state, listing) for listing in state.listings.values()],
+        "instruments": instruments,
     }
 
 

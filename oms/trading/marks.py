@@ -49,7 +49,7 @@ def moves_mark(
 
 def mark_facts(state: ExchangeState) -> dict[str, Any]:
     """The setting, and the instruments whose last price is furthest from their mark price.
-    O(instruments and accounts)."""
+    O(instruments)."""
     apart = [each for each in state.listings.values() if each.mark_price != each.auction_reference]
 
     def distance_bps(listing: Listing) -> int:
@@ -61,5 +61,5 @@ def mark_facts(state: ExchangeState) -> dict[str, Any]:
         for each in nlargest(INSTRUMENTS_LISTED, apart, key=distance_bps)
     ]
     setting = {"is_counted": state.ledger is not None, "min_value": state.mark_rules.min_value}
-    setting["firms"] = len({account.firm for account in state.accounts.values()})
+    setting["firms"] = len(state.accounts_of)
     return setting | {"total": len(apart), "instruments": rows}

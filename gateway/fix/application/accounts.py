@@ -26,7 +26,7 @@ COLLATERAL_ACK: Final = "BG"
 NOT_AUTHORIZED: Final = 3  # PosReqResult(728)
 NOT_SUPPORTED: Final = 4
 _VALID, _NONE_FOUND = 0, 2
-_COMPLETED, _REJECTED = 0, 2  # PosReqStatus(729)
+_COMPLETED, _WITH_WARNINGS, _REJECTED = 0, 1, 2  # PosReqStatus(729)
 _THEORETICAL: Final = 2  # SettlPriceType(731)
 _ASSIGNED: Final = 3  # CollStatus(910)
 _INQUIRY_REJECTED, _OTHER = 4, 99  # CollInquiryStatus(945), CollInquiryResult(946)
@@ -72,8 +72,15 @@ def positions(event: Event, event_seq: int, transact_time: str) -> Message:
             refused = f"727=0\x01728={NOT_SUPPORTED}\x01729={_REJECTED}\x01"
             return POSITIONS_ACK, f"{head}{refused}{whose}58={NOT_COUNTED}\x01"
         result = _VALID if listed.total else _NONE_FOUND
-        found = f"727={listed.total}\x01728={result}\x01729={_COMPLETED}\x01"
-        return POSITIONS_ACK, f"{head}{found}{whose}"
+        status, warning = _COMPLETED, ""
+        if listed.omitted:
+            status = _WITH_WARNINGS
+            warning = (
+                f"58=The first {listed.total} of {listed.total + listed.omitted} positions follow; "
+                "request the others by Symbol(55)\x01"
+            )
+        found = f"727={listed.total}\x01728={result}\x01729={status}\x01"
+        return POSITIONS_ACK, f"{head}{found}{whose}{warning}"
     long, short = max(listed.quantity, 0), max(-listed.quantity, 0)
     value = format_amount(listed.quantity * listed.mark).replace(",", "")
     return POSITION_REPORT, (

@@ -1,0 +1,48 @@
+"""Reads whose cost grows with the state, divided into steps.
+
+A node runs the steps between other work (cluster/clients/long_answers.py), so the state may change
+between any two of them. A read must therefore copy a container before it iterates over it. Each row
+of its answer is consistent in itself, but later rows may be from later log entries.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterable
+from typing import Final, Generic, ParamSpec, TypeAlias, TypeVar
+
+Arguments = ParamSpec("Arguments")
+Answer = TypeVar("Answer")
+Item = TypeVar("Item")
+
+Steps: TypeAlias = Generator[None, None, Answer]
+
+_ITEMS_PER_STEP: Final = 100
+
+
+class Stepwise(Generic[Arguments, Answer]):
+    """Decorates a generator that yields after each step and returns the answer. A call runs all
+    steps at once; `steps` is the generator function itself."""
+
+    def __init__(self, steps: Callable[Arguments, Steps[Answer]]) -> None:
+        self.steps = steps
+        self.__doc__ = steps.__doc__
+
+    def __call__(self, *values: Arguments.args, **options: Arguments.kwargs) -> Answer:
+        steps = self.steps(*values, **options)
+        while True:
+            try:
+                next(steps)
+            except StopIteration as end:
+                answer: Answer = end.value
+                return answer
+
+
+def mapped(
+    function: Callable[[Item], Answer], items: Iterable[Item], per_step: int = _ITEMS_PER_STEP
+) -> Steps[list[Answer]]:
+    """The results of `function` for the items as they are now."""
+    copied, results = list(items), list[Answer]()
+    for first in range(0, len(copied), per_step):
+        results += map(function, copied[first : first + per_step])
+        yield
+    return results
