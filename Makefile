@@ -46,7 +46,7 @@ LOCK := uv pip compile --quiet --no-config --universal --python-version 3.11 --g
   --custom-compile-command "make lock"
 
 .DEFAULT_GOAL := help
-.PHONY: help install compiled .compiler wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-backups test-money fuzz test-browser check bench bench-report bench-smoke bench-peers simulate mutation chaos soak docker-test interop lock audit clean
+.PHONY: help install compiled .compiler wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-backups test-money fuzz test-browser check bench bench-report bench-smoke bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
 
 help:  ## list the targets
 	@awk -F':[^#]*## +' '/^[a-z-]+:[^#]*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -172,9 +172,13 @@ bench: $(VENV)/.runtime  ## every measurement, and a line in HISTORY (TRIALS=20)
 bench-report: $(VENV)/.bench  ## the last run of HISTORY as a page with plots: bench.html
 	$(BIN)/exchange bench report $(HISTORY) --html bench.html
 
-bench-smoke: $(VENV)/.runtime  ## a second over each protocol: is anything lost?
+bench-smoke: $(VENV)/.runtime  ## a second over each protocol, and each expensive command: is anything lost?
 	$(BIN)/exchange bench all --smoke
 	$(BIN)/exchange bench growth --orders 100
+	$(BIN)/exchange bench stalls --orders 10000 --limit-ms 250
+
+bench-stalls: $(VENV)/.runtime  ## a million open orders: no command may make others wait for 25 ms
+	$(BIN)/exchange bench stalls $(ARGS)
 
 bench-peers: $(VENV)/.peers  ## Aeron, QuickFIX/J, etcd, NATS ... for the same work
 	$(BIN)/python -m bench.peers --seconds $(BENCH_SECONDS) $(ARGS)

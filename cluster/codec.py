@@ -61,6 +61,10 @@ _LENGTH = struct.Struct(">I")
 
 # Produces the same bytes as msgpack.packb, faster: every node packs every event.
 _encode = msgspec.msgpack.Encoder().encode
+_decode_items = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
+
+Packed = msgspec.Raw
+"""A value that is packed already. `pack` copies its bytes."""
 
 
 class CodecError(Exception):
@@ -92,6 +96,11 @@ def pack(value: Any) -> bytes:
 def array_head(count: int) -> bytes:
     """The bytes before the items of a msgpack array of up to 65,535."""
     return bytes((0x90 | count,)) if count < 16 else b"\xdc" + count.to_bytes(2, "big")
+
+
+def split_array(blob: bytes) -> list[Packed]:
+    """The items of a packed array, which stay packed."""
+    return _decode_items(blob)
 
 
 def unpack(data: bytes | memoryview) -> Any:

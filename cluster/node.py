@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import contextmanager
-from collections.abc import Generator, Iterator, Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 

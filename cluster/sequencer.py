@@ -14,9 +14,7 @@ from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final
 
-import msgspec
-
-from cluster.codec import TOOL_PREFIX, ClientFrame, array_head, encode_batch
+from cluster.codec import TOOL_PREFIX, ClientFrame, Packed, array_head, encode_batch, split_array
 
 ENTRY_NS: Final = 5_000_000
 """The CPU time that one entry should take on the leader. The fixed cost of an entry is a tenth of
@@ -34,8 +32,6 @@ _WEIGHT_OF_THE_PAST: Final = 0.25
 _FRAME_OVERHEAD_BYTES: Final = 64
 _QUICK_BYTES: Final = 4 << 10
 _LEADER: Final = ""
-
-_split: Final = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 
 
 def _head_of(frame: ClientFrame) -> tuple[int, bytes]:
@@ -60,7 +56,7 @@ class _Waiting:
     count: int
     shape: bytes
     size: int
-    commands: list[msgspec.Raw] | None = None  # once the frame has been divided
+    commands: list[Packed] | None = None  # once the frame has been divided
 
     def take(self, count: int) -> tuple[ClientFrame, int]:
         """Remove the first `count` commands. Return their frame and their share of `size`."""
@@ -68,7 +64,7 @@ class _Waiting:
         if count == self.count and self.commands is None:
             self.count = 0
             return frame, size
-        commands = self.commands = self.commands or _split(frame.commands)
+        commands = self.commands = self.commands or split_array(frame.commands)
         first = len(commands) - self.count
         blob = array_head(count) + b"".join(commands[first : first + count])
         self.count -= count

@@ -102,8 +102,9 @@ class Service(ABC):
     """Those of `commands` that are recorded with the name of the operator and the reason."""
     queries: ClassVar[Mapping[str, Callable[..., Any]]] = {}
     """Reads of `state` by name, for every client that has a role. Further arguments are numbers and
-    strings from the client; an invalid one raises ValueError or TypeError. A read that may take long
-    has the attribute `steps`, which a node calls instead (cluster/clients/long_answers.py)."""
+    strings from the client; an invalid one raises ValueError or TypeError. A read that may take
+    long has the attribute `steps`, which a node calls instead (cluster/clients/long_answers.py).
+    """
     operator_queries: ClassVar[Mapping[str, Callable[..., Any]]] = {}
     """The same for operators only."""
     event_categories: ClassVar[Mapping[str, frozenset[int]]] = {}

@@ -7,9 +7,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Generator, Hashable
 from typing import Any, Final, NamedTuple, TypeAlias
 
-import msgspec
-
-from cluster.codec import array_head, pack
+from cluster.codec import Packed, array_head, pack
 from cluster.runtime import Runtime
 
 Steps: TypeAlias = Generator[None, None, Any]
@@ -86,10 +84,10 @@ def _with_packed_rows(value: Any, depth: int) -> Steps:
             rows = value[first : first + _ROWS_PACKED_TOGETHER]
             packed += memoryview(pack(rows))[len(array_head(len(rows))) :]
             yield
-        return msgspec.Raw(packed)
+        return Packed(packed)
     if not depth or not isinstance(value, dict | tuple):
         return value
     fields = []
     for each in value.values() if isinstance(value, dict) else value:
-        fields.append((yield from _with_packed_rows(each, depth - 1)))  # noqa: PERF401
+        fields.append((yield from _with_packed_rows(each, depth - 1)))
     return dict(zip(value, fields, strict=True)) if isinstance(value, dict) else fields

@@ -472,7 +472,9 @@ class ClientConnection(TcpConnection):
             case (query_id, "node", ("log", str(question), *values)):
                 answer = self._ask_node(Query(query_id, "node", (question, *values)))
                 facts = self._port.readers.facts()
-                return _with_facts(facts, answer) if isinstance(answer, Generator) else (facts, answer)
+                return (
+                    _with_facts(facts, answer) if isinstance(answer, Generator) else (facts, answer)
+                )
         return self._ask_node(request)
 
     def _ask_node(self, request: Query) -> Any:

@@ -1,9 +1,9 @@
-"""The cost of the most expensive commands that clients, the clock and operators can cause.
+"""The cost of expensive commands in the state machine alone, for `exchange bench engine`.
 
-Every node applies every command, and all others wait meanwhile: nobody may make one that takes
-long by a few cheap ones before it. Each case is a book that clients have made, and then one more
-command, or the median of some. Commands take the way that they take in a node: through the compiled
-core, with cash and positions counted.
+Each case is a book that clients have made, and then one more command, or the median of some. Its
+figure is the CPU time of the longest log entry. Commands take the way that they take in a node:
+through the compiled core, with cash and positions counted. `exchange bench stalls` measures how
+long other clients wait for such commands in a running exchange.
 """
 
 from __future__ import annotations
@@ -69,23 +69,32 @@ class _Book:
         name = f"W{self._count}"
         return (int(CommandKind.ENTER_ORDER), session, self._count, "", name, symbol, *order, *end)
 
-    def apply(self, commands: Sequence[Command]) -> tuple[Sequence[Event], float]:
-        """Apply commands as a node does; returns their events and CPU time in ms."""
-        events, cpu_s = timed(self.machine, pack_commands(list(commands)), self.now_ns)
-        return events, 1e3 * cpu_s
+    def apply(self, commands: Sequence[Command]) -> list[tuple[Sequence[Event], float]]:
+        """Apply commands as a node does, and the entries that continue them. Returns the events and
+        the CPU time in ms of each entry."""
+        entries = []
+        while commands:
+            self.now_ns += 1  # each time stamp has a budget of its own
+            events, cpu_s = timed(self.machine, pack_commands(list(commands)), self.now_ns)
+            entries.append((events, 1e3 * cpu_s))
+            following = self.machine.continuation()
+            commands = [] if following is None else [following]
+        return entries
 
     def cost_ms(self, command: Command) -> float:
-        """CPU time of one order."""
-        events, cost_ms = self.apply([command])
-        assert events[0][0] == EventKind.ORDER_ACCEPTED, f"it was refused: {events[0]}"
+        """`longest_ms` of an order that must be accepted."""
+        cost_ms, kinds = self._run(command)
+        assert EventKind.ORDER_ACCEPTED in kinds, f"it was refused: {command}"
         return cost_ms
 
     def longest_ms(self, command: Command) -> float:
         """CPU time of a command, or of its longest part if later log entries continue it."""
-        costs_ms = [self.apply([command])[1]]
-        while (continuation := self.machine.continuation()) is not None:
-            costs_ms.append(self.apply([continuation])[1])
-        return max(costs_ms)
+        return self._run(command)[0]
+
+    def _run(self, command: Command) -> tuple[float, set[int]]:
+        entries = self.apply([command])
+        kinds = {event[0] for events, _ in entries for event in events}
+        return max(cost_ms for _, cost_ms in entries), kinds
 
     def collect(self, orders: int, instruments: int) -> None:
         """Start the call of an opening auction, with orders of which about half will trade."""
@@ -201,7 +210,7 @@ def _indicates(book: _Book) -> float:
 
 
 def _hashes(book: _Book) -> float:
-    """The work of each node for `exchange hash`."""
+    """The work of each node for `exchange hash`, which a child process does."""
     book.apply(list(CommandFlow(_INSTRUMENTS, 100 * _ORDERS).resting()))
     begun_s = time.process_time()
     book.machine.state_hash()

@@ -316,7 +316,7 @@ def query_positions(state: ExchangeState, command: Command) -> list[Event]:
     asked = positions.keys() & {symbol} if symbol else positions
     found = [name for name in asked if positions[name].quantity]
     held = sorted(found)[:POSITIONS_LISTED]
-    charge(state, len(found) // 2 + POSITION_UNITS * len(held))
+    charge(state, len(found) // 2)
     kind, total = of_account.account_type, len(held)
     omitted = (len(found) - total,) if len(found) > total and state.rules.bounds_queries else ()
     events: list[Event] = [(*head, kind, "", 0, 0, 0, 0, total, total, *omitted)]

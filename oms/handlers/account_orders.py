@@ -29,7 +29,7 @@ from oms.events import (
     RejectReason,
 )
 from oms.handlers.order_commands import enter_late_order, enter_order, refuse_order
-from oms.handlers.query_commands import ORDER_UNITS, ORDERS_PER_PAGE, charge
+from oms.handlers.query_commands import ORDERS_PER_PAGE
 from oms.handlers.replace_commands import refusal_of_replace, replace_open_order
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder, limit_of, terms_of
@@ -211,7 +211,6 @@ def query_account_orders(state: ExchangeState, command: Command) -> list[Event]:
         else:
             after = min(max(asked.after_order_id, 0), state.last_order_reference_number)
             orders = list(islice(theirs.open_orders_after(after, ""), ORDERS_PER_PAGE))
-    charge(state, ORDER_UNITS * len(orders))
     if not orders:
         nothing = reports.without_order(EventKind.ORDER_LISTED, asked.session, "", "", "", 0)
         return [(*nothing, asked.request_id, 0, 0)]

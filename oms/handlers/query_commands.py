@@ -30,9 +30,8 @@ INSTRUMENTS_PER_EVENT = 50
 BOOK_LEVELS_MAX = 500
 """Price levels of each side in one BookReported."""
 
-ORDER_UNITS: Final = 4
 POSITION_UNITS: Final = 2
-"""The work (oms.state.work) of listing one order, and one position."""
+"""The work (oms.state.work) of listing one position."""
 
 _WINDOW: Final = 2_048
 _SMALL_UNITS: Final = 200
@@ -65,7 +64,7 @@ def query_orders(state: ExchangeState, command: Command) -> list[Event]:
     later = session.count_orders(after, through, symbol, side) if side in (0, BUY, SELL) else 0
     listed = min(later, ORDERS_PER_PAGE)
     visits = len(session.open_orders) if symbol or side else 0
-    charge(state, visits // VISITS_PER_UNIT + ORDER_UNITS * listed)
+    charge(state, visits // VISITS_PER_UNIT)
     if not listed:
         nothing = reports.without_order(EventKind.ORDER_LISTED, owner, "", "", symbol, side)
         return [(*nothing, request_id, 0, 0)]
@@ -81,7 +80,7 @@ def query_orders(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def charge(state: ExchangeState, units: int) -> None:
-    """Count the work for an answer, unless it is a small one."""
+    """Count the work for an answer, unless it is small. The dispatcher counts its events."""
     if units > _SMALL_UNITS and state.rules.bounds_queries:
         spend(state, units)
 

@@ -13,8 +13,8 @@ from oms.handlers.account_commands import RefusedError, no_such
 from oms.handlers.query_commands import in_parts
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import ENDED_LOGINS_MAX, USERS_MAX, User, user_problem, web_session
-from oms.trading.records import define_sessions
 from oms.state.work import Cursor, JobKind
+from oms.trading.records import define_sessions
 from oms.trading.work import Piece, finish_job, spend, start_job, step_of
 
 USERS_PER_EVENT: Final = 100

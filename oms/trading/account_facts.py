@@ -208,7 +208,9 @@ def day_loss(ledger: Ledger, sums: DaySums) -> Steps[int]:
     """The loss of the day; 0 after a gain. O(accounts) for a firm without a limit on it."""
     if sums.limits.max_day_loss:
         return sums.used(DAY_LOSS)
-    losses = yield from mapped(lambda each: each.equity_before - each.equity, ledger.accounts_in(sums))
+    losses = yield from mapped(
+        lambda each: each.equity_before - each.equity, ledger.accounts_in(sums)
+    )
     return max(sum(losses), 0)
 
 

@@ -60,14 +60,14 @@ class Market:
         return Kind.MASS_CANCEL, session, 0, self.number(), *choice, 0, "", b""
 
     def entries(self, *commands) -> list[list]:
-        """The events of each entry until no cancel waits. Each entry stays within the budget, and
+        """The events of each entry until no cancel waits. Each later one stays in the budget, and
         the state is restored from its snapshot after the first."""
         made = [self.do(*commands)]
         self.restart()
-        while self.state.cancels.waiting:
-            assert self.state.work.spent(self.now_ns) <= work.UNITS_TOGETHER
+        while self.state.cancels.waiting or self.state.waiting.count:
             assert len(made) < 2_000
             made.append(self.do(MORE))
+            assert self.state.work.spent(self.now_ns) <= work.UNITS_TOGETHER
         self.machine.check_invariants()
         return made
 
@@ -168,7 +168,7 @@ def test_a_session_with_too_many_waiting_cancels_is_rejected(monkeypatch, reques
     monkeypatch.setattr(cancels, "WAITING_MAX", 3)
     market = Market()
     market.rest("A", 500)
-    events = market.do(*[request_of(market, "A") for _ in range(4)])
+    *_, events = (market.do(request_of(market, "A")) for _ in range(4))
     refused = decode(events[-1])
     assert (refused.reason, refused.found) == (RejectReason.TOO_MANY_MASS_CANCELS, 3)
     assert len(market.state.cancels.waiting) == 3

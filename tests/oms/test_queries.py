@@ -40,7 +40,9 @@ def enter(name: str, side: int = 1, price: int = 100_0000, session: str = "S1") 
 
 def ask_for_orders(machine: ExchangeStateMachine, after_order_id: int = 0, **more) -> list:
     asked = {"symbol": "", "side": 0} | more
-    events = machine.apply((16, "S1", 1, "R1", *asked.values(), after_order_id), 3)
+    events = machine.apply(
+        (16, "S1", 1, "R1", *asked.values(), after_order_id), machine.last_time_ns + 1
+    )
     return [e.OrderListed(*event) for event in events]
 
 

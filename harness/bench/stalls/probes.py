@@ -43,6 +43,11 @@ class Waits(NamedTuple):
     cpu_ms: float
 
 
+def _cpu_ns(pid: int | None) -> int:
+    """The CPU time of a process's first thread."""
+    return int(Path(f"/proc/{pid}/task/{pid}/schedstat").read_bytes().split()[0])
+
+
 class Probes:
     """One client at the FIX gateway, for the wall time, and one at the leader, for its CPU time.
     Their orders are IOC and meet nothing."""
@@ -105,12 +110,10 @@ class Probes:
         self, work: asyncio.Future[object], sent: list[tuple[int, int]], waits_ms: list[float]
     ) -> None:
         """`sent` gets the time stamp of each answer's entry, and the CPU time at the sending."""
-        pid = self._market.leader_pid
-        counters = Path(f"/proc/{pid}/task/{pid}/schedstat")
         while not sent or not work.done():
             self._answered.clear()
             order = self._market.order(_SESSION, PROBED, BUY, 1, MIDDLE - 100 * TICK, tif=IOC)
-            begun_s, cpu_ns = time.perf_counter(), int(counters.read_bytes().split()[0])
+            begun_s, cpu_ns = time.perf_counter(), _cpu_ns(self._market.leader_pid)
             self._number = self._direct.submit(order)
             await asyncio.wait_for(self._answered.wait(), _ANSWER_TIMEOUT_S)
             waits_ms.append(1e3 * (time.perf_counter() - begun_s))

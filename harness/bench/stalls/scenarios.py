@@ -187,7 +187,7 @@ async def _change_of_day(stage: Stage, measure: Measure) -> None:
 
 
 async def _collect(stage: Stage, instruments: int, *states: TradingState) -> tuple[str, list[str]]:
-    """Start a call, with orders of which about half will trade. Return the buyer and the symbols."""
+    """Start a call with orders of which about half will trade. Return the buyer and symbols."""
     market, random = stage.market, Random(instruments)
     buyer, seller, symbols = await stage.desk(instruments)
     for state in states:
@@ -259,7 +259,7 @@ async def _stop_chain(stage: Stage, measure: Measure) -> None:
 
 
 async def _pegs(stage: Stage, measure: Measure) -> None:
-    """A better bid moves all pegged orders. A sale at the new price then shows that they are there."""
+    """A better bid moves all pegged orders. A sale at the new price shows that they are there."""
     market = stage.market
     maker, taker, (symbol,) = await stage.desk()
     owners = [f"{maker}P{number}" for number in range(-(-stage.some // PEGS_PER_ACCOUNT))]
@@ -378,11 +378,14 @@ async def _node_queries(stage: Stage, measure: Measure) -> None:
         ("limits", int(Scope.FIRM), "F0"),
         ("market",),
         ("configuration",),
-        ("action_effect", "S0", int(ActionKind.SPLIT), "", 2, 1, 0),
     ]
+    split = "action_effect", "S0", int(ActionKind.SPLIT), "", 2, 1, 0
 
     async def ask_all() -> list[Any]:
-        return [await market.ask(*question) for question in questions]
+        answers = [await market.ask(*question) for question in (*questions, split)]
+        while "continue_with" in answers[-1]:
+            answers[-1] = await market.ask(*split, answers[-1]["continue_with"])
+        return answers
 
     *_, status, configuration, effect = await measure(ask_all())
     check("instruments in the status", len(status["instruments"]) > stage.instruments, True)
