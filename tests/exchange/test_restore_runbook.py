@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from old_exchange import next_day
 from web_lab import WebLab
 
 from cluster.codec import Refusal
@@ -236,6 +237,8 @@ async def restore_and_rescue(venue, folder):
     lost = await venue.last_event()
     await venue.stop()
     venue.move_away(folder / "destroyed", "node-1", "node-2")
+    for path in (*venue.data.glob("node-3/events/*"), *venue.data.glob("node-3/itch/*")):
+        path.unlink()  # as on an old exchange; the oldest file then begins with the first gap
     rescued = await venue.types("rescue", venue.data / "node-3", "--as", "2", "--yes")
     assert rescued["undone"] == UNDONE
     await venue.start("node-2", "node-3")
@@ -260,7 +263,10 @@ async def restore_and_rescue(venue, folder):
     assert await venue.resumes(ann, lost) == 4410
     with pytest.raises(FixClientError, match="was restored and has lost messages"):
         await venue.fix("CLIENT2", absent)
-    assert (await venue.ouch("", 1)).session not in (old_session.session, new_session.session)
+    assert (await venue.reader.extent()).first == kept + 1
+    await next_day(venue.exchange)
+    login = await wait_for(lambda: venue.ouch("", 1), "OUCH1 logs in on the next day", 30, 0.1)
+    assert login.session[:7] not in (old_session.session[:7], new_session.session[:7])
     statement = await venue.types("accounts", "statement", "ACC1", "--from", "2099-01-01")
     assert {line["reason"] for line in statement["lines"]} == {"opening_balance"}
 
