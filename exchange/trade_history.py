@@ -24,7 +24,7 @@ from oms.events import (
 )
 from oms.events.table import decode
 
-TRADES_TOGETHER: Final = 40
+TRADES_TOGETHER: Final = 16
 """Trades per bust command, which bounds the delay for other commands."""
 
 EARLIER_TRADES: Final = 100

@@ -15,6 +15,7 @@ from oms.accounts.limits import (
     LIMIT_COUNTS,
     NO_LIMITS,
     AccountType,
+    Limits,
     Scope,
     Setter,
     Status,
@@ -23,6 +24,7 @@ from oms.accounts.limits import (
 )
 from oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
 from oms.accounts.statuses import Party
+from oms.accounts.sums import DaySums
 from oms.commands import Command
 from oms.events import BookingReason, Event, EventKind
 from oms.handlers.query_commands import POSITION_UNITS, charge, in_parts
@@ -47,6 +49,9 @@ POSITIONS_LISTED = 500
 """Most positions in one answer to QueryPositions. An account with more must query by symbol."""
 POSITIONS_PER_EVENT = 200
 """Rows of one AccountReported: about 10 kB."""
+
+ORDERS_VISITED: Final = 2_000
+"""Most open orders of an account for a change that must reach all of them in one step."""
 
 _HIGHEST_RATE_BPS: Final = 1_000_000
 _LONGEST_SECTOR: Final = 32
@@ -76,6 +81,28 @@ def find(what: str, name: str, known: Mapping[str, T]) -> T:
     if name not in known:
         raise RefusedError(no_such(what, name))
     return known[name]
+
+
+def refusal_by_orders(state: ExchangeState, account: str, change: str) -> str:
+    """Why an account has too many open orders for a `change` of all of them, or ""."""
+    orders = sum(
+        len(state.sessions[each].open_orders) for each in state.sessions_of.get(account, ())
+    )
+    if orders <= ORDERS_VISITED or not state.rules.operates_in_pieces:
+        return ""
+    return (
+        f"{account} has {orders:,} open orders, and {change} with at most {ORDERS_VISITED:,}: "
+        "cancel some first"
+    )
+
+
+def refusal_of_limits(state: ExchangeState, sums: DaySums, limits: Limits) -> str:
+    """Why these limits cannot be set now, or "". The first limit on the concentration or a sector
+    must count the price of each open order."""
+    has_shares = limits.max_concentration_bps > 0 or limits.max_sector_bps > 0
+    if not isinstance(sums, AccountState) or sums.tracks_margin or not has_shares:
+        return ""
+    return refusal_by_orders(state, sums.name, "gets its first limit on a concentration or sector")
 
 
 def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
@@ -129,6 +156,8 @@ def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
         if account_type not in tuple(AccountType):
             raise RefusedError(f"{account_type} is no type of account")
         problem = refusal_of_type(ledger.accounts[name], account_type)
+        if account_type == AccountType.MARGIN and not ledger.accounts[name].tracks_margin:
+            problem = refusal_by_orders(state, name, "can become a margin account")
         if problem and state.rules.explains_balances:
             raise RefusedError(problem)
     for name, account_type in rows:
@@ -189,7 +218,10 @@ def set_limits(state: ExchangeState, command: Command) -> list[Event]:
         raise RefusedError("; ".join(problems))
     sums = find(Scope(scope).name.lower(), name, ledger.sums_of(scope))
     before = ledger.limits.get((scope, name), {}).get(setter, NO_LIMITS)
-    ledger.set_limits(int(scope), name, int(setter), before.replaced_by(values))
+    limits = before.replaced_by(values)
+    if problem := refusal_of_limits(state, sums, limits):
+        raise RefusedError(problem)
+    ledger.set_limits(int(scope), name, int(setter), limits)
     if scope == Scope.FIRM:
         follow_loss_limit(state, sums)
     ledger.touched += islice(ledger.accounts_in(sums), 1)  # usage may already exceed the new limit

@@ -5,6 +5,7 @@ See docs/trading-rules.md, "Busted trades", and docs/corporate-actions.md, "Bust
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
@@ -49,7 +50,7 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
     events = _bust(state, sides, reason)
     listing = state.listings[sides[0].symbol]
     _take_off_statistics(state, listing, sides[0])
-    (counted,) = _surveyed(state) or _count(state, [Counted(listing.symbol, 0, DayPrices())])
+    (counted,) = _surveyed(state) or _count(state, [_nothing_of(listing.symbol)])
     _correct_prices(state, listing, counted.prices)
     correct_past_prices(state, sides[:1])
     return events
@@ -79,12 +80,14 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
             _take_off_statistics(state, listing, sides[0])
     told = _told(state, prices)
     counted = _surveyed(state) or _count(state, told)
-    for given, (symbol, _, day) in zip(told, counted, strict=True):
+    are_all_void = all(number in state.trades.busted for number in trades)
+    from_the_start = {row.symbol: row for row in counted[len(told) :] if are_all_void}
+    for given, (symbol, _, day) in zip(told, counted, strict=False):
         listing = state.listings[symbol]
         # While the command waited, another bust or a new day may have outdated its prices.
         is_outdated = day.trades > listing.day.trade_count and state.rules.ignores_outdated_prices
         if symbol in standing or is_outdated:
-            (kept,) = _count(state, [Counted(symbol, 0, DayPrices())])
+            kept = from_the_start.get(symbol) or _count(state, [_nothing_of(symbol)])[0]
             _correct_prices(state, listing, kept.prices)
         elif all(0 <= price <= HIGHEST_PRICE for price in given.prices[1:]):
             _correct_prices(state, listing, day)
@@ -95,22 +98,40 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
 def survey_prices(
     state: ExchangeState, command: Command, findings: Findings, room: int
 ) -> tuple[Findings, int, bool]:
-    """The survey of both commands: the prices of the day's trades without the busted ones."""
-    rows, void = _rows_in(findings), []
-    if command[0] == CommandKind.BUST_TRADE:
-        void = [command[1]]
-        if not rows and (sides := state.trades.find(command[1])):
-            rows = [Counted(OrderExecuted(*sides[0][1]).symbol, 0, DayPrices())]
-    elif not rows:
-        rows = _told(state, command[2])
-        last = max((ExecutedSide(*side).match_number for side in command[1]), default=0)
-        if any(row.through < last for row in rows):  # which no verb sends
-            return (), 0, True
+    """The survey of both commands: the prices of the day's trades without the busted ones.
+    BustTrades has one row for each of its `prices`, and a further one if these are outdated."""
     if findings and findings[0] != state.trades.last_numbers:  # the day's trades are others now
-        return (), 1, False
-    rows, units, is_done = count_further(state, rows, void, room)
-    found = ((symbol, through, *prices) for symbol, through, prices in rows)
-    return (state.trades.last_numbers, *found), units, is_done
+        findings = ()
+    rows = _rows_in(findings)
+    if command[0] == CommandKind.BUST_TRADE:
+        if not rows and (found := state.trades.find(command[1])):
+            rows = [_nothing_of(OrderExecuted(*found[0][1]).symbol)]
+        rows, units, is_done = count_further(state, rows, [command[1]], room)
+        return _as_findings(state, rows), units, is_done
+    told, sides = _told(state, command[2]), [ExecutedSide(*side) for side in command[1]]
+    void = {side.match_number: side.symbol for side in sides}
+    if any(row.through < max(void, default=0) for row in told):  # which no verb sends
+        return (), 0, True
+    rows, units, is_done = count_further(state, rows or told, void, room)
+    if is_done and len(rows) == len(told):
+        leaving = Counter(void.values())
+        outdated = [
+            _nothing_of(symbol)
+            for symbol, _, day in rows
+            if day.trades > state.listings[symbol].day.trade_count - leaving[symbol]
+        ]
+        if outdated:
+            rows, more, is_done = count_further(state, rows + outdated, void, room)
+            units += more
+    return _as_findings(state, rows), units, is_done
+
+
+def _nothing_of(symbol: str) -> Counted:
+    return Counted(symbol, 0, DayPrices())
+
+
+def _as_findings(state: ExchangeState, rows: list[Counted]) -> Findings:
+    return state.trades.last_numbers, *((*row[:2], *row.prices) for row in rows)
 
 
 def _rows_in(findings: Findings) -> list[Counted]:

@@ -24,7 +24,7 @@ from oms.commands import ChangeFirmLimits, Command, CommandKind, UseKillSwitch
 from oms.events import Event, EventKind, StatusSet
 from oms.events.firms import FirmRefusal
 from oms.events.users import TO_WEB_GATEWAYS
-from oms.handlers.account_commands import RefusedError, checked_party, set_limits
+from oms.handlers.account_commands import RefusedError, checked_party, refusal_of_limits, set_limits
 from oms.state.exchange_state import ExchangeState
 from oms.state.firm_actions import REASON_LENGTH_MAX, FirmAction
 from oms.trading.blocks import put_status, watch_limits
@@ -104,6 +104,8 @@ def _wanted_limits(
     limits = by_setter.get(_FIRM, NO_LIMITS)._replace(**named)
     if problems := limit_problems(scope, limits):
         raise _DeniedError(FirmRefusal.INVALID_VALUE, "; ".join(problems))
+    if problem := refusal_of_limits(state, state.ledger.sums_of(scope)[name], limits):
+        raise _DeniedError(FirmRefusal.NOT_PERMITTED, problem)
     for setter in (Setter.EXCHANGE, Setter.CLEARING_FIRM):
         ceiling = by_setter.get(setter, NO_LIMITS)
         for limit in filter(named.get, loosened(ceiling, limits)):  # 0 leaves it to the ceiling

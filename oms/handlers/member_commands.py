@@ -11,7 +11,7 @@ from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.events.codes import ChangeEnding
 from oms.events.users import UserRole
-from oms.handlers.account_commands import RefusedError, find, set_limits
+from oms.handlers.account_commands import RefusedError, find, refusal_by_orders, set_limits
 from oms.handlers.user_commands import firm_in, revoke_user
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import SpecialOrder
@@ -70,6 +70,8 @@ def check_move(state: ExchangeState, command: Command) -> None:
             f"there is no firm {firm}: `exchange accounts list` shows those there are, and "
             "--new-firm starts one"
         )
+    if problem := refusal_by_orders(state, name, "can move"):
+        raise RefusedError(problem)
     ledger = state.ledger
     if ledger is None:
         return
@@ -94,7 +96,7 @@ def check_move(state: ExchangeState, command: Command) -> None:
 
 
 def move_account(state: ExchangeState, command: Command) -> list[Event]:
-    """O(sessions of the exchange, open orders of the account), and O(users) if a firm ends."""
+    """O(open orders of the account), and O(users) if a firm ends."""
     check_move(state, command)
     _, name, firm, _ = command
     old_firm = state.accounts[name].firm

@@ -4,7 +4,9 @@ right balances between the pieces."""
 from collections import Counter
 from operator import attrgetter
 from random import Random
+from typing import Union
 
+import msgspec
 import pytest
 from operator_lab import Operators
 from twins import Twins
@@ -17,6 +19,7 @@ from oms.accounts.entitlements import ActionKind as Action
 from oms.accounts.limits import Scope, Setter
 from oms.accounts.margin import US_RULES
 from oms.commands import CommandKind as Kind
+from oms.commands import ExecutedSide
 from oms.events import BookingReason, EventKind
 from oms.events.codes import DELISTING_REASON
 from oms.events.table import decode
@@ -24,6 +27,7 @@ from oms.operators.limits import limits_change
 from oms.operators.outcomes import TaskWatch, answer_to, result_of
 from oms.state import work
 from oms.state_machine import ExchangeStateMachine
+from oms.submissions import SUBMITTED_COMMANDS
 from oms.trading.action_checks import action_effect
 
 NAMES = [f"A{number}" for number in range(24)]
@@ -303,6 +307,40 @@ def test_a_firms_limit_on_the_loss_acts_when_all_its_accounts_count(is_lifted, m
     warnings = [(each.used, each.percent) for each in holders.of_kind("LIMIT_NEARED")]
     assert warnings == ([] if is_lifted else [(-result, 100)])
     assert holders.accounts[NAMES[1]].has_loss_limit is not is_lifted
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        (Kind.MOVE_ACCOUNT, "X", "FY", False),
+        (Kind.SET_ACCOUNT_TYPES, (("X", 2),)),
+        limits_change(Setter.EXCHANGE, Scope.ACCOUNT, "X", {"max_concentration_bps": 5_000}),
+    ],
+)
+def test_a_change_of_all_orders_of_an_account_is_refused_if_they_are_many(command, monkeypatch):
+    holders = Holders()
+    monkeypatch.setattr("oms.handlers.account_commands.ORDERS_VISITED", 1)
+    for _ in range(2):
+        holders.do(holders.order("X", 1, 1, symbol="INTC"))
+    (refused,) = holders.do(command)
+    assert "X has 2 open orders" in refused.problem
+    monkeypatch.setattr("oms.handlers.account_commands.ORDERS_VISITED", 2)
+    assert holders.do(command)[0].kind != EventKind.COMMAND_REFUSED
+
+
+@pytest.mark.parametrize("has_fees", [False, True])
+def test_the_bust_of_release_d73f73d_names_no_fees(has_fees):
+    holders = Holders()
+    holders.run(*CHANGES["fees"][:has_fees])
+    holders.trade("MSFT", 99)
+    number = holders.state.match_numbers.last
+    values = [each._asdict() for each in holders.of_kind("ORDER_EXECUTED")]
+    values = [each | {"event_seq": 1, "last_match_number": number} for each in values]
+    sides = tuple(tuple(each[name] for name in ExecutedSide._fields[:-1]) for each in values)
+    command = int(Kind.BUST_TRADES), sides, (), ""
+    msgspec.convert(command, Union[SUBMITTED_COMMANDS])  # noqa: UP007
+    answer = holders.do(command)[0]
+    assert "too old" in answer.problem if has_fees else answer.kind == EventKind.TRADE_BUSTED
 
 
 def test_the_queue_of_commands_has_a_bound(tiny, monkeypatch):
