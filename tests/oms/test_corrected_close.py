@@ -197,6 +197,8 @@ def test_the_close_notes_positions_in_pieces_and_follows_a_delivery_between_them
     monkeypatch.setattr(work, "UNITS_TOGETHER", 1)
     machine, now_ns = broker.machine, broker.now_ns + 1
     machine.apply((CommandKind.END_DAY,), now_ns)
+    now_ns += 1  # the cancels of the day have used the budget of their entry
+    machine.apply((CommandKind.CONTINUE_WORK,), now_ns)
     sweep = broker.state.ledger.sweep
     assert 0 < sweep.next_account <= broker.state.ledger.accounts["X"].number
     machine.apply((CommandKind.ADJUST_POSITIONS, ((account, "AAPL", 7, 700_0000),)), now_ns)
