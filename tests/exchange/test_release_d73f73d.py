@@ -84,10 +84,8 @@ class Opened:
 
     async def check_statement(self) -> None:
         """The release's events do not explain its balances, so a statement starts with them."""
-        statement, account = await asyncio.gather(
-            self.exchange.verb("accounts", "statement", "ACC1"),
-            self.exchange.verb("accounts", "show", "ACC1"),
-        )
+        statement = await self.exchange.verb("accounts", "statement", "ACC1")
+        account = await self.exchange.verb("accounts", "show", "ACC1")
         held = {
             each["symbol"]: each["quantity"] for each in account["positions"] if each["quantity"]
         }
