@@ -139,8 +139,9 @@ KINDS: Final = (
     ),
     Kind(
         "indexes of earlier FIX messages",
-        tuple(f"{folder}/*.sent/*.index*" for folder in _FIX),
-        *_TRANSIENT,
+        tuple(f"{folder}/*.sent/*.index" for folder in _FIX),
+        Format.UNCHECKED,
+        *_SESSIONS,
     ),
     Kind("an OUCH gateway's positions", (f"{_OUCH}/positions",), Format.OUCH_POSITIONS, *_SESSIONS),
     Kind("OUCH sessions", (f"{_OUCH}/*.session",), Format.OUCH_SESSION, *_SESSIONS),
@@ -191,7 +192,13 @@ KINDS: Final = (
         "sockets, unfinished files, and files of earlier releases",
         (
             *("gateway-*/control.sock", "gateway-*/*.tmp", "gateway-*/*/*.tmp", "gateway-*/*.new"),
-            *("operations*/*.tmp", "marketdata/*.tmp", "*.key.tmp", "gateway-ouch-*/day"),
+            *(
+                "gateway-*/*.sent/*.tmp",
+                "operations*/*.tmp",
+                "marketdata/*.tmp",
+                "*.key.tmp",
+                "gateway-ouch-*/day",
+            ),
         ),
         *_TRANSIENT,
     ),
