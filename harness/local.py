@@ -178,7 +178,8 @@ class LocalExchange:
 
     async def spawn(self, name: str) -> asyncio.subprocess.Process:
         """Start a process, as an operator would, without waiting for it."""
-        options = {"env": environment_of(find_process(self.config, name))} | self._surroundings()
+        options: dict[str, Any] = {"env": environment_of(find_process(self.config, name))}
+        options |= self._surroundings()
         child = await asyncio.create_subprocess_exec(
             *self.command_line(name), stdin=asyncio.subprocess.DEVNULL, **options
         )
