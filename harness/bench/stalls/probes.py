@@ -19,7 +19,6 @@ from typing import Final, NamedTuple
 
 from cluster.client import ClusterClient, EventBatch
 from harness.bench.stalls.market import BUY, IOC, MIDDLE, PROBED, TICK, Market
-from harness.local import LocalExchangeError
 from harness.trading.fix_client import FixClient, new_order_single
 from harness.trading.tasks import cancel
 from oms.events import EventKind
@@ -32,6 +31,12 @@ _READ_CPU_EVERY_S: Final = 0.5
 _SESSION: Final = "PROBE"
 _FIX_SESSION: Final = "CLIENT1"
 _ENDS: Final = (EventKind.ORDER_CANCELED, EventKind.ORDER_REJECTED)
+
+
+class _Sent(NamedTuple):
+    entry_ns: int  # the time stamp of the entry that has answered the order
+    before_ns: int  # the leader's CPU time at the sending
+    later_ns: int  # the same once the probe has seen the answer
 
 
 class Waits(NamedTuple):
@@ -75,7 +80,7 @@ class Probes:
         """Enter orders until `work` is done. With `is_closed`, the work closes the market; an order
         then counts as answered when the leader has published its log entry."""
         self._is_closed, self._rejected = is_closed, 0
-        sent: list[tuple[int, int]] = []
+        sent: list[_Sent] = []
         published: dict[int, int] = {}
         direct_ms: list[float] = []
         fix_ms: list[float] = []
@@ -92,11 +97,10 @@ class Probes:
             await asyncio.gather(task, *probes, return_exceptions=True)
             await cancel(reading)
         published.update(await self._market.ask("cpu"))
-        if any(time_ns not in published for time_ns, _ in sent):
-            raise LocalExchangeError("the leader has not reported the CPU time of every answer")
+        # After a long stall the client connects again, and its answer names no entry.
         cpu_ms = max(
-            min((published[time_ns] - cpu_ns) / 1e6, wall_ms)
-            for (time_ns, cpu_ns), wall_ms in zip(sent, direct_ms, strict=True)
+            min((published.get(time_ns, later_ns) - before_ns) / 1e6, wall_ms)
+            for (time_ns, before_ns, later_ns), wall_ms in zip(sent, direct_ms, strict=True)
         )
         wall_ms = max(fix_ms or direct_ms)
         return Waits(len(sent) + len(fix_ms), self._rejected, round(wall_ms, 1), round(cpu_ms, 1))
@@ -107,9 +111,8 @@ class Probes:
             published.update(await self._market.ask("cpu"))
 
     async def _probe_leader(
-        self, work: asyncio.Future[object], sent: list[tuple[int, int]], waits_ms: list[float]
+        self, work: asyncio.Future[object], sent: list[_Sent], waits_ms: list[float]
     ) -> None:
-        """`sent` gets the time stamp of each answer's entry, and the CPU time at the sending."""
         while not sent or not work.done():
             self._answered.clear()
             order = self._market.order(_SESSION, PROBED, BUY, 1, MIDDLE - 100 * TICK, tif=IOC)
@@ -117,7 +120,7 @@ class Probes:
             self._number = self._direct.submit(order)
             await asyncio.wait_for(self._answered.wait(), _ANSWER_TIMEOUT_S)
             waits_ms.append(1e3 * (time.perf_counter() - begun_s))
-            sent.append((self._answered_at_ns, cpu_ns))
+            sent.append(_Sent(self._answered_at_ns, cpu_ns, _cpu_ns(self._market.leader_pid)))
             await asyncio.sleep(_BETWEEN_ORDERS_S)
 
     def _on_batch(self, batch: EventBatch) -> None:
