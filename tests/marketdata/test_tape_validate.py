@@ -124,7 +124,9 @@ def test_the_live_stream_is_checked_from_its_first_message(
             lab.publish(0)
             await lab.publish_many(40)
             validation = _Validation(as_json=True)
-            await _show_live(load(file), True, lab.position - 1, validation.receive)
+            await _show_live(
+                load(file), True, lab.position - 1, validation.receive, validation.pass_gap
+            )
             assert validation.end() == 0
             summary = json.loads(capsys.readouterr().out)["summary"]
             assert summary["messages"] == summary["last_sequence"] == lab.position - 1
