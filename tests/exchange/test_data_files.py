@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import marshal
 import shutil
 import sqlite3
 import subprocess
@@ -32,6 +33,9 @@ from exchange.backups.manifest import BackupError, read_manifest
 from exchange.backups.process_folders import folders_ahead
 from exchange.cli import cli
 from exchange.data_files import KINDS, Format, Rescue, as_markdown, kind_of, unknown_files
+from gateway.ouch.client_session import SavedSession
+from gateway.ouch.saved_state import SESSION_FORMAT
+from gateway.ouch.stream import MessageStream
 from harness.deadlines import scaled
 from marketdata.candle_store import CandleStore, file_name
 from marketdata.trades import Break, Trade, packed
@@ -216,6 +220,28 @@ def test_verify_finds_damage_in_a_data_folder(data, what):
         [problem] = [line for line in answer.text.splitlines() if line.startswith("PROBLEM")]
         assert str(data / name) in problem
         assert not answer.is_ok
+
+
+@pytest.mark.parametrize("name", ["41.session", "41-2.messages", "41-1.ends", "positions"])
+def test_verify_reads_ouch_sessions_as_far_as_they_are_saved(name, tmp_path):
+    gateway, streams = tmp_path / "gateway-ouch-1", []
+    (folder := gateway / "sessions").mkdir(parents=True)
+    for day in (2, 1):
+        with closing(MessageStream(folder / f"41-{day}.messages")) as stream:
+            stream.add(b"a saved message")
+            stream.flush()
+            streams.append(stream.save())
+            stream.add(b"a later one")
+            stream.flush()
+    saved = SavedSession("FIRST", 77, 2, stream=streams[0], previous_stream=streams[1])
+    SESSION_FORMAT.write(folder / "41.session", marshal.dumps(tuple(saved)))
+    SESSION_FORMAT.write(folder / "positions", marshal.dumps({"A": (77, 80)}))
+    flip(folder / "41-2.messages", -1)
+    assert f"{gateway}: intact, up to event 80" in typed("verify", gateway).text
+    flip(folder / name, 5)
+    answer = typed("verify", gateway)
+    assert not answer.is_ok
+    assert "damaged. The gateway rebuilds it" in answer.text
 
 
 @pytest.mark.parametrize("what", ["a page of the journal", "an index of the journal"])
