@@ -28,28 +28,33 @@ _decode: Final = msgspec.msgpack.Decoder(
 ).decode
 
 
+def _stem(name: str, text: bytes) -> str | None:
+    """The start that the siblings of a name share with it; None if it can have none."""
+    return name[:-1] if 0 < len(text) <= _LONGEST_SIBLING and text[-1] <= _LAST_ASCII else None
+
+
 def pack_names(names: Iterable[str]) -> bytes:
     items: list[bytes | int] = []
-    before = None
+    stem = None
     for name in names:
-        text = name.encode("utf-8", "surrogatepass")
-        stem = text[:-1] if 0 < len(text) <= _LONGEST_SIBLING else None
-        is_sibling = stem == before and stem is not None and text[-1] <= _LAST_ASCII
-        items.append(text[-1] if is_sibling else text)
-        before = stem
+        if name[:-1] == stem and name and (last := ord(name[-1])) <= _LAST_ASCII:
+            items.append(last)
+        else:
+            items.append(text := name.encode("utf-8", "surrogatepass"))
+            stem = _stem(name, text)
     return _encode(items)
 
 
 def unpack_names(packed: bytes) -> list[str]:
     """The inverse of `pack_names`. Raises ValueError."""
     names = []
-    text = b""
+    stem = None
     for item in _decode(packed):
         if isinstance(item, bytes):
-            text = item
-        elif 0 < len(text) <= _LONGEST_SIBLING:
-            text = b"%b%c" % (text[:-1], item)
-        else:
+            names.append(name := item.decode("utf-8", "surrogatepass"))
+            stem = _stem(name, item)
+        elif stem is None:
             raise ValueError("a name is malformed")
-        names.append(text.decode("utf-8", "surrogatepass"))
+        else:
+            names.append(stem + chr(item))
     return names

@@ -128,7 +128,20 @@ def test_records_become_no_objects_on_the_way_out_or_in(monkeypatch):
 @pytest.mark.parametrize("per_part", [1, 3, 17, 2_000])
 def test_names_of_any_form_come_back(monkeypatch, per_part):
     monkeypatch.setattr(snapshot, "ROWS_PER_PART", per_part)
-    names = ["", "a", "b", "ab", "a\x7f", "a\0", "\u00e9", "\u00e8", "\u00e8a", "\u00e8b", "\ud800"]
+    names = [
+        "a",
+        "",
+        "b",
+        "c",
+        "ab",
+        "a\x7f",
+        "a\0",
+        "\u00e9",
+        "\u00e8",
+        "\u00e8a",
+        "\u00e8b",
+        "\ud800",
+    ]
     names += [size * "x" + last for size in (62, 63, 64, 254, 70_000) for last in "12"]
     names += [f"3:{number}" for number in range(95, 135)]
     assert unpack_names(pack_names(names)) == names
