@@ -228,6 +228,7 @@ class LiveBooks:
         depth, first = self.depth, 0
         while True:
             asked_at, deadline_s = depth.next_sequence_number, time.monotonic() + CATCH_UP_S
+            watched = len(depth.books)
             with awaiting_page(depth, first):
                 if (page := await self.nodes.facts(first)) is None:
                     return False
@@ -235,7 +236,8 @@ class LiveBooks:
                     if time.monotonic() > deadline_s:
                         return False
                     await asyncio.sleep(0.005)
-                if not take_page(depth, page, asked_at):
+                # The page would undo the later trades of a book that was listed meanwhile.
+                if len(depth.books) != watched or not take_page(depth, page, asked_at):
                     return False
             self._restatements += 1
             first += len(page.rows)

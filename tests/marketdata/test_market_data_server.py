@@ -19,6 +19,7 @@ from cluster.interface import NodeRole
 from cluster.settings import Address
 from marketdata import snapshot_pieces
 from marketdata.depth import FeedError
+from marketdata.instrument_facts import FactsPage, facts_page
 from marketdata.rerequest import ReRequestClient
 from marketdata.server import MarketDataServer
 from protocols import itch50, moldudp64
@@ -461,3 +462,25 @@ def test_before_anything_was_heard_it_is_alive_and_not_ready(tmp_path: Path) -> 
             )
 
     run(test)
+
+
+def test_facts_do_not_undo_the_trades_of_a_book_that_was_listed_meanwhile(tmp_path: Path) -> None:
+    async def test() -> None:
+        async with a_lab(tmp_path) as lab, a_server(lab) as server:
+            books = server.books
+
+            async def slow_facts(first: int) -> FactsPage:
+                lab.publish(0)
+                page = facts_page(lab.flow.machine.state, first, lab.position)
+                await lab.publish_many(30)
+                await caught_up(lab, server)
+                return page
+
+            async def no_revision() -> None:
+                return None
+
+            books.nodes.facts, books.nodes.revision = slow_facts, no_revision
+            await books._take_facts()
+            assert_same_books(books.depth, lab.flow.machine)
+
+    run(test, asyncio.new_event_loop)
