@@ -395,6 +395,8 @@ def test_a_halt_cancels_hundreds_of_orders_in_parts_and_none_of_them_trades():
         EventKind.ORDER_REJECTED
     ]
     events = exchange.order("B1", SELL, 300)
+    for _ in range(3):  # the sale meets the orders of the halted firm in pieces
+        events += exchange.do(CommandKind.CONTINUE_WORK)
     assert not [event for event in events if event[0] == EventKind.ORDER_EXECUTED]
     assert exchange.position()[4] == 0
 
