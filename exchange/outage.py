@@ -77,11 +77,11 @@ class CallsAfterOutage:
 
     def _missed_indications(self, state: ExchangeState, now_ns: int) -> bool:
         """Whether an auction call was interrupted. A leader publishes an indication every
-        second."""
+        second, except while an instrument is busy, for example with the auction itself."""
         return any(
             0 < listing.indicated_ns < now_ns - self.outage_ns
             for listing in state.listings.values()
-            if listing.trading_state in AUCTIONS
+            if listing.trading_state in AUCTIONS and not listing.is_busy
         )
 
     def _has_gateway(self, clients: Collection[str]) -> bool:

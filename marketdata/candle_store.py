@@ -370,17 +370,30 @@ class CandleStore:
         for (minute_s,) in found:
             minute = (symbol, minute_s)
             trades = self.trades_of(minute)
-            rest = without(trades, match_number)
-            if len(rest) < len(trades):
+            parts = [each for each in trades if each.match_number == match_number and each.is_part]
+            if parts and not _has_whole(trades, match_number):
+                minute = (symbol, self._end_of_auction(minute, match_number))
+                trades = self.trades_of(minute)
+            rest = without([*set(parts).difference(trades), *trades], match_number)
+            if rest != trades:
                 before, after = set(trades), set(rest)
                 changes = (
                     packed(sorted(each)).tobytes() for each in (before - after, after - before)
                 )
                 database.execute(
                     "UPDATE breaks SET minute_s = ?, removed = ?, added = ? WHERE match_number = ?",
-                    (minute_s, *changes, match_number),
+                    (minute[1], *changes, match_number),
                 )
                 self._replace(minute, rest)
+
+    def _end_of_auction(self, minute: Minute, match_number: int) -> int:
+        """The minute in which the auction of this trade has ended, or else the trade's own."""
+        symbol, minute_s = minute
+        text = "SELECT DISTINCT minute_s FROM trades WHERE symbol = ? AND minute_s > ? ORDER BY 1"
+        for (later_s,) in self._database.execute(text, minute).fetchall():
+            if _has_whole(self.trades_of((symbol, later_s)), match_number):
+                return int(later_s)
+        return minute_s
 
     def _undo_breaks_after(self, last: int) -> int:
         """Put busted trades back. Return `last`, or an earlier number if a candle would have to be
@@ -480,3 +493,8 @@ def _by_minute(trades: PackedTrades) -> Mapping[int, PackedTrades]:
     for trade in unpacked(trades):
         minutes[trade.time_ns // NS_PER_MINUTE * MINUTE_S].extend(trade)
     return minutes
+
+
+def _has_whole(trades: Iterable[Trade], match_number: int) -> bool:
+    """Whether these trades include the print of the auction to which a trade belongs."""
+    return any(not trade.is_part and trade.match_number > match_number for trade in trades)

@@ -27,6 +27,7 @@ from marketdata.instrument_facts import statistics_of_today
 from oms import events as e
 from oms.events import Event, EventKind, SystemEventCode
 from oms.state.exchange_state import ExchangeState
+from oms.state.work import JobKind
 from oms.trading.reports import book_added
 from protocols import itch50
 
@@ -64,7 +65,11 @@ class SnapshotPieces:
         self, key: int, state: ExchangeState, next_number: int, now_s: float, timestamp: int = 0
     ) -> Piece:
         """Return the piece for a key (0: the first piece). The feed is at `next_number`, and its
-        last message has `timestamp` (0: unknown). Raises ValueError for an unknown key."""
+        last message has `timestamp` (0: unknown). Raises ValueError for an unknown key, and
+        while a day starts."""
+        if state.work.has(JobKind.START_DAY):  # the feed is about to add the same orders
+            self._reads.clear()
+            raise ValueError("a trading day is starting: start again with key 0 in a moment")
         if key and key not in self._reads:
             raise ValueError(f"no snapshot is being read with key {key}: start again with key 0")
         rest, encoder, _ = self._reads.pop(key) if key else (_describe(state), ItchFeed(), now_s)
@@ -120,7 +125,7 @@ def _system_events(state: ExchangeState) -> list[SystemEventCode]:
     codes = [SystemEventCode.START_OF_MESSAGES, SystemEventCode.START_OF_SYSTEM_HOURS]
     if state.market_hours_started:
         codes.append(SystemEventCode.START_OF_MARKET_HOURS)
-    if state.system_hours_ended:
+    if state.system_hours_ended and not state.work.has(JobKind.END_DAY):
         codes.append(SystemEventCode.END_OF_SYSTEM_HOURS)
     return codes
 

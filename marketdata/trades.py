@@ -51,26 +51,17 @@ def newest_first(trades: PackedTrades, end: int) -> Iterator[Trade]:
 
 def without(trades: Sequence[Trade], match_number: int) -> list[Trade]:
     """Return the trades without a busted one. A busted auction trade is also subtracted from the
-    whole auction, whose match number follows those of its trades."""
+    whole auction, which is the next trade of its instrument. A large auction ends later than its
+    first trades."""
     busted = [trade for trade in trades if trade.match_number == match_number]
     rest = [trade for trade in trades if trade.match_number != match_number]
     if not busted or not busted[0].is_part:
         return rest
     # Both sides may have been displayed, with different quantities; the larger is more accurate.
     shares = max(trade.shares for trade in busted)
-    facts = (busted[0].time_ns, busted[0].price)
-    auction = min(
-        (
-            trade
-            for trade in rest
-            if not trade.is_part
-            and trade.match_number > match_number
-            and (trade.time_ns, trade.price) == facts
-        ),
-        key=lambda trade: trade.match_number,
-        default=None,
-    )
-    if auction is not None:
+    later = (trade for trade in rest if not trade.is_part and trade.match_number > match_number)
+    auction = min(later, key=lambda trade: trade.match_number, default=None)
+    if auction is not None and auction.price == busted[0].price:
         rest.remove(auction)
         if auction.shares > shares:
             rest.append(auction._replace(shares=auction.shares - shares))

@@ -443,7 +443,7 @@ class StreamValidator:
 
     def _broken(self, message: m.BrokenTrade) -> None:
         number = message.match_number
-        locate = self._trades.locate_of(number)
+        locate = self._trades.locate_of(number, message.stock_locate)
         if locate is None:
             self._find(Check.BROKEN_TRADE, f"no trade has the match number {number}")
             return

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left
+from contextlib import suppress
 from dataclasses import dataclass
 from heapq import heappop, heappush
 
@@ -129,17 +130,22 @@ class Trades:
         self.count += printed_shares > 0
         self.volume += printed_shares
 
-    def locate_of(self, match_number: int) -> int | None:
+    def locate_of(self, match_number: int, named: int) -> int | None:
         """The stock locate of a trade; None for an unknown match number.
 
         A cross prints its trades as one. Trades between two hidden orders still have numbers, which
-        precede the next number of the cross.
+        precede the next number of the cross. Other stocks may trade in between, so the cross of the
+        `named` stock is tried first.
         """
         index = bisect_left(self._numbers, match_number)
         if index == len(self._numbers):
             return None
-        is_told = self._numbers[index] == match_number
-        return self._locates[index] if is_told or self._of_cross[index] else None
+        if self._numbers[index] == match_number:
+            return self._locates[index]
+        with suppress(ValueError):
+            if self._of_cross[self._locates.index(named, index)]:
+                return named
+        return self._locates[index] if self._of_cross[index] else None
 
     def break_trade(self, match_number: int) -> bool:
         """Break a known trade; False if it was already broken."""

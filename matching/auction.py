@@ -1,4 +1,4 @@
-"""Auction price and allocation: pure functions of the participating orders.
+"""The auction price: pure functions of the participating orders.
 
 An auction executes at a single price, chosen by these rules in order:
 
@@ -16,9 +16,16 @@ Exchange), price determination.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Sequence
-from itertools import accumulate, pairwise
-from typing import NamedTuple, TypeAlias
+from collections import deque
+from collections.abc import Generator, Iterator, Sequence
+from itertools import accumulate
+from typing import Final, NamedTuple, TypeAlias
+
+_LEVELS_BEHIND: Final = 2
+_LEVELS_KEPT: Final = 4
+"""The price depends on the last level of each side that trades and on the two behind it. The search
+may have read one of those before it stops."""
+_ABOVE_ALL_PRICES: Final = 2**62
 
 Interest: TypeAlias = tuple[int, int]
 """(limit price in 1/10,000, shares) of a participating order. Price 0 means no limit."""
@@ -73,14 +80,66 @@ def find_auction_price(
     return min(results, key=lambda result: (abs(result.price - reference_price), -result.price))
 
 
-def pair(buys: Sequence[int], sells: Sequence[int]) -> Iterator[tuple[int, int, int]]:
-    """Yield (buyer index, seller index, shares) for each trade. The arguments are the quantities
-    executable at the auction price, in priority order. One side is filled completely."""
-    bought, sold = list(accumulate(buys)), list(accumulate(sells))
-    total = min(sum(buys), sum(sells))
-    # A trade ends wherever an order of either side is filled.
-    for start, end in pairwise(sorted(end for end in {0, *bought, *sold} if end <= total)):
-        yield bisect_right(bought, start), bisect_right(sold, start), end - start
+def search_auction_price(
+    buys: Iterator[Interest],
+    sells: Iterator[Interest],
+    reference_price: int,
+    tick: int,
+    collar: tuple[int, int] | None = None,
+) -> Generator[None, None, AuctionResult]:
+    """Return the result of `find_auction_price`, and yield after each level that it reads. The
+    arguments are the levels of each side, best first, with limits on the tick grid.
+
+    The sides are read in step until they no longer cross. Only the levels around that point decide
+    the price, and all better ones count like market orders. The remaining levels are read only if
+    nothing trades, for the imbalance.
+    """
+    lowest, highest = collar or (0, _ABOVE_ALL_PRICES)
+    demand, supply = _Window(buys, highest, 1), _Window(sells, lowest, -1)
+    while (demand if demand.total <= supply.total else supply).read():
+        yield
+        if min(demand.limit or highest, highest) < max(supply.limit, lowest):
+            break
+    for side in (demand, supply):
+        wanted = side.limits_read + _LEVELS_BEHIND
+        while side.limits_read < wanted and side.read():
+            yield
+    if demand.total and supply.total:
+        result = find_auction_price(demand.levels(), supply.levels(), reference_price, tick, collar)
+        if result.price:
+            return result
+    for side in (demand, supply):
+        while side.read():
+            yield
+    return AuctionResult(0, 0, demand.total - supply.total)
+
+
+class _Window:
+    """The last levels that were read from one side, and the total of all. A limit beyond `edge`
+    counts as none. `sign` is 1 for buys and -1 for sells."""
+
+    __slots__ = ("_edge", "_last", "_rest", "_sign", "limit", "limits_read", "total")
+
+    def __init__(self, levels: Iterator[Interest], edge: int, sign: int) -> None:
+        self._rest, self._edge, self._sign = levels, edge, sign
+        self._last: deque[Interest] = deque(maxlen=_LEVELS_KEPT)
+        self.limit = self.limits_read = self.total = 0
+
+    def read(self) -> bool:
+        """Read the next level, which may be empty. Return False if there is none."""
+        level = next(self._rest, None)
+        if level is None:
+            return False
+        price, quantity = level
+        self.total += quantity
+        if price and quantity and self._sign * price <= self._sign * self._edge:
+            self._last.append(level)
+            self.limit = price
+            self.limits_read += 1
+        return True
+
+    def levels(self) -> list[Interest]:
+        return [(0, self.total - sum(quantity for _, quantity in self._last)), *self._last]
 
 
 class _Curve:

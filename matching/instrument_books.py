@@ -337,11 +337,11 @@ class InstrumentBooks(Generic[O]):
 
     def best_orders(
         self, side: int, accepts: Callable[[int], bool], most: int | None = None
-    ) -> list[O]:
+    ) -> Iterator[O]:
         """The orders of each of `_queues`, at most `most` of each, up to the first price that is
-        not accepted. O(result)."""
+        not accepted."""
         heads = (takewhile(lambda order: accepts(order.price), each) for each in self._queues(side))
-        return list(chain.from_iterable(islice(head, most) for head in heads))
+        return chain.from_iterable(islice(head, most) for head in heads)
 
     def _queues(self, side: int) -> tuple[Iterator[O], ...]:
         """The displayed, the hidden and the minimum-quantity orders of a side, each in priority

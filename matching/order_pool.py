@@ -74,6 +74,15 @@ class OrderPool(Generic[O]):
         """(price, quantity, number of orders) of the price levels of a side, best first."""
         return self._side(side).totals()
 
+    def quantity_at(self, side: int, price: int) -> int:
+        """The shares of a side at a price."""
+        level = self._side(side).levels.get(price)
+        return 0 if level is None else level.quantity
+
+    def with_number(self, order_reference_number: int) -> O | None:
+        """The order with this number."""
+        return self._orders.get(order_reference_number)
+
     def orders_at(self, side: int, price: int) -> Iterator[O]:
         """Orders at a price, oldest first. The level must exist."""
         return cast(Iterator[O], self._side(side).levels[price].orders())

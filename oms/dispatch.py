@@ -22,6 +22,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session
 from oms.state.waiting import Waiter
+from oms.state.work import JobKind
 from oms.trading.blocks import watch_limits
 from oms.trading.cancels import continue_cancels
 from oms.trading.work import continue_jobs, finish_instrument, room_left, spend
@@ -174,8 +175,10 @@ class Dispatcher:
         session = state.sessions.get(command[1])
         if session is None:
             return None
-        symbol = _OF_SESSIONS[command[0]](session, command)
+        symbol = self._symbol_for(session, command)
         is_busy = self._is_busy(symbol)
+        if is_busy and symbol not in state.waiting.lines:
+            state.work.prefer(JobKind.CHANGE_INSTRUMENT, symbol)  # thousands may await their phase
         has_line = is_busy or symbol in state.waiting.lines
         if not (has_line or session.waits):
             return None
@@ -203,6 +206,15 @@ class Dispatcher:
             events += self._queue(state.sessions[name], "", (_CLOSE_SESSION, name, gateway_id))
         return events + self._run(command)
 
+    def _symbol_for(self, session: Session, command: Command) -> str:
+        """The instrument that a command needs. While a day starts, all are busy and the sessions
+        are being reset, so a command without one stands in the line of the first."""
+        symbol_of, listings = _OF_SESSIONS[command[0]], self._state.listings
+        symbol = symbol_of(session, command)
+        if symbol in listings or symbol_of is _by_number:
+            return symbol
+        return next(iter(listings), "") if self._state.work.has(JobKind.START_DAY) else symbol
+
     def _is_busy(self, symbol: str) -> bool:
         listing = self._state.listings.get(symbol)
         return listing is not None and listing.is_busy
@@ -212,7 +224,7 @@ class Dispatcher:
         if command and not self._is_busy(
             symbol
         ):  # its order may have come into being since it was queued
-            symbol = _OF_SESSIONS[command[0]](self._state.sessions[name], command)
+            symbol = self._symbol_for(self._state.sessions[name], command)
         return symbol if self._is_busy(symbol) else ""
 
     def _serve(self, most: int) -> list[Event]:

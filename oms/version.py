@@ -112,6 +112,8 @@ class Rules:
         """Circuit breakers compare the index without rounding."""
         self.records_adjustments = version >= 5
         """The state records splits, dividends and spin-offs, so that old prices can be adjusted."""
+        self.changes_market_in_pieces = since_5
+        """Large auctions, phases, ticks and the change of day continue in later entries."""
 
         # Operators
         self.lists_what_passes_alone = since_5

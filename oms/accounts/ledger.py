@@ -707,18 +707,15 @@ class Ledger:
             return (sums,)
         return self.accounts_of.get(sums.name, ())
 
-    def start_day(self) -> None:
-        """Reset the day's totals. Open orders may already use much of a limit."""
-        self.fees.balance_before = self.fees.balance
-        for account in self.accounts.values():
-            account.start_day()
-            account.fees_before = account.fees_paid
-            for position in account.positions.values():
-                position.traded_qty = 0
-            if account.meters or account.firm.meters:
-                self.touched.append(account)
-        for firm in self.firms.values():
-            firm.start_day()
+    def start_day_of(self, account: AccountState) -> None:
+        """Reset an account's totals of the day. Open orders may already use much of a limit."""
+        account.start_day()
+        self.fees.balance_before += account.fees_paid - account.fees_before
+        account.fees_before = account.fees_paid
+        for position in account.positions.values():
+            position.traded_qty = 0
+        if account.meters or account.firm.meters:
+            self.touched.append(account)
 
     def keep_terms(self, security: Security) -> None:
         """Let the positions keep the present values of an instrument that is about to change, until

@@ -2,89 +2,112 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
-from matching.types import Side
 from oms.accounts.limits import Scope, Status
 from oms.accounts.statuses import Party
 from oms.commands import Command
-from oms.events import CancelReason, Event, EventKind, SystemEventCode, TradingState
+from oms.events import CancelReason, Event, EventKind, TradingState
 from oms.events.codes import DELISTING_REASON
+from oms.handlers.account_commands import RefusedError
 from oms.state.exchange_state import ExchangeState
+from oms.state.protection_rules import protection_problems
 from oms.state.reference_data import Account, Instrument, reference_data_problems
 from oms.state.trading_day import TradingDay
-from oms.state.trading_state import AUCTIONS, CLOSED_STATES, TRADING, DayStatistics, Listing
+from oms.state.trading_state import AUCTIONS, NO_ENTRY, TRADING, Listing
 from oms.state.work import JobKind
-from oms.trading import reports
-from oms.trading.auctions import INDICATION_INTERVAL_NS, indicate
+from oms.trading.auctions import INDICATION_INTERVAL_NS
 from oms.trading.blocks import unfreeze, unfreeze_is_due
-from oms.trading.cancels import (
-    cancel_for_everybody,
-    expire,
-    expire_in_parts,
-    finish_cancels,
-    start_cancel,
-)
-from oms.trading.fee_changes import start_fee_day
+from oms.trading.cancels import cancel_for_everybody, expire_in_parts
 from oms.trading.liquidation import liquidate, liquidation_is_due
-from oms.trading.phases import change_state, change_state_by_clock
-from oms.trading.records import finish_closing_balances, note_closing_date
+from oms.trading.market_changes import day_end, put
 from oms.trading.restatement import restate_positions
 from oms.trading.revaluation import revaluation_is_due, revalue
-from oms.trading.safeguards import (
-    end_pauses,
-    restrict_short_sales,
-    start_market_hours,
-    watch,
-    watch_is_due,
-)
-from oms.trading.work import finish_job
+from oms.trading.safeguards import WATCH, protection_stages, watch_is_due
+from oms.trading.stages import StageKind, Stages, Turn, batch_of, next_of, stage, stage_of, submit
+from oms.trading.start_of_day import first_day
 from oms.version import CURRENT_RULES, Rules
 
-_NO_ENTRY: Final = (*CLOSED_STATES, TradingState.HALTED)
-"""If an operator sets one of these states, the schedule does not override it."""
+WAITING_STAGES_MAX: Final = 200
+"""Most stages of operators that wait for an earlier change of the market."""
 
+_MANY_INSTRUMENTS: Final = 500
+"""With more, the leader does not search them for due work, but lets the tick do that in pieces."""
 
-StateChange: TypeAlias = Callable[[ExchangeState, Listing, int, str], list[Event]]
+_NOTICE_UNITS: Final = 3
+
+Held: TypeAlias = tuple[int, str] | tuple[()]
+"""The trading state and reason that override the schedule, or ()."""
+
+_TICK: Final = (*WATCH, stage(StageKind.WATCH_ACCOUNTS), stage(StageKind.INDICATE_ALL, 0))
 
 
 def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
     """All due phases start in sequence, however late the tick is. Due orders expire by expire time,
     then in entry order. An order is gone before any phase that starts after its expire time, but
     takes part in an auction that ends exactly then. Price protection performs its due actions, and
-    auction indications are published.
+    auction indications are published. A tick skips what the previous one has not finished.
     """
     (_,) = command
-    now_ns = state.last_time_ns
+    has = state.work.has
     events: list[Event] = []
-    while (phase := state.trading_day.take_due(now_ns)) is not None:
-        time_ns, trading_state = phase
-        events += expire(state, time_ns - (trading_state in (TRADING, TradingState.CLOSED)))
-        if trading_state == TradingState.CLOSED:
-            events += _end_day(state, time_ns)
-            continue
-        if trading_state == TradingState.CLOSING_AUCTION:
-            end_pauses(state)
-        events += _put(state, state.listings.values(), trading_state, "", change_state_by_clock)
-        events += expire(state, time_ns)
-    events += expire_in_parts(state, now_ns)
-    events += watch(state)
-    events += unfreeze(state)
-    events += revalue(state)
-    events += liquidate(state)
-    for listing in state.listings.values():
-        if _indication_is_due(listing, now_ns, state.rules):
-            listing.indicated_ns = now_ns
-            events.append(indicate(listing))
-    return events
+    if _phase_is_due(state, state.last_time_ns) and not has(JobKind.FOLLOW_SCHEDULE):
+        events += submit(state, JobKind.FOLLOW_SCHEDULE, (stage(StageKind.START_PHASES),))
+    if has(JobKind.START_DAY):
+        return events
+    if not has(JobKind.FOLLOW_SCHEDULE) and not has(JobKind.END_DAY):
+        events += expire_in_parts(state, state.last_time_ns)
+    return events if has(JobKind.TICK) else events + submit(state, JobKind.TICK, _TICK)
+
+
+def _phase_is_due(state: ExchangeState, now_ns: int) -> bool:
+    phase = state.trading_day.next_phase
+    return phase is not None and phase[0] <= now_ns
+
+
+@stage_of(StageKind.START_PHASES)
+def _start_phases(turn: Turn) -> Stages:
+    state = turn.state
+    if state.work.has(JobKind.END_DAY) or state.work.has(JobKind.START_DAY):
+        return turn.wait()
+    phase = state.trading_day.take_due(state.last_time_ns)
+    if phase is None:
+        return ()
+    time_ns, trading_state = phase
+    expiry = stage(StageKind.EXPIRE, time_ns - (trading_state in (TRADING, TradingState.CLOSED)))
+    if trading_state == TradingState.CLOSED:
+        turn.submit(JobKind.END_DAY, (expiry, *day_end(time_ns)))
+        return (turn.current,)
+    # The next phase or tick includes the orders that expire at this very time.
+    after = (stage(StageKind.EXPIRE, time_ns),) if turn.is_whole else ()
+    return expiry, put("", trading_state, "", by_clock=True), *after, turn.current
+
+
+@stage_of(StageKind.WATCH_ACCOUNTS)
+def _watch_accounts(turn: Turn) -> Stages:
+    for duty in (unfreeze, revalue, liquidate):
+        turn.events += duty(turn.state)
+    turn.spend(len(turn.state.listings) // 2)
+    return ()
+
+
+@stage_of(StageKind.INDICATE_ALL)
+def _indicate_all(turn: Turn, done: int) -> Stages:
+    state = turn.state
+    for listing in next_of(turn, state.listings.values(), done):
+        done += 1
+        turn.spend(1)
+        if _indication_is_due(listing, state.last_time_ns, state.rules):
+            listing.indicated_ns = state.last_time_ns
+            turn.submit_for(listing, (stage(StageKind.INDICATE, 0),))
+    return (stage(StageKind.INDICATE_ALL, done),) if done < len(state.listings) else ()
 
 
 def _indication_is_due(listing: Listing, now_ns: int, rules: Rules) -> bool:
     """Whether an instrument's auction indication is due, which is once in each clock second. Ticks
     arrive shortly after each full second, so two can be less than a second apart. Rules 3 skip such
     a tick."""
-    if listing.trading_state not in AUCTIONS:
+    if listing.trading_state not in AUCTIONS or listing.is_busy:
         return False
     if not rules.indicates_in_each_second:
         return now_ns - listing.indicated_ns >= INDICATION_INTERVAL_NS
@@ -93,10 +116,11 @@ def _indication_is_due(listing: Listing, now_ns: int, rules: Rules) -> bool:
 
 def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
     """Whether a ClockTick at `now_ns` would do more than advance the time. The leader appends a
-    tick only then, so the log of an idle exchange does not grow. O(instruments)."""
+    tick only then, so the log of an idle exchange does not grow. With many instruments a
+    tick is always due during the day."""
     now_ns = max(now_ns, state.last_time_ns)
-    phase = state.trading_day.next_phase
-    if phase is not None and phase[0] <= now_ns:
+    is_large = len(state.listings) > _MANY_INSTRUMENTS and not state.system_hours_ended
+    if is_large or _phase_is_due(state, now_ns):
         return True
     if state.expiries.is_due(now_ns):
         return True
@@ -125,48 +149,27 @@ def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:
         state.add_session(name, account)
     for fields in instruments:
         state.add_listing(Instrument(*fields))
-    return _start_system_hours(state)
+    return first_day(state)
 
 
-def _start_system_hours(state: ExchangeState) -> list[Event]:
-    """Start the day: END_OF_MESSAGES of the previous day, START_OF_MESSAGES, START_OF_SYSTEM_HOURS,
-    InstrumentAdded for each instrument, and BookAdded for each order still displayed, by
-    instrument, side and priority. Except on the first day, each session also starts a new day and
-    resets its names and numbers. Trades older than the previous day can no longer be busted."""
-    events: list[Event] = []
-    if state.system_hours_ended:
-        events.append(reports.system_event(SystemEventCode.END_OF_MESSAGES))
-    events.append(reports.system_event(SystemEventCode.START_OF_MESSAGES))
-    events.append(reports.system_event(SystemEventCode.START_OF_SYSTEM_HOURS))
-    events += [reports.instrument_added(listing) for listing in state.listings.values()]
-    if state.rules.day_starts_with_its_orders:
-        events += [
-            reports.book_added(order, listing.stock_locate)
-            for listing in state.listings.values()
-            for side in (Side.BUY, Side.SELL)
-            for order in listing.book.orders(side)
-        ]
-    if state.system_hours_ended:
-        if state.rules.busts_reach_the_previous_day:
-            state.trades.begin_day(state.match_numbers.last)
-        else:
-            state.trades.forget()
-        state.days_before += 1
-        if state.rules.keeps_position_history:
-            state.recent_actions.start_day(
-                state.days_before, state.trades.last_numbers[0], state.ledger
-            )
-        if state.ledger is not None:
-            state.ledger.start_day()
-        for session in state.sessions.values():
-            state.retired_names.append(session.begin_day())
-            events.append((int(EventKind.TRADING_DAY_STARTED), session.name))
-        for listing in state.listings.values():
-            if listing.short_sale_days:
-                events += restrict_short_sales(state, listing, listing.short_sale_days - 1)
-        events += start_fee_day(state)
-    state.system_hours_ended = False
-    return events
+def _follow_operator(state: ExchangeState, stages: Stages) -> list[Event]:
+    """Perform an operator's change, after the earlier ones that have not reached their
+    instruments."""
+    if len(state.work.waiting.get((JobKind.FOLLOW_OPERATORS, ""), ())) >= WAITING_STAGES_MAX:
+        raise RefusedError(
+            "too many changes of the market wait for an earlier one: send the command again when "
+            "`exchange audit list` shows fewer that are under way"
+        )
+    return submit(state, JobKind.FOLLOW_OPERATORS, stages)
+
+
+def set_protection(state: ExchangeState, command: Command) -> list[Event]:
+    """Invalid rules, or no reference data, produce no event: an operator's mistake must not stop
+    the nodes."""
+    _, values, rows = command
+    if not state.is_loaded or protection_problems(values, rows):
+        return []
+    return _follow_operator(state, protection_stages(values, rows))
 
 
 def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
@@ -174,86 +177,94 @@ def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
     instruments, because the operator may overlook those halted individually. Under rules 3 and 4
     an unknown symbol or trading state arrives here, and produces no event."""
     _, symbol, trading_state, reason = command
-    listings = state.listings_of(symbol)
-    if not listings or trading_state not in tuple(TradingState):
+    if not state.listings_of(symbol) or trading_state not in tuple(TradingState):
         return []
+    return _follow_operator(
+        state, (stage(StageKind.SET_STATE, symbol, int(trading_state), reason),)
+    )
+
+
+@stage_of(StageKind.SET_STATE)
+def _set_state(turn: Turn, symbol: str, trading_state: int, reason: str) -> Stages:
+    state = turn.state
+    if state.work.has(JobKind.START_DAY):
+        return turn.wait()
     if symbol and reason == DELISTING_REASON and state.rules.marks_ended_instruments:
         status = state.statuses.of(Party(int(Scope.EVERYBODY), "", symbol))
         state.set_ended(symbol, status == Status.HALTED)
         restate_positions(state)
         reason = ""
-    holds = trading_state in _NO_ENTRY
+    listings = state.listings_of(symbol)
+    holds = trading_state in NO_ENTRY
     leaves_held = not symbol and not holds and not all(listing.is_held for listing in listings)
+    _hold_all(turn, listings, (trading_state, reason) if holds else (), leaves_held)
+    change = put(symbol, trading_state, reason)
+    if trading_state != TradingState.EMERGENCY_CLOSED:
+        return (change,)
+    notices = stage(StageKind.REPORT_EMERGENCY, symbol, reason, 0)
+    cancel = (stage(StageKind.CANCEL_IN_EMERGENCY, symbol),) if state.rules.cancels_in_parts else ()
+    # The instruments must not go on trading until many sessions have their notices.
+    is_brief = _NOTICE_UNITS * len(state.sessions) < turn.room // 2
+    return (notices, change, *cancel) if is_brief else (change, notices, *cancel)
+
+
+def _hold_all(turn: Turn, listings: list[Listing], held: Held, leaves_held: bool) -> None:
+    """The work of a busy instrument may still pause it, so the operator's word comes after that."""
     for listing in listings:
-        if leaves_held and listing.is_held:
-            continue
-        listing.held = (int(trading_state), reason) if holds else None
+        if listing.is_busy:
+            turn.submit_for(listing, (stage(StageKind.HOLD, held, leaves_held),))
+        else:
+            _hold(listing, held, leaves_held)
+    turn.spend(len(listings) // 2)
+
+
+@stage_of(StageKind.HOLD)
+def _hold_in_turn(turn: Turn, held: Held, leaves_held: bool) -> Stages:
+    _hold(turn.listing, held, leaves_held)
+    return ()
+
+
+def _hold(listing: Listing, held: Held, leaves_held: bool) -> None:
+    if not (leaves_held and listing.is_held):
+        listing.held = held or None
         listing.phase_ends_ns = 0
-    events: list[Event] = []
-    is_emergency = trading_state == TradingState.EMERGENCY_CLOSED
-    if is_emergency:
-        kind = int(EventKind.EMERGENCY_CLOSED)
-        events += [(kind, session, symbol, reason) for session in state.sessions]
-    events += _put(state, listings, int(trading_state), reason)
-    if is_emergency and state.rules.cancels_in_parts:
-        events += cancel_for_everybody(state, CancelReason.EMERGENCY_CLOSED, symbol)
-    return events
+
+
+@stage_of(StageKind.REPORT_EMERGENCY)
+def _report_emergency(turn: Turn, symbol: str, reason: str, done: int) -> Stages:
+    sessions = turn.state.sessions
+    names = batch_of(turn, sessions, done, _NOTICE_UNITS)
+    turn.events += [(int(EventKind.EMERGENCY_CLOSED), name, symbol, reason) for name in names]
+    done += len(names)
+    return (
+        (stage(StageKind.REPORT_EMERGENCY, symbol, reason, done),) if done < len(sessions) else ()
+    )
+
+
+@stage_of(StageKind.CANCEL_IN_EMERGENCY)
+def _cancel_in_emergency(turn: Turn, symbol: str) -> Stages:
+    turn.events += cancel_for_everybody(turn.state, CancelReason.EMERGENCY_CLOSED, symbol)
+    return ()
 
 
 def resume_trading(state: ExchangeState, command: Command) -> list[Event]:
     """SetTradingState with the state of the current phase; CLOSED before a scheduled day."""
     _, symbol, reason = command
-    day = state.trading_day
+    if not state.listings_of(symbol):
+        return []
+    return _follow_operator(state, (stage(StageKind.RESUME, symbol, reason),))
+
+
+@stage_of(StageKind.RESUME)
+def _resume(turn: Turn, symbol: str, reason: str) -> Stages:
+    state, day = turn.state, turn.state.trading_day
+    if state.work.has(JobKind.FOLLOW_SCHEDULE):
+        return turn.wait()
     trading_state = day.phase
     if trading_state is None:
         trading_state = int(TradingState.CLOSED if day.is_scheduled else TradingState.TRADING)
-    listings = state.listings_of(symbol)
-    for listing in listings:
-        listing.held = None
-        listing.phase_ends_ns = 0
-    return _put(state, listings, trading_state, reason) if listings else []
-
-
-def _put(
-    state: ExchangeState,
-    listings: Iterable[Listing],
-    trading_state: int,
-    reason: str,
-    change: StateChange = change_state,
-) -> list[Event]:
-    """Put instruments into a new state; held instruments go into their held state. Market-wide
-    start events come first. An instrument with a waiting corporate action does not open, nor does
-    one that has ended."""
-    events: list[Event] = []
-    if trading_state not in _NO_ENTRY:
-        if state.system_hours_ended or any(cancel.ends_day for cancel in state.cancels.waiting):
-            events += finish_cancels(state)
-        events += finish_job(state, JobKind.CLOSE_ACCOUNTS)
-        if state.system_hours_ended:
-            events += finish_closing_balances(state)
-            events += _start_system_hours(state)
-    if trading_state == TradingState.TRADING and not state.market_hours_started:
-        state.market_hours_started = True
-        for listing in state.listings.values():
-            listing.day = DayStatistics()
-            listing.price_before, listing.kept_before = listing.last_price, listing.kept_price
-            listing.split = (1, 1)
-        events.append(reports.system_event(SystemEventCode.START_OF_MARKET_HOURS))
-        events += start_market_hours(state)
-    kept_closed = {}
-    if state.rules.waiting_actions_keep_closed:
-        kept_closed = state.proposals.keeping_closed(state.last_time_ns)
-    for listing in listings:
-        target = listing.held or (trading_state, reason)
-        if listing.symbol in state.ended and target[0] not in _NO_ENTRY:
-            target = int(TradingState.HALTED), ""
-        opens = listing.trading_state in _NO_ENTRY and target[0] not in _NO_ENTRY
-        if opens and listing.symbol in kept_closed:
-            number = kept_closed[listing.symbol]
-            events.append((int(EventKind.OPENING_HELD), "", listing.symbol, number))
-        elif target != (listing.trading_state, listing.trading_reason):
-            events += change(state, listing, *target)
-    return events
+    _hold_all(turn, state.listings_of(symbol), (), leaves_held=False)
+    return (put(symbol, trading_state, reason),)
 
 
 def schedule_trading_day(state: ExchangeState, command: Command) -> list[Event]:
@@ -279,20 +290,15 @@ def postpone_phases(state: ExchangeState, command: Command) -> list[Event]:
 def end_day(state: ExchangeState, command: Command) -> list[Event]:
     """End the day and drop the rest of its schedule."""
     (_,) = command
+    return _follow_operator(state, (stage(StageKind.END_DAY_NOW),))
+
+
+@stage_of(StageKind.END_DAY_NOW)
+def _end_day_now(turn: Turn) -> Stages:
+    """A phase that has started reaches its instruments first."""
+    state = turn.state
+    if state.work.has(JobKind.FOLLOW_SCHEDULE) or state.work.has(JobKind.END_DAY):
+        return turn.wait()
     state.trading_day.end()
-    return _end_day(state, state.last_time_ns)
-
-
-def _end_day(state: ExchangeState, time_ns: int) -> list[Event]:
-    """Orders due by `time_ns` take part in the closing auctions and then expire."""
-    note_closing_date(state, time_ns)
-    events: list[Event] = []
-    for listing in state.listings.values():
-        is_paused = listing.phase_ends_ns > 0
-        if listing.trading_state not in CLOSED_STATES:
-            events += change_state(state, listing, int(TradingState.CLOSED), "")
-        if is_paused or (listing.held is not None and listing.held[0] == TradingState.CLOSED):
-            listing.held = None  # closed or paused for this day only; an operator's halt persists
-    events += expire(state, time_ns)
-    reason = CancelReason.EXPIRED
-    return events + start_cancel(state, reason, is_for_all=True, spares_lasting=True, ends_day=True)
+    turn.submit(JobKind.END_DAY, day_end(state.last_time_ns))
+    return ()

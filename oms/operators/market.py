@@ -15,7 +15,6 @@ from oms.operators.declaration import OperatorCommand, Sender
 from oms.operators.outcomes import held_text
 from oms.state.exchange_state import ExchangeState
 from oms.state.protection_rules import InstrumentProtection, ProtectionRules, protection_problems
-from oms.trading import safeguards
 
 STATE_VERBS: Final = {
     TradingState.TRADING: "open",
@@ -181,7 +180,7 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.SET_PROTECTION,
-        handler=safeguards.set_protection,
+        handler=market_commands.set_protection,
         text=lambda rules, instruments: "market protect",
         alone=False,
         check=_check_protection,

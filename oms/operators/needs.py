@@ -19,8 +19,8 @@ _NONE, _SOME, _ALL = map(int, LedgerUse)
 _EVERY: Final = ("",)
 _SYMBOL_OF_SIDE: Final = ExecutedSide._fields.index("symbol")
 _BY_KIND: Final[dict[int, Needs]] = {
-    Kind.END_DAY: Needs(_NONE, _EVERY),
-    Kind.SET_PROTECTION: Needs(_NONE, _EVERY),
+    Kind.END_DAY: Needs(_NONE, _EVERY, changes_market=True),
+    Kind.SET_PROTECTION: Needs(_NONE, _EVERY, changes_market=True),
     Kind.START_LEDGER: Needs(_SOME, _EVERY),
     Kind.MOVE_ACCOUNT: Needs(_SOME, _EVERY),
     Kind.BUST_TRADE: Needs(_ALL, _EVERY),  # finding its instrument would take as long as the bust
@@ -56,7 +56,8 @@ def needs_of(state: ExchangeState, command: Command) -> Needs:
         case Kind.CHANGE_INSTRUMENTS:
             return Needs(_NONE, tuple(row[0] for row in command[1]))
         case Kind.SET_TRADING_STATE | Kind.RESUME_TRADING:
-            return Needs(_ALL if command[-1] == DELISTING_REASON else _NONE, (command[1],))
+            delists = command[-1] == DELISTING_REASON
+            return Needs(_ALL if delists else _NONE, (command[1],), changes_market=not delists)
         case Kind.SET_STATUS if command[1] == Scope.EVERYBODY and command[3] in state.ended:
             return Needs(_ALL, (command[3],))  # it may list the instrument again
     return _BY_KIND.get(command[0], Needs())

@@ -27,9 +27,11 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.tasks import TASKS_MAX, LedgerUse, Needs, Task
 from oms.state.work import OF_A_TASK, Cursor, JobKind
 from oms.trading.blocks import watch_limits
+from oms.trading.market_changes import market_is_changing
 from oms.trading.work import Piece, queue_job, room_of_a_command, spend, step_of
 
 _SWEEPS: Final = (JobKind.REVALUE, JobKind.CLOSE_ACCOUNTS)
+_MARKET_CHANGES: Final = (JobKind.FOLLOW_OPERATORS, JobKind.END_DAY, JobKind.START_DAY)
 _START_UNITS: Final = 1_000
 """The cost of carrying a command out, which may have many rows."""
 _PROBLEM_KEPT: Final = 300
@@ -44,7 +46,9 @@ def in_turn(state: ExchangeState, command: Command) -> list[Event]:
     tasks, needs = state.tasks, needs_of(state, command)
     task = Task(state.operator, state.certificate, state.reason, needs, tuple(command))
     events: list[Event] = []
-    is_ready = _is_free(state, needs, (each.needs for each in tasks.open.values()))
+    is_ready = _is_free(
+        state, needs, (each.needs for each in tasks.open.values() if _excludes(each))
+    )
     if is_ready:
         task, units, is_ready = _survey(state, task, max(room_of_a_command(state) // 2, 1))
         if not is_ready:  # a command that is refused at once leaves no trace
@@ -85,14 +89,24 @@ def _operate_some(state: ExchangeState, subject: str, cursor: Cursor, room: int)
             events.append(_progress(number, TaskStage.ENDED))
         else:
             tasks.open[number] = task._replace(needs=needs)
-            earlier[needs] = None
+            if _excludes(task):
+                earlier[needs] = None
         if has_turn:
             break
     return events, () if tasks.open else None
 
 
+def _excludes(task: Task) -> bool:
+    """Whether later commands must wait for what a task needs."""
+    return bool(task.command) or not task.needs.changes_market
+
+
 def _is_free(state: ExchangeState, needs: Needs, earlier: Iterable[Needs]) -> bool:
     if any(map(needs.meets, earlier)):
+        return False
+    if needs.changes_market or not (needs.ledger or needs.symbols):
+        return True
+    if any(map(state.work.has, _MARKET_CHANGES)):
         return False
     if needs.ledger == LedgerUse.ALL_ACCOUNTS and any(map(state.work.has, _SWEEPS)):
         return False
@@ -146,6 +160,8 @@ def _needs_left(state: ExchangeState, needs: Needs) -> Needs | None:
     """What a command that is carried out still needs for its jobs; None if it has ended. Only
     one task uses the ledger at a time, so all jobs of tasks are its own."""
     tasks = state.tasks
+    if needs.changes_market:
+        return needs if market_is_changing(state, *needs.symbols) else None
     if not needs.ledger:
         return None
     subjects = "", *needs.symbols

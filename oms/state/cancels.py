@@ -128,6 +128,10 @@ class CancelQueue:
     def lanes(self) -> int:
         return len(self._lanes)
 
+    def heads(self) -> Iterator[Cancel]:
+        """The first cancel of each lane."""
+        return (lane[0] for lane in self._lanes.values())
+
     def in_lane(self, reason: int, session: str | None, symbol: str = "") -> deque[Cancel]:
         """The cancels of a lane. The session None stands for all."""
         return self._lanes.get((reason, session, symbol)) or deque()

@@ -25,6 +25,7 @@ from oms.accounts.statuses import Statuses
 from oms.accounts.sums import DAY_LOSS, EVERY_ACCOUNT, GROSS_VALUE, NET_VALUE, DaySums, Meter
 from oms.events import CancelReason
 from oms.state.adjustments import Adjustments
+from oms.state.auctions import Auctions
 from oms.state.bookings import Bookings
 from oms.state.cancels import Cancels
 from oms.state.closes import Closes
@@ -116,6 +117,7 @@ class ExchangeState:
     closes: Closes = field(default_factory=Closes)
     restores: Restores = field(default_factory=Restores)
     tasks: Tasks = field(default_factory=Tasks)
+    auctions: Auctions = field(default_factory=Auctions)
 
     # Not replicated:
     rules: Rules = CURRENT_RULES  # those under which the current commands were proposed
@@ -160,6 +162,7 @@ class ExchangeState:
 
     def add_listing(self, instrument: Instrument) -> Listing:
         self.listings[instrument.symbol] = listing = Listing(instrument, self._new_containers)
+        listing.busy_jobs = int(self.work.has(JobKind.START_DAY))
         self.spellings["instrument"].add(instrument.symbol)
         listing.leaving = self.leaving.everywhere
         listing.is_plain = not listing.leaving
@@ -339,7 +342,8 @@ class ExchangeState:
         for name in (*self.waiting.queues, *self.waiting.paused):
             self.sessions[name].waits = True
         for _, symbol in self.work.of_instruments():
-            self.listings[symbol].busy_jobs += 1
+            for listing in self.listings_of(symbol):
+                listing.busy_jobs += 1
 
     def note_leaving(self) -> None:
         """Record in each listing which orders are being canceled because their owner is halted."""

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from oms.accounts.cost import Holding, forget_changes
 from oms.accounts.entitlements import ActionPrices, ActionTerms
-from oms.accounts.ledger import Ledger
+from oms.accounts.ledger import AccountState
 
 
 @dataclass(slots=True, eq=False)
@@ -45,19 +45,24 @@ class RecentActions:
         """The actions after a trade, in all instruments."""
         return [each for each in self.applied if each.last_match_number >= match_number]
 
-    def start_day(self, day: int, last_final: int, ledger: Ledger | None) -> None:
+    def start_day(self, day: int, last_final: int) -> None:
         """Forget what no bust can reach, now that the trades up to match number `last_final` are
-        final. O(positions)."""
+        final. `start_day_of` must follow for each account."""
         self.applied = [each for each in self.applied if each.day >= day - 1]
         self.exercised = {
             whose: last for whose, last in self.exercised.items() if last > last_final
         }
-        # These histories start at an action, and a bust replays them from there.
-        whole = {symbol for each in self.applied for symbol in (each.terms.symbol, each.terms.into)}
-        for symbol, security in () if ledger is None else ledger.securities.items():
-            for position in security.positions.values():
-                if position.history is not None and symbol not in whole:
-                    forget_changes(position.history, last_final)
-                    position.history = position.history or None
-                if not position.quantity:
-                    position.cost = 0  # a split under rules 3 or 4 may have left one
+
+    def symbols(self) -> set[str]:
+        """The instruments whose histories start at an action. A bust replays them from there."""
+        return {symbol for each in self.applied for symbol in (each.terms.symbol, each.terms.into)}
+
+    @staticmethod
+    def start_day_of(account: AccountState, last_final: int, whole: set[str]) -> None:
+        """`whole` is the result of `symbols`."""
+        for symbol, position in account.positions.items():
+            if position.history is not None and symbol not in whole:
+                forget_changes(position.history, last_final)
+                position.history = position.history or None
+            if not position.quantity:
+                position.cost = 0  # a split under rules 3 or 4 may have left one

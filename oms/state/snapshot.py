@@ -44,6 +44,7 @@ from oms.accounts.statuses import Statuses
 from oms.accounts.sums import DAY_LOSS, DaySums
 from oms.state.action_rows import action_rows, restore_action_rows
 from oms.state.adjustments import Adjustments
+from oms.state.auctions import Auctions
 from oms.state.bookings import Bookings
 from oms.state.cancels import Cancels
 from oms.state.closes import Closes
@@ -115,6 +116,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "closes": Closes,
     "restores": Restores,
     "tasks": Tasks,
+    "auctions": Auctions,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""

@@ -30,6 +30,9 @@ class Needs(NamedTuple):
 
     ledger: int = int(LedgerUse.NONE)
     symbols: tuple[str, ...] = ()
+    changes_market: bool = False
+    """It queues behind the work of a busy instrument by itself, and later commands behind it. So
+    it needs its instruments only until it is carried out."""
 
     def meets(self, other: Needs) -> bool:
         if self.ledger and other.ledger:

@@ -36,6 +36,8 @@ and queries, so a client can always withdraw its orders."""
 
 TRADING: Final = int(TradingState.TRADING)
 CLOSED_STATES: Final = (int(TradingState.CLOSED), int(TradingState.EMERGENCY_CLOSED))
+NO_ENTRY: Final = (*CLOSED_STATES, int(TradingState.HALTED))
+"""If an operator sets one of these states, the schedule does not override it."""
 COLLECTING: Final = frozenset(
     int(state) for state, reason in ENTRY_REFUSED.items() if reason is None and state != TRADING
 )

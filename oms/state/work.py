@@ -1,6 +1,6 @@
 """Work that continues in later log entries, and the budget of one entry.
 
-No entry may hold matching for long, whatever the size of the state. A large task is therefore a
+No entry may hold matching for long, whatever the size of the state. A large stage is therefore a
 job: each entry performs one piece, and the remainder is part of the replicated state. It survives a
 snapshot, and a new leader continues it. oms/trading/work.py runs the jobs.
 """
@@ -40,6 +40,13 @@ class JobKind(IntEnum):
     STATE_OPENING = 10
     STATE_CLOSING = 11
     SETTLE = 20
+    CHANGE_INSTRUMENT = 30
+    FOLLOW_SCHEDULE = 31
+    FOLLOW_OPERATORS = 32
+    TICK = 33
+    REOPEN = 34
+    END_DAY = 35
+    START_DAY = 36
     OPERATE = 40
     APPLY_ACTION = 41
     RECEIVE_SHARES = 42
@@ -59,10 +66,19 @@ OF_AN_INSTRUMENT: Final = frozenset(
         JobKind.ASSIGN,
         JobKind.RECEIVE_SHARES,
         JobKind.SETTLE,
+        JobKind.CHANGE_INSTRUMENT,
+        JobKind.START_DAY,
     }
 )
 """The jobs whose subject is a symbol, and which keep that instrument busy until they are done.
-Nothing else changes its orders meanwhile, so the pieces have the result of one command."""
+Nothing else changes its orders meanwhile, so the pieces have the result of one command. The subject
+of START_DAY is "", which stands for all instruments."""
+
+OF_THE_MARKET: Final = (
+    *(JobKind.FOLLOW_SCHEDULE, JobKind.FOLLOW_OPERATORS, JobKind.TICK, JobKind.REOPEN),
+    *(JobKind.END_DAY, JobKind.START_DAY),
+)
+"""The jobs that perform the stages of the market as a whole (oms.trading.stages)."""
 
 
 class Work:
@@ -100,6 +116,11 @@ class Work:
     def of_instruments(self) -> list[tuple[int, str]]:
         """The waiting jobs that keep an instrument busy."""
         return [job for job in self.waiting if job[0] in OF_AN_INSTRUMENT]
+
+    def prefer(self, kind: JobKind, subject: str) -> None:
+        """Give a job the next turn, if it is waiting."""
+        if (kind, subject) in self.waiting:
+            self.waiting.move_to_end((kind, subject), last=False)
 
     def start_command(self) -> None:
         self.recent, self.unfinished = 0, ""

@@ -1,26 +1,38 @@
 """Auctions: the indicative result, the uncross, and the handling of remaining orders.
 
-See docs/trading-day.md. All resting and collected orders with a price take part, except pegged and
-minimum-quantity orders. Market orders take part with the highest priority. Auctions have no
-self-trade prevention.
+See docs/trading-day.md. Auctions have no self-trade prevention. Each step is a stage of the
+instrument (oms.trading.stages), so a large auction continues in later entries with the same trades.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from itertools import chain, count, groupby
-from operator import attrgetter
-from typing import Final, TypeAlias
+from collections import deque
+from collections.abc import Iterable
+from functools import partial
+from typing import Final
 
-from matching.auction import AuctionResult, Interest, find_auction_price, pair
-from matching.types import BUY, FOR_AUCTIONS, SELL, WITHOUT_LIMIT, OrderType, TimeInForce
+from matching.auction import AuctionResult
+from matching.types import BUY, FOR_AUCTIONS, SELL, WITHOUT_LIMIT, TimeInForce
 from oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
+from oms.state.auctions import Auction, AuctionSide
 from oms.state.order_state import Order, SpecialOrder
 from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.trading import reports
+from oms.trading.auction_orders import at_once, displayed_qty, read_result, read_side
 from oms.trading.holds import hold_for_auction, is_held_again
 from oms.trading.marks import note_trade
 from oms.trading.special_trading import SpecialTrading
+from oms.trading.stages import (
+    Reader,
+    Stage,
+    StageKind,
+    Stages,
+    Turn,
+    for_each_order,
+    stage,
+    stage_of,
+)
+from oms.trading.work import CANCEL_UNITS
 
 INDICATION_INTERVAL_NS = 1_000_000_000
 """Minimum interval between auction indications."""
@@ -31,16 +43,22 @@ _LIQUIDITY: Final[dict[int, Liquidity]] = {
     TradingState.OPENING_AUCTION: Liquidity.OPENING_AUCTION,
     TradingState.CLOSING_AUCTION: Liquidity.CLOSING_AUCTION,
 }
-
-_EXTENSIONS_MAX: Final = 10
-"""Most extensions of a call. After that the auction trades at any price."""
+_SIDES: Final = (BUY, SELL)
 
 _EXACT_ATTEMPTS: Final = 16
 """Each canceled sale can raise the auction price, so that the next one fails. After so many
 attempts the orders must also be covered at twice the price, which bounds the number of attempts."""
 
-_Party: TypeAlias = tuple[Order, int]
-"""An order and the shares that it trades."""
+_COVER_UNITS: Final = 4
+_HOLD_UNITS: Final = 3
+_TRADE_UNITS: Final = 45
+_REST_UNITS: Final = 10
+_MOVE_UNITS: Final = 3
+_TRIGGER_UNITS: Final = 10
+_REPORT_UNITS: Final = 20
+"""The costs of one order or trade in each step, with those of reporting it."""
+
+_CLEAN_UP: Final = (stage(StageKind.LOWER_HOLDS), stage(StageKind.DROP_QUEUES))
 
 
 def is_over(listing: Listing, state_after: int) -> bool:
@@ -51,13 +69,10 @@ def is_over(listing: Listing, state_after: int) -> bool:
     return state_after == TradingState.CLOSED and before == TradingState.CLOSING_AUCTION
 
 
-def is_too_early(listing: Listing, state_after: int) -> bool:
-    """Whether a call that the clock would end must be extended, because the auction price is
-    outside its collar. A closing auction is never extended; it trades within the collar."""
-    if state_after != TRADING or listing.trading_state not in COLLECTING:
-        return False
-    price = _result_of(listing).price
-    return listing.extensions < _EXTENSIONS_MAX and _is_beyond_collar(listing, price)
+def is_beyond_collar(listing: Listing, price: int) -> bool:
+    """Whether an auction price (0: no trade) is outside the collar."""
+    lowest, highest = listing.auction_collar
+    return price > 0 and not lowest <= price <= highest
 
 
 def collar(listing: Listing) -> Event:
@@ -66,249 +81,348 @@ def collar(listing: Listing) -> Event:
     return reports.instrument_event(EventKind.AUCTION_COLLAR_SET, listing, *fields)
 
 
-def indicate(listing: Listing) -> Event:
-    """AuctionIndicated: the current indicative result. Only O(price levels and special orders),
-    because it is computed every second while matching waits."""
+def read_indication(listing: Listing) -> Reader[Event]:
+    """AuctionIndicated: the current indicative result."""
     auction = listing.trading_state
-    price, *quantities = _result_of(listing, is_bounded=auction == TradingState.CLOSING_AUCTION)
+    is_bounded = auction == TradingState.CLOSING_AUCTION
+    price, *quantities = yield from read_result(listing, is_bounded)
     fields = *quantities, price, listing.auction_reference, auction
+    yield _REPORT_UNITS
     return reports.instrument_event(EventKind.AUCTION_INDICATED, listing, *fields)
 
 
-def uncross(trading: SpecialTrading, state_after: int) -> int:
-    """Run an instrument's auction and return its price, or 0 if nothing traded.
+@stage_of(StageKind.INDICATE)
+def _indicate(turn: Turn, read: int) -> Stages:
+    read, indicated = turn.read(read, partial(read_indication, turn.listing))
+    if indicated is None:
+        return (stage(StageKind.INDICATE, read),)
+    turn.events.append(indicated)
+    turn.state.auctions.indicated[turn.symbol] = indicated
+    return ()
+
+
+# --- the price ------------------------------------------------------------------------------------
+
+
+def uncross(state_after: int) -> Stage:
+    """The stage that runs an instrument's auction. The Auction stays in `state.auctions.running`,
+    for the stage that follows.
 
     Orders that their accounts cannot cover at the auction price are canceled, and the price is
     found again without them. The trades come next, then AuctionExecuted. Remainders of auction-only
     and market orders are canceled. The other orders are displayed, unless they could trade outside
     the collar of a closing auction; they then wait for the next auction.
     """
-    listing = trading.listing
-    for attempt in count(1):
-        result = _result_of(listing)
-        is_beyond = state_after == TradingState.CLOSED and _is_beyond_collar(listing, result.price)
-        if is_beyond:
-            result = _result_of(listing, is_bounded=True)
-        price = result.price
-        buys, sales = _within_limit(listing, price)
-        if not _cancel_uncovered(trading, buys, sales, price):
-            break
-        if attempt >= _EXACT_ATTEMPTS:
-            _cancel_uncovered(trading, *_within_limit(listing, 2 * price), 2 * price)
-    displayed_next: list[SpecialOrder] = []
-    if price:
-        buyers, sellers = (_share_out(orders, result.paired_qty) for orders in (buys, sales))
-        displayed_next = _trade(trading, buyers, sellers, price)
-    match_number = trading.state.match_numbers.next() if price else 0
-    fields = result.paired_qty, price, match_number, listing.trading_state
-    trading.events.append(reports.instrument_event(EventKind.AUCTION_EXECUTED, listing, *fields))
-    for order in displayed_next:
-        order.order_reference_number = trading.state.take_order_number()
-        trading.books.rest(order)
-        trading.report_refresh(order)
-    _release(trading, is_displayed=not is_beyond)
-    if price:
-        listing.record_last_price(price)
-        for order in listing.stops.on_trade(price):
-            listing.trigger(order)
-    return price
+    return stage(StageKind.FIND_PRICE, state_after == TradingState.CLOSED, 1, 0)
 
 
-def join_the_close(listing: Listing) -> None:
-    """Collect the orders that were waiting for the closing auction, in time priority."""
-    for order in list(listing.for_close.values()):
-        order.level = None
-        listing.collected.add(order)
-    listing.for_close.clear()
+@stage_of(StageKind.FIND_PRICE)
+def _find_price(turn: Turn, closes: bool, attempt: int, read: int) -> Stages:
+    read, auction = turn.read(read, partial(_read_auction, turn.listing, closes))
+    if auction is None:
+        return (stage(StageKind.FIND_PRICE, closes, attempt, read),)
+    turn.state.auctions.running[turn.symbol] = auction
+    if not auction.price:
+        return (stage(StageKind.REPORT_AUCTION),)
+    return (_check_of(auction, 0), stage(StageKind.JUDGE_COVER, closes, attempt))
 
 
-def leave_the_close(listing: Listing) -> None:
-    """Return the orders of a called-off closing auction to waiting. They must not trade in another
-    auction that ends the call, such as the reopening after a halt."""
-    for order in list(listing.collected):
-        if order.time_in_force == TimeInForce.AT_THE_CLOSE:
-            assert isinstance(order, SpecialOrder), f"order {order.order_id} has no terms"
-            listing.collected.remove(order)
-            listing.keep_for_close(order)
+def _read_auction(listing: Listing, closes: bool) -> Reader[Auction]:
+    result: AuctionResult = yield from read_result(listing)
+    is_beyond = closes and is_beyond_collar(listing, result.price)
+    if is_beyond:
+        result = yield from read_result(listing, is_bounded=True)
+    return (yield from _read_sides(listing, Auction(result.price, result.paired_qty, is_beyond)))
 
 
-def cancel_for_close(trading: SpecialTrading) -> None:
-    """Cancel the orders for a closing auction that will not take place."""
-    for order in list(trading.listing.for_close.values()):
-        trading.cancel(order, CancelReason.AUCTION_OVER)
+def _read_sides(listing: Listing, auction: Auction) -> Reader[Auction]:
+    if auction.price:
+        buys = yield from read_side(listing, BUY, auction.price, auction.paired_qty)
+        sales = yield from read_side(listing, SELL, auction.price, auction.paired_qty)
+        auction.sides = buys, sales
+    return auction
 
 
-def _cancel_uncovered(
-    trading: SpecialTrading, buys: list[Order], sales: list[Order], price: int
-) -> bool:
-    """Cancel the orders that their accounts cannot hold at this price, and return whether there are
-    any. The orders of an account count together, in priority order. No hold stays raised.
+def _auction_of(turn: Turn) -> Auction:
+    return turn.state.auctions.running[turn.symbol]
+
+
+def _queue_of(turn: Turn, place: int, unchecked: int = 0) -> deque[Order]:
+    """The remaining orders of a side. A node that has loaded a snapshot reads them again: they are
+    the last ones, and the check of cover has moved all but `unchecked` to the end."""
+    auction = _auction_of(turn)
+    side = auction.sides[place]
+    if side.queue is None:
+        found = at_once(read_side(turn.listing, _SIDES[place], auction.price, 0))
+        side.queue = deque(found.queue or (), maxlen=side.queued)
+        side.queue.rotate(unchecked)
+    return side.queue
+
+
+# --- cover ----------------------------------------------------------------------------------------
+
+
+def _check_of(auction: Auction, place: int) -> Stage:
+    return stage(StageKind.CHECK_COVER, place, auction.sides[place].queued)
+
+
+@stage_of(StageKind.CHECK_COVER)
+def _check_cover(turn: Turn, place: int, unchecked: int) -> Stages:
+    """Hold the orders of a side at the auction price, and cancel those that their accounts cannot
+    cover. The orders of an account count together, in priority order. The holds stay raised until
+    the trades are done, so that an order in another instrument cannot use the same money.
 
     A canceled purchase can lower the price, so the sales are judged only if there is none.
     """
-    state = trading.state
-    raised: list[tuple[Order, int]] = []
-    has_canceled = False
-    for side, orders in ((BUY, buys), (SELL, sales)):
-        if has_canceled or not is_held_again(side, state.rules):
+    state, listing, auction = turn.state, turn.listing, _auction_of(turn)
+    side = auction.sides[place]
+    if not is_held_again(_SIDES[place], state.rules):
+        unchecked = 0
+    queue, trading = _queue_of(turn, place, unchecked), turn.trading()
+    room, units = turn.room, 0
+    while unchecked and units < room:
+        order = queue.popleft()
+        unchecked -= 1
+        units += _COVER_UNITS
+        held_price = order.held_price
+        if listing.leaving and listing.is_leaving(order):
+            reason = int(CancelReason.HALTED_BY_STATUS)
+        else:
+            reason = hold_for_auction(state, order, auction.price)
+        if reason:
+            trading.cancel(order, reason)
+            auction.has_canceled = True
+            side.queued -= 1
+            units += CANCEL_UNITS
             continue
-        for order in orders:
-            held_price = order.held_price
-            if reason := hold_for_auction(state, order, price):
-                trading.cancel(order, reason)
-                has_canceled = True
-            elif order.held_price != held_price:
-                raised.append((order, held_price))
-    for order, held_price in raised:
-        order.hold(order.leaves_qty, held_price)
-    return has_canceled
+        queue.append(order)
+        if order.held_price != held_price:
+            auction.raised.append((order.owner, order.order_id, held_price))
+            units += _COVER_UNITS
+    turn.spend(units)
+    if unchecked:
+        return (stage(StageKind.CHECK_COVER, place, unchecked),)
+    return (_check_of(auction, 1),) if place == 0 and not auction.has_canceled else ()
 
 
-def _within_limit(listing: Listing, price: int) -> tuple[list[Order], list[Order]]:
-    """The purchases and the sales that may trade at an auction price (0: none)."""
-    return (_queue(listing, BUY, price), _queue(listing, SELL, price)) if price else ([], [])
+@stage_of(StageKind.JUDGE_COVER)
+def _judge_cover(turn: Turn, closes: bool, attempt: int) -> Stages:
+    if not _auction_of(turn).has_canceled:
+        return (stage(StageKind.TRADE), *_CLEAN_UP, stage(StageKind.REPORT_AUCTION))
+    doubled = (stage(StageKind.QUEUE_AT_DOUBLE_PRICE, 0),) if attempt >= _EXACT_ATTEMPTS else ()
+    return (*_CLEAN_UP, *doubled, stage(StageKind.FIND_PRICE, closes, attempt + 1, 0))
 
 
-def _queue(listing: Listing, side: int, price: int) -> list[Order]:
-    """The orders of a side that may trade at a price, in priority order: market orders, then by
-    price, then displayed (or to be displayed) before hidden, then by time."""
-    sign = -1 if side == BUY else 1
-    worst = sign * price
-    waiting = listing.books.hidden.queue(side), listing.collected.queue(side)
-    orders = [
-        order
-        for order in chain(listing.book.orders(side), *waiting)
-        if _takes_part(order) and (order.price == 0 or sign * order.price <= worst)
-    ]
-    # By reference number, not by position: on-close orders have waited outside the book.
-    orders.sort(key=attrgetter("order_reference_number"))
-    orders.sort(key=lambda order: (order.price > 0, sign * order.price, order.is_hidden))
-    return orders
+@stage_of(StageKind.QUEUE_AT_DOUBLE_PRICE)
+def _queue_at_double_price(turn: Turn, read: int) -> Stages:
+    doubled = Auction(2 * _auction_of(turn).price)
+    read, auction = turn.read(read, partial(_read_sides, turn.listing, doubled))
+    if auction is None:
+        return (stage(StageKind.QUEUE_AT_DOUBLE_PRICE, read),)
+    turn.state.auctions.running[turn.symbol] = auction
+    return (_check_of(auction, 0), *_CLEAN_UP)
 
 
-def _share_out(orders: list[Order], quantity: int) -> list[_Party]:
-    """Allocate a side's executed shares to its orders, given in priority order. At one limit,
-    displayed shares come first, then iceberg reserves, then hidden orders."""
-    parties: list[_Party] = []
-    for _, level in groupby(orders, key=attrgetter("price")):
-        if quantity == 0:
-            break
-        waiting = list(level)
-        traded = []
-        for order in waiting:
-            traded.append(min(_displayed_qty(order), quantity))
-            quantity -= traded[-1]
-        for place, order in enumerate(waiting):
-            more = min(order.leaves_qty - traded[place], quantity)
-            quantity -= more
-            if traded[place] + more:
-                parties.append((order, traded[place] + more))
-    return parties
+@stage_of(StageKind.LOWER_HOLDS)
+def _lower_holds(turn: Turn) -> Stages:
+    raised, sessions = _auction_of(turn).raised, turn.state.sessions
+    count = min(len(raised), turn.items(_HOLD_UNITS))
+    for _ in range(count):
+        owner, order_id, held_price = raised.popleft()
+        if (order := sessions[owner].open_orders.get(order_id)) is not None:
+            order.hold(order.leaves_qty, held_price)
+    turn.spend(_HOLD_UNITS * count)
+    return (turn.current,) if raised else ()
 
 
-def _displayed_qty(order: Order) -> int:
-    """The shares that an order displays, or would display if it were not collected."""
-    if order.is_hidden:
-        return 0
-    if order.display_qty == 0:
-        return order.leaves_qty
-    return order.shown_qty or min(order.display_qty, order.leaves_qty)
+@stage_of(StageKind.DROP_QUEUES)
+def _drop_queues(turn: Turn) -> Stages:
+    """Release the orders that have not traded."""
+    for side in _auction_of(turn).sides:
+        count = min(side.queued, turn.room)
+        side.queued -= count
+        while side.queue and len(side.queue) > side.queued:
+            side.queue.popleft()
+        turn.spend(count)
+        if side.queued:
+            return (turn.current,)
+    return ()
 
 
-def _takes_part(order: Order) -> bool:
-    return not order.has_minimum_qty and order.order_type != OrderType.PEGGED
+# --- trades ---------------------------------------------------------------------------------------
 
 
-def _interest(listing: Listing, side: int) -> list[Interest]:
-    """The total quantity of a side's participating orders, by price."""
-    totals: Counter[int] = Counter()
-    for price, quantity, _ in chain(listing.book.levels(side), listing.collected.levels(side)):
-        totals[price] += quantity
-    for order in filter(_takes_part, listing.books.hidden.queue(side)):
-        totals[order.price] += order.leaves_qty
-    for special in listing.special:
-        is_of_side = (special.side == BUY) == (side == BUY)
-        if is_of_side and special in listing.collected and not _takes_part(special):
-            totals[special.price] -= special.leaves_qty
-    return [(price, quantity) for price, quantity in totals.items() if quantity]
-
-
-def _result_of(listing: Listing, is_bounded: bool = False) -> AuctionResult:
-    """The current indicative result; with `is_bounded`, within the collar."""
-    buys, sells = _interest(listing, BUY), _interest(listing, SELL)
-    bounds = listing.auction_collar if is_bounded else None
-    return find_auction_price(buys, sells, listing.auction_reference, listing.tick_size, bounds)
-
-
-def _is_beyond_collar(listing: Listing, price: int) -> bool:
-    """Whether an auction price (0: no trade) is outside the collar."""
-    lowest, highest = listing.auction_collar
-    return price > 0 and not lowest <= price <= highest
-
-
-def _trade(
-    trading: SpecialTrading, buyers: list[_Party], sellers: list[_Party], price: int
-) -> list[SpecialOrder]:
-    """Match buyers and sellers in order at the price. Return the icebergs whose displayed part has
-    traded and that have shares left."""
-    listing = trading.listing
-    left: dict[int, int] = {}
-    shown: dict[int, int] = {}
-    displayed_next: list[SpecialOrder] = []
-    for order, quantity in chain(buyers, sellers):
-        left[order.order_id] = order.leaves_qty
-        is_displayed = order in listing.book
-        shown[order.order_id] = (order.shown_qty or order.leaves_qty) if is_displayed else 0
-        if _lower(listing, order, quantity, is_displayed):
-            assert isinstance(order, SpecialOrder)
-            displayed_next.append(order)
+@stage_of(StageKind.TRADE)
+def _trade(turn: Turn) -> Stages:
+    """Match buyers and sellers in priority order at the auction price."""
+    state, listing, auction, trading = turn.state, turn.listing, _auction_of(turn), turn.trading()
+    price, (buys, sales) = auction.price, auction.sides
+    buyers, sellers = _queue_of(turn, 0), _queue_of(turn, 1)
     liquidity = int(_LIQUIDITY.get(listing.trading_state, Liquidity.AUCTION))
-    trades = pair([quantity for _, quantity in buyers], [quantity for _, quantity in sellers])
-    for buyer, seller, quantity in trades:
-        parties = buyers[buyer][0], sellers[seller][0]
-        listing.day.record(price, price, quantity, quantity * price, 1)
-        match_number = trading.state.match_numbers.next()
-        number = match_number if trading.state.rules.keeps_position_history else 0
+    most, count = turn.items(_TRADE_UNITS), 0
+    while auction.traded_qty < auction.paired_qty and count < most:
+        count += 1
+        parties = buyer, seller = buyers[0], sellers[0]
+        quantity = min(_allocation(buys, buyer), _allocation(sales, seller))
+        auction.traded_qty += quantity
+        shown = _deduct(listing, buys, buyers, quantity), _deduct(listing, sales, sellers, quantity)
+        match_number = state.match_numbers.next()
+        number = match_number if state.rules.keeps_position_history else 0
         for order in parties:
-            left[order.order_id] = leaves_qty = left[order.order_id] - quantity
-            order.record_execution(quantity, price, leaves_qty, number)
-            trading.report_fill(order, leaves_qty, quantity, price, match_number, liquidity)
-        note_trade(trading.state, listing, *parties, quantity, price)
-        for order in parties:
-            if shown_qty := min(quantity, shown[order.order_id]):
-                shown[order.order_id] -= shown_qty
+            order.record_execution(quantity, price, order.leaves_qty, number)
+            trading.report_fill(order, order.leaves_qty, quantity, price, match_number, liquidity)
+        note_trade(state, listing, buyer, seller, quantity, price)
+        for order, shown_qty in zip(parties, shown, strict=True):
+            if shown_qty:
                 fields = order.order_reference_number, shown_qty, price, match_number
-                trading.events.append((_BOOK_EXECUTED, "", listing.stock_locate, *fields))
-            if left[order.order_id] == 0:
+                turn.events.append((_BOOK_EXECUTED, "", listing.stock_locate, *fields))
+            if order.leaves_qty == 0:
                 trading.close(order)
-    return displayed_next
+    auction.trades += count
+    turn.spend(_TRADE_UNITS * count)
+    return (turn.current,) if auction.traded_qty < auction.paired_qty else ()
 
 
-def _lower(listing: Listing, order: Order, quantity: int, is_displayed: bool) -> bool:
-    """Deduct a trade from an order in its container. Return whether the order must be displayed
-    again, in which case it is now in no container."""
-    if quantity == order.leaves_qty:
-        listing.take_out(order)
-        order.leaves_qty = 0
-    elif not is_displayed:
-        listing.reduce(order, quantity)
-    elif order.display_qty and quantity >= order.shown_qty:
-        listing.take_out(order)
-        order.leaves_qty -= quantity
-        return True
-    else:
+def _allocation(side: AuctionSide, order: Order) -> int:
+    """The shares that the first order of a side has yet to trade."""
+    if side.allocated:
+        return side.allocated
+    side.allocated, side.shown_before = order.leaves_qty, order.shown_qty
+    if order.price == side.last_limit:
+        shown_qty = min(displayed_qty(order), side.shown_qty)
+        reserve_qty = min(order.leaves_qty - shown_qty, side.reserve_qty)
+        side.shown_qty -= shown_qty
+        side.reserve_qty -= reserve_qty
+        side.allocated = shown_qty + reserve_qty
+    assert side.allocated, f"order {order.order_id} is next in the auction and gets no shares"
+    return side.allocated
+
+
+def _deduct(listing: Listing, side: AuctionSide, queue: deque[Order], quantity: int) -> int:
+    """Deduct a trade from the first order of a side. Return the shares that leave the feed."""
+    order = queue[0]
+    side.allocated -= quantity
+    if side.allocated == 0:
+        queue.popleft()
+        side.queued -= 1
+    shown_qty = (order.shown_qty or order.leaves_qty) if order in listing.book else 0
+    if quantity < shown_qty:
         listing.books.take_from(order, quantity)
-    return False
+        return quantity
+    if quantity < order.leaves_qty and not shown_qty:
+        listing.reduce(order, quantity)
+        return 0
+    listing.take_out(order)
+    order.leaves_qty -= quantity
+    if isinstance(order, SpecialOrder):
+        order.shown_qty = side.shown_before  # the stored order must not depend on its trades' sizes
+    if order.leaves_qty:
+        listing.collected.add(order)
+        if order.leaves_qty > side.allocated:
+            side.refills.append(order.order_reference_number)
+    return shown_qty
 
 
-def _release(trading: SpecialTrading, is_displayed: bool) -> None:
-    """Empty the pool of collected orders in arrival order: cancel the auction-only orders and rest
-    the others. Without `is_displayed`, the others keep waiting."""
-    collected = trading.listing.collected
-    for order in list(collected):
-        if order.order_type in WITHOUT_LIMIT or order.time_in_force in FOR_AUCTIONS:
-            trading.cancel(order, CancelReason.AUCTION_OVER)
-        elif is_displayed:
-            collected.remove(order)
-            trading.rest(order)
-    trading.books.invalidate_search()
+@stage_of(StageKind.REPORT_AUCTION)
+def _report_auction(turn: Turn) -> Stages:
+    """The day's statistics count the auction at this point, as the feed does."""
+    listing, auction = turn.listing, _auction_of(turn)
+    price, quantity = auction.price, auction.paired_qty
+    match_number = turn.state.match_numbers.next() if price else 0
+    fields = quantity, price, match_number, listing.trading_state
+    turn.events.append(reports.instrument_event(EventKind.AUCTION_EXECUTED, listing, *fields))
+    turn.spend(_REPORT_UNITS)
+    if price:
+        listing.day.record(price, price, quantity, quantity * price, auction.trades)
+        listing.record_last_price(price)
+    refills = (stage(StageKind.REFILL),) if any(side.refills for side in auction.sides) else ()
+    release = (stage(StageKind.RELEASE, 0, 0),) if len(listing.collected) else ()
+    return (*refills, *release, stage(StageKind.TRIGGER_STOPS))
+
+
+# --- the remaining orders -------------------------------------------------------------------------
+
+
+@stage_of(StageKind.REFILL)
+def _refill(turn: Turn) -> Stages:
+    """Display the next part of each iceberg whose displayed part has traded."""
+    collected, trading = turn.listing.collected, turn.trading()
+    buys, sales = _auction_of(turn).sides
+    count = min(len(buys.refills) + len(sales.refills), turn.items(2 * _REST_UNITS))
+    for _ in range(count):
+        order = collected.with_number((buys.refills or sales.refills).popleft())
+        assert isinstance(order, SpecialOrder), "an iceberg has left during its auction"
+        collected.remove(order)
+        order.order_reference_number = turn.state.take_order_number()
+        trading.books.rest(order)
+        trading.report_refresh(order)
+    turn.spend(2 * _REST_UNITS * count)
+    return (turn.current,) if buys.refills or sales.refills else ()
+
+
+def _collected(listing: Listing) -> Iterable[Order]:
+    return listing.collected
+
+
+def _for_close(listing: Listing) -> Iterable[Order]:
+    return listing.for_close.values()
+
+
+@for_each_order(StageKind.RELEASE, _collected, _REST_UNITS)
+def _release(turn: Turn, trading: SpecialTrading, order: Order) -> None:
+    """Cancel a collected order that was only for the auction, and rest any other. After a closing
+    auction at its collar, the others keep waiting."""
+    if order.order_type in WITHOUT_LIMIT or order.time_in_force in FOR_AUCTIONS:
+        trading.cancel(order, CancelReason.AUCTION_OVER)
+    elif not _auction_of(turn).is_beyond:
+        trading.listing.collected.remove(order)
+        trading.rest(order)
+
+
+@stage_of(StageKind.TRIGGER_STOPS)
+def _trigger_stops(turn: Turn) -> Stages:
+    listing, price = turn.listing, _auction_of(turn).price
+    listing.books.invalidate_search()
+    if not price:
+        return ()
+    most = turn.items(_TRIGGER_UNITS)
+    triggered = listing.stops.on_trade(price, most)
+    for order in triggered:
+        listing.trigger(order)
+    turn.spend(_TRIGGER_UNITS * len(triggered))
+    return (turn.current,) if len(triggered) == most else ()
+
+
+def stages_for_the_close(listing: Listing, state_after: int) -> Stages:
+    """What a change of trading state does to the orders for the closing auction."""
+    if state_after == TradingState.CLOSED:
+        kind, count = StageKind.CANCEL_FOR_CLOSE, len(listing.for_close)
+    elif state_after == TradingState.CLOSING_AUCTION:
+        kind, count = StageKind.JOIN_THE_CLOSE, len(listing.for_close)
+    else:
+        is_called_off = listing.trading_state == TradingState.CLOSING_AUCTION
+        kind, count = StageKind.LEAVE_THE_CLOSE, len(listing.collected) if is_called_off else 0
+    return (stage(kind, 0, 0),) if count else ()
+
+
+@for_each_order(StageKind.JOIN_THE_CLOSE, _for_close, _MOVE_UNITS)
+def _join_the_close(turn: Turn, trading: SpecialTrading, order: Order) -> None:
+    """Collect an order that was waiting for the closing auction."""
+    trading.listing.take_out(order)
+    trading.listing.collected.add(order)
+
+
+@for_each_order(StageKind.LEAVE_THE_CLOSE, _collected, _MOVE_UNITS)
+def _leave_the_close(turn: Turn, trading: SpecialTrading, order: Order) -> None:
+    """Return an order of a called-off closing auction to waiting. It must not trade in another
+    auction that ends the call, such as the reopening after a halt."""
+    if order.time_in_force == TimeInForce.AT_THE_CLOSE:
+        assert isinstance(order, SpecialOrder), f"order {order.order_id} has no terms"
+        trading.listing.collected.remove(order)
+        trading.listing.keep_for_close(order)
+
+
+@for_each_order(StageKind.CANCEL_FOR_CLOSE, _for_close, CANCEL_UNITS)
+def _cancel_for_close(turn: Turn, trading: SpecialTrading, order: Order) -> None:
+    """Cancel an order for a closing auction that will not take place."""
+    trading.cancel(order, CancelReason.AUCTION_OVER)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from oms.events import Event, EventKind, SystemEventCode
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
@@ -9,28 +11,53 @@ from oms.trading import reports
 from oms.trading.past_prices import record_close
 from oms.trading.records import state_closing
 from oms.trading.revaluation import close_some_accounts
+from oms.trading.stages import StageKind, Stages, Turn, batch_of, stage, stage_of, submit
 from oms.trading.work import Piece, start_job, step_of, take_turn
+
+_ENDING_JOBS: Final = (JobKind.END_DAY, JobKind.CLOSE_ACCOUNTS, JobKind.STATE_CLOSING)
+_INSTRUMENT_UNITS: Final = 8
+_SESSION_UNITS: Final = 3
+
+
+def day_is_ending(state: ExchangeState) -> bool:
+    """Whether the end of a day is under way, from the close to the last closing balance."""
+    has_job = any(state.work.has(kind) for kind in _ENDING_JOBS)
+    return has_job or any(cancel.ends_day for cancel in state.cancels.waiting.heads())
 
 
 def end_trading_day(state: ExchangeState) -> list[Event]:
-    events: list[Event] = []
+    return submit(state, JobKind.END_DAY, (stage(StageKind.END_MARKET_HOURS, 0),))
+
+
+@stage_of(StageKind.END_MARKET_HOURS)
+def _end_market_hours(turn: Turn, done: int) -> Stages:
+    state = turn.state
     if state.market_hours_started:
-        state.market_hours_started = False
-        for listing in state.listings.values():
+        for listing in batch_of(turn, state.listings.values(), done, _INSTRUMENT_UNITS):
+            done += 1
             listing.set_previous_close(listing.last_price or listing.previous_close)
             day = *listing.day.values(), listing.last_price
-            events.append(reports.instrument_event(EventKind.INSTRUMENT_DAY_ENDED, listing, *day))
-        events.append(reports.system_event(SystemEventCode.END_OF_MARKET_HOURS))
+            ended = reports.instrument_event(EventKind.INSTRUMENT_DAY_ENDED, listing, *day)
+            turn.events.append(ended)
+        if done < len(state.listings):
+            return (stage(StageKind.END_MARKET_HOURS, done),)
+        state.market_hours_started = False
+        turn.events.append(reports.system_event(SystemEventCode.END_OF_MARKET_HOURS))
+    turn.events += _close_accounts(state)
+    return ()
+
+
+def _close_accounts(state: ExchangeState) -> list[Event]:
     if not state.is_loaded or state.system_hours_ended or state.work.has(JobKind.CLOSE_ACCOUNTS):
-        return events
+        return []
     if state.ledger is not None:
         if state.rules.revalues_in_pieces:
-            return events + start_job(state, JobKind.CLOSE_ACCOUNTS)
+            return start_job(state, JobKind.CLOSE_ACCOUNTS)
         for symbol, security in state.ledger.securities.items():
             security.set_mark(state.listings[symbol].mark_price, state.last_time_ns)
         for account in state.ledger.roster:
             account.end_day()
-    return events + _end_system_hours(state)
+    return _end_system_hours(state)
 
 
 @step_of(JobKind.CLOSE_ACCOUNTS)
@@ -51,9 +78,16 @@ def _end_system_hours(state: ExchangeState) -> list[Event]:
         record_close(state)
     for firm in () if state.ledger is None else state.ledger.firms.values():
         firm.end_day()
-    events: list[Event] = [(int(EventKind.TRADING_DAY_ENDED), each) for each in state.sessions]
-    return [
-        *events,
-        reports.system_event(SystemEventCode.END_OF_SYSTEM_HOURS),
-        *state_closing(state),
-    ]
+    return submit(state, JobKind.END_DAY, (stage(StageKind.END_SESSIONS, 0),))
+
+
+@stage_of(StageKind.END_SESSIONS)
+def _end_sessions(turn: Turn, done: int) -> Stages:
+    state = turn.state
+    names = batch_of(turn, state.sessions, done, _SESSION_UNITS)
+    turn.events += [(int(EventKind.TRADING_DAY_ENDED), name) for name in names]
+    if done + len(names) < len(state.sessions):
+        return (stage(StageKind.END_SESSIONS, done + len(names)),)
+    turn.events.append(reports.system_event(SystemEventCode.END_OF_SYSTEM_HOURS))
+    turn.events += state_closing(state)
+    return ()

@@ -5,17 +5,19 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from oms.events import AuctionIndicated, TradingState
+from oms.events import AuctionIndicated, Event, TradingState
 from oms.state.exchange_state import ExchangeState
 from oms.state.steps import Steps, Stepwise, mapped
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import AUCTIONS, Listing
-from oms.trading.auctions import indicate
+from oms.trading.auction_orders import at_once
+from oms.trading.auctions import read_indication
+from oms.trading.stages import is_small
 
 
 @Stepwise
 def market_status(state: ExchangeState) -> Steps[dict[str, Any]]:
-    """Return the status as plain values. O(instruments), plus O(orders) of each in an auction.
+    """Return the status as plain values. O(instruments).
 
     * `time_ns`: the time of the last command.
     * `date`: YYYYMMDD, or 0 if there has never been a schedule.
@@ -55,13 +57,20 @@ def _postponed(day: TradingDay) -> tuple[int, bool] | None:
     return (scheduled_ns, day.awaits_gateways) if is_late or day.awaits_gateways else None
 
 
+def _indication(state: ExchangeState, listing: Listing) -> Event | None:
+    """A large exchange shows the result that it has published last, as finding it takes long."""
+    if not is_small(state):
+        return state.auctions.indicated.get(listing.symbol) if listing.indicated_ns else None
+    return at_once(read_indication(listing))
+
+
 def _instrument(state: ExchangeState, listing: Listing) -> dict[str, Any]:
     """`auction` is the indicative result, or None outside an auction. `extensions` counts the
     extensions of its call. `day` has the day's statistics. `is_held` means that an operator set the
     state and the schedule does not override it."""
     auction = None
-    if listing.trading_state in AUCTIONS:
-        indicated = AuctionIndicated(*indicate(listing))._asdict()
+    if listing.trading_state in AUCTIONS and (event := _indication(state, listing)):
+        indicated = AuctionIndicated(*event)._asdict()
         shown = ("price", "paired_qty", "imbalance_qty", "reference_price")
         auction = {name: indicated[name] for name in shown} | {"extensions": listing.extensions}
     day = listing.day

@@ -1,100 +1,190 @@
 """Changes of an instrument's trading state, with the resulting trades and cancels.
 
-Operators, the clock and the end of the day all change the state through this module.
+Operators, the clock and the end of the day all change the state through this module. The functions
+run in a turn of the instrument, and return the stages that remain (oms.trading.stages).
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import partial
 from operator import attrgetter
+from typing import Final
 
 from matching.types import BUY, SELL
-from oms.events import CancelReason, Event, EventKind, TradingState
+from oms.events import CancelReason, EventKind, TradingState
 from oms.state.exchange_state import ExchangeState
+from oms.state.order_state import Order
 from oms.state.price_protection import PriceProtection, luld_band
-from oms.state.trading_state import TRADING, Listing
+from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.trading import reports
-from oms.trading.auctions import (
-    cancel_for_close,
-    collar,
-    is_over,
-    is_too_early,
-    join_the_close,
-    leave_the_close,
-    uncross,
-)
+from oms.trading.auction_orders import read_result
+from oms.trading.auctions import collar, is_beyond_collar, is_over, stages_for_the_close, uncross
 from oms.trading.cancels import finish_cancels
 from oms.trading.special_trading import SpecialTrading
+from oms.trading.stages import SMALL_BOOKS, StageKind, Stages, Turn, for_each_order, stage, stage_of
+from oms.trading.work import CANCEL_UNITS
+
+CANCELS_AWAITED_NS: Final = 3_000_000_000
+"""The longest wait of an auction for the mass cancels of sessions. Otherwise a member could delay
+it for good by sending one after another."""
+
+_EXTENSIONS_MAX: Final = 10
+"""Most extensions of a call. After that the auction trades at any price."""
+
+_STATE_UNITS: Final = 30
+_COLLECT_UNITS: Final = 10
+
+SETTLE: Final = stage(StageKind.SETTLE, False)
 
 
-def change_state(
-    state: ExchangeState, listing: Listing, trading_state: int, reason: str
-) -> list[Event]:
+def lets_orders_trade(listing: Listing, state_after: int) -> bool:
+    """Whether a change of trading state starts trading or ends an auction. Orders that are being
+    canceled must be gone by then."""
+    return state_after == TRADING != listing.trading_state or is_over(listing, state_after)
+
+
+def awaited_cancels(turn: Turn, since_ns: int) -> set[str]:
+    """The instruments ("": all) in which trading must not start yet, because mass cancels are
+    pending. The change has waited since `since_ns`."""
+    state = turn.state
+    is_patient = state.last_time_ns - since_ns < CANCELS_AWAITED_NS
+    awaited = (each for each in state.cancels.waiting.heads() if is_patient or each.is_for_all)
+    return {cancel.lane[-1] for cancel in awaited}
+
+
+def change_state(turn: Turn, trading_state: int, reason: str, pause_ends_ns: int = 0) -> Stages:
     """Change an instrument's state: the trades of an auction that ends, then TradingAction, then
-    the turns of waiting orders. An emergency close cancels all orders instead.
-
-    Orders that are being canceled trade neither in an auction nor when trading starts.
-    """
-    begins = trading_state == TRADING != listing.trading_state
-    ends_auction = is_over(listing, trading_state)
-    canceled = finish_cancels(state) if begins or ends_auction else []
-    trading = SpecialTrading(state, listing)
-    trading.events += canceled
-    auction_price = uncross(trading, trading_state) if ends_auction else 0
-    if trading_state == TradingState.CLOSED:
-        cancel_for_close(trading)
-    elif trading_state == TradingState.CLOSING_AUCTION:
-        join_the_close(listing)
-    elif listing.trading_state == TradingState.CLOSING_AUCTION:
-        leave_the_close(listing)
-    listing.trading_state = trading_state
-    listing.trading_reason = reason
-    listing.indicated_ns = listing.phase_ends_ns = listing.extensions = 0
-    if listing.protection is not None and (begins or auction_price):
-        listing.protection.start(state.last_time_ns, auction_price)
-        set_band(trading)
-    trading.events.append(reports.trading_action(listing))
-    if trading_state == TradingState.EMERGENCY_CLOSED and not state.rules.cancels_in_parts:
-        for order in sorted(listing.open_orders(), key=attrgetter("order_id")):
-            trading.cancel(order, CancelReason.EMERGENCY_CLOSED)
-    trading.collect_triggered()
-    if begins:
-        trading.start_trading()
-    return trading.settle()
+    the turns of waiting orders. With `pause_ends_ns` it overrides the schedule until then."""
+    listing = turn.listing
+    auction = (uncross(trading_state),) if is_over(listing, trading_state) else ()
+    if turn.is_whole and lets_orders_trade(listing, trading_state):
+        turn.events += finish_cancels(turn.state)
+    entry = stage(StageKind.ENTER_STATE, trading_state, reason, pause_ends_ns)
+    return (*_giving_way(turn), *auction, *stages_for_the_close(listing, trading_state), entry)
 
 
-def change_state_by_clock(
-    state: ExchangeState, listing: Listing, trading_state: int, reason: str
-) -> list[Event]:
-    """Like `change_state`, unless the call must be extended. Then emit AuctionCollarSet; the
-    schedule skips the instrument until the next decision."""
-    if not is_too_early(listing, trading_state):
-        return change_state(state, listing, trading_state, reason)
+def change_state_by_clock(turn: Turn, trading_state: int, reason: str) -> Stages:
+    """Like `change_state`, unless the call must be extended because the auction price is outside
+    its collar. A closing auction is never extended; it trades within the collar."""
+    listing = turn.listing
+    ends_call = trading_state == TRADING and listing.trading_state in COLLECTING
+    if not ends_call or listing.extensions >= _EXTENSIONS_MAX:
+        return change_state(turn, trading_state, reason)
+    return (*_giving_way(turn), stage(StageKind.CHECK_COLLAR, reason, 0))
+
+
+def _giving_way(turn: Turn) -> Stages:
+    """An instrument with many orders lets the others have their turns first."""
+    listing = turn.listing
+    is_large = len(listing.collected) + len(listing.for_close) > SMALL_BOOKS
+    return (stage(StageKind.GIVE_WAY),) if is_large and not turn.is_whole else ()
+
+
+@stage_of(StageKind.GIVE_WAY)
+def _give_way(turn: Turn) -> Stages:
+    """Others may join the queue behind this job within its command, so it waits for a turn there,
+    and passes that one."""
+    again = turn.wait()
+    return () if turn.is_job else again
+
+
+@stage_of(StageKind.CHECK_COLLAR)
+def _check_collar(turn: Turn, reason: str, read: int) -> Stages:
+    """After an extension the schedule skips the instrument until the next decision."""
+    state, listing = turn.state, turn.listing
+    read, result = turn.read(read, partial(read_result, listing))
+    if result is None:
+        return (stage(StageKind.CHECK_COLLAR, reason, read),)
+    if not is_beyond_collar(listing, result.price):
+        return change_state(turn, TRADING, reason)
     listing.extensions += 1
     listing.held = (int(listing.trading_state), listing.trading_reason)
     listing.phase_ends_ns = state.last_time_ns + state.protection.call_ns
-    return [collar(listing)]
+    turn.events.append(collar(listing))
+    return ()
 
 
-def set_band(trading: SpecialTrading) -> None:
+@stage_of(StageKind.ENTER_STATE)
+def _enter_state(turn: Turn, trading_state: int, reason: str, pause_ends_ns: int) -> Stages:
+    state, listing = turn.state, turn.listing
+    auction = state.auctions.running.pop(listing.symbol, None)
+    auction_price = 0 if auction is None else auction.price
+    begins = trading_state == TRADING != listing.trading_state
+    listing.trading_state = trading_state
+    listing.trading_reason = reason
+    listing.indicated_ns = listing.extensions = 0
+    listing.phase_ends_ns = pause_ends_ns
+    if pause_ends_ns:
+        listing.held = (trading_state, reason)
+    turn.spend(_STATE_UNITS)
+    if listing.protection is not None and (begins or auction_price):
+        listing.protection.start(state.last_time_ns, auction_price)
+        if cancels := set_band(turn):
+            return (*cancels, stage(StageKind.ANNOUNCE_STATE, begins))
+    return _announce_state(turn, begins)
+
+
+@stage_of(StageKind.ANNOUNCE_STATE)
+def _announce_state(turn: Turn, begins: bool) -> Stages:
+    """Under rules 3 an emergency close cancels all orders here."""
+    listing = turn.listing
+    turn.events.append(reports.trading_action(listing))
+    is_emergency = listing.trading_state == TradingState.EMERGENCY_CLOSED
+    if is_emergency and not turn.state.rules.cancels_in_parts:
+        trading = turn.trading()
+        for order in sorted(listing.open_orders(), key=attrgetter("order_id")):
+            trading.cancel(order, CancelReason.EMERGENCY_CLOSED)
+    return _collect_stops(turn) if listing.trading_state in COLLECTING else _settle(turn, begins)
+
+
+@stage_of(StageKind.COLLECT_STOPS)
+def _collect_stops(turn: Turn) -> Stages:
+    """Stop orders that an earlier trade has triggered take part in the auction."""
+    triggered = turn.listing.triggered
+    if count := min(len(triggered), turn.items(_COLLECT_UNITS)):
+        turn.trading().collect_triggered(count)
+        turn.spend(_COLLECT_UNITS * count)
+    return (stage(StageKind.COLLECT_STOPS),) if triggered else _settle(turn, False)
+
+
+@stage_of(StageKind.SETTLE)
+def _settle(turn: Turn, starts_trading: bool) -> Stages:
+    trading = SpecialTrading(turn.state, turn.listing)
+    if starts_trading:
+        trading.start_trading()
+    turn.events += trading.settle()
+    return ()
+
+
+def set_band(turn: Turn) -> Stages:
     """Center the limit-up-limit-down band on the reference price and cancel the resting orders
     beyond it: PriceBandSet if it changes, then OrderCanceled and BookDeleted, buys before sells,
-    each in priority order. `settle` must follow."""
-    listing = trading.listing
+    each in priority order. The stage SETTLE must follow."""
+    state, listing = turn.state, turn.listing
     protection = listing.protection
     if protection is None or not protection.luld_bps:
-        return
-    band = band_at(trading.state, listing, protection, trading.state.last_time_ns)
+        return ()
+    band = band_at(state, listing, protection, state.last_time_ns)
     if band != (listing.band_low, listing.band_high):
         listing.band_low, listing.band_high = band
         listing.pegged_to = None  # a pegged order follows no further than the band
-        report_band(trading, protection.reference_price)
+        report_band(turn, protection.reference_price)
     if listing.trading_state != TRADING:
-        return
-    for side in (BUY, SELL):
-        for order in listing.books.best_orders(side, partial(listing.is_out_of_band, side)):
-            if order not in listing.pegs:  # those are repriced instead
-                trading.cancel(order, CancelReason.PRICE_OUT_OF_BAND)
+        return ()
+    best = ((side, listing.books.best_price(side)) for side in (BUY, SELL))
+    beyond = (side for side, price in best if price and listing.is_out_of_band(side, price))
+    return [stage(StageKind.CANCEL_OUT_OF_BAND, 0, 0, side) for side in beyond]
+
+
+def _beyond_band(listing: Listing, side: int) -> Iterator[Order]:
+    return listing.books.best_orders(side, partial(listing.is_out_of_band, side))
+
+
+@for_each_order(StageKind.CANCEL_OUT_OF_BAND, _beyond_band, CANCEL_UNITS)
+def _cancel_out_of_band(turn: Turn, trading: SpecialTrading, order: Order) -> None:
+    if order not in trading.listing.pegs:  # those are repriced instead
+        trading.cancel(order, CancelReason.PRICE_OUT_OF_BAND)
 
 
 def band_at(
@@ -105,9 +195,9 @@ def band_at(
     return luld_band(protection.reference_price, width, listing.tick_size)
 
 
-def report_band(trading: SpecialTrading, reference_price: int) -> None:
+def report_band(turn: Turn, reference_price: int) -> None:
     """Publish the band. A reference price of 0 means that there is none."""
-    listing = trading.listing
+    listing = turn.listing
     band = (listing.band_low, listing.band_high) if reference_price else (0, 0)
     event = reports.instrument_event(EventKind.PRICE_BAND_SET, listing, reference_price, *band)
-    trading.events.append(event)
+    turn.events.append(event)

@@ -1,6 +1,6 @@
 """Clock-driven price protection: moving bands, trading pauses and circuit breakers.
 
-See docs/trading-day.md, "Price protection". Only ClockTick calls `watch`. A price that moves too
+See docs/trading-day.md, "Price protection". Only ClockTick starts `WATCH`. A price that moves too
 far needs an immediate reaction, so the trade itself detects it (oms/trading/special_trading.py).
 """
 
@@ -11,17 +11,26 @@ from operator import attrgetter
 from typing import Any, Final
 
 from matching.types import Side
-from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind, TradingState
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.price_protection import WINDOW_ROWS, PriceProtection
-from oms.state.protection_rules import ProtectionRules, protection_problems
+from oms.state.protection_rules import ProtectionRules
 from oms.state.trading_state import CLOSED_STATES, TRADING, Listing
+from oms.state.work import JobKind
 from oms.trading import reports
 from oms.trading.auctions import collar
-from oms.trading.phases import band_at, change_state, change_state_by_clock, report_band, set_band
+from oms.trading.phases import (
+    SETTLE,
+    awaited_cancels,
+    band_at,
+    change_state,
+    change_state_by_clock,
+    report_band,
+    set_band,
+)
 from oms.trading.special_trading import VOLATILITY_HALT, SpecialTrading
+from oms.trading.stages import StageKind, Stages, Turn, next_of, stage, stage_of
 from oms.version import CURRENT_RULES, Rules
 
 LIMIT_STATE_PAUSE: Final = "LUDP"
@@ -48,36 +57,66 @@ _HALTED: Final = int(TradingState.HALTED)
 _AUCTION_CALL: Final = int(TradingState.AUCTION_CALL)
 _BREAKERS_SET: Final = int(EventKind.CIRCUIT_BREAKERS_SET)
 
+_WATCH_UNITS: Final = 8
+_CHANGE_UNITS: Final = 20
 
-def set_protection(state: ExchangeState, command: Command) -> list[Event]:
-    """Apply SetProtection: PriceBandSet and the resulting cancels for each instrument whose band
-    changes, and CircuitBreakersSet if market hours have started. Invalid rules, or no reference
-    data, produce no event: an operator's mistake must not stop the nodes."""
-    _, values, rows = command
-    if not state.is_loaded or protection_problems(values, rows):
-        return []
-    by_symbol = {symbol: settings for symbol, *settings in rows}
+WATCH: Final = (stage(StageKind.WATCH, 0), stage(StageKind.WATCH_INDEX))
+"""The stages that perform the due actions: advance paused instruments, pause those in a limit
+state, and move bands; then trip a circuit breaker if a level is reached."""
+
+
+def protection_stages(values: Sequence[int], rows: Sequence[Sequence[Any]]) -> Stages:
+    """The stages of SetProtection: PriceBandSet and the resulting cancels for each instrument whose
+    band changes, and CircuitBreakersSet if market hours have started."""
+    return (stage(StageKind.SET_PROTECTION, tuple(values), tuple(map(tuple, rows))),)
+
+
+@stage_of(StageKind.SET_PROTECTION)
+def _set_protection(turn: Turn, values: Sequence[int], rows: Sequence[Sequence[Any]]) -> Stages:
+    state = turn.state
     had_levels = breaker_levels(state)
     state.protection = ProtectionRules(*values)
-    events: list[Event] = []
-    for symbol, listing in state.listings.items():
-        events += _protect(state, listing, *by_symbol.get(symbol, (0, 0, 0)))
+    by_symbol = {row[0]: row[1:] for row in rows}
+    settings = tuple(by_symbol.get(symbol, (0, 0, 0)) for symbol in state.listings)
+    turn.spend(len(settings))
+    return stage(StageKind.PROTECT_ALL, settings, 0), stage(StageKind.LIFT_RESTRICTIONS, had_levels)
+
+
+@stage_of(StageKind.PROTECT_ALL)
+def _protect_all(turn: Turn, settings: Sequence[Sequence[int]], done: int) -> Stages:
+    for listing, own in next_of(
+        turn, zip(turn.state.listings.values(), settings, strict=False), done
+    ):
+        done += 1
+        turn.submit_for(listing, (stage(StageKind.PROTECT, *own),))
+    return (stage(StageKind.PROTECT_ALL, settings, done),) if done < len(settings) else ()
+
+
+@stage_of(StageKind.LIFT_RESTRICTIONS)
+def _lift_restrictions(turn: Turn, had_levels: tuple[int, ...]) -> Stages:
+    state = turn.state
     if not state.protection.short_sale_decline:
-        for listing in state.listings.values():
-            if listing.short_sale_days:
-                events += restrict_short_sales(state, listing, 0)
+        restricted = [each for each in state.listings.values() if each.short_sale_days]
+        turn.submit_for_each(restricted, (stage(StageKind.LIFT_RESTRICTION),))
     levels = breaker_levels(state)
     if state.market_hours_started and levels != had_levels and levels:
-        events.append((_BREAKERS_SET, "", *levels))
-    return events
+        turn.events.append((_BREAKERS_SET, "", *levels))
+    return ()
 
 
-def _protect(
-    state: ExchangeState, listing: Listing, luld_bps: int, volatility_bps: int, index_weight: int
-) -> list[Event]:
+@stage_of(StageKind.LIFT_RESTRICTION)
+def _lift_restriction(turn: Turn) -> Stages:
+    turn.spend(_CHANGE_UNITS)
+    turn.events += restrict_short_sales(turn.state, turn.listing, 0)
+    return ()
+
+
+@stage_of(StageKind.PROTECT)
+def _protect(turn: Turn, luld_bps: int, volatility_bps: int, index_weight: int) -> Stages:
     """Set an instrument's protection. Its price history is kept unless the window length
     changes."""
-    trading = SpecialTrading(state, listing)
+    state, listing = turn.state, turn.listing
+    turn.spend(_CHANGE_UNITS)
     before, had_luld = listing.protection, listing.has_luld
     listing.books.invalidate_search()
     listing.index_weight = index_weight
@@ -91,12 +130,12 @@ def _protect(
     if listing.has_luld:
         if not had_luld:
             listing.band_low = listing.band_high = 0  # report the band even if it equals the collar
-        set_band(trading)
-    elif had_luld:
+        return (*set_band(turn), SETTLE)
+    if had_luld:
         listing.set_collar()
         listing.pegged_to = None
-        report_band(trading, 0)
-    return trading.settle()
+        report_band(turn, 0)
+    return (SETTLE,)
 
 
 def start_market_hours(state: ExchangeState) -> list[Event]:
@@ -120,24 +159,56 @@ def breaker_levels(state: ExchangeState) -> tuple[int, ...]:
     return tuple(PAR - decline * (PAR // BASIS_POINTS) for decline in declines)
 
 
-def watch(state: ExchangeState) -> list[Event]:
-    """Perform the due actions: advance paused instruments, pause those in a limit state, and move
-    bands; then trip a circuit breaker if a level is reached."""
-    now_ns = state.last_time_ns
-    events: list[Event] = []
-    for listing in state.listings.values():
+@stage_of(StageKind.WATCH)
+def _watch(turn: Turn, done: int) -> Stages:
+    """A busy instrument is left to the next tick."""
+    state = turn.state
+    for listing in next_of(turn, state.listings.values(), done):
+        done += 1
+        turn.spend(1)
+        if listing.is_busy:
+            continue
         if listing.phase_ends_ns:
-            if now_ns >= listing.phase_ends_ns:
-                events += _reopen(state, listing)
+            if state.last_time_ns >= listing.phase_ends_ns:
+                _start_reopening(turn, listing)
         elif listing.protection is not None and listing.trading_state == TRADING:
-            events += _watch_prices(state, listing, listing.protection)
-        if _has_fallen(state, listing):
-            events += restrict_short_sales(state, listing, _DAYS_OF_RESTRICTION)
-    return events + _watch_index(state)
+            turn.submit_for(listing, (stage(StageKind.WATCH_PRICES),))
+        if _has_fallen(state, listing) and not listing.is_busy:
+            turn.spend(_CHANGE_UNITS)
+            turn.events += restrict_short_sales(state, listing, _DAYS_OF_RESTRICTION)
+    return (stage(StageKind.WATCH, done),) if done < len(state.listings) else ()
+
+
+def _start_reopening(turn: Turn, listing: Listing) -> None:
+    """A reopening leaves the instrument to a phase that is starting. It waits for the pending mass
+    cancels in a job of its own, so that the ticks go on."""
+    state = turn.state
+    if _phase_is_starting(state) or state.work.has(JobKind.REOPEN):
+        return
+    if turn.is_whole or not state.cancels.waiting:
+        turn.submit_for(listing, (stage(StageKind.REOPEN),))
+    else:
+        turn.submit(JobKind.REOPEN, (stage(StageKind.REOPEN_ALL, state.last_time_ns),))
+
+
+def _phase_is_starting(state: ExchangeState) -> bool:
+    return state.work.has(JobKind.FOLLOW_SCHEDULE) or state.work.has(JobKind.END_DAY)
+
+
+@stage_of(StageKind.REOPEN_ALL)
+def _reopen_all(turn: Turn, since_ns: int) -> Stages:
+    state = turn.state
+    if awaited_cancels(turn, since_ns):
+        return turn.wait()
+    if not _phase_is_starting(state):
+        listings = state.listings.values()
+        due = [each for each in listings if 0 < each.phase_ends_ns <= state.last_time_ns]
+        turn.submit_for_each(due, (stage(StageKind.REOPEN),))
+    return ()
 
 
 def watch_is_due(state: ExchangeState, now_ns: int) -> bool:
-    """Whether `watch` at `now_ns` could do anything. Changes nothing; O(instruments)."""
+    """Whether `WATCH` at `now_ns` could do anything. Changes nothing; O(instruments)."""
     for listing in state.listings.values():
         protection = listing.protection
         if _has_fallen(state, listing):
@@ -178,51 +249,59 @@ def restrict_short_sales(state: ExchangeState, listing: Listing, days: int) -> l
     return trading.settle()
 
 
-def _reopen(state: ExchangeState, listing: Listing) -> list[Event]:
+@stage_of(StageKind.REOPEN)
+def _reopen(turn: Turn) -> Stages:
     """Advance a paused instrument: first to a call, then to trading or to the phase that the
     trading day has since reached."""
+    state, listing = turn.state, turn.listing
+    if not 0 < listing.phase_ends_ns <= state.last_time_ns or _phase_is_starting(state):
+        return ()
     phase = state.trading_day.phase
     if listing.trading_state == _HALTED and phase in (None, TRADING, _AUCTION_CALL):
         reason = _REOPENING.get(listing.trading_reason, listing.trading_reason)
-        events = change_state(state, listing, _AUCTION_CALL, reason)
-        listing.held = (_AUCTION_CALL, reason)
-        listing.phase_ends_ns = state.last_time_ns + state.protection.call_ns
-        return [*events, collar(listing)]
+        ends_ns = state.last_time_ns + state.protection.call_ns
+        return (*change_state(turn, _AUCTION_CALL, reason, ends_ns), stage(StageKind.REPORT_COLLAR))
     listing.held = None
     trading_state = TRADING if phase is None else phase
     if (trading_state, "") == (listing.trading_state, listing.trading_reason):
         listing.phase_ends_ns = 0  # another call has started meanwhile
-        return []
-    return change_state_by_clock(state, listing, trading_state, "")
+        return ()
+    return change_state_by_clock(turn, trading_state, "")
 
 
-def end_pauses(state: ExchangeState) -> None:
-    """Return all timed pauses to the schedule, because the closing auction must include those
-    instruments."""
-    for listing in state.listings.values():
-        if 0 < listing.phase_ends_ns < _END_OF_DAY_NS:
-            listing.held = None
-            listing.phase_ends_ns = 0
+@stage_of(StageKind.REPORT_COLLAR)
+def _report_collar(turn: Turn) -> Stages:
+    turn.events.append(collar(turn.listing))
+    return ()
 
 
-def _watch_prices(
-    state: ExchangeState, listing: Listing, protection: PriceProtection
-) -> list[Event]:
+def end_pause(listing: Listing) -> None:
+    """Return a timed pause to the schedule, because the closing auction must include the
+    instrument."""
+    if 0 < listing.phase_ends_ns < _END_OF_DAY_NS:
+        listing.held = None
+        listing.phase_ends_ns = 0
+
+
+@stage_of(StageKind.WATCH_PRICES)
+def _watch_prices(turn: Turn) -> Stages:
     """Pause an instrument that has been in a limit state for too long. Otherwise update its band
     and match the orders that can then trade."""
-    trading = SpecialTrading(state, listing)
+    state, listing = turn.state, turn.listing
+    protection = listing.protection
+    assert protection is not None, f"{listing.symbol} has lost its protection while it was busy"
+    turn.spend(_WATCH_UNITS)
     if 0 < protection.limit_since_ns <= state.last_time_ns - state.protection.limit_state_ns:
         # If the auction trades nothing, the next band is centered on the limit that was reached.
         is_up = listing.book.best_bid == listing.band_high
         protection.reference_price = listing.band_high if is_up else listing.band_low
-        trading.pause(LIMIT_STATE_PAUSE)
-        return trading.settle()
-    protection.update_reference(state.last_time_ns)
-    has_moved = _band_moves(state, listing, protection, state.last_time_ns)
-    if not has_moved and not listing.special:
-        return []
-    set_band(trading)
-    return trading.settle()
+        turn.trading().pause(LIMIT_STATE_PAUSE)
+    else:
+        protection.update_reference(state.last_time_ns)
+        if not _band_moves(state, listing, protection, state.last_time_ns) and not listing.special:
+            return ()
+    turn.spend(_CHANGE_UNITS)
+    return (*(set_band(turn) if listing.trading_state == TRADING else ()), SETTLE)
 
 
 def _band_moves(
@@ -232,25 +311,32 @@ def _band_moves(
     return listing.has_luld and band != band_at(state, listing, protection, now_ns)
 
 
-def _watch_index(state: ExchangeState) -> list[Event]:
-    """Trip the highest level that the index has reached, each at most once a day. Halt all
-    instruments that are trading or would resume without an operator."""
-    now_ns = state.last_time_ns
-    level, index = _level_to_trip(state, now_ns, state.rules)
+@stage_of(StageKind.WATCH_INDEX)
+def _watch_index(turn: Turn) -> Stages:
+    """Trip the highest level that the index has reached, each at most once a day."""
+    state = turn.state
+    level, index = _level_to_trip(state, state.last_time_ns, state.rules)
+    if breaker_levels(state):
+        turn.spend(len(state.listings))
     if level == 0:
-        return []
+        return ()
     state.breaker_level = level
-    events: list[Event] = [(int(EventKind.CIRCUIT_BREAKER_TRIPPED), "", level, index)]
-    for listing in state.listings.values():
-        was_halted = listing.trading_state == _HALTED and not listing.phase_ends_ns
-        if was_halted or listing.trading_state in CLOSED_STATES:
-            continue
-        reason = BREAKER_HALTS[level]
-        events += change_state(state, listing, _HALTED, reason)
-        listing.held = (_HALTED, reason)
-        ends_ns = now_ns + state.protection.breaker_halt_ns
-        listing.phase_ends_ns = _END_OF_DAY_NS if level == _LAST_LEVEL else ends_ns
-    return events
+    turn.events.append((int(EventKind.CIRCUIT_BREAKER_TRIPPED), "", level, index))
+    ends_ns = state.last_time_ns + state.protection.breaker_halt_ns
+    ends_ns = _END_OF_DAY_NS if level == _LAST_LEVEL else ends_ns
+    halt = stage(StageKind.HALT_BY_BREAKER, BREAKER_HALTS[level], ends_ns)
+    turn.submit_for_each(state.listings.values(), (halt,))
+    return ()
+
+
+@stage_of(StageKind.HALT_BY_BREAKER)
+def _halt_by_breaker(turn: Turn, reason: str, ends_ns: int) -> Stages:
+    """Halt an instrument that is trading or would resume without an operator."""
+    listing = turn.listing
+    was_halted = listing.trading_state == _HALTED and not listing.phase_ends_ns
+    if was_halted or listing.trading_state in CLOSED_STATES:
+        return ()
+    return change_state(turn, _HALTED, reason, ends_ns)
 
 
 def _level_to_trip(state: ExchangeState, now_ns: int, rules: Rules) -> tuple[int, int]:

@@ -433,7 +433,7 @@ class SpecialTrading:
         met = self.books.best_orders(
             opposite_side(order.side), lambda price: is_within(price, order.side, limit), most
         )
-        for resting in filter(self.listing.is_leaving, met):
+        for resting in list(filter(self.listing.is_leaving, met)):
             self.cancel(resting, CancelReason.HALTED_BY_STATUS)
 
     def _is_barred(self, order: Order, limit: int) -> bool:
@@ -549,15 +549,14 @@ class SpecialTrading:
         last_price = self.listing.last_price
         if last_price and is_within(order.stop_price, order.side, last_price):
             self.listing.trigger(order)
-            self.collect_triggered()
+            self.collect_triggered(len(self.listing.triggered))
         else:
             self.listing.stops.add(order)
 
-    def collect_triggered(self) -> None:
-        """Collect the triggered stop orders while an auction is collecting orders."""
-        listing = self.listing
-        while listing.triggered and listing.trading_state in COLLECTING:
-            listing.collected.add(self._next_triggered())
+    def collect_triggered(self, count: int) -> None:
+        """Collect so many triggered stop orders, if an auction is collecting orders."""
+        for _ in range(count if self.listing.trading_state in COLLECTING else 0):
+            self.listing.collected.add(self._next_triggered())
 
     def _next_triggered(self) -> SpecialOrder:
         """Dequeue the next triggered stop order, which becomes a newly arrived market or limit

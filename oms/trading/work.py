@@ -17,12 +17,13 @@ or follow anything that a snapshot leaves out, such as empty positions.
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
 from oms.events import Event
 from oms.state import work
 from oms.state.exchange_state import ExchangeState
+from oms.state.trading_state import Listing
 from oms.state.work import OF_AN_INSTRUMENT, Cursor, JobKind
 
 Piece: TypeAlias = tuple[list[Event], Cursor | None]
@@ -87,9 +88,25 @@ def queue_job(state: ExchangeState, kind: JobKind, subject: str, cursor: Cursor)
     """Leave a job to later turns."""
     job = int(kind), subject
     if kind in OF_AN_INSTRUMENT and job not in state.work.waiting:
-        state.listings[subject].busy_jobs += 1
+        for listing in state.listings_of(subject):
+            listing.busy_jobs += 1
         state.work.busy += 1
     state.work.waiting[job] = cursor
+
+
+def queue_jobs(
+    state: ExchangeState, kind: JobKind, listings: Iterable[Listing], cursor: Cursor
+) -> None:
+    """Keep many instruments busy with a job each. The cursor extends that of a waiting job."""
+    waiting, number, count = state.work.waiting, int(kind), len(state.work.waiting)
+    for listing in listings:
+        job = number, listing.symbol
+        if listing.busy_jobs and job in waiting:
+            waiting[job] += cursor
+        else:
+            waiting[job] = cursor
+            listing.busy_jobs += 1
+    state.work.busy += len(waiting) - count
 
 
 def continue_jobs(state: ExchangeState) -> list[Event]:
@@ -145,7 +162,8 @@ def _take_turn(state: ExchangeState, job: tuple[int, str], room: int) -> list[Ev
     if following is not None and job not in state.work.waiting:
         state.work.waiting[job] = following
     elif kind in OF_AN_INSTRUMENT:
-        state.listings[subject].busy_jobs -= 1
         state.work.busy -= 1
-        state.waiting.release(subject)
+        for listing in state.listings_of(subject):
+            listing.busy_jobs -= 1
+            state.waiting.release(listing.symbol)
     return events

@@ -110,6 +110,15 @@ def test_a_busted_trade_leaves_all_its_candles(tmp_path: Path) -> None:
     assert [candles(store, interval) for interval in INTERVALS] == [[]] * 5
 
 
+@pytest.mark.parametrize("ends_s", [2, 61])
+def test_a_busted_trade_comes_off_an_auction_that_ends_later(tmp_path: Path, ends_s: int) -> None:
+    store = CandleStore(tmp_path / "candles")
+    parts = [trade(1, 0, 100, 30, is_part=1), trade(2, 1, 100, 70, is_part=1)]
+    store.add(of_aapl([*parts, trade(3, ends_s, 100, 100)]), [], 4)
+    store.add({}, [Break(4, "AAPL", 1)], 5)
+    assert [candle[1:] for candle in candles(store)] == [(100, 100, 100, 100, 70, 1)]
+
+
 def test_a_busted_trade_of_an_auction_takes_its_part_off(tmp_path: Path) -> None:
     store = CandleStore(tmp_path / "candles")
     parts = [trade(1, 0, 100, 30, is_part=1), trade(2, 0, 100, 70, is_part=1)]

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import count
+from random import Random
+
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from matching.auction import AuctionResult, find_auction_price, pair
+from matching.auction import AuctionResult, find_auction_price, search_auction_price
 
 TICK = 5
 PRICES = st.integers(1, 12).map(lambda ticks: ticks * TICK)
@@ -50,20 +53,38 @@ def test_no_price_is_better(buys, sells, reference):
         assert abs(found.price - reference) == distance
 
 
-@given(
-    st.lists(st.integers(1, 9), min_size=1, max_size=6),
-    st.lists(st.integers(1, 9), min_size=1, max_size=6),
-)
-def test_pairs_serve_both_sides_in_their_order(buys, sells):
-    trades = list(pair(buys, sells))
-    for side, quantities in enumerate((buys, sells)):
-        places = [trade[side] for trade in trades]
-        assert places == sorted(places)
-        for place, quantity in enumerate(quantities):
-            traded = sum(trade[2] for trade in trades if trade[side] == place)
-            assert traded == quantity or place == places[-1] or place not in places
-    assert sum(trade[2] for trade in trades) == min(sum(buys), sum(sells))
+def search(buys, sells, reference, collar) -> tuple[AuctionResult, int]:
+    """The result of the search in levels, and the number of levels that it has read."""
+    bids = sorted(buys.items(), key=lambda level: (level[0] > 0, -level[0]))
+    steps = search_auction_price(iter(bids), iter(sorted(sells.items())), reference, TICK, collar)
+    for read in count():
+        try:
+            next(steps)
+        except StopIteration as end:
+            return end.value, read
+    raise AssertionError
 
 
-def test_nobody_trades_with_nobody():
-    assert list(pair([], [])) == list(pair([1], [])) == list(pair([], [1])) == []
+def test_the_search_in_levels_finds_the_same_price():
+    random = Random(1)
+    for _ in range(6_000):
+        buys, sells = (
+            {
+                TICK * random.choice((0, *range(low, low + 16))): random.choice((0, 1, 1, 2, 3, 20))
+                for _ in range(random.randrange(14))
+            }
+            for low in (random.randint(1, 14), random.randint(1, 14))
+        )
+        reference, width = random.randint(TICK, 30 * TICK), random.randrange(6 * TICK)
+        collar = random.choice((None, (max(reference - width, 1), reference + width)))
+        orders = ([each for each in side.items() if each[1]] for side in (buys, sells))
+        expected = find_auction_price(*orders, reference, TICK, collar)
+        assert search(buys, sells, reference, collar)[0] == expected, (buys, sells, collar)
+
+
+def test_the_search_leaves_out_the_levels_that_are_far_from_trading():
+    buys = {TICK * price: 1 for price in range(1, 1_002)}
+    sells = {TICK * price: 1 for price in range(1_000, 2_000)}
+    result, read = search(buys, sells, TICK, None)
+    assert result == AuctionResult(1_000 * TICK, 1, 1)
+    assert read < 10

@@ -14,7 +14,7 @@ from oms.events.table import decode
 from oms.state import waiting, work
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
-from oms.trading import terms_checks
+from oms.trading import stages, terms_checks
 
 BUY, SELL, PRICE, TICK = int(Side.BUY), int(Side.SELL), 100_0000, 100
 CONTINUE = (int(Kind.CONTINUE_WORK),)
@@ -277,7 +277,8 @@ def play_with_interruptions(seed: int, count: int) -> int:
     return waits
 
 
-@pytest.mark.parametrize("seed", [4])
+@pytest.mark.parametrize("seed", [0, 1, 4])
 def test_random_commands_between_tiny_pieces(monkeypatch, seed):
+    monkeypatch.setattr(stages, "SMALL_MARKET", 0)
     set_pieces(monkeypatch, 1, 100)
     assert play_with_interruptions(seed, 800) > 10

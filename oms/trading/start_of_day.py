@@ -1,0 +1,139 @@
+"""The start of a trading day: the directory and books of the feed, and the day of each session.
+
+All instruments are closed and busy until the last stage is done, so the feed announces each order
+once. All commands of members wait meanwhile, so none meets a session that is half reset.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from itertools import islice
+from typing import Final
+
+from matching.types import BUY, SELL
+from oms.events import Event, EventKind, SystemEventCode
+from oms.state.exchange_state import ExchangeState
+from oms.trading import reports
+from oms.trading.fee_changes import start_fee_day
+from oms.trading.safeguards import restrict_short_sales
+from oms.trading.stages import StageKind, Stages, Turn, next_of, stage, stage_of
+
+DAY_START: Final = (
+    stage(StageKind.RESET_SESSIONS, 0),
+    stage(StageKind.BEGIN_DAY),
+    stage(StageKind.START_ACCOUNTS, 0),
+    stage(StageKind.COUNT_RESTRICTIONS, 0),
+)
+"""The stages of START_DAY."""
+
+_DIRECTORY_UNITS: Final = 25
+_ORDER_UNITS: Final = 5
+_SESSION_UNITS: Final = 15
+_ACCOUNT_UNITS: Final = 5
+_RESTRICTION_UNITS: Final = 20
+
+
+def first_day(state: ExchangeState) -> list[Event]:
+    """The events with which the first day starts."""
+    return [*_system_events(SystemEventCode.START_OF_MESSAGES), *_announcements(state)]
+
+
+def _system_events(*first: SystemEventCode) -> Iterator[Event]:
+    return map(reports.system_event, (*first, SystemEventCode.START_OF_SYSTEM_HOURS))
+
+
+@stage_of(StageKind.RESET_SESSIONS)
+def _reset_sessions(turn: Turn, done: int) -> Stages:
+    """Each session resets its names and numbers."""
+    state = turn.state
+    for session in next_of(turn, state.sessions.values(), done):
+        done += 1
+        turn.spend(_SESSION_UNITS + (len(session.open_orders) + len(session.closed_orders)) // 2)
+        state.retired_names.append(session.begin_day())
+    return (stage(StageKind.RESET_SESSIONS, done),) if done < len(state.sessions) else ()
+
+
+@stage_of(StageKind.BEGIN_DAY)
+def _begin_day(turn: Turn) -> Stages:
+    """Trades older than the previous day can no longer be busted. TradingDayStarted of all sessions
+    stands in one entry with the start of system hours: the gateways derive the day of each event
+    from them. So it precedes the announcements if these are divided."""
+    state = turn.state
+    codes = SystemEventCode.END_OF_MESSAGES, SystemEventCode.START_OF_MESSAGES
+    turn.events += _system_events(*codes)
+    if state.rules.busts_reach_the_previous_day:
+        state.trades.begin_day(state.match_numbers.last)
+    else:
+        state.trades.forget()
+    state.days_before += 1
+    state.system_hours_ended = False
+    if state.rules.keeps_position_history:
+        state.recent_actions.start_day(state.days_before, state.trades.last_numbers[0])
+    if turn.is_whole:
+        turn.events += _announcements(state)
+    turn.events += [(int(EventKind.TRADING_DAY_STARTED), name) for name in state.sessions]
+    turn.spend(len(state.sessions))
+    return () if turn.is_whole else (stage(StageKind.ANNOUNCE_DAY, 0),)
+
+
+def _announcements(state: ExchangeState) -> Iterator[Event]:
+    """InstrumentAdded for each instrument, and BookAdded for each order that is still displayed, by
+    instrument, side and priority."""
+    listings = list(state.listings.values())
+    yield from map(reports.instrument_added, listings)
+    for listing in listings if state.rules.day_starts_with_its_orders else ():
+        for side in (BUY, SELL) if len(listing.book) else ():
+            for order in listing.book.orders(side):
+                yield reports.book_added(order, listing.stock_locate)
+
+
+@stage_of(StageKind.ANNOUNCE_DAY)
+def _announce_day(turn: Turn, done: int) -> Stages:
+    units_each = _DIRECTORY_UNITS if done < len(turn.state.listings) else _ORDER_UNITS
+    rest, most = turn.resume(done, partial(_announcements, turn.state)), turn.items(units_each)
+    events = list(islice(rest, most))
+    turn.events += events
+    turn.spend(units_each * len(events))
+    if len(events) < most:
+        return ()
+    turn.suspend(rest)
+    return (stage(StageKind.ANNOUNCE_DAY, done + most),)
+
+
+@stage_of(StageKind.START_ACCOUNTS)
+def _start_accounts(turn: Turn, done: int) -> Stages:
+    """Reset the day's totals: those of the firms first, because an account's warnings read them."""
+    state, ledger = turn.state, turn.state.ledger
+    if ledger is None:
+        return ()
+    firms, whole = len(ledger.firms), state.recent_actions.symbols()
+    for firm in next_of(turn, ledger.firms.values(), done):
+        done += 1
+        turn.spend(_ACCOUNT_UNITS)
+        firm.start_day()
+    for account in next_of(turn, ledger.roster, done - firms) if done >= firms else ():
+        done += 1
+        ledger.start_day_of(account)
+        if state.rules.keeps_position_history:
+            state.recent_actions.start_day_of(account, state.trades.last_numbers[0], whole)
+        held = sum(not position.is_empty for position in account.positions.values())
+        has_limits = bool(account.meters or account.firm.meters)
+        turn.spend(_ACCOUNT_UNITS * (1 + 2 * has_limits) + 2 * held)
+    return (stage(StageKind.START_ACCOUNTS, done),) if done < firms + len(ledger.roster) else ()
+
+
+@stage_of(StageKind.COUNT_RESTRICTIONS)
+def _count_restrictions(turn: Turn, done: int) -> Stages:
+    """Count down the restrictions of short sales. A waiting fee schedule then comes into force."""
+    state = turn.state
+    for listing in next_of(turn, state.listings.values(), done):
+        done += 1
+        turn.spend(_RESTRICTION_UNITS if listing.short_sale_days else 1)
+        if listing.short_sale_days:
+            turn.events += restrict_short_sales(state, listing, listing.short_sale_days - 1)
+    if done < len(state.listings):
+        return (stage(StageKind.COUNT_RESTRICTIONS, done),)
+    turn.events += start_fee_day(state)
+    # The phase that waits for the day gets a fresh turn, ahead of the commands that wait.
+    return (stage(StageKind.GIVE_WAY),) * 2 if turn.is_job else ()
