@@ -1,5 +1,5 @@
-"""Answers to queries that grow with the state. They are built and packed in short steps, one slice
-in each turn of the event loop, so that orders pass in between."""
+"""Answers to queries that grow with the state. They are built and packed in short steps, with
+pauses, so that orders pass in between."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ Steps: TypeAlias = Generator[None, None, Any]
 """Yields after each step, and returns the answer or raises ValueError."""
 
 SLICE_S: Final = 0.0005
-"""An order needs several turns of the loop, and waits for one slice in each."""
+"""An order needs several turns of the loop, and waits for at most one slice in each."""
+_REST_S: Final = 0.002
+"""The pause after a slice. It leaves the CPU to the threads and nodes that orders wait for."""
 WAITING_MAX: Final = 16
 """Unanswered long queries of one connection."""
 _ROWS_PACKED_TOGETHER: Final = 500
@@ -64,7 +66,7 @@ class LongAnswers:
                 self._finish(False, str(error))
         self._is_scheduled = bool(self._waiting)
         if self._waiting:
-            self._runtime.call_soon(self._run)
+            self._runtime.call_later(_REST_S, self._run)
 
     def _finish(self, is_answered: bool, value: Any) -> None:
         query = self._waiting.popleft()

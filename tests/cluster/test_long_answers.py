@@ -15,7 +15,7 @@ class Loop:
 
     def __init__(self) -> None:
         self.steps, self.due, self.replies = 0, [], []
-        self.call_soon = self.due.append
+        self.call_later = lambda delay_s, callback: self.due.append(callback)
         self.answers = LongAnswers(self)
 
     def time(self) -> float:
