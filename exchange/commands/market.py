@@ -69,7 +69,10 @@ def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
         events = act_or_fail(config, state_change(symbol, state))
         states: dict[str, int] = {}  # the first of each: trading may pause at once
         for action in _actions(events):
-            states.setdefault(action.symbol, action.trading_state)
+            if symbol in ("", action.symbol):  # others may change during a long auction
+                states.setdefault(action.symbol, action.trading_state)
+                if action.trading_state == state:  # an earlier change may have been under way
+                    states[action.symbol] = action.trading_state
         all_held, ended = ([], []) if symbol else _held_and_ended(config)
         resumed = (states[each] for each in states if each not in ended)
         wanted = next(resumed, None) if state is None else state

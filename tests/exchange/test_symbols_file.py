@@ -183,7 +183,10 @@ def test_what_thousands_of_instruments_did_is_a_line(
     machine.apply_all(node_settings(load(large), 1).first_commands, 1)
 
     async def submit(addresses: Any, command: Command, on_answer: Any, **_: Any) -> None:
-        on_answer(machine.apply(command, 2))
+        events = machine.apply(command, machine.last_time_ns + 1)
+        while following := machine.continuation():
+            events += machine.apply(following, machine.last_time_ns + 1)
+        on_answer(events)
 
     async def market(*_: Any, **__: Any) -> dict[str, Any]:
         return market_status(machine.state)
