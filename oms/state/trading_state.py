@@ -149,7 +149,7 @@ class Listing:
     collected: OrderPool[Order] = field(default_factory=OrderPool)  # for an auction; not displayed
     for_close: dict[int, SpecialOrder] = field(default_factory=dict)  # await the closing auction
     in_turn: deque[Order] = field(default_factory=deque)
-    """While a turn is interrupted: its order, then the icebergs whose reserve it may meet."""
+    """While a turn is interrupted: its order if open, then the icebergs out of the book."""
     shares_counted: Iterator[int] | None = None
     """The count of shares of an interrupted turn. Not replicated: it can be repeated."""
     special: OrderSet = field(init=False)  # do not trade like plain orders

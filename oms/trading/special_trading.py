@@ -268,6 +268,8 @@ class SpecialTrading:
                 if not self._continue_turn(progress.turn):
                     return False
                 continue
+            if listing.in_turn and not self._refresh():
+                return False
             if listing.trading_state != TRADING:
                 break
             if progress.peg_round is not None:
@@ -385,8 +387,8 @@ class SpecialTrading:
             turn.stage = _SWEEP if is_enough else _END
         if turn.stage == _SWEEP and self._sweep(turn):
             turn.stage = _REFRESH
-        if turn.stage == _REFRESH and self._refresh():
-            turn.stage = _END
+        if turn.stage == _REFRESH and (self._refresh() or turn.order.leaves_qty == 0):
+            turn.stage = _END  # an order without shares cannot wait; `_advance` goes on refreshing
         if turn.stage == _END:
             self._progress.turn = None
             self._end_turn(turn, place)
@@ -621,7 +623,8 @@ class SpecialTrading:
                 order.price, order.level = 0, listing.pegs
                 continue
             self._price_peg(order, pegs.best)
-            if progress.turn or progress.price_to_trigger or listing.trading_state != TRADING:
+            is_interrupted = progress.turn or progress.price_to_trigger or listing.in_turn
+            if is_interrupted or listing.trading_state != TRADING:
                 break
         return True
 

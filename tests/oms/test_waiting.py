@@ -4,7 +4,7 @@ from itertools import count
 from random import Random
 
 import pytest
-from twins import Twins, in_a_log, script_of
+from twins import Twins, difference, in_a_log, script_of
 
 import native
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
@@ -60,7 +60,7 @@ class Market:
         """Continue until nothing waits. No entry may do much."""
         events = []
         while is_pending(self.machine):
-            if restores and self.now_ns % 8 == 0:
+            if restores and self.now_ns % 4 == 0:
                 self.machine.check_invariants()
                 self.machine = type(self.machine).restore(list(self.machine.snapshot_parts()))
             piece = self.do(CONTINUE)
@@ -91,6 +91,18 @@ def test_a_large_sweep_goes_in_pieces_while_another_instrument_trades(price, ter
     rest = market.finish(restores=True)
     assert bought(first + rest, "B") == 10 * MANY
     assert rest[-1] == (EventKind.SESSION_CONTINUES, "B")
+
+
+@pytest.mark.parametrize("terms", [{}, {"self_trade_group": 1, "self_trade_action": 1}])
+def test_icebergs_return_in_pieces_after_the_order_has_ended(terms):
+    market = Market()
+    market.offer(per_level=MANY, display_qty=5)
+    market.do(market.order("B", SELL, 1, PRICE, **terms))
+    quantity = 5 * MANY + (2 if terms else 1)  # it is filled, or canceled at its own order
+    events = market.do(market.order("B", BUY, quantity, PRICE, **terms))
+    events += market.finish(restores=True)
+    assert len(of_kind(events, EventKind.ORDER_RESTATED, "A")) == MANY
+    assert market.machine.state.listings["X"].depth(SELL, 1)[0][1] == 5 * MANY + bool(terms)
 
 
 def test_the_commands_of_a_busy_instrument_wait_in_the_order_of_the_log():
@@ -272,8 +284,9 @@ def play_with_interruptions(seed: int, count: int) -> int:
         waits += sum(each[0] == EventKind.SESSION_WAITS for each in events)
         if random.random() < 0.1:
             machine.check_invariants()
-            assert restored.state_hash() == ExchangeStateMachine(machine.state).state_hash()
-            restored = ExchangeStateMachine.restore(machine.snapshot_parts())
+            parts = list(machine.snapshot_parts())
+            assert parts == (its := list(restored.snapshot_parts())), difference(parts, its)
+            restored = ExchangeStateMachine.restore(parts)
     return waits
 
 
