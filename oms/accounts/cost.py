@@ -9,7 +9,6 @@ the compiled core also writes:
 
 from __future__ import annotations
 
-import struct
 import sys
 from array import array
 from dataclasses import dataclass, field
@@ -105,14 +104,17 @@ class Holding:
 
 
 def _history_of(numbers: list[int]) -> bytearray:
-    """What `note_change` makes of the rows of one history, in a fifth of its time."""
+    """What `note_change` makes of the rows of one history, with one conversion for all of them."""
     try:
-        return bytearray(struct.pack(f"<{len(numbers)}q", *numbers))
-    except struct.error:
+        rows = array("q", numbers)
+    except OverflowError:
         history = bytearray()
         for at in range(0, len(numbers), _FIELDS):
             note_change(history, *numbers[at : at + _FIELDS])
         return history
+    if _SWAPS:
+        rows.byteswap()
+    return bytearray(rows)
 
 
 def _cost_without(held: int, cost: int, quantity: int, value: int) -> int:

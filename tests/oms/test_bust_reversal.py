@@ -169,6 +169,20 @@ def test_the_estimate_for_a_trade_without_history(held, trade, expected):
     assert (holding.quantity, holding.cost) == expected
 
 
+@pytest.mark.parametrize("more_cost", [0, -7, 2**63 - 150, 2**63])
+def test_a_revised_history_has_the_bytes_of_one_that_was_written_row_by_row(more_cost):
+    def bought(start_cost):
+        holding = cost.Holding(1, start_cost)
+        for match_number in (1, 2, 3):
+            cost.note_change(holding.history, match_number, 1, 100, holding.cost)
+            holding.quantity, holding.cost = holding.quantity + 1, holding.cost + 100
+        return holding
+
+    revised = bought(10)
+    revised.start_with(0, more_cost)
+    assert revised == bought(10 + more_cost)
+
+
 def test_nothing_is_kept_once_no_bust_can_reach_it(exchange):
     exchange.buy(10)
     exchange.close()
