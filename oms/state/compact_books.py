@@ -66,6 +66,11 @@ class _Levels(CompactOrders):
             yield order
             order = self._store.order_behind(self._pool, order)
 
+    def _with_number(self, order_reference_number: int) -> Order | None:
+        """O(orders); the rules look these orders up by name instead."""
+        found = (each for each in self if each.order_reference_number == order_reference_number)
+        return next(found, None)
+
     def _check_levels(self) -> None:
         arrivals = {order.order_reference_number: place for place, order in enumerate(self)}
         assert len(arrivals) == len(self), f"{len(arrivals)} numbers, {len(self)} orders"
@@ -151,9 +156,7 @@ class CompactBook(_Levels, OrderBook[Order]):
             self._store.rest(self._pool, order)
 
     def find(self, order_reference_number: int) -> Order | None:
-        """O(orders); the rules look orders up by name instead."""
-        found = (each for each in self if each.order_reference_number == order_reference_number)
-        return next(found, None)
+        return self._with_number(order_reference_number)
 
     @property
     def best_bid(self) -> int | None:
@@ -191,6 +194,15 @@ class CompactPool(_Levels, OrderPool[Order]):
 
     def best_price(self, side: int) -> int | None:
         return self._store.best_price(self._pool, side == BUY)
+
+    def quantity_at(self, side: int, price: int) -> int:
+        just_better = price + 1 if side == BUY else price - 1
+        start = just_better if 0 <= just_better < 2**32 else None
+        level = self._store.level_behind(self._pool, side == BUY, start)
+        return level[1] if level and level[0] == price else 0
+
+    def with_number(self, order_reference_number: int) -> Order | None:
+        return self._with_number(order_reference_number)
 
     def queue(self, side: int) -> Iterator[Order]:
         order = self.first(side)

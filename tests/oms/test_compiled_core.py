@@ -19,6 +19,7 @@ import native
 from cluster.codec import pack
 from matching.order_book import OrderBook
 from matching.order_pool import OrderPool
+from matching.types import BUY, SELL
 from native.events import PackedEvents
 from oms.state import sessions, trades
 from oms.state.compact import CompactNames
@@ -26,6 +27,7 @@ from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
 from oms.state.names import Names
 from oms.state.order_set import OrderSet
 from oms.state_machine import ExchangeStateMachine
+from oms.terms import Instruction, Terms
 from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
@@ -170,6 +172,21 @@ def test_no_method_of_the_reference_is_inherited_by_mistake(ours, reference):
     names |= {"__contains__", "__iter__", "__len__"} & set(vars(reference))
     inherited = {name for name in names if getattr(ours, name) is getattr(reference, name)}
     assert inherited <= {"depth", "meets_more_than"}
+
+
+def test_a_pool_of_hidden_orders_finds_prices_and_numbers_as_the_reference_does():
+    twins, hidden = Twins(), tuple(Terms(instructions=int(Instruction.HIDDEN)))
+    wanted = [(BUY, 10, 99_0000), (BUY, 5, 99_0000), (BUY, 7, 98_9999), (SELL, 3, 101_0000)]
+    orders = [(*order(number, *each), hidden) for number, each in enumerate(wanted, 1)]
+    twins.apply_all([LOAD, OPEN, *orders], 1)
+    for machine in (twins.reference, twins.compiled):
+        pool = machine.state.listings["AAPL"].books.hidden
+        prices = 0, 98_9999, 99_0000, 99_0001, 101_0000, 2**32 - 1
+        assert [pool.quantity_at(BUY, price) for price in prices] == [0, 7, 15, 0, 0, 0]
+        assert [pool.quantity_at(SELL, price) for price in prices] == [0, 0, 0, 0, 3, 0]
+        found = [pool.with_number(each.order_reference_number) for each in pool]
+        assert [each.leaves_qty for each in found] == [10, 5, 7, 3]
+        assert pool.with_number(99) is None
 
 
 def test_a_state_that_nobody_needs_is_freed():
