@@ -383,6 +383,13 @@ DESCRIPTIONS = {
     ),
     EventKind.TRADING_DAY_STARTED: lambda owner: f"{owner} has another trading day",
     EventKind.TRADING_DAY_ENDED: lambda owner: f"{owner} has had its trading day",
+    EventKind.EXCHANGE_RESTORED: lambda _, is_rescue, event, order, match: (
+        f"the exchange is {'rescued' if is_rescue else 'restored'} after event {event},"
+        f" order {order}, match {match}"
+    ),
+    EventKind.SESSION_RESTORED: lambda owner, is_rescue, last, following, *_: (
+        f"{owner} is {'rescued' if is_rescue else 'restored'}: event {following} follows {last}"
+    ),
     EventKind.SYSTEM_EVENT: lambda _, code: f"feed: {SystemEventCode(code).name}",
     EventKind.BOOK_ADDED: lambda _, locate, number, side, quantity, price: (
         f"feed {locate}: add {number} {SIDE_WORDS[side]} {quantity} at {format_price(price)}"

@@ -408,8 +408,8 @@ def test_a_chain_of_cancels_takes_an_auction_few_attempts(monkeypatch):
         lab.order("X", SELL, size, 10_000 // size + 1)
     lab.order("Y", BUY, sum(sizes) + 1, 1_000)
     attempts = []
-    find = auctions.find_auction_price
-    monkeypatch.setattr(auctions, "find_auction_price", lambda *a: attempts.append(a) or find(*a))
+    read = auctions.read_result
+    monkeypatch.setattr(auctions, "read_result", lambda *a: attempts.append(a) or read(*a))
     lab.machine = ExchangeStateMachine(lab.machine.state)
     lab.put(TradingState.TRADING)
     assert 16 < len(attempts) <= 20
