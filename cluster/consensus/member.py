@@ -557,7 +557,7 @@ class Consensus:
             self._discount(late_s)
 
     def _discount_apply(self, took_s: float) -> None:
-        """An uncross of 100,000 orders keeps every member busy for a second, and for longer on a
+        """Loading 100,000 accounts keeps every member busy for a second, and for longer on a
         slower machine or on the leader, which has clients to serve."""
         if took_s > STALL_S:
             self._beat_due_s += took_s

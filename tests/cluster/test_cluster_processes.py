@@ -5,10 +5,13 @@ import contextlib
 import random
 import shutil
 import signal
+from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 from local_cluster import Load, LocalCluster, until
+from node_process import LONG_ENTRY_MARK, LONG_ENTRY_S
 
 from cluster import admin
 from cluster.client import ClusterClient, ConnectionState
@@ -17,6 +20,7 @@ from cluster.storage.journal import JournalError
 from cluster.storage.marker import read_marker
 from cluster.verify import verify
 from exchange.service import ExchangeService
+from harness.deadlines import scaled
 from oms.commands import CommandKind, SetTradingState
 from oms.events import TradingState
 
@@ -156,38 +160,65 @@ def test_a_node_that_lost_its_disk_elects_nobody_who_may_lack_what_it_forgot(clu
 
 
 def test_an_uncross_of_100_000_orders_costs_no_election(cluster):
-    """It keeps every node busy for a second or more, and 8,000 orders arrive meanwhile."""
+    """It runs in pieces that follow each other without a break."""
 
-    async def answered(load: Load) -> None:
-        await until(lambda: len(load.answers) == len(load.sent), "all are answered", 120)
-
-    async def elects_nobody(load: Load) -> bool:
+    async def collect_orders(load: Load) -> None:
         wanted = len(load.sent) + 100_000
         put_into(load, TradingState.PRE_OPEN)
         while len(load.sent) < wanted:
             load.enter(500)
             await until(lambda: load.client.pending < 10_000, "orders are taken", 60)
-        await answered(load)
-        before = {node: await cluster.answers(node) for node in cluster.processes}
-        put_into(load, TradingState.TRADING)
-        load.enter(8_000)
-        await answered(load)
-        after = {node: await cluster.answers(node) for node in cluster.processes}
-        for status in after.values():
-            assert status["longest_pause_ms"] > 300, "it was not long enough to prove anything"
-        return all(after[node]["term"] == before[node]["term"] for node in after)
 
-    async def run() -> None:
-        load = Load(cluster)
-        await load.start()
-        load.stop_sending()
-        # Three times, since where others want the processor too a node may be kept from it for
-        # seconds. Without the rule each time costs an election.
-        assert await elects_nobody(load) or await elects_nobody(load) or await elects_nobody(load)
-        await load.finish()
-        assert len(await cluster.state_hashes()) == 1
+    asyncio.run(opening_elects_nobody(cluster, collect_orders, reason=""))
 
-    asyncio.run(run())
+
+def test_an_entry_that_keeps_every_node_busy_costs_no_election(cluster):
+    """The leader needs three times as long as its followers, as on a slower machine."""
+
+    async def slow_down(load: Load) -> None:
+        put_into(load, TradingState.PRE_OPEN)
+        load.enter(100)
+        await until(lambda: len(load.answers) == len(load.sent), "all are answered")
+        for node in cluster.processes:
+            cluster.fault(node, "longer entry" if node == load.client.leader_id else "long entry")
+
+    for status in asyncio.run(opening_elects_nobody(cluster, slow_down, LONG_ENTRY_MARK)):
+        assert status["longest_pause_ms"] >= 1000 * LONG_ENTRY_S["long entry"], "none was long"
+
+
+async def opening_elects_nobody(
+    cluster: LocalCluster, prepare: Callable[[Load], Awaitable[None]], reason: str
+) -> list[dict[str, Any]]:
+    """Open the market; 8,000 orders arrive meanwhile. Return the nodes' statuses after that."""
+    opening = SetTradingState(CommandKind.SET_TRADING_STATE, "", TradingState.TRADING, reason)
+    load = Load(cluster)
+    await load.start()
+    load.stop_sending()
+
+    async def settled() -> list[dict[str, Any]]:
+        await until(lambda: len(load.answers) == len(load.sent), "all are answered", 120)
+        for node in cluster.processes:
+            await cluster.caught_up(node)
+        return [await cluster.answers(node) for node in cluster.processes]
+
+    # Three times, since where others want the processor too a node may be kept from it for
+    # seconds. Without the rule for long entries each time costs an election.
+    for _ in range(3):
+        await prepare(load)
+        terms = [status["term"] for status in await settled()]
+        # A batch right behind the opening would announce its commit, whatever the rule.
+        asyncio.get_running_loop().call_later(0.2, load.enter, 8_000)
+        wanted = len(load.sent) + 8_000
+        await admin.submit(cluster.addresses, opening, timeout_s=scaled(30))
+        await until(lambda wanted=wanted: len(load.sent) == wanted, "the orders are sent")
+        after = await settled()
+        if [status["term"] for status in after] == terms:
+            break
+    else:
+        pytest.fail("each of three openings cost an election")
+    await load.finish()
+    assert len(await cluster.state_hashes()) == 1
+    return after
 
 
 def put_into(load: Load, state: TradingState) -> None:
