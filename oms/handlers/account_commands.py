@@ -97,8 +97,8 @@ def refusal_by_orders(state: ExchangeState, account: str, change: str) -> str:
 
 
 def refusal_of_limits(state: ExchangeState, sums: DaySums, limits: Limits) -> str:
-    """Why these limits cannot be set now, or "". The first limit on the concentration or a sector
-    must count the price of each open order."""
+    """Why a firm's risk user cannot set these limits now, or "". The first limit on the
+    concentration or a sector must count the price of each open order."""
     has_shares = limits.max_concentration_bps > 0 or limits.max_sector_bps > 0
     if not isinstance(sums, AccountState) or sums.tracks_margin or not has_shares:
         return ""
@@ -156,8 +156,6 @@ def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
         if account_type not in tuple(AccountType):
             raise RefusedError(f"{account_type} is no type of account")
         problem = refusal_of_type(ledger.accounts[name], account_type)
-        if account_type == AccountType.MARGIN and not ledger.accounts[name].tracks_margin:
-            problem = refusal_by_orders(state, name, "can become a margin account")
         if problem and state.rules.explains_balances:
             raise RefusedError(problem)
     for name, account_type in rows:
@@ -219,8 +217,6 @@ def set_limits(state: ExchangeState, command: Command) -> list[Event]:
     sums = find(Scope(scope).name.lower(), name, ledger.sums_of(scope))
     before = ledger.limits.get((scope, name), {}).get(setter, NO_LIMITS)
     limits = before.replaced_by(values)
-    if problem := refusal_of_limits(state, sums, limits):
-        raise RefusedError(problem)
     ledger.set_limits(int(scope), name, int(setter), limits)
     if scope == Scope.FIRM:
         follow_loss_limit(state, sums)

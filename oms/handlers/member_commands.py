@@ -151,7 +151,8 @@ def _end_firm(state: ExchangeState, firm: str, users: tuple[str, ...]) -> list[E
             party = Party(*whose, symbol)
             state.statuses.set(party, int(Status.ACTIVE), by_firm=True)
             events += announce_status(state, party, int(Status.ACTIVE), [], by_firm=True)
-    if state.ledger is not None and Setter.FIRM in state.ledger.limits.get(whose, {}):
+    by_setter = {} if state.ledger is None else state.ledger.limits.get(whose, {})
+    if by_setter.get(Setter.FIRM, NO_LIMITS) != NO_LIMITS:
         head = int(CommandKind.SET_LIMITS), int(Setter.FIRM), *whose
         events += set_limits(state, (*head, tuple(NO_LIMITS)))
     return events

@@ -76,7 +76,7 @@ from oms.state.users import Users
 from oms.state.waiting import Waiting
 from oms.state.watchlists import Watchlists
 from oms.state.work import Work
-from oms.version import RULES, RULES_VERSION
+from oms.version import RULES, RULES_VERSION, Rules
 
 SNAPSHOT_VERSION: Final = 5
 ROWS_PER_PART = 2_000
@@ -481,7 +481,12 @@ def _risk(state: ExchangeState, rows: _Rows, held_count: int = 0) -> tuple[Any, 
     of_ledger: tuple[Any, ...] = ()
     if state.ledger is not None:
         guards = tuple(_GUARD.of(session.guard) for session in state.sessions.values())
-        of_ledger = _ledger_values(state.ledger), len(rows.positions), held_count, guards
+        of_ledger = (
+            _ledger_values(state.ledger, state.rules),
+            len(rows.positions),
+            held_count,
+            guards,
+        )
     return state.statuses.rows(), state.proposals.values(), of_ledger
 
 
@@ -508,7 +513,7 @@ def _restore_risk(
             state.tie_to_position(order, held.get(order.order_id, order.price))
 
 
-def _ledger_values(ledger: Ledger) -> tuple[Any, ...]:
+def _ledger_values(ledger: Ledger, rules: Rules) -> tuple[Any, ...]:
     securities = []
     for each in ledger.securities.values():
         terms = stored(each.volume), each.is_hard_to_borrow, tuple(each.splits)
@@ -525,6 +530,8 @@ def _ledger_values(ledger: Ledger) -> tuple[Any, ...]:
         for setter, limits in by_setter.items()
         if limits != NO_LIMITS
     )
+    if rules.version > _RELEASED_VERSION:  # a restore forgets the places of lifted limits
+        limits = tuple(sorted(limits))
     frozen = tuple((*whose, *pause) for whose, pause in ledger.frozen.items())
     later = tuple(
         each

@@ -177,8 +177,9 @@ class Trades:
             for _, event in _unpacked(made):
                 if (number := event[_MATCH_NUMBER]) > after:
                     trades[number] = number, event[_SYMBOL], event[_LAST_PRICE]
-            if len(trades) >= most and place < len(self._made):
-                return [each for each in trades.values() if each[0] not in self.busted], made[2]
+            if trades and len(trades) >= most and place < len(self._made):
+                # Not made[2]: it may be the number of an auction, which a snapshot does not keep.
+                return [each for each in trades.values() if each[0] not in self.busted], max(trades)
         return [each for each in trades.values() if each[0] not in self.busted], 0
 
     def sides_of(self, symbol: str) -> list[tuple[OrderExecuted, OrderExecuted]]:

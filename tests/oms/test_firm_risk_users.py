@@ -397,3 +397,13 @@ def test_the_approver_of_a_move_sees_its_statuses_and_revocations():
         "account A stays halted, as it was in F",
         "session A2 in AAPL stays suspended, as it was in F",
     ]
+
+
+def test_a_first_limit_on_the_concentration_is_refused_with_many_orders(monkeypatch):
+    monkeypatch.setattr("oms.handlers.account_commands.ORDERS_VISITED", 1)
+    desk = Desk()
+    desk.order("A1", BUY, 10, "90.00")
+    desk.order("B1", BUY, 10, "90.00")
+    desk.order("A2", BUY, 10, "90.00")
+    assert desk.limit(ACCOUNT, "A", max_concentration_bps=5_000).refusal
+    assert not desk.limit(ACCOUNT, "B", max_concentration_bps=5_000).refusal

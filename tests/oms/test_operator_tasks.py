@@ -310,20 +310,21 @@ def test_a_firms_limit_on_the_loss_acts_when_all_its_accounts_count(is_lifted, m
 
 
 @pytest.mark.parametrize(
-    "command",
+    ("command", "is_refused"),
     [
-        (Kind.MOVE_ACCOUNT, "X", "FY", False),
-        (Kind.SET_ACCOUNT_TYPES, (("X", 2),)),
-        limits_change(Setter.EXCHANGE, Scope.ACCOUNT, "X", {"max_concentration_bps": 5_000}),
+        ((Kind.MOVE_ACCOUNT, "X", "FY", False), True),
+        # The releases have these two commands, and take them with any number of orders.
+        ((Kind.SET_ACCOUNT_TYPES, (("X", 2),)), False),
+        (limits_change(Setter.EXCHANGE, Scope.ACCOUNT, "X", {"max_concentration_bps": 50}), False),
     ],
 )
-def test_a_change_of_all_orders_of_an_account_is_refused_if_they_are_many(command, monkeypatch):
+def test_only_a_move_is_refused_for_an_account_with_many_orders(command, is_refused, monkeypatch):
     holders = Holders()
     monkeypatch.setattr("oms.handlers.account_commands.ORDERS_VISITED", 1)
     for _ in range(2):
         holders.do(holders.order("X", 1, 1, symbol="INTC"))
-    (refused,) = holders.do(command)
-    assert "X has 2 open orders" in refused.problem
+    answer = holders.do(command)[0]
+    assert ("X has 2 open orders" in getattr(answer, "problem", "")) is is_refused
     monkeypatch.setattr("oms.handlers.account_commands.ORDERS_VISITED", 2)
     assert holders.do(command)[0].kind != EventKind.COMMAND_REFUSED
 

@@ -8,9 +8,11 @@ from twins import Twins, difference, in_a_log, script_of
 
 import native
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
+from oms.accounts.limits import Scope, Setter
 from oms.commands import CommandKind as Kind
 from oms.events import CancelReason, EventKind, RejectReason
 from oms.events.table import decode
+from oms.operators.limits import limits_change
 from oms.state import waiting, work
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
@@ -295,3 +297,16 @@ def test_random_commands_between_tiny_pieces(monkeypatch, seed):
     monkeypatch.setattr(stages, "SMALL_MARKET", 0)
     set_pieces(monkeypatch, 1, 100)
     assert play_with_interruptions(seed, 800) > 10
+
+
+def test_a_restored_machine_keeps_the_limits_in_the_same_order():
+    def limit(name, most):
+        return limits_change(Setter.EXCHANGE, Scope.ACCOUNT, name, {"max_long": most})
+
+    market = Market()
+    market.do((Kind.END_DAY,), (Kind.START_LEDGER, 0, ()))
+    market.do(limit("A", 5), limit("B", 5), limit("A", 0))
+    restored = ExchangeStateMachine.restore(market.machine.snapshot_parts())
+    assert of_kind(market.do(limit("A", 7)), EventKind.LIMITS_SET)
+    restored.apply(limit("A", 7), market.now_ns)
+    assert list(restored.snapshot_parts()) == list(market.machine.snapshot_parts())
