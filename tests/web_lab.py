@@ -18,6 +18,7 @@ from cluster.server.http_library import aiohttp
 from exchange.commands.users import ROLES
 from exchange.config.settings import client_tls, node_addresses
 from gateway.http.api_keys import new_key
+from harness.deadlines import scaled
 from harness.local import WITH_WEB, LocalExchange, local_exchange, wait_for
 from oms.commands import AddUser, CommandKind
 
@@ -49,6 +50,35 @@ class Reply(NamedTuple):
     headers: Any
 
 
+class OrderStream:
+    """A subscription to /v1/stream that is read all the time. aiohttp answers a ping only while it
+    reads, and the gateway closes a stream whose ping has no answer after 15 s."""
+
+    def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+        self._socket = socket
+        self._messages: asyncio.Queue[Any] = asyncio.Queue()
+        self._reading = asyncio.create_task(self._read())
+
+    async def _read(self) -> None:
+        try:
+            async for message in self._socket:
+                self._messages.put_nowait(message.json())
+        finally:
+            self._messages.put_nowait(None)
+
+    async def next_with(self, **wanted: Any) -> Any:
+        """The next message that has these values."""
+        async with asyncio.timeout(scaled(30)):
+            while (message := await self._messages.get()) is not None:
+                if wanted.items() <= message.items():
+                    return message
+        raise AssertionError(f"the stream closed with {self._socket.close_code} before {wanted}")
+
+    async def close(self) -> None:
+        await self._socket.close()
+        await self._reading
+
+
 class WebLab:
     """An exchange and a client of its web gateways."""
 
@@ -68,6 +98,12 @@ class WebLab:
             return (await self.ask(None, "GET", "/v1/me", gateway=gateway)).status == 401
         except aiohttp.ClientConnectionError:
             return False
+
+    async def follow_orders(self, user: Key) -> OrderStream:
+        """Subscribe to a user's orders from the first event."""
+        socket = await self.http.ws_connect(self.url("/v1/stream"), headers=user.headers)
+        await socket.send_json({"action": "subscribe", "orders": {"after": 0}})
+        return OrderStream(socket)
 
     async def verb(self, *arguments: str) -> Any:
         """What a verb of `exchange` prints."""

@@ -3,14 +3,12 @@ interface and the metrics, across a failover."""
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
 from web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
-from harness.deadlines import scaled
 from harness.local import WITH_WEB, local_exchange, wait_for
 from harness.trading.fix_client import FixClient, new_order_single
 
@@ -34,8 +32,7 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
         maker = FixClient(exchange.config.fix_address("CLIENT2"), "CLIENT2", lambda *_: None)
         await owner.start()
         await maker.start()
-        stream = await http.ws_connect(lab.url("/v1/stream"), headers=ann.headers)
-        await stream.send_json({"action": "subscribe", "orders": {"after": 0}})
+        stream = await lab.follow_orders(ann)
 
         async def get(path):
             async def answer():
@@ -43,12 +40,6 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
                 return reply.body if reply.status == 200 else None
 
             return await wait_for(answer, f"{path} is answered", 30)
-
-        async def next_message(**wanted):
-            async with asyncio.timeout(scaled(30)):
-                while not wanted.items() <= (message := await stream.receive_json()).items():
-                    pass
-            return message
 
         async def news(part):
             def found():
@@ -63,7 +54,7 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
         maker.send("D", new_order_single("S", "AAPL", "2", 200, "100.00", time_in_force="1"))
         maker.send("D", new_order_single("B", "AAPL", "1", 200, "99.99", time_in_force="1"))
         owner.send("D", new_order_single("A", "AAPL", "1", 200, "100.00", time_in_force="1"))
-        await next_message(event="EXECUTED", status="FILLED")
+        await stream.next_with(event="EXECUTED", status="FILLED")
         account = await get("/v2/account")
         names = ("multiplier", "buying_power", "initial_margin", "maintenance_margin")
         assert [float(account[name]) for name in names] == [2, 0, 10_000, 5_000]
@@ -71,7 +62,7 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
         await lab.verb(
             "instruments", "change", "AAPL", "--margin-bps", "6000", "--short-bps", "7000"
         )
-        call = (await next_message(type="CALL_UPDATE"))["call"]
+        call = (await stream.next_with(type="CALL_UPDATE"))["call"]
         assert (call["reason"], call["amount"]) == ("MARGIN", "3200.00")
         assert "Deposit 3,200.00" in (await news("has a call")).get(58)
         asset = await get("/v2/assets/AAPL")
@@ -88,7 +79,7 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
 
         # Below half of the margin the exchange sells at once.
         await lab.verb("instruments", "change", "AAPL", "--margin-bps", "12500")
-        sold = await next_message(event="EXECUTED", side="SELL")
+        sold = await stream.next_with(event="EXECUTED", side="SELL")
         assert (sold["lastQty"], sold["lastPrice"], sold["session"]) == (120, "99.99", "CLIENT1")
         assert sold["clientOrderId"] in (await news("closes a position")).get(58)
         await wait_for(
@@ -100,7 +91,7 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
             30,
         )
         await lab.verb("accounts", "deposit", "ACC1", "5000")
-        assert (await next_message(type="CALL_UPDATE"))["call"] is None
+        assert (await stream.next_with(type="CALL_UPDATE"))["call"] is None
         await news("has ended")
         assert (await lab.verb("risk", "calls"))["calls"] == []
         await stream.close()

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
 from web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
-from harness.deadlines import scaled
 from harness.local import WITH_WEB, local_exchange, wait_for
 from harness.trading.fix_client import FixClient, new_order_single
 
@@ -31,8 +29,7 @@ async def test_every_interface_shows_the_same_fees(tmp_path: Path) -> None:
         address = exchange.config.fix_address("CLIENT2")
         maker = FixClient(address, "CLIENT2", lambda message, _: reports.append(message))
         await maker.start()
-        stream = await http.ws_connect(lab.url("/v1/stream"), headers=ann.headers)
-        await stream.send_json({"action": "subscribe", "orders": {"after": 0}})
+        stream = await lab.follow_orders(ann)
 
         async def get(path):
             async def answer():
@@ -43,9 +40,7 @@ async def test_every_interface_shows_the_same_fees(tmp_path: Path) -> None:
 
         async def fees_of(event, exec_type, count):
             """The fee in the stream's next event of a kind, and in the maker's report."""
-            async with asyncio.timeout(scaled(30)):
-                while (update := await stream.receive_json()).get("event") != event:
-                    pass
+            update = await stream.next_with(event=event)
             await wait_for(lambda: len(commissions(exec_type)) == count, "the report arrives", 30)
             return update["fee"], commissions(exec_type)[-1]
 
