@@ -16,6 +16,7 @@ from oms import commands as c
 from oms.commands import HIGHEST_CHANNEL, Command, CommandKind
 from oms.events import Event, EventKind
 from oms.handlers.account_commands import RefusedError
+from oms.handlers.early_cancels import cancel_early, cancels_an_open_order
 from oms.operators.declaration import Handler
 from oms.state import waiting, work
 from oms.state.exchange_state import ExchangeState
@@ -170,7 +171,8 @@ class Dispatcher:
     # --- commands that wait -----------------------------------------------------------------------
 
     def _queue_if_needed(self, command: Command) -> list[Event] | None:
-        """Queue a session's command if it must wait, and return the events; otherwise None."""
+        """Queue a session's command if it must wait, and return the events; otherwise None. The
+        cancel of an order in a free instrument goes ahead of the session's other commands."""
         state = self._state
         session = state.sessions.get(command[1])
         if session is None:
@@ -182,7 +184,11 @@ class Dispatcher:
         has_line = is_busy or symbol in state.waiting.lines
         if not (has_line or session.waits):
             return None
+        if not has_line and cancels_an_open_order(session, command):
+            return self._run(command)
         events = self._queue(session, symbol if has_line else "", command)
+        if not has_line:
+            events += self._cancel_early(session, command)
         # Each newcomer lets one command go ahead, or a line could grow faster than it is served.
         if not is_busy:
             events += self._serve(1)
@@ -198,12 +204,18 @@ class Dispatcher:
         session.waits = True
         return [] if is_told else [(_SESSION_WAITS, name)]
 
+    def _cancel_early(self, session: Session, command: Command) -> list[Event]:
+        state = self._state
+        events = cancel_early(state, session, command)
+        return events + watch_limits(state) if events and state.ledger is not None else events
+
     def _lose_gateway(self, command: Command) -> list[Event]:
         """A session that waits ends after its commands. The handler ends the others."""
         state, (_, gateway_id) = self._state, command
         events: list[Event] = []
         for name in list(state.waiting.queues):
-            events += self._queue(state.sessions[name], "", (_CLOSE_SESSION, name, gateway_id))
+            session, close = state.sessions[name], (_CLOSE_SESSION, name, gateway_id)
+            events += self._queue(session, "", close) + self._cancel_early(session, close)
         return events + self._run(command)
 
     def _symbol_for(self, session: Session, command: Command) -> str:

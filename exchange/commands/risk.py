@@ -332,7 +332,8 @@ def kill_switch(
 ) -> None:
     """Stop a firm, an account, a session or everybody at once.
 
-    Order entry is blocked first, then open orders are canceled; none of them trades any more.
+    Order entry is blocked first, then open orders are canceled; none of them trades any more,
+    except with a large order or in an auction that is already trading.
     Only --status active ends it, on any day and after any restart.
     """
     if lists:

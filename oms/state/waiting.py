@@ -49,6 +49,7 @@ class Waiting:
         "_ready",
         "_resting",
         "_stopped",
+        "canceled_early",
         "count",
         "lines",
         "paused",
@@ -60,7 +61,10 @@ class Waiting:
         rest = iter(rows)
         self._last_number: int
         self._paused_ns: int
-        self._last_number, self._paused_ns, paused = next(rest, (0, 0, ()))
+        self._last_number, self._paused_ns, paused, early = next(rest, (0, 0, (), ()))
+        self.canceled_early: dict[tuple[str, str], int] = {(s, symbol): n for s, symbol, n in early}
+        """By session and the request's symbol: the orders that were canceled ahead of a waiting
+        mass cancel, for its answer (oms.handlers.early_cancels)."""
         self.paused: dict[str, None] = dict.fromkeys(paused)
         """The sessions that have used up their share of the entry with the time `_paused_ns`."""
         self.queues: dict[str, deque[Waiter]] = {}
@@ -80,7 +84,13 @@ class Waiting:
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
         if self._last_number or self.paused or self.queues:
-            yield self._last_number, self._paused_ns if self.paused else 0, tuple(self.paused)
+            early = tuple((*key, count) for key, count in self.canceled_early.items())
+            yield (
+                self._last_number,
+                self._paused_ns if self.paused else 0,
+                tuple(self.paused),
+                early,
+            )
             for session, queue in self.queues.items():
                 yield from ((session, *each) for each in queue)
 

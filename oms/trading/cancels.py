@@ -211,7 +211,12 @@ def _finished(state: ExchangeState, cancel: Cancel, events: list[Event]) -> list
     follows the session's last cancel."""
     if cancel.reason == CancelReason.HALTED_BY_STATUS:
         _note_leaving(state, cancel, 0)
-    answer = cancel.answer
+    answer, early = cancel.answer, state.waiting.canceled_early
+    if cancel.reason == CancelReason.MASS_CANCEL and not cancel.is_for_all:
+        key = cancel.session, cancel.symbol
+        cancel = cancel._replace(canceled=cancel.canceled + early.pop(key, 0))
+        if not answer and cancel.canceled:
+            early[key] = cancel.canceled
     if answer[:1] == (_SESSION_CLOSED,):
         events.append((*answer[:-1], cancel.canceled))
     elif answer:

@@ -9,6 +9,7 @@ from twins import Twins, difference, in_a_log, script_of
 import native
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
 from oms.accounts.limits import Scope, Setter
+from oms.commands import ALL_GROUPS
 from oms.commands import CommandKind as Kind
 from oms.events import CancelReason, EventKind, RejectReason
 from oms.events.table import decode
@@ -212,6 +213,71 @@ def test_a_lost_gateway_ends_a_session_after_its_waiting_commands():
         EventKind.SESSION_CLOSED,
         EventKind.SESSION_CONTINUES,
     ]
+
+
+def quote_and_wait(market):
+    """C has two orders in Y, and a third that waits behind its order for the busy X."""
+    market.offer()
+    market.do((Kind.OPEN_SESSION, "C", "G", True, False))
+    market.do(*(market.order("C", SELL, 1, PRICE, "Y") for _ in range(2)))
+    market.do(market.order("B", BUY, 10 * MANY, 0), market.order("C", BUY, 1, PRICE))
+    market.do(market.order("C", SELL, 1, 2 * PRICE, "Y"))
+
+
+@pytest.mark.parametrize(
+    ("command", "later", "total"),
+    [
+        ((Kind.CANCEL_ORDERS, "C", 0, "ALL", "", 0), 2, 4),
+        ((Kind.CANCEL_ORDERS, "C", 0, "ALL", "Y", SELL), 1, 3),
+        ((Kind.MASS_CANCEL, "C", 0, 1, "", 0, ALL_GROUPS, -1, 0, "", b""), 2, 4),
+        ((Kind.CLOSE_SESSION, "C", "G"), 2, None),
+        ((Kind.GATEWAY_LOST, "G"), 2, None),
+    ],
+)
+def test_a_session_that_waits_can_withdraw_its_other_orders_at_once(command, later, total):
+    market = Market()
+    quote_and_wait(market)
+    assert len(of_kind(market.do(command), EventKind.ORDER_CANCELED, "C")) == 2
+    assert not bought(market.do(market.order("D", BUY, 1, PRICE, "Y")), "D")
+    events = market.finish(restores=True)
+    assert len(of_kind(events, EventKind.ORDER_CANCELED, "C")) == later
+    answers = of_kind(events, EventKind.ORDERS_CANCELED) + of_kind(events, EventKind.MASS_CANCELED)
+    assert [each.canceled for each in answers] == ([total] if total else [])
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        (Kind.CANCEL_ORDER, "C", 0, "OUT", "7", "Y", BUY),
+        (Kind.CANCEL_ORDER_BY_ID, "C", 0, "OUT", 1),
+        (Kind.REDUCE_NUMBERED_ORDER, "C", 0, 7, 0),
+    ],
+)
+def test_the_cancel_of_an_open_order_in_a_free_instrument_goes_ahead(command):
+    market = Market()
+    limit = OrderType.LIMIT, TimeInForce.DAY, 1, PRICE // 2
+    market.do((Kind.ENTER_NUMBERED_ORDER, "C", 0, 7, "Y", BUY, *limit, 0, 0, "", b""))
+    quote_and_wait(market)
+    (canceled,) = of_kind(market.do(command), EventKind.ORDER_CANCELED)
+    assert canceled.order_id == 1
+    late = (Kind.CANCEL_ORDER, "C", 0, "LATE", f"N{MANY + 4}", "Y", SELL)  # its order still waits
+    assert market.do(late) == [(EventKind.SESSION_WAITS, "C")]
+    (canceled,) = of_kind(market.finish(), EventKind.ORDER_CANCELED)
+    assert canceled.price == 2 * PRICE
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        (Kind.CANCEL_ORDERS, "C", 0, f"N{MANY}", "", 0),  # the name of its first order
+        (Kind.MASS_CANCEL, "C", 0, 0, "", 0, ALL_GROUPS, -1, 0, "", b""),
+        (Kind.CLOSE_SESSION, "C", "another gateway"),
+    ],
+)
+def test_a_cancel_without_effect_has_none_while_it_waits(command):
+    market = Market()
+    quote_and_wait(market)
+    assert not of_kind(market.do(command) + market.finish(), EventKind.ORDER_CANCELED, "C")
 
 
 def test_beyond_the_bound_the_oldest_command_is_carried_out_at_once(monkeypatch):
