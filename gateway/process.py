@@ -136,6 +136,10 @@ class GatewayProcess(ABC, Generic[Settings]):
     async def _end_clients(self) -> None:
         """End the connections of clients before the gateway stops. Their last commands are sent."""
 
+    def _awaits_clients(self) -> bool:
+        """Whether a client has yet to confirm the end of its session."""
+        return False
+
     def _new_cluster(self, **options: Any) -> ClusterClient:
         """A client with this gateway's name, whose refusal stops the process."""
         settings = self.settings
@@ -227,7 +231,8 @@ class GatewayProcess(ABC, Generic[Settings]):
             if self._listener is not None:
                 await self._end_clients()
             # Commands that stay unanswered have an unknown outcome, and their clients resend them.
-            if not await _until(lambda: not cluster.pending, _CLOSE_TIMEOUT_S):
+            await _until(lambda: not (cluster.pending or self._awaits_clients()), _CLOSE_TIMEOUT_S)
+            if cluster.pending:
                 logger.warning("%d commands remain unanswered", cluster.pending)
             await cluster.close()
         if self._order_entry is not None:

@@ -312,8 +312,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     def _accept_late(self, connection: Connection, message: FixMessage) -> None:
         """Process a message that follows a Logout."""
-        if connection.session is not None:
-            connection.session.receive_late(message)
+        if (fix := connection.session) is not None:
+            fix.receive_late(message)
+            if message.msg_type == LOGOUT:  # after a restore, only the exact next number continues
+                self._flush(self.sessions[fix.peer], self.clock_ns())
             connection.flush(self.clock_ns())
         if message.msg_type == LOGOUT:
             connection.close()
@@ -793,6 +795,11 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if session.fix.state is not SessionState.DISCONNECTED:
                 self._log_out(session, text, now_ns)
         self._admission.finish(now_ns)
+
+    @property
+    def awaits_logouts(self) -> bool:
+        """After log_out_all(): whether a client has neither answered its Logout nor left."""
+        return any(each.session is not None for each in self._admission.connections)
 
     def disconnect(self, name: str) -> None:
         """End the connection of a session with a Logout. Raises Refused."""

@@ -60,6 +60,9 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     def _connection(self) -> asyncio.Protocol:
         return Connection(self._fix)
 
+    def _awaits_clients(self) -> bool:
+        return self._listener is not None and self._fix.awaits_logouts
+
 
 class DropCopyGateway(FixGateway):
     """A FIX gateway for read-only sessions that receive the reports of other sessions."""

@@ -6,6 +6,7 @@ import asyncio
 import errno
 import os
 import random
+import shutil
 import socket
 import time
 from collections import Counter
@@ -19,7 +20,7 @@ from cluster.codec import FROM_OLDEST_EVENT
 from cluster.settings import Address
 from gateway.fix.server import FixGateway
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.fix.session_layer.store import StoreError
+from gateway.fix.session_layer.store import SessionStore, StoreError
 from harness.deadlines import scaled
 from harness.trading.fix_client import FixClient
 from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
@@ -271,6 +272,41 @@ async def test_closing_logs_clients_out_and_closes_sessions_in_the_cluster(tmp_p
     assert not cluster.machine.state.sessions["CLIENT1"].is_open
     await trader.client.stop()
     await asyncio.wait_for(gateway.run(), DEADLINE_S)
+
+
+@pytest.mark.parametrize("end", ["shutdown", "disconnect"])
+async def test_the_store_counts_the_answer_to_a_logout(end, tmp_path):
+    """After a restore, a session continues only with exactly the number that its store expects."""
+    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
+    await gateway.start()
+    client = FixClient(gateway.address, "CLIENT1", lambda *_: None, reconnect=False)
+    await client.start()
+    if end == "shutdown":
+        await gateway.close()
+    else:
+        gateway._order_entry.disconnect("CLIENT1")
+        await until(lambda: not gateway._order_entry.awaits_logouts, "the client has answered")
+    copy = SessionStore(shutil.copy(tmp_path / "CLIENT1.store", tmp_path / "copy"))
+    copy.close()
+    assert copy.received_through == 2, "its Logon and its Logout"
+    await client.stop()
+    await gateway.close()
+
+
+async def test_a_client_that_does_not_answer_its_logout_cannot_keep_the_gateway_running(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr("gateway.process._CLOSE_TIMEOUT_S", 0.1)
+    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
+    await gateway.start()
+    client = FixClient(gateway.address, "CLIENT1", lambda *_: None, reconnect=False)
+    await client.start()
+    client._connection.transport.pause_reading()
+    await asyncio.wait_for(gateway.close(), DEADLINE_S)
+    assert not cluster.machine.state.sessions["CLIENT1"].is_open
+    await client.stop(timeout_s=0.1)
 
 
 async def test_a_store_that_cannot_be_written_stops_the_gateway_before_anything_is_sent(
