@@ -34,6 +34,8 @@ from exchange.exchange_ids import FILE_NAME as ID_NAME
 from exchange.exchange_ids import note_exchange
 from exchange.output import joined, say
 from exchange.processes import running_pid
+from gateway.fix.restores import mark_as_copy
+from gateway.fix.session_layer.store import StoreError
 from marketdata.candle_store import CandleStore, file_name
 
 _DISK: Final = RealDisk()
@@ -167,6 +169,7 @@ def restore_processes(
         _DISK.make_directory(config.data_dir)
         with scratch_folder(config.data_dir) as staging:
             stage(config, backup, manifest, exchange_id, names, staging)
+            _mark_fix_stores(staging)
             if MARKET_DATA.name in names:
                 stage_local_candles(config, manifest, staging)
             clear_the_way(config, names, with_keys=not is_repair)
@@ -175,6 +178,13 @@ def restore_processes(
         _DISK.sync_directory(config.data_dir)
     except OSError as error:
         raise BackupError(f"{joined(names)}: not created: {error}") from error
+
+
+def _mark_fix_stores(staging: Path) -> None:
+    for kind in (kind for kind in KINDS if kind.format is Format.FIX_STORE):
+        for path in files_of(kind, staging):
+            with suppress(StoreError):  # the gateway refuses this file, and gives the remedy
+                mark_as_copy(path)
 
 
 def is_rescued(name: Path) -> bool:

@@ -34,7 +34,7 @@ from gateway.fix.application.open_requests import Listings, Notes
 from gateway.fix.application.request_templates import request_templates, rules_of
 from gateway.fix.application.requests import Sender
 from gateway.fix.connection import Connection
-from gateway.fix.restores import next_logon_after
+from gateway.fix.restores import NextLogon, is_cut, next_logon_after
 from gateway.fix.session_layer.session import FixSession, Role, Traffic
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.fix.session_layer.store import Numbering, SessionStore
@@ -104,6 +104,8 @@ class ClientSession:
     SessionOpened or SessionRefused since then; it may answer an older OpenSession and is final only
     when `opening` is answered. `held` are the events after the verdict. `was_cut`: the store of an
     earlier process ended while the client was logged on, and the client has not logged on since.
+    `news_logon_seq` is the MsgSeqNum of the Logon that the News of a restore has followed, until
+    the client continues after it; else 0.
     """
 
     def __init__(
@@ -115,7 +117,8 @@ class ClientSession:
     ) -> None:
         self.settings = settings
         self.store = store
-        self.was_cut = not store.unsent_from and store.received_through > 0
+        self.was_cut = is_cut(store)
+        self.news_logon_seq = 0
         if not store.unsent_from:  # killed while the client was logged on: all count as sent
             store.append_unsent(store.next_out)
         self.fix = FixSession(
@@ -294,8 +297,20 @@ class ClientSession:
         """Record what a restore or a rescue demands of the next Logon."""
         numbering = self.store.numbering
         wanted = max(numbering.next_logon, next_logon_after(restored, self.store, self.was_cut))
-        self.set_numbering(numbering._replace(restored_s=restored.restored_s, next_logon=wanted))
+        self.set_numbering(
+            numbering._replace(
+                restored_s=restored.restored_s, next_logon=wanted, is_only_copy=False
+            )
+        )
+        self.news_logon_seq = 0
         self._describe_sender()
+
+    def note_news_read(self) -> None:
+        """Record that the client knows of the latest restore."""
+        self.news_logon_seq = 0
+        self.store.append_numbering(
+            self.store.numbering._replace(next_logon=NextLogon.AS_USUAL, is_only_copy=False)
+        )
 
     def set_numbering(self, numbering: Numbering) -> None:
         """Store and flush changed properties of the current numbers."""

@@ -408,6 +408,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             store.append_received(through)
             if session.notes.copies:
                 session.notes.forget_copies(through)
+            if 0 < session.news_logon_seq < through and session.fix.state is SessionState.ACTIVE:
+                session.note_news_read()
         store.flush()
         if session.connection is not None:
             session.connection.flush(now_ns)
@@ -473,6 +475,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     def _accept_logon(self, session: ClientSession, opened: TimedEvent, now_ns: int) -> None:
         self.counters.logons += 1
+        session.news_logon_seq = 0
         if session.store.numbering.reset_pending:
             # The cluster has forgotten the earlier numbers. The store must record that before an
             # order with a new number becomes a command.
@@ -497,10 +500,13 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             session.store.append_unsent(0)
             session.was_cut = False
             if (numbering := session.store.numbering).next_logon:
-                session.set_numbering(numbering._replace(next_logon=NextLogon.AS_USUAL))
-                if logon.get(141) == "Y":  # any other client has seen nothing that is lost
-                    message = restore_news(numbering.restored_s)
-                    self._send(session, *message, format_utc_timestamp(now_ns))
+                self._send(session, *restore_news(numbering), format_utc_timestamp(now_ns))
+                if logon.get(141) == "Y":
+                    session.note_news_read()
+                else:
+                    session.news_logon_seq = int(logon.get(34) or 0)
+                    numbering = session.store.numbering._replace(next_logon=NextLogon.GETS_NEWS)
+                    session.set_numbering(numbering)
 
     def _on_restore(self, session: ClientSession, event: Event) -> None:
         """Take a SessionRestored. A drop copy gets one for each session that it watches."""
@@ -508,8 +514,14 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if restored.restored_s <= session.store.numbering.restored_s:
             return
         session.note_restore(restored)
-        if session.fix.state is SessionState.ACTIVE and session.store.numbering.next_logon:
-            self._log_out(session, MUST_RESET, self.clock_ns())
+        if session.fix.state is not SessionState.ACTIVE:
+            return
+        numbering, now_ns = session.store.numbering, self.clock_ns()
+        if numbering.next_logon == NextLogon.GETS_NEWS:
+            self._send(session, *restore_news(numbering), format_utc_timestamp(now_ns))
+            session.note_news_read()
+        else:
+            self._log_out(session, MUST_RESET, now_ns)
 
     # ---- events ----
 

@@ -1,19 +1,26 @@
-"""The numbers of a FIX session after a restore or a rescue. Pure.
+"""The numbers of a FIX session after a restore or a rescue.
 
 MsgSeqNums cannot jump like the exchange's other numbers, because many engines keep them in 32 bits.
-The session must restart them instead, unless its Logon proves that the client has not been here
+The session must restart them instead, unless its Logon suggests that the client has not been here
 since the store was copied. Otherwise the gateway would use numbers of the lost part again, and
 would request the client's lost orders and execute them now.
+
+A client that has reset its numbers in the lost part can have the expected number by chance, so
+every client gets News(B). An engine that finds the gateway's number too low logs out without
+reading it. The News is therefore repeated at each Logon, until the client resets its numbers or
+sends another message than a Logout.
 """
 
 from __future__ import annotations
 
+from contextlib import closing
 from enum import IntEnum
+from pathlib import Path
 from typing import Final
 
 from cluster.gaps import ORIGIN_NS
 from gateway.fix.application.texts import Message, news
-from gateway.fix.session_layer.store import SessionStore
+from gateway.fix.session_layer.store import Numbering, SessionStore
 from oms.events import SessionRestored
 from protocols.fix import NS_PER_SECOND, FixMessage, format_utc_timestamp
 
@@ -27,32 +34,60 @@ class NextLogon(IntEnum):
     """What the first Logon after a restore must be. The numbers are part of the store."""
 
     AS_USUAL = 0
-    CONTINUES = 1
+    GETS_NEWS = 1
+    """Any Logon that the usual checks accept. News(B) also follows those below."""
+    CONTINUES = 2
     """A reset, or exactly the expected MsgSeqNum."""
-    RESETS = 2
+    RESETS = 3
+
+
+def is_cut(store: SessionStore) -> bool:
+    """Whether a store that was just opened ends while the client is logged on. The client may then
+    have received more without sending anything."""
+    return not store.unsent_from and store.received_through > 0
+
+
+def _next_logon_of_copy(was_cut: bool) -> NextLogon:
+    return NextLogon.RESETS if was_cut else NextLogon.CONTINUES
+
+
+def mark_as_copy(path: Path) -> None:
+    """Mark a store that is restored without the nodes, where no event may report the loss of its
+    later messages. Raises OSError."""
+    with closing(SessionStore(path, sync=True)) as store:
+        wanted = max(store.numbering.next_logon, _next_logon_of_copy(is_cut(store)))
+        is_only_copy = store.numbering.is_only_copy or not store.numbering.next_logon
+        store.append_numbering(
+            store.numbering._replace(next_logon=wanted, is_only_copy=is_only_copy)
+        )
 
 
 def next_logon_after(restored: SessionRestored, store: SessionStore, was_cut: bool) -> NextLogon:
-    """`was_cut`: the store ended while the client was logged on, so the client may have received
-    more without sending anything."""
+    """The demand of a restore or a rescue. `was_cut` is the result of is_cut()."""
     if restored.last_event_seq < store.last_event_seq < restored.next_event_seq:
         return NextLogon.RESETS
     if not restored.is_rescue:
-        return NextLogon.RESETS if was_cut else NextLogon.CONTINUES
-    # A gateway keeps its own folder through a rescue, or starts with an empty one.
-    return NextLogon.AS_USUAL if store.received_through else NextLogon.CONTINUES
+        return _next_logon_of_copy(was_cut)
+    # After a rescue a gateway has its own folder, an empty one, or a copy that is already marked.
+    return NextLogon.GETS_NEWS if store.received_through else NextLogon.CONTINUES
 
 
 def is_acceptable(logon: FixMessage, wanted: int, next_in: int) -> bool:
     """Whether a Logon meets a NextLogon. Numbers that start at 1 have no past."""
-    if wanted == NextLogon.AS_USUAL or logon.get(141) == "Y":
+    if wanted <= NextLogon.GETS_NEWS or logon.get(141) == "Y":
         return True
     return int(logon.get(34) or 0) == next_in and (wanted == NextLogon.CONTINUES or next_in == 1)
 
 
-def restore_news(restored_s: int) -> Message:
-    """News(B) for a client that resets its numbers after a restore or a rescue."""
-    when = format_utc_timestamp(ORIGIN_NS + restored_s * NS_PER_SECOND)[: len("YYYYMMDD-HH:MM:SS")]
+def restore_news(numbering: Numbering) -> Message:
+    """News(B) for a client after a restore or a rescue."""
+    if numbering.is_only_copy:
+        return news(
+            "The messages of this session were restored from a backup",
+            "Reports may be missing or repeated. Compare your orders and positions",
+        )
+    restored_ns = ORIGIN_NS + numbering.restored_s * NS_PER_SECOND
+    when = format_utc_timestamp(restored_ns)[: len("YYYYMMDD-HH:MM:SS")]
     return news(
         f"The exchange was restored at {when} UTC",
         "Earlier orders, cancels and trades may be undone. Compare your orders and positions",

@@ -63,7 +63,11 @@ async def trade(local, user, comp_id, day, restored_s=0):
     seller.client.send(EnterOrder(1, "S", 1, "AAPL", 100_0000, "0", "Y", "P", "N", "N", "a"))
     await wait_for(lambda: seller.accepted[1], "the order rests", 30)
     buyer.send("D", order("b", 1))
-    await wait_for(lambda: len(reports) == 2 and len(seller.messages) == 3, "both have traded", 30)
+    await wait_for(
+        lambda: sum(each.msg_type == "8" for each in reports) == 2 and len(seller.messages) == 3,
+        "both have traded",
+        30,
+    )
     await seller.client.stop()
     await buyer.stop()
     return seller.messages

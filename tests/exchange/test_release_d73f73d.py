@@ -161,6 +161,8 @@ class Opened:
             stack.callback(member.close)
             waiting = int(name == "CLIENT2")  # its order has traded while it was disconnected
             assert (logon["35"], int(logon["34"])) == ("A", session["next_out"] + waiting), name
+            if self.expected.get("is_restored"):
+                assert "The exchange was restored" in (await member.receive())["148"], name
             messages = await member.sent_again(int(logon["34"]) - 1)
             if waiting:
                 fill = messages.pop(str(session["next_out"]))
@@ -396,6 +398,7 @@ def test_the_backup_is_restored_whole(
 ) -> None:
     use_core(is_compiled, monkeypatch)
     _, expected = read_folder(tmp_path)
+    expected["is_restored"] = True
     backup = unpacked("d73f73d-backup", tmp_path)
     config = on_free_ports(Path(shutil.copy(backup / "exchange.toml", tmp_path)))
     for words in (["verify", backup], ["restore", backup, "--yes", "--config", config.source]):

@@ -147,6 +147,11 @@ async def numbers_at_logout(client):
     return client.next_in, client.next_out
 
 
+async def ask_for_orders(client):
+    client.send("AF", [(584, "all"), (585, 7)])
+    await wait_for(lambda: any(each.msg_type != "B" for each in client.told), "it is answered", 30)
+
+
 async def restore_and_rescue(venue, folder):
     nodes = [name for name in venue.names if name.startswith("node")]
     others = [name for name in venue.names if name not in nodes]
@@ -220,7 +225,27 @@ async def restore_and_rescue(venue, folder):
         await wait_for(lambda client=again: client.told, "News arrives", 30)
         assert "was restored" in again.told[0].get(148)
         ahead[name] = await numbers_at_logout(again)
-    absent = await numbers_at_logout(await venue.fix("CLIENT2", absent))
+    for has_news, continues in ((True, False), (True, True), (False, True)):
+        client2 = await venue.fix("CLIENT2", absent)
+        if continues:
+            await ask_for_orders(client2)
+        absent = await numbers_at_logout(client2)
+        assert any("was restored" in (each.get(148) or "") for each in client2.told) is has_news
+
+    # Only the folder of the FIX gateway is restored, while the exchange runs.
+    await venue.types("backup", folder / "second")
+    client2 = await venue.fix("CLIENT2", absent)
+    await ask_for_orders(client2)
+    absent = await numbers_at_logout(client2)
+    await venue.exchange.terminate("gateway-fix")
+    venue.move_away(folder / "repaired", "gateway-fix")
+    await venue.types("restore", folder / "second", "--process", "gateway-fix", "--yes")
+    await venue.start("gateway-fix")
+    with pytest.raises(FixClientError, match="was restored and has lost messages"):
+        await venue.fix("CLIENT2", absent)
+    client2 = await venue.fix("CLIENT2", reset_numbers=True)
+    absent = await numbers_at_logout(client2)
+    assert "were restored from a backup" in client2.told[0].get(148)
 
     name, number = old_session
     new_session = await venue.ouch(name, number)
@@ -228,6 +253,7 @@ async def restore_and_rescue(venue, folder):
     assert await venue.ouch(name, number + 1) is None
 
     # Quorum lost permanently: node 3 has missed a trade, and is the survivor.
+    await venue.exchange.terminate("gateway-drop-copy")
     await venue.exchange.wait_until_level()
     await venue.exchange.terminate("node-3")
     await venue.enter(bob, "SELL", "102.00")
@@ -256,13 +282,16 @@ async def restore_and_rescue(venue, folder):
         assert "is lost: the exchange was restored or rescued" in log
         assert "is newer than the data of the nodes" in log
     venue.move_away(folder / "destroyed", *stale)
-    await venue.start("marketdata", *stale)
+    await venue.start("marketdata", *gateways)
     await venue.has_volume(10)
     order = await venue.enter(ann, "BUY", "97.00")
     assert int(order["orderId"]) > int(lost_order["orderId"]) + 1_000
     assert await venue.resumes(ann, lost) == 4410
     with pytest.raises(FixClientError, match="was restored and has lost messages"):
         await venue.fix("CLIENT2", absent)
+    copy = await venue.fix("RISK1", ahead["RISK1"])  # its gateway has kept its folder
+    await numbers_at_logout(copy)
+    assert any("was restored" in (each.get(148) or "") for each in copy.told)
     assert (await venue.reader.extent()).first == kept + 1
     await next_day(venue.exchange)
     login = await wait_for(lambda: venue.ouch("", 1), "OUCH1 logs in on the next day", 30, 0.1)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.fix.restores import is_acceptable, next_logon_after
+from gateway.fix.restores import is_acceptable, mark_as_copy, next_logon_after, restore_news
 from gateway.fix.session_layer.store import Numbering, SessionStore
 from oms.events import EventKind, SessionRestored
 
@@ -32,6 +32,21 @@ def test_it_continues_only_if_it_has_seen_nothing_that_is_lost(
     store.close()
     store = SessionStore(tmp_path / "A.store")
     store.close()
-    assert store.numbering == ("FIX.4.4", 0, False, False, 77, wanted)
+    assert store.numbering == ("FIX.4.4", 0, False, False, 77, wanted, False)
+    assert wanted, "every client gets News"
     assert [seq for seq in (1, 8, 9) if is_acceptable({34: seq}, wanted, received + 1)] == accepted
     assert is_acceptable({34: 1, 141: "Y"}, wanted, received + 1)
+
+
+@pytest.mark.parametrize(("unsent_from", "accepted"), [(1, [8]), (0, [])], ids=["off", "logged on"])
+def test_a_store_that_is_restored_alone_demands_the_same(unsent_from, accepted, tmp_path):
+    store = SessionStore(tmp_path / "A.store")
+    store.append_received(7)
+    store.append_unsent(unsent_from)
+    store.close()
+    mark_as_copy(store.path)
+    store = SessionStore(store.path)
+    store.close()
+    wanted = store.numbering.next_logon
+    assert [seq for seq in (1, 8, 9) if is_acceptable({34: seq}, wanted, 8)] == accepted
+    assert "this session were restored from a backup" in restore_news(store.numbering)[1]
