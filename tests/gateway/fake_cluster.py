@@ -41,6 +41,9 @@ class FakeCluster:
     ) -> None:
         self.clock_ns = clock_ns
         self.is_automatic = is_automatic
+        self.continues_work = True
+        """Whether `run` appends the entries that continue long work, as a leader does."""
+        self._earliest_ns = 0
         self.machine = ExchangeStateMachine()
         self.events: list[Event] = []
         self.first_kept = 1
@@ -84,9 +87,18 @@ class FakeCluster:
     def apply(self, command: Command) -> None:
         """Put one command through the log."""
         self.commands.append(command)
-        self.time_ns = self.clock_ns()
+        self.time_ns = self.entry_time_ns()
         first_event_seq = len(self.events) + 1
         self.events += self.machine.apply(tuple(command), self.time_ns, first_event_seq)
+
+    def entry_time_ns(self) -> int:
+        return max(self.clock_ns(), self._earliest_ns)
+
+    def finish_work(self) -> None:
+        """Each piece needs a time of its own to get a budget, even if the clock stands still."""
+        while (command := self.machine.continuation()) is not None:
+            self._earliest_ns = self.machine.last_time_ns + 1
+            self.apply(command)
 
     def event_times(self) -> Iterator[tuple[int, Event, int]]:
         """(event number, event, time) of everything so far."""
@@ -114,6 +126,8 @@ class FakeCluster:
         """Apply what clients have submitted (at most `limit` commands), then tell all clients."""
         for client in list(self.clients):
             client.apply_submitted(limit)
+        if self.continues_work and limit is None:
+            self.finish_work()
         for client in list(self.clients):
             client.deliver()
 

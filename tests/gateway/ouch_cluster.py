@@ -34,7 +34,7 @@ class OuchCluster(FakeCluster):
         super().__init__(users, clock_ns=clock_ns, is_automatic=is_automatic)
 
     def apply(self, command, joins_last=False):
-        last = self.entries.pop() if joins_last else LogEntry(self.clock_ns(), 0, {})
+        last = self.entries.pop() if joins_last else LogEntry(self.entry_time_ns(), 0, {})
         self.commands.append(command)
         self.events += self.machine.apply(tuple(command), last.time_ns)
         self.entries.append(last._replace(last_event_seq=len(self.events)))

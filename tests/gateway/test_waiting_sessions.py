@@ -31,6 +31,7 @@ def received(player, text):
 
 def fix_sweep(tmp_path):
     player = ScriptPlayer(tmp_path)
+    player.cluster.continues_work = False
     offer(player.cluster, "CLIENT2")
     buy = FIX_BUY.format(name="ALL", quantity=ORDERS)
     player.play(["-> 35=A|34=1|98=0|108=30", f"-> {buy}|34=2"])
@@ -58,6 +59,7 @@ def test_a_fix_logon_at_a_restarted_gateway_waits_for_the_session(tmp_path):
 
 def ouch_sweep(tmp_path):
     player = OuchScriptPlayer(tmp_path)
+    player.cluster.continues_work = False
     player.play(["-> login"])
     offer(player.cluster, "OUCH2")
     player.play([f"-> {OUCH_BUY.format(number=1, quantity=ORDERS)}"])
