@@ -22,6 +22,7 @@ from naive_numbers import LIVE, NaiveNumbers
 from naive_protection import RULES, NaiveProtection
 from naive_queries import NaiveQueries
 from naive_stops import NaiveStops
+from naive_tasks import NaiveTasks
 from naive_terms import NaiveTerms
 from naive_trading import NaiveTrading, as_terms
 
@@ -44,6 +45,7 @@ class NaiveExchange(
     NaiveProtection,
     NaiveQueries,
     NaiveStops,
+    NaiveTasks,
     NaiveTerms,
     NaiveTrading,
 ):
@@ -84,6 +86,8 @@ class NaiveExchange(
         self.together = together  # orders that cancels of many take out at one time
         self.requests: list[dict] = []  # such cancels that are under way
         self.out_now = self.out_at = 0
+        self.tasks: list[dict] = []
+        self.last_task = 0
         self.traded: list = []  # (number of the first, events) of commands that traded
         self.busts: list = []  # (match number, what the last one was then)
         self.past: list[dict] = []  # orders of days that are over
@@ -102,6 +106,12 @@ class NaiveExchange(
 
     def apply(self, command, now=0) -> list[tuple]:
         self.now = max(self.now, now)
+        concluded, events = [], self.in_turn(command)
+        if command[0] == 24:
+            concluded, events = self.continue_tasks(events)
+        return concluded + self.conclude(events)
+
+    def carry_out(self, command):
         kinds = {
             1: self.enter,
             2: self.replace,
@@ -153,7 +163,9 @@ class NaiveExchange(
         }
         if command[0] in (5, 6, 7, 8, 9, 13, 14):
             command = self.of_today(*command)
-        events = kinds[command[0]](*command[1:]) if command else []
+        return kinds[command[0]](*command[1:]) if command else []
+
+    def conclude(self, events):
         self.book(events)
         events += self.watch_use(events)
         self.note_trades(events)
