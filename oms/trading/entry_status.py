@@ -44,6 +44,7 @@ def entry_status(state: ExchangeState, session_name: str, symbol: str) -> dict[s
             for party in parties
             if (status := status_of(party)) != Status.ACTIVE
         ],
+        "is_short_of_disk": session.is_short_of_disk,
         "instrument": instrument,
         "next_phase": next_phase and (next_phase[0], TradingState(next_phase[1]).name),
     }

@@ -118,7 +118,8 @@ async def test_orders_are_refused_while_the_disk_of_any_node_is_nearly_full(tmp_
         await local.start()
         await lead(local, 1)
         lab = WebLab(local, await stack.enter_async_context(aiohttp.ClientSession()))
-        members = Members(lab, await lab.add_user("ann", "ACC3"))
+        ann = await lab.add_user("ann", "ACC3")
+        members = Members(lab, ann)
         for client in (members.fix_client, members.ouch):
             await client.start()
             stack.push_async_callback(client.stop)
@@ -131,6 +132,7 @@ async def test_orders_are_refused_while_the_disk_of_any_node_is_nearly_full(tmp_
         assert (fix.exec_type, "disk is nearly full" in fix.text) == ("8", True)
         assert ouch.reason == RejectReason.PROCESSING_ERROR
         assert "DISK_NEARLY_FULL" in str(rest.body)
+        assert (await lab.ask(ann, "GET", "/v1/trading-status")).body["isDiskNearlyFull"]
         assert await members.cancel(*resting) == ("4", OrderCanceled, "CANCELLED")
         await operators_see_it(lab)
 

@@ -274,7 +274,7 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
     RejectCodes(99, 2): {
         RejectReason.DISK_NEARLY_FULL: (
             "The exchange accepts no new orders while a disk is nearly full; a cancel or a lower "
-            "OrderQty(38) is accepted. Send the request again later"
+            "OrderQty(38) is accepted. Send the request again later with another ClOrdID(11)"
         ),
     },
     RejectCodes(5, 1): {

@@ -47,6 +47,9 @@ export function conditionsOf({ user, outage, status, connected, wasConnected, sy
   if (status && !status.hasLeader) {
     add("bad", "Unavailable", "The exchange is unavailable", "The gateway reaches no leader, so orders can be neither entered nor cancelled. Your open orders stay.");
   }
+  if (status?.isDiskNearlyFull) {
+    add("bad", "No new orders", "A disk of the exchange is nearly full", "New orders are rejected. Open orders stay, and can be reduced or cancelled.");
+  }
   for (const { scope, name, symbol: only, status: which } of status?.restrictions ?? []) {
     if (only && only !== symbol) continue;
     if (portfolio?.call && which === "REDUCING") continue; // the banner of the call says it

@@ -24,7 +24,7 @@ import { savedTheme } from "./theme.js";
  *   call: string | null, holdings: Holding[]}} Portfolio
  * @typedef {{scope: string, name: string, symbol: string, status: string}} Restriction
  * @typedef {{user: string, hasLeader: boolean, hasMarketData: boolean, isCounted: boolean | null,
- *   instruments: number | null, restrictions: Restriction[],
+ *   instruments: number | null, restrictions: Restriction[], isDiskNearlyFull: boolean | null,
  *   instrument: {symbol: string, state: string, reason: string, isHeld: boolean} | null,
  *   nextPhase: {timestamp: string, state: string} | null}} TradingStatus
  * @typedef {{title: string, text: string, button: string, act: () => void}} Question

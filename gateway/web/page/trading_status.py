@@ -56,7 +56,8 @@ class Phase(Struct):
 class TradingStatus(Struct):
     """Whether the user's orders are accepted. Without a leader none is, and the fields after
     `hasMarketData` are null or empty. `isCounted`: the exchange counts cash and positions.
-    `instruments` is their number."""
+    `instruments` is their number. `isDiskNearlyFull`: the exchange rejects all new orders,
+    because a node is short of room."""
 
     user: str
     hasLeader: bool
@@ -66,6 +67,7 @@ class TradingStatus(Struct):
     restrictions: list[Restriction]
     instrument: InstrumentState | None
     nextPhase: Phase | None
+    isDiskNearlyFull: bool | None
 
 
 class ClosesQuery(Struct, forbid_unknown_fields=True):
@@ -115,7 +117,9 @@ class TradingStatusHandlers:
         facts = await self._ask_leader("entry_status", web_session(user.account), symbol)
         has_market_data = not self._market_data.is_interrupted
         if facts is None:
-            return TradingStatus(user.name, False, has_market_data, None, None, [], None, None)
+            return TradingStatus(
+                user.name, False, has_market_data, None, None, [], None, None, None
+            )
         instrument, phase = facts["instrument"], facts["next_phase"]
         if symbol and instrument is None:
             detail = f"symbol {symbol!r} is not listed: GET /v1/instruments lists all"
@@ -129,6 +133,7 @@ class TradingStatusHandlers:
             restrictions=[Restriction(*row) for row in facts["restrictions"]],
             instrument=instrument and InstrumentState(*instrument),
             nextPhase=phase and Phase(time_text(phase[0]), phase[1]),
+            isDiskNearlyFull=facts.get("is_short_of_disk", False),  # an older node has no such fact
         )
 
     async def closes(self, call: Call) -> CloseList:

@@ -327,7 +327,8 @@ class Stream:
             reader.close(aiohttp.WSCloseCode.TRY_AGAIN_LATER, f"event {after} has not arrived here")
             return
         if after > self._entry.last_seq:
-            reader.close(NOT_KEPT, f"the exchange has only {self._entry.last_seq} events")
+            text = f"the last event of the exchange is {self._entry.last_seq}: read all lists again"
+            reader.close(NOT_KEPT, text)
             return
         if (gap := self._entry.journal.gaps.around(after)) is not None:
             text = f"a restore has undone the events after {gap.kept}: read all lists again"
