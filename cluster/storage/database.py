@@ -36,6 +36,10 @@ CREATE TABLE IF NOT EXISTS log_position (
     id INTEGER PRIMARY KEY CHECK (id = 1),
     shard INTEGER NOT NULL, epoch INTEGER NOT NULL, number INTEGER NOT NULL
 )"""
+_EMPTY: Final = (
+    "%s is empty, so it gets only the history that the nodes still keep. For the rest, stop this "
+    "process, move its folder away, and run `exchange restore BACKUP --process %s`"
+)
 
 Migration: TypeAlias = str | Callable[[sqlite3.Connection], None]
 """Statements that are separated by semicolons, or a function that does not commit."""
@@ -107,6 +111,8 @@ def open_database(path: Path, migrations: Sequence[Migration] = ()) -> sqlite3.C
     """
     if not path.exists():
         _mark_of(path).unlink(missing_ok=True)
+    elif migrations and not path.stat().st_size:
+        logger.warning(_EMPTY, path, path.parent.name)
     check_not_marked(path)
     connection = sqlite3.connect(path, timeout=_BUSY_S, check_same_thread=False)
     try:

@@ -53,6 +53,10 @@ from marketdata.publisher import SINK_NAME
 
 _DISK: Final = RealDisk()
 _DATABASES: Final = {Format.WEB_JOURNAL: check_journal, Format.CANDLES: check_candles}
+_UNFINISHED: Final = (
+    "unfinished: the backup, restore or rescue that writes it was interrupted or is still running. "
+    "Do not use it, and repeat that command"
+)
 
 
 class Unusable(Exception):
@@ -66,6 +70,8 @@ def open_file(path: Path, form: Format, *, is_in_use: bool = False) -> int:
         if form in _DATABASES:
             with _database(path, is_in_use) as connection:
                 check_integrity(connection)
+                if not connection.execute("SELECT 1 FROM sqlite_master").fetchone():
+                    raise Unusable("damaged: it is empty, and has lost all its history")
                 return _DATABASES[form](connection)
         return _FILES[form](path)
     except DamagedDatabase as error:
@@ -130,6 +136,8 @@ def verify_all(paths: Iterable[Path], keys: Keys | None) -> VerifyReport:
     for path in paths:
         if not path.is_dir() or is_backup(path):
             _check_backup(path, keys, rest)
+        elif path.resolve().name.endswith(".partial"):
+            rest.problems.append(Problem(str(path), 0, _UNFINISHED))
         elif (path / "wal").is_dir():
             nodes.append(path)
         elif (path / NODE / "snapshots").is_dir():
@@ -151,6 +159,8 @@ def _check_data_folder(data: Path, nodes: list[Path], report: VerifyReport) -> b
     if not own and not names:
         return False
     nodes += own
+    if (staging := data / "restore.partial").exists():
+        report.problems.append(Problem(str(staging), 0, _UNFINISHED))
     _check_files(data, names, None, report)
     try:
         report.notes += [f"{path}: {UNKNOWN}, and is not checked" for path in unknown_files(data)]
@@ -224,6 +234,14 @@ def _check_backup(backup: Path, keys: Keys | None, report: VerifyReport) -> None
             if found.ok:
                 found.notes.append(f"{folder}: {manifest.describe()}")
                 _check_contents(folder, manifest, found)
+            found.problems += [Problem(str(folder / at), 0, what) for at, what in manifest.lacks()]
+            found.notes += [
+                f"{path}: not in the manifest, so it is neither checked nor restored"
+                for path in sorted(folder.rglob("*"))
+                if not path.is_dir()
+                and (name := path.relative_to(folder).as_posix()) != FILE_NAME
+                and name not in manifest.files
+            ]
     except BackupError as error:
         report.problems.append(Problem(str(backup), 0, str(error).removeprefix(f"{backup}: ")))
         return

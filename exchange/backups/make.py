@@ -95,6 +95,7 @@ class _Source(NamedTuple):
     root: Path
     is_part: bool
     exchange_id: str = ""
+    left_out: tuple[tuple[str, str], ...] = ()
 
 
 def make_backup(
@@ -162,7 +163,9 @@ def _source(path: Path, folder: Path) -> _Source:
         raise BackupError(f"--include {path}: a whole backup. A part is made with --no-node")
     for file, what in damaged_files(folder, part):
         raise BackupError(f"{file}: {what}. Make this part again")
-    return _Source(folder, is_part=True, exchange_id=part.exchange_id)
+    return _Source(
+        folder, is_part=True, exchange_id=part.exchange_id, left_out=tuple(part.left_out.items())
+    )
 
 
 async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[str, Any]]:
@@ -254,7 +257,11 @@ class _Copier:
         self._files: dict[str, Copied] = {}
         self._owners: dict[str, _Source] = {}
         """The source of each process."""
-        self.damaged: list[str] = []
+        self._left_out = dict(each for source in sources for each in source.left_out)
+        self.damaged = [
+            f"{name} is NOT in the backup, because its part lacks it: {finding}"
+            for name, finding in self._left_out.items()
+        ]
         self.notes: list[str] = []
 
     def fill(self, node_id: int) -> Manifest:
@@ -292,7 +299,9 @@ class _Copier:
         exchange_id = self._one_exchange(manifest.exchange_id)
         if config.source is not None:
             self._copy(config.source, CONFIG_NAME)
-        manifest = dataclasses.replace(manifest, exchange_id=exchange_id, files=self._files)
+        manifest = dataclasses.replace(
+            manifest, exchange_id=exchange_id, files=self._files, left_out=self._left_out
+        )
         (scratch / FILE_NAME).write_bytes(manifest.encode())
         self._container.move(scratch / FILE_NAME, FILE_NAME)
         return manifest
@@ -340,6 +349,7 @@ class _Copier:
                 raise
             copy.unlink(missing_ok=True)
             self.damaged.append(f"{path} is NOT in the backup: {error}")
+            self._left_out[name] = str(error)
             return None
         if last is not None and position > last:
             cut_back_candles(self._config, copy, last)

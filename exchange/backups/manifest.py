@@ -14,7 +14,7 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 import json
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -60,11 +60,17 @@ class Manifest:
     feed_message: int = 0
     files: dict[str, Copied] = dataclasses.field(default_factory=dict)
     """By path below the folder."""
+    left_out: dict[str, str] = dataclasses.field(default_factory=dict)
+    """The finding for each database that was damaged, by the path that it would have had."""
 
     @property
     def size(self) -> int:
         """Bytes of all files."""
         return sum(file.size for file in self.files.values())
+
+    def size_of(self, folders: Container[str]) -> int:
+        """Bytes of the files in these folders."""
+        return sum(file.size for name, file in self.files.items() if Path(name).parts[0] in folders)
 
     @property
     def is_part(self) -> bool:
@@ -81,6 +87,15 @@ class Manifest:
     def gateways(self) -> list[str]:
         """Names of the gateways whose folders are here."""
         return [name for name in self.processes if Path(name).match(GATEWAYS)]
+
+    def lacks(self, processes: Container[str] | None = None) -> Iterator[tuple[str, str]]:
+        """The path of each database that was left out, and a text that follows it. `processes`
+        selects those of some folders."""
+        for name, finding in self.left_out.items():
+            if processes is None or (Path(name).parts[0] in processes):
+                remedy = f"`exchange restore BACKUP --process {Path(name).parts[0]}`"
+                text = f"is NOT in this backup ({finding}). To keep its history, run {remedy}"
+                yield name, f"{text} with an earlier backup"
 
     def facts(self) -> dict[str, Any]:
         """The manifest for JSON, without the list of files."""

@@ -3,6 +3,7 @@ exchange/data_files.py."""
 
 from __future__ import annotations
 
+import errno
 import sqlite3
 import time
 from collections.abc import Iterable, Iterator, Sequence
@@ -12,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from cluster.storage.copying import copy_database, copy_file
-from cluster.storage.disk import RealDisk
+from cluster.storage.disk import RealDisk, is_full
 from exchange.backups.contents import Unusable, check_not_ahead, open_file
 from exchange.backups.manifest import BackupError, Manifest
 from exchange.backups.scratch import scratch_folder
@@ -90,9 +91,9 @@ def stage_local_candles(config: Config, manifest: Manifest, staging: Path) -> li
 def _stage_journal(manifest: Manifest, backup: Path, name: Path, staging: Path) -> None:
     """A backup of format 1 has the database and its log as separate copies, which may not fit."""
     with scratch_folder(staging) as scratch:
-        for path in (backup / name, backup / f"{name}-wal"):
-            if path.exists():
-                copy_file(_DISK, path, scratch / path.name)
+        for each in (name.as_posix(), f"{name}-wal"):
+            if each in manifest.files:
+                copy_file(_DISK, backup / each, scratch / Path(each).name)
         try:
             position = open_file(scratch / name.name, Format.WEB_JOURNAL, is_in_use=True)
             check_not_ahead(name, Format.WEB_JOURNAL, position, manifest)
@@ -121,6 +122,8 @@ def _stage_candles(
         copy_database(_DISK, source, target.with_name(current), is_frozen=not is_in_use)
         cut_back_candles(config, target.with_name(current), manifest.feed_message)
     except sqlite3.Error as error:
+        if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
+            raise OSError(errno.ENOSPC, str(error)) from error
         raise OSError(f"{source}: {error}") from error
 
 
@@ -145,6 +148,8 @@ def check_processes(config: Config, manifest: Manifest, names: Sequence[str]) ->
     configured = {process.name for process in config.processes()}
     for name in names:
         folder = config.data_dir / name
+        for path, text in manifest.lacks([name]) if name not in manifest.processes else ():
+            raise BackupError(f"{path} {text}")
         if name not in manifest.processes and not (name == MARKET_DATA.name and folder.is_dir()):
             held = joined(manifest.processes) or "none"
             raise BackupError(f"--process {name}: not in this backup, which has {held}")
@@ -177,7 +182,19 @@ def restore_processes(
                 _DISK.rename(staging / name, config.data_dir / name)
         _DISK.sync_directory(config.data_dir)
     except OSError as error:
-        raise BackupError(f"{joined(names)}: not created: {error}") from error
+        needed = manifest.size_of(names)
+        raise not_created(config, names, error, needed) from error
+
+
+def not_created(config: Config, names: Sequence[str], error: Exception, needed: int) -> BackupError:
+    """The failure of a restore whose folders take about `needed` bytes."""
+    reason = str(error)
+    if any(isinstance(each, OSError) and is_full(each) for each in (error, error.__cause__)):
+        reason = f"the disk is full. The restore needs about {needed:,} bytes in {config.data_dir}"
+        with suppress(OSError):
+            reason += f", and {_DISK.free_bytes(config.data_dir):,} are free"
+        reason += ". Free space, and repeat it"
+    return BackupError(f"{joined(names)}: not created: {reason}")
 
 
 def _mark_fix_stores(staging: Path) -> None:

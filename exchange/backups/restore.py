@@ -43,7 +43,7 @@ from exchange.backups.manifest import (
     damaged_files,
     load_state,
 )
-from exchange.backups.process_folders import clear_the_way, stage, stage_local_candles
+from exchange.backups.process_folders import clear_the_way, not_created, stage, stage_local_candles
 from exchange.config.file import Config
 from exchange.config.settings import client_tls, node_addresses
 from exchange.processes import running_pid, unfinished_restore
@@ -155,7 +155,9 @@ def restore(
         staging.rmdir()
         _DISK.sync_directory(config.data_dir)
     except (OSError, JournalError) as error:
-        raise BackupError(f"{', '.join(made)}: not created: {error}") from error
+        each_node = manifest.size_of([NODE]) + config.cluster.segment_bytes
+        needed = len(node_ids) * each_node + manifest.size_of(gateways)
+        raise not_created(config, made, error, needed) from error
     return term
 
 

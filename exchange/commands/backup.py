@@ -159,7 +159,7 @@ def restore_backup(
 ) -> None:
     """Restore an exchange from a backup.
 
-    DIR is a backup. Stop every process and move the folders of nodes and gateways away first:
+    DIR is a backup. Stop every process, and move the old folders away with `exchange reset`:
     nothing is overwritten. Everything after the backup is lost, also revocations, kill switches
     and lowered limits. exchange.toml sets the number of nodes, which may differ from the backup's.
     Read "Restore a backup" in docs/runbooks.md first.
@@ -193,6 +193,8 @@ def restore_backup(
             f"{undone_warning(*_UNDONE)}",
             err=wants_json(),
         )
+        for path, text in manifest.lacks() if gateways else ():
+            say(f"{path} {text}")
         question = f"Create {joined(names)} of exchange {identity.cluster_id} in {config.data_dir}?"
         confirm(yes, question, "nothing was created")
         term = restore(config, folder, manifest, identity, nodes, gateway_names)
@@ -211,6 +213,10 @@ def _restore_processes(
     exchange_id = restored_identity(config, manifest, as_copy=as_copy).cluster_id
     check_processes(config, manifest, names)
     check_files(folder, manifest)
+    for path, text in manifest.lacks(names):
+        say(f"{path} {text}")
+    if any(name.startswith(("gateway-fix", "gateway-drop-copy")) for name in names):
+        say("FIX clients that were connected since the backup must log on with 141=Y")
     question = f"Create {joined(names)} in {config.data_dir}, as of event {manifest.event_seq}?"
     confirm(yes, question, "nothing was created")
     is_repair = bool(running_processes(config))

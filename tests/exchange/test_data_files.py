@@ -7,6 +7,7 @@ this program, and fails for a file that has no kind.
 from __future__ import annotations
 
 import dataclasses
+import errno
 import json
 import marshal
 import shutil
@@ -26,6 +27,7 @@ from click.testing import CliRunner
 from release_lab import on_free_ports, unpacked
 
 from cluster.storage.copying import describe_file
+from cluster.storage.segment import JournalError
 from exchange.backups import containers, contents
 from exchange.backups.containers import as_folder, new_archive
 from exchange.backups.encryption import encrypting, make_keys, read_keys
@@ -195,10 +197,18 @@ def lose_a_row_of_an_index(path):
     assert execute(path, "PRAGMA quick_check") == [("ok",)]
 
 
+def empty(path):
+    for each in path.parent.glob(f"{path.name}-*"):
+        each.unlink()
+    path.write_bytes(b"")
+
+
 DAMAGE = {
     "a page of the journal": (JOURNAL, lambda path: ruin_table(path, "events")),
     "an index of the journal": (JOURNAL, lose_a_row_of_an_index),
     "a page of the candles": (CANDLES, lambda path: ruin_table(path, "trades")),
+    "an empty journal": (JOURNAL, empty),
+    "empty candles": (CANDLES, empty),
     "a price": (CANDLES, lambda path: execute(path, "UPDATE candles SET high = 1")),
     "a position": (CANDLES, lambda path: execute(path, "UPDATE position SET next_number = 2")),
     "a FIX message": ("gateway-fix/CLIENT1.store", lambda path: flip(path, 5_000)),
@@ -262,7 +272,10 @@ def test_a_journal_that_is_ahead_of_its_backup_fails_verify(data, backup):
     assert "has event 99999, but the backup ends with event" in typed("verify", backup).text
 
 
-@pytest.mark.parametrize("what", ["an index of the journal", "a page of the candles"])
+@pytest.mark.parametrize(
+    "what",
+    ["an index of the journal", "a page of the candles", "an empty journal", "empty candles"],
+)
 def test_a_backup_leaves_a_damaged_database_out_and_fails(data, what):
     name, damage = DAMAGE[what]
     damage(data / name)
@@ -270,7 +283,61 @@ def test_a_backup_leaves_a_damaged_database_out_and_fails(data, what):
     assert not answer.is_ok
     assert f"{data / name} is NOT in the backup" in answer.text
     assert {JOURNAL, CANDLES} - read_manifest(Path("part")).files.keys() == {name}
-    assert typed("verify", "part").is_ok
+    verified = typed("verify", "part")
+    assert (verified.is_ok, f"{name}: is NOT in this backup" in verified.text) == (False, True)
+    shutil.rmtree(data)
+    data.mkdir()
+    assert not typed("backup", "outer", "--no-node", "--include", "part").is_ok
+    assert list(read_manifest(Path("outer")).left_out) == [name]
+
+
+def test_a_restore_names_the_database_that_its_backup_lacks(data, backup):
+    manifest = read_manifest(backup)
+    files = {name: file for name, file in manifest.files.items() if JOURNAL not in name}
+    manifest = dataclasses.replace(manifest, files=files, left_out={JOURNAL: "damaged"})
+    (backup / "manifest.json").write_bytes(manifest.encode())
+    remove_nodes_and_gateways(data)
+    for words, is_ok in ((["--process", "gateway-web-1"], False), ([], True)):
+        answer = typed("restore", backup, *words, "--yes")
+        assert answer.is_ok is is_ok
+        assert f"{JOURNAL} is NOT in this backup (damaged)" in answer.text
+
+
+def test_verify_refuses_unfinished_work_and_names_files_outside_the_manifest(data, backup):
+    (backup / "gateway-fix/CLIENT77.store").write_text("hi")
+    answer = typed("verify", backup)
+    assert answer.is_ok
+    assert answer.text.count("not in the manifest") == 1
+    assert "CLIENT77.store: not in the manifest" in answer.text
+    shutil.copytree(backup / "gateway-drop-copy", "k.partial/gateway-drop-copy")
+    (data / "restore.partial").mkdir()
+    for folder in ("k.partial", data / "restore.partial", data):
+        answer = typed("verify", folder)
+        assert (answer.is_ok, ".partial: unfinished" in answer.text) == (False, True)
+
+
+def test_a_process_warns_of_an_empty_database(data, caplog):
+    CandleStore(data / "new.sqlite3").close()
+    assert not caplog.text
+    empty(data / CANDLES)
+    CandleStore(data / CANDLES).close()
+    assert f"{data / CANDLES} is empty" in caplog.text
+
+
+@pytest.mark.parametrize("words", [[], ["--process", "gateway-fix"]])
+def test_a_restore_on_a_full_disk_names_the_room_that_it_needs(data, backup, words, monkeypatch):
+    def fails(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    def journal_fails(*_):
+        raise JournalError("start this node again") from OSError(errno.ENOSPC, "No space")
+
+    monkeypatch.setattr("exchange.backups.restore.become_voter", journal_fails)
+    monkeypatch.setattr("exchange.backups.process_folders.copy_file", fails)
+    remove_nodes_and_gateways(data)
+    answer = typed("restore", backup, *words, "--yes")
+    assert "not created: the disk is full. The restore needs about" in answer.text
+    assert not answer.is_ok
 
 
 # --- restore --------------------------------------------------------------------------------------

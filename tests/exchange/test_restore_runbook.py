@@ -176,7 +176,7 @@ async def restore_and_rescue(venue, folder):
     await venue.stop()
 
     # Restore a backup.
-    venue.move_away(folder / "before", "node-*", "gateway-*")
+    before = Path((await venue.types("reset", "--yes"))["to"])
     restored = await venue.types("restore", folder / "backup", "--yes")
     assert restored["undone"] == UNDONE
     assert '"Restore a backup" in docs/runbooks.md' in restored["warning"]
@@ -272,7 +272,7 @@ async def restore_and_rescue(venue, folder):
     assert (await venue.refuses_reader(lost)).code is Refusal.OTHER_HISTORY
     gateways = [name for name in others if name.startswith("gateway")]
     shutil.rmtree(venue.data / "gateway-fix")
-    (folder / "before/gateway-fix").rename(venue.data / "gateway-fix")  # of the first lost part
+    (before / "gateway-fix").rename(venue.data / "gateway-fix")  # of the first lost part
     stale = [name for name in gateways if name != "gateway-drop-copy"]
     for name in stale:
         await venue.exchange.spawn(name)
