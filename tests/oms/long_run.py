@@ -1,7 +1,7 @@
 """As many random commands as one likes against the oracle.
 
-    PYTHONPATH=. python tests/oms/long_run.py [accounts] FIRST_SEED LAST_SEED COMMANDS [HOSTILE]
-        [--check-each=N]
+    PYTHONPATH=.:tests python tests/oms/long_run.py [accounts] FIRST_SEED LAST_SEED COMMANDS
+        [HOSTILE] [--check-each=N]
 
 Each seed is an exchange of its own, with another share of special orders, and every other one has
 more of the clock and of protection. With `accounts` it counts cash and positions, and has limits
@@ -22,7 +22,7 @@ from random_accounts import account_commands
 from random_commands import RandomCommands, timed_commands
 
 from oms.handlers import market_commands
-from oms.state import cancels, price_protection, sessions, trades
+from oms.state import cancels, price_protection, sessions, trades, work
 from oms.state_machine import ExchangeStateMachine
 
 CLOSED_KEPT = 20
@@ -68,6 +68,7 @@ def main() -> None:
     hostile = float(words[-1]) if len(words) > 3 + has_accounts else 0.01
     sessions.CLOSED_ORDERS_KEPT = CLOSED_KEPT  # forgotten early, so that runs get to see it
     trades.EVENTS_KEPT = EVENTS_KEPT
+    work.UNITS_TOGETHER = 10**9  # the oracle has no budget
     for seed in range(first, last + 1):
         difference = run(seed, count, hostile, has_accounts, check_each)
         if difference:

@@ -104,6 +104,8 @@ class NaiveActions:
             return REFUSED
         if (other is not None) != (kind in (SPIN_OFF, MERGER)) or (into and other is None):
             return REFUSED
+        if not ((new, old) == (0, 1) if kind in (DIVIDEND, EXPIRY) else min(new, old) >= 1):
+            return REFUSED
         action = {"what": "action", "account": None, "day": None, "symbol": symbol, "into": into}
         action |= {"kind": kind, "ratio": Fraction(new, old), "cash": Fraction(cash, 10_000)}
         action |= {

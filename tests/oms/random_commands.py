@@ -532,7 +532,9 @@ def timed_commands(
         if has_history and command[0] == 41 and number % 4 == 0:
             command = busts(told, machine.state.match_numbers.last, Random(number))
             # The oracle computes positions from their trades, and has none from before the ledger.
-            sides = command[1] if command[0] == 42 and machine.state.ledger else ()
+            # Behind a task, the start of the ledger may be waiting too.
+            may_count = machine.state.ledger or machine.state.tasks.open
+            sides = command[1] if command[0] == 42 and may_count else ()
             if any(side[17] <= uncounted for side in sides):
                 command = (20,)
         now_ns = source.time_of(number)
