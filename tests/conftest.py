@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from client_certificates import ClientCertificates
 
 PROCESSES = "processes"
-WEB = {"web", "views"}
+WEB = {"web", "views", "cluster"}
 MAY_START_AN_EXCHANGE = {PROCESSES, "chaos", "docker", "interop"}
 DESCRIPTORS_NEEDED = 4_096
 """Some tests open more than the 1,024 that many systems allow by default."""
@@ -55,8 +55,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Add the markers that follow from a test's fixtures and parameters, and its group.
 
-    One worker runs all tests of a group. Tests that start exchanges are two groups, those of the
-    web and the others, because more exchanges at once would test the machine. The other tests of
+    One worker runs all tests of a group. Tests that start exchanges are two groups of about the
+    same length, because more exchanges at once would test the machine. The other tests of
     each file are a group. A test whose exchange is idle most of the time names a group itself."""
     first_seeds: dict[str, object] = {}
     for item in items:

@@ -25,12 +25,28 @@ static void grow(Shard *shard)
     free(old);
 }
 
+static void start(Names *names)
+{
+    names->shards = allocated(calloc(SHARDS, sizeof(Shard)));
+    names->end = FIRST_ENTRY;
+}
+
+void names_expect(Names *names, size_t count)
+{
+    size_t size = FIRST_BUCKETS;
+    while (size - size / 4 < count / SHARDS + count / SHARDS / 8)
+        size *= 2;
+    if (size == FIRST_BUCKETS)
+        return;
+    start(names);
+    for (int i = 0; i < SHARDS; i++)
+        names->shards[i] = (Shard){allocated(calloc(size, sizeof(Bucket))), (uint32_t)size - 1, 0};
+}
+
 uint32_t names_add(Names *names, Text name, uint64_t hash)
 {
-    if (names->shards == NULL) {
-        names->shards = allocated(calloc(SHARDS, sizeof(Shard)));
-        names->end = FIRST_ENTRY;
-    }
+    if (names->shards == NULL)
+        start(names);
     size_t entry = names->end;
     names->end += words_of_entry(name.size);
     if (names->end > UINT32_MAX)

@@ -117,6 +117,9 @@ static inline void names_prefetch(const Names *names, uint64_t hash)
     }
 }
 
+/* Give an empty set an index that need not grow for so many names. */
+void names_expect(Names *names, size_t count);
+
 /* Add a name that is not in the set, with the target 0. Texts of other entries may move. */
 uint32_t names_add(Names *names, Text name, uint64_t hash);
 

@@ -257,6 +257,28 @@ void leave_set(Store *store, int set, uint32_t slot)
     release(store, slot, IN_SPECIAL << set);
 }
 
+/* Nothing can divide the loop of `begin_day`, and its time is that of cache misses. So fetch the
+ * record, the name and the new bucket of later orders, each a few steps after the former. */
+static void fetch_names_ahead(const Store *store, const SessionOrders *owner, const Names *before,
+                              size_t place)
+{
+    enum { STEP = 8 };
+    for (size_t stage = 1; stage <= 3 && place + stage * STEP < owner->open_used; stage++) {
+        uint32_t slot = owner->open[place + stage * STEP].slot;
+        if (slot == NO_SLOT)
+            continue;
+        const Record *record = record_at(store, slot);
+        if (stage == 3)
+            prefetch(record);
+        else if (!(record->flags & NAMED))
+            continue;
+        else if (stage == 2)
+            prefetch(target_of(before, record->name));
+        else
+            names_prefetch(&owner->names, name_hash(name_of(before, record->name)));
+    }
+}
+
 void begin_day(Store *store, uint32_t session)
 {
     SessionOrders *owner = store->sessions[session];
@@ -264,7 +286,9 @@ void begin_day(Store *store, uint32_t session)
         release(store, take_closed(owner), CLOSED | NAMED);
     Names before = owner->names;
     owner->names = (Names){0};
+    names_expect(&owner->names, owner->open_count);
     for (size_t i = 0; i < owner->open_used; i++) {
+        fetch_names_ahead(store, owner, &before, i);
         uint32_t slot = owner->open[i].slot;
         if (slot != NO_SLOT && record_at(store, slot)->flags & NAMED) {
             Text name = name_of(&before, record_at(store, slot)->name);

@@ -280,6 +280,19 @@ def test_a_cancel_without_effect_has_none_while_it_waits(command):
     assert not of_kind(market.do(command) + market.finish(), EventKind.ORDER_CANCELED, "C")
 
 
+def test_many_lasting_orders_keep_their_names_over_night():
+    market = Market()
+    market.offer(3 * MANY, tif=TimeInForce.GTC)
+    for command in ((Kind.END_DAY,), (Kind.SET_TRADING_STATE, "", 2, "")):
+        market.do(command)
+        while is_pending(market.machine):
+            market.do(CONTINUE)
+    market.machine.check_invariants()
+    names = (f"N{number}" for number in range(3 * MANY))
+    events = market.do(*((Kind.CANCEL_ORDER, "A", 0, f"C{n}", n, "X", SELL) for n in names))
+    assert len(of_kind(events, EventKind.ORDER_CANCELED)) == 3 * MANY
+
+
 def test_beyond_the_bound_the_oldest_command_is_carried_out_at_once(monkeypatch):
     monkeypatch.setattr(waiting, "WAITING_MAX", 5)
     market = Market()
