@@ -289,6 +289,12 @@ async def restore_and_rescue(venue, folder):
     assert await venue.resumes(ann, lost) == 4410
     with pytest.raises(FixClientError, match="was restored and has lost messages"):
         await venue.fix("CLIENT2", absent)
+    await venue.exchange.terminate("gateway-fix")
+    venue.move_away(folder / "empty", "gateway-fix")
+    await venue.types("restore", folder / "second", "--process", "gateway-fix", "--yes")
+    await venue.start("gateway-fix")
+    with pytest.raises(FixClientError, match="was restored and has lost messages"):
+        await venue.fix("CLIENT2", (1, 99))  # its lost orders must not be requested again
     copy = await venue.fix("RISK1", ahead["RISK1"])  # its gateway has kept its folder
     await numbers_at_logout(copy)
     assert any("was restored" in (each.get(148) or "") for each in copy.told)
