@@ -25,7 +25,14 @@ from harness.bench.child import in_new_process
 from harness.bench.command_flow import SEED, CommandFlow
 from harness.bench.figures import Facts, host_facts
 from harness.bench.flow import STYLES
-from harness.bench.state_machine_load import CLIENTS, PER_CALL, measure_flow, python_commands, timed
+from harness.bench.state_machine_load import (
+    CLIENTS,
+    PER_CALL,
+    measure_flow,
+    prepare,
+    python_commands,
+    timed,
+)
 from harness.bench.worst_commands import measure_worst_commands
 from matching.order_book import MatchNumbers, OrderBook
 from matching.types import BookOrder, OrderType, Side, TimeInForce
@@ -162,9 +169,9 @@ def measure_commands(commands: int, open_orders: int, instruments: int) -> Facts
     gc.disable()
     flow = CommandFlow(instruments, open_orders)
     machine = ExchangeStateMachine()
-    machine.apply_all(flow.opening(), 1)
+    now_ns = prepare(machine, flow.opening(), 1)
     for call in _pieces(flow.filling(), PER_CALL):
-        timed(machine, pack_commands(call), 2)
+        timed(machine, pack_commands(call), now_ns)
     costs_us: list[float] = []
     events = executions = applied = 0
     in_python = python_commands(machine, applied)
@@ -174,13 +181,15 @@ def measure_commands(commands: int, open_orders: int, instruments: int) -> Facts
             spent_s, count = 0.0, 0
             for packed in piece:
                 count += len(unpack_commands(packed))
-                told, cpu_s = timed(machine, packed, 3)
+                now_ns += 1
+                told, cpu_s = timed(machine, packed, now_ns)
                 spent_s += cpu_s
                 events += len(told)
                 executions += sum(event[0] == _EXECUTED for event in told) // 2
             costs_us.append(1e6 * spent_s / count)
             applied += count
     machine.check_invariants()
+    assert machine.continuation() is None, "commands still wait, so their cost is not measured"
     cost = median(costs_us)
     return {
         "orders_per_s": round(1e6 / cost),
@@ -249,9 +258,9 @@ def measure_memory(open_orders: int) -> int:
     gc.disable()
     flow = CommandFlow(INSTRUMENTS, open_orders)
     machine = ExchangeStateMachine()
-    machine.apply_all(flow.opening(), 1)
+    now_ns = prepare(machine, flow.opening(), 1)
     gc.collect()
     before = resident_bytes(os.getpid())
     for call in _pieces(flow.resting(), PER_CALL):
-        timed(machine, pack_commands(call), 2)
+        timed(machine, pack_commands(call), now_ns)
     return round((resident_bytes(os.getpid()) - before) / open_orders)

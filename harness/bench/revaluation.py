@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from cluster.codec import pack_commands
 from harness.bench.figures import NS_PER_S
-from harness.bench.state_machine_load import timed
+from harness.bench.state_machine_load import prepare, timed
 from matching.types import BUY, DAY, LIMIT, SELL
 from oms.accounts.limits import AccountType
 from oms.accounts.margin import US_RULES
@@ -45,14 +45,14 @@ class _Accounts:
             (name, self._symbols[n % instruments], _SHARES, _SHARES * _PRICE)
             for n, name in enumerate(names)
         ]
-        for command in (
+        commands = (
             (int(CommandKind.LOAD_REFERENCE_DATA), listed, members, sessions),
             (int(CommandKind.START_LEDGER), NS_PER_S, funds),
             (int(CommandKind.SET_MARGIN_RULES), *US_RULES),
             (int(CommandKind.ADJUST_POSITIONS), held),
             (int(CommandKind.SET_TRADING_STATE), "", int(TradingState.TRADING), ""),
-        ):
-            self.machine.apply(command, self.now_ns)
+        )
+        self.now_ns = prepare(self.machine, commands, self.now_ns)
 
     def trade_at(self, price: int) -> None:
         for symbol in self._symbols:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import gc
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC
 from itertools import islice
 from random import Random
@@ -68,6 +68,18 @@ def timed(
         begun_s = time.process_time()
         events = machine.apply_all(unpacked, now_ns, first_event_seq)
     return events, time.process_time() - begun_s
+
+
+def prepare(machine: ExchangeStateMachine, commands: Iterable[Command], now_ns: int) -> int:
+    """Apply each command and all entries that continue it, untimed. Returns the next free time.
+    Orders would otherwise only wait behind the opening of a large exchange."""
+    for first in commands:
+        command: Command | None = first
+        while command is not None:
+            machine.apply(command, now_ns)
+            now_ns += 1  # each time stamp has a budget of its own
+            command = machine.continuation()
+    return now_ns
 
 
 def python_commands(machine: ExchangeStateMachine, applied: int) -> int:
@@ -138,7 +150,7 @@ class Node:
         return python_commands(self.machine, self.applied)
 
     def apply(self, commands: Sequence[Command]) -> float:
-        """Apply one log entry; returns the CPU seconds."""
+        """Apply one log entry and those that continue it; returns the CPU seconds."""
         self._now_ns += len(commands) * _NS_PER_COMMAND
         return self._apply(pack_commands(list(commands)), len(commands))
 
@@ -149,10 +161,17 @@ class Node:
         is_due = is_new_second and clock_is_due(self.machine.state, self._now_ns)
         return self._apply(_TICK, 1) if is_due else 0.0
 
-    def _apply(self, packed: bytes, count: int) -> float:
+    def _apply_entry(self, packed: bytes, count: int) -> float:
         events, cpu_s = timed(self.machine, packed, self._now_ns, self.events.total() + 1)
         self.applied += count
         self.events.update(event[0] for event in events)
+        return cpu_s
+
+    def _apply(self, packed: bytes, count: int) -> float:
+        cpu_s = self._apply_entry(packed, count)
+        while (following := self.machine.continuation()) is not None:
+            self._now_ns += 1
+            cpu_s += self._apply_entry(pack_commands([following]), 1)
         return cpu_s
 
     def play(self, count: int) -> list[float]:

@@ -19,7 +19,7 @@ from cluster.codec import pack_commands
 from harness.bench.book_flow import MIDDLE_TICKS, TICK
 from harness.bench.command_flow import SEED, CommandFlow
 from harness.bench.figures import NS_PER_S
-from harness.bench.state_machine_load import timed
+from harness.bench.state_machine_load import prepare, timed
 from matching.types import OrderType, PegType, Side, TimeInForce
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind, TradingState
@@ -47,8 +47,7 @@ class _Book:
 
     def __init__(self) -> None:
         self.machine = ExchangeStateMachine()
-        self.machine.apply_all(CommandFlow(_INSTRUMENTS, 0).opening(), 1)
-        self.now_ns = 2
+        self.now_ns = prepare(self.machine, CommandFlow(_INSTRUMENTS, 0).opening(), 1)
         self._count = 0
 
     def enter(
