@@ -341,8 +341,8 @@ def test_a_node_starts_again_with_all_it_promised_whenever_the_power_goes(
         ("write_marker", "sync_directory"),
         ("_sync_file", "sync_data"),  # day files, before a snapshot counts
         ("sync_files", "sync_directory"),
-        ("write", "sync_data"),  # snapshots
-        ("write", "sync_directory"),
+        ("write_draft", "sync_data"),  # snapshots
+        ("publish", "sync_directory"),
         ("work", "sync_data"),  # files of a snapshot that is being received
         ("write_synced", "sync_data"),
         ("write_synced", "sync_directory"),
