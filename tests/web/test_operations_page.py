@@ -124,7 +124,7 @@ def test_the_second_operator_reads_all_of_a_change_before_the_approval(lab: Oper
     async def run() -> None:
         file = lab.web.exchange.config.data_dir / "positions.csv"
         file.write_text(
-            "account,symbol,quantity,price\n" + "ACC1,INTC,1,5\n" * 500 + "ACC2,INTC,9,5"
+            "account,symbol,quantity,price\n" + "ACC1,INTC,1,5\n" * 600 + "ACC2,INTC,9,5"
         )
         await lab.web.verb("approvals", "require", "2")  # from now on; so this is the last test
         await lab.web.verb("accounts", "import-positions", str(file))
@@ -132,15 +132,16 @@ def test_the_second_operator_reads_all_of_a_change_before_the_approval(lab: Oper
             await log_in(page, "olga", lab.passwords["olga"])
             dialog, notices = page.get_by_role("dialog"), page.locator(".notices")
             waiting = page.get_by_role("region", name="Waiting for a second operator")
-            await expect(waiting.get_by_role("listitem")).to_have_count(500)
-            await expect(waiting.get_by_role("link", name="All its lines")).to_be_visible()
-            await page.get_by_role("button", name="Approve change 2").click()
+            # A change has 200 rows, and the list has room for 500 lines.
+            await expect(waiting.get_by_role("listitem")).to_have_count(400)
+            await expect(waiting.get_by_role("link", name="All its lines")).to_have_count(2)
+            await page.get_by_role("button", name="Approve change 4").click()
             await expect(dialog.get_by_role("listitem")).to_have_text(
                 "ACC2 9 INTC at a cost of 45.00"
             )
             await dialog.get_by_label("Reason").fill("checked")
             await dialog.get_by_role("button", name="Approve").click()
-            await expect(notices).to_contain_text("change 2 is carried out")
+            await expect(notices).to_contain_text("change 4 is carried out")
             newest = page.get_by_role("region", name="What operators did").get_by_role("row").nth(1)
             await expect(newest).to_contain_text("approved by olga")
 
@@ -148,7 +149,7 @@ def test_the_second_operator_reads_all_of_a_change_before_the_approval(lab: Oper
             await dialog.get_by_label("Reason").fill("all is well")
             await dialog.get_by_label("Type OPEN to confirm").fill("open")
             await page.keyboard.press("Enter")
-            await expect(notices).to_contain_text("change 3 has not taken effect")
+            await expect(notices).to_contain_text("change 5 has not taken effect")
             await expect(waiting).to_contain_text("market open")
             assert await overflowing(page) == []
             await page.set_viewport_size({"width": 390, "height": 844})
