@@ -197,6 +197,8 @@ async def _write(
         log = _Log(storage, sink, settings.node_id)
         own = pack_commands([*settings.first_commands])
         log.append(ClientFrame("", 0, 0, own), is_applied=True)
+        while (following := storage.replica.service.continuation()) is not None:  # the opening
+            log.append(ClientFrame("", 0, 0, pack_commands([following])), is_applied=True)
         log.append(opening_frame(CLIENT, _INCARNATION, 1), is_applied=True)
         log.append_commands(open_orders, per_entry, flow.resting, is_applied=True)
         log.append_commands(names, per_entry, flow.passing, is_applied=True)
