@@ -54,7 +54,8 @@ async def facts(exchange: LocalExchange, *words: str) -> Any:
 
 async def client_of(exchange: LocalExchange, comp_id: str) -> tuple[Ledger, FixClient]:
     ledger = Ledger(comp_id)
-    client = FixClient(exchange.config.addresses.fix[0], comp_id, ledger.receive)
+    address = exchange.config.addresses.fix[0]
+    client = FixClient(address, comp_id, ledger.receive, heartbeat_s=120)  # its numbers are checked
     ledger.attach(client)
     await client.start()
     return ledger, client
