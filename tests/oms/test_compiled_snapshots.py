@@ -53,7 +53,10 @@ def enter(name, side=1, price=PRICE, terms=(), session="S", order_type=2, tif=0)
 
 def machine_after(*commands):
     machine = ExchangeStateMachine()
-    machine.apply_packed(pack((*START, *commands)), 1, 1, PackedEvents())
+    if native.IS_COMPILED:
+        machine.apply_packed(pack((*START, *commands)), 1, 1, PackedEvents())
+    else:
+        machine.apply_all(unpack(pack((*START, *commands))), 1)
     return machine
 
 
