@@ -1,4 +1,4 @@
-"""market split, and instruments dividend, convert, expire, rights and exercise."""
+"""instruments split, dividend, convert, expire, rights and exercise."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from exchange.commands.breaches import breach_lines, breaches
 from exchange.commands.instruments import instruments
 from exchange.commands.market import market
 from exchange.commands.nodes import act_or_fail, ask
-from exchange.commands.options import Failed, Function, acting_verb
+from exchange.commands.options import Failed, Function, acting_verb, second_name
 from exchange.config.file import Config
 from exchange.output import Table, first_lines, report, wants_json
 from oms.accounts.entitlements import CASH_DECIMALS, CASH_PER_UNIT, ActionKind, ActionTerms
@@ -71,7 +71,7 @@ def _with_guards(function: Function) -> Function:
     return dry_run(force(function))
 
 
-@acting_verb(market, "split", "exchange market split AAPL 4 1 --reason 'four for one'")
+@acting_verb(instruments, "split", "exchange instruments split AAPL 4 1 --reason 'four for one'")
 @click.argument("symbol")
 @click.argument("new", type=_shares)
 @click.argument("old", type=_shares)
@@ -85,6 +85,9 @@ def split(config: Config, symbol: str, new: Fraction, old: Fraction, **guards: b
     split of 1.05 for 1.
     """
     _apply(config, ActionTerms(symbol, int(ActionKind.SPLIT), "", *_ratio(new, old), 0), **guards)
+
+
+second_name(split, market, "exchange market split AAPL 4 1")
 
 
 @acting_verb(instruments, "dividend", "exchange instruments dividend AAPL 0.25")

@@ -51,7 +51,7 @@ KILL_TIMEOUT_S = 2.0
 
 @cli.group(epilog="Example: exchange kill leader")
 def kill() -> None:
-    """Inject a fault."""
+    """Kill the leader's process, to try a failover."""
 
 
 @changing_verb(kill, "leader", "exchange kill leader --config my-exchange/exchange.toml")

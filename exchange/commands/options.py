@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import difflib
 import pkgutil
 import sys
@@ -18,7 +19,7 @@ import click
 import native
 from cluster.admin import Unreachable, exchange_of_majority
 from cluster.codec import REASON_LENGTH
-from exchange import commands
+from exchange import commands, verb_index
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.settings import node_addresses
 from exchange.output import LONGEST_LIST, joined, say
@@ -52,9 +53,29 @@ Failed = partial(ExitWith, EXIT_PROBLEM)
 """Makes the ExitWith of a refusal or a failed check from its sentence."""
 
 
-class _Verbs(click.Group):
+class _Group(click.Group):
+    """Answers an unknown verb with the verbs that may be meant, also those of other groups."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        typed = args[0]
+        if ctx.resilient_parsing or typed.startswith("-") or self.get_command(ctx, typed):
+            return super().resolve_command(ctx, args)
+        _import_all_verbs()
+        hint = verb_index.hint(cli, _words_of(ctx), typed)
+        raise click.UsageError(f"No such command {typed!r}. {hint}", ctx)
+
+
+def _words_of(ctx: click.Context) -> list[str]:
+    return [*_words_of(ctx.parent), ctx.info_name or ""] if ctx.parent else []
+
+
+class _Verbs(_Group):
     """Imports the verbs that run a process first, and the others only if one of them is wanted. A
     smaller node starts sooner, and after a kill the kernel closes its connections sooner."""
+
+    group_class = _Group
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         import_module("exchange.commands.run")
@@ -65,6 +86,18 @@ class _Verbs(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
         _import_all_verbs()
         return super().list_commands(ctx)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        names = self.list_commands(ctx)
+        width = max(map(len, names))
+        for heading, verbs in verb_index.grouped(names):
+            with formatter.section(heading):
+                formatter.write_dl(
+                    [
+                        (each.ljust(width), self.commands[each].get_short_help_str(99))
+                        for each in verbs
+                    ]
+                )
 
 
 @cache
@@ -111,6 +144,13 @@ def verb(
         return command
 
     return decorate
+
+
+def second_name(command: click.Command, group: click.Group, example: str) -> None:
+    """Make `command` a verb of `group`, too."""
+    twin = copy.copy(command)
+    twin.epilog = f"Example: {example}"
+    group.add_command(twin)
 
 
 def _note_json(ctx: click.Context, param: click.Parameter, as_json: bool) -> bool:

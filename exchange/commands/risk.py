@@ -300,6 +300,15 @@ def protect_quotes(
     report(facts, f"quotes of {account} are {state}")
 
 
+_setter_option = click.option(
+    "--as",
+    "setter",
+    type=click.Choice(["exchange", "firm"]),
+    default="exchange",
+    help="firm replaces the status that the firm's risk users have set.",
+)
+
+
 @acting_verb(cli, "kill-switch", "exchange kill-switch --firm FIRM1 --reason 'runaway algorithm'")
 @click.option("--firm", help="Stop all accounts of a firm.")
 @click.option("--account", help="Stop an account.")
@@ -313,13 +322,7 @@ def protect_quotes(
     help="halted cancels open orders; suspended lets them rest; reducing accepts only orders "
     "that reduce a position; active reinstates.  [default: halted]",
 )
-@click.option(
-    "--as",
-    "setter",
-    type=click.Choice(["exchange", "firm"]),
-    default="exchange",
-    help="firm replaces the status that the firm's risk users have set.",
-)
+@_setter_option
 @click.option("--list", "lists", is_flag=True, help="Only show who is stopped.")
 def kill_switch(
     config: Config,
@@ -334,17 +337,40 @@ def kill_switch(
 
     Order entry is blocked first, then open orders are canceled; none of them trades any more,
     except with a large order or in an auction that is already trading.
-    Only --status active ends it, on any day and after any restart.
+    Only `exchange reinstate` or --status active ends it, on any day and after any restart.
     """
     if lists:
         rows = ask(config, "statuses")
         shown = [row | {"set by": row.get("set_by", "exchange")} for row in rows]
         report(rows, Table("stopped", shown, ["scope", "name", "symbol", "status", "set by"]))
         return
-    named["everybody"] = "" if everybody else None
+    _set_status(config, named | {"everybody": "" if everybody else None}, symbol, status, setter)
+
+
+@acting_verb(cli, "reinstate", "exchange reinstate --firm FIRM1 --reason 'algorithm is mended'")
+@click.option("--firm", help="All accounts of a firm.")
+@click.option("--account", help="An account.")
+@click.option("--session", help="A FIX session, OUCH user or web account.")
+@click.option("--everybody", is_flag=True, help="End the stop of everybody.")
+@click.option("--symbol", default="", help="End the stop in one instrument.")
+@_setter_option
+def reinstate(
+    config: Config, everybody: bool, symbol: str, setter: str, **named: str | None
+) -> None:
+    """End a kill switch.
+
+    Name whom the kill switch has named; `exchange kill-switch --list` shows that. Canceled orders
+    do not return.
+    """
+    _set_status(config, named | {"everybody": "" if everybody else None}, symbol, "active", setter)
+
+
+def _set_status(
+    config: Config, named: dict[str, str | None], symbol: str, status: str, setter: str
+) -> None:
     chosen = [(scope, name) for scope, name in named.items() if name is not None]
     if len(chosen) != 1:
-        problem = "say whom to stop: one of --firm, --account, --session and --everybody"
+        problem = "say whom: one of --firm, --account, --session and --everybody"
         raise options.ExitWith(options.EXIT_USAGE, problem)
     [(scope, name)] = chosen
     whose, value = int(Scope[scope.upper()]), int(Status[status.upper()])

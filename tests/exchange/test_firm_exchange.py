@@ -123,7 +123,7 @@ async def a_risk_user_runs_the_firm(members: Members, rita: Key, fix: FixClient)
     assert (await ask(rita, "POST", KILL, {"scope": "firm"}))["canceledOrders"] == 1
     assert "firm NORTH" in (await members.buy(fix, "B")).get(58)
     assert "Your firm has set firm NORTH to halted" in [m.get(148) for m in members.heard["NFIX"]]
-    assert (await members.verb("kill-switch --firm NORTH --status active"))["status"] == "halted"
+    assert (await members.verb("reinstate --firm NORTH"))["status"] == "halted"
     await ask(rita, "POST", KILL, {"scope": "firm", "status": "active"})
     audit = [row for row in await members.verb("audit list") if row["operator"] == "rita"]
     assert [row["reason"] for row in audit] == ["a quiet day", "", ""]

@@ -1,0 +1,40 @@
+"""help and completion: verbs about the command itself."""
+
+from __future__ import annotations
+
+import click
+from click.shell_completion import get_completion_class
+
+from exchange.commands.options import cli, verb
+
+
+@verb(cli, "help", "exchange help market halt")
+@click.argument("words", nargs=-1, metavar="[COMMAND]...")
+@click.pass_context
+def show_help(ctx: click.Context, words: tuple[str, ...]) -> None:
+    """Show the help of a command, as --help does."""
+    ctx = ctx.find_root()
+    for word in words:
+        if not isinstance(ctx.command, click.Group):
+            break
+        name, command, _ = ctx.command.resolve_command(ctx, [word])
+        assert command is not None, "an unknown verb raises UsageError"
+        ctx = click.Context(command, parent=ctx, info_name=name)
+    click.echo(ctx.get_help())
+
+
+@verb(cli, "completion", "exchange completion bash >> ~/.bashrc")
+@click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
+def completion(shell: str) -> None:
+    """Print the script that lets Tab complete commands and options.
+
+    \b
+    bash  exchange completion bash >> ~/.bashrc
+    zsh   exchange completion zsh >> ~/.zshrc
+    fish  exchange completion fish > ~/.config/fish/completions/exchange.fish
+
+    The script takes effect in a new shell, in which `exchange` must be on the PATH.
+    """
+    script = get_completion_class(shell)
+    assert script is not None, f"click completes {shell}"
+    click.echo(script(cli, {}, "exchange", "_EXCHANGE_COMPLETE").source())
