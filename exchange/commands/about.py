@@ -10,10 +10,9 @@ from exchange.commands.options import cli, verb
 
 @verb(cli, "help", "exchange help market halt")
 @click.argument("words", nargs=-1, metavar="[COMMAND]...")
-@click.pass_context
-def show_help(ctx: click.Context, words: tuple[str, ...]) -> None:
+def show_help(words: tuple[str, ...]) -> None:
     """Show the help of a command, as --help does."""
-    ctx = ctx.find_root()
+    ctx = click.get_current_context().find_root()
     for word in words:
         if not isinstance(ctx.command, click.Group):
             break
