@@ -103,7 +103,7 @@ services:
     <<: *process
     command: [marketdata]
     volumes: ["marketdata:/data", "marketdata-tls:/etc/exchange/tls:ro", *configuration]
-    ports: ["127.0.0.1:8081:8081", "127.0.0.1:5101:5101/udp", "127.0.0.1:5201:5201"]
+    ports: ["127.0.0.1:8081:8081", "127.0.0.1:5101:5101/udp", "127.0.0.1:5201:5201", "127.0.0.1:5301:5301"]
 
   operations:
     <<: *process

@@ -20,7 +20,7 @@ from exchange.config.process_table import LISTENERS
 from exchange.config.risk import with_us_margin
 from exchange.config.settings import AUTHORITY, MEMBERS, certificate_names
 from exchange.config.text import default_text
-from marketdata.settings import LOOPBACK
+from marketdata.settings import ITCH, LOOPBACK
 
 SYMBOLS: Final = "symbols.csv"
 _CASH: Final = 1_000_000
@@ -37,7 +37,8 @@ RETENTIONS: Final[dict[str, object]] = {
 
 def new_config(*, with_pages: bool) -> Config:
     """The settings of a new exchange, in a folder or in containers. They differ from the defaults
-    of the keys, which older files rely on. `with_pages` adds a web gateway and an operations page.
+    of the keys, which older files rely on. `with_pages` adds a web gateway, an operations page
+    and the feed over TCP.
     """
     config = Config()
     pages = replace(
@@ -45,6 +46,7 @@ def new_config(*, with_pages: bool) -> Config:
         web=(Address(LOOPBACK, 8080),),
         web_http=(Address(LOOPBACK, 8091),),
         operations=(Address(LOOPBACK, 8090),),
+        itch=ITCH,
     )
     return replace(
         config,

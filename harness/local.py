@@ -36,6 +36,8 @@ WITH_WEB = {
     "addresses.web_http": '["127.0.0.1:8091"]',
 }
 """Changes for an exchange with a web gateway."""
+WITH_ITCH = {"addresses.itch": '"127.0.0.1:5301"'}
+"""Changes for an exchange that serves its feed over TCP."""
 COMMON_CHANGES: dict[str, str] = {}
 """Changes for all local exchanges of this process. The tests set small journal segments here."""
 CLOSE_BEHIND = 50

@@ -21,6 +21,7 @@ from typing import Final
 
 from cluster.settings import Address
 from exchange.config.sections import Addresses
+from marketdata.settings import ITCH
 
 LOWEST_SHIFT, HIGHEST_SHIFT = 6_000, 23_500
 """Default ports shifted by these stay below 32768."""
@@ -52,6 +53,7 @@ def free_port() -> int:
 def usual_ports() -> list[int]:
     """The ports of an exchange with base_port 0."""
     ports = set(WEB_PORTS)
+    ports.add(ITCH.port)
     for item in dataclasses.fields(Addresses):
         value = item.default
         if isinstance(value, Address):

@@ -21,6 +21,7 @@ LINE_B = Address("239.10.10.2", 5002)
 LOOPBACK = "127.0.0.1"
 REREQUEST = Address(LOOPBACK, 5101)
 GLIMPSE = Address(LOOPBACK, 5201)
+ITCH = Address(LOOPBACK, 5301)
 HTTP = Address(LOOPBACK, 8081)
 SMALLEST_PAYLOAD = moldudp64.HEADER_LENGTH + 2 + itch50.MAX_MESSAGE_LENGTH
 LARGEST_PAYLOAD = 65_507  # UDP over IPv4
@@ -155,5 +156,7 @@ class MarketDataSettings(GlimpseSettings, ServerSettings):
     http_names: tuple[str, ...] = ()
     """Host names accepted in HTTP requests: see cluster/server/known_hosts.py."""
     glimpse_bind: Address = GLIMPSE
+    itch_bind: Address | None = None
+    """None: the feed is not served over TCP."""
     time_zone: tzinfo = UTC
     """The exchange's time zone, which determines the date of a trade."""

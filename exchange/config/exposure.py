@@ -76,7 +76,7 @@ def findings(config: Config, processes: Collection[str] = ()) -> list[Finding]:
     everything = [
         _Server(process, key, config.bind(key, process.number))
         for process in config.processes()
-        for key in process.kind.ports
+        for key in process.addresses
     ]
     servers = [each for each in everything if not processes or each.process.name in processes]
     found = [
@@ -123,7 +123,7 @@ def _between_processes(
 def _at_client_port(config: Config, server: _Server) -> Iterator[Finding]:
     """Find settings that let others read the traffic of members, or log on in their name."""
     kind = server.process.kind
-    if not kind.listener or server.key != kind.ports[0]:
+    if not kind.listener or server.key not in (kind.ports[0], *kind.optional_ports):
         return
     tls = listener_tls(config, kind)
     if server.is_in_network and tls is None:
@@ -213,14 +213,15 @@ def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]
                 f"drop_copy_sessions.{reader.comp_id}.sessions is empty, so it reads the "
                 'reports of all firms; list the sessions, or write ["*"] if that is intended'
             )
-    glimpse, keys = by_key.get("glimpse"), config.marketdata
+    keys = config.marketdata
     is_known = keys.glimpse_password_hash is None and _is_known(keys.glimpse_password)
-    if glimpse and glimpse.is_in_network and is_known:
-        yield Finding(
-            f"{glimpse} accepts the default password, which the manual publishes: set "
-            "marketdata.glimpse_password_hash (exchange hash-password --ouch)",
-            is_unsafe=True,
-        )
+    for server in servers:
+        if server.key in ("glimpse", "itch") and server.is_in_network and is_known:
+            yield Finding(
+                f"{server} accepts the default password, which the manual publishes: set "
+                "marketdata.glimpse_password_hash (exchange hash-password --ouch)",
+                is_unsafe=True,
+            )
     pages = [each for each in servers if each.key in OPERATORS_HTTP and each.is_in_network]
     if pages:
         yield Finding(

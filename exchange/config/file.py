@@ -138,16 +138,17 @@ class Config:
         """The processes that have addresses, whether they run or not."""
         client_id = self.value(kind.client_id)
         found = []
-        ports = [self.addresses_of(key) for key in kind.ports]
+        names = [*kind.ports, *filter(self.addresses_of, kind.optional_ports)]
+        ports = [self.addresses_of(key) for key in names]
         for number, addresses in enumerate(zip(*ports, strict=True), 1):
             name = kind.numbered(client_id, number) if client_id else ""
-            found.append(Process(kind, number, name, dict(zip(kind.ports, addresses, strict=True))))
+            found.append(Process(kind, number, name, dict(zip(names, addresses, strict=True))))
         return found
 
     def addresses_of(self, key: str) -> tuple[Address, ...]:
-        """The value of addresses.KEY, which may have one address or several."""
+        """The value of addresses.KEY, which may have no address, one or several."""
         value = getattr(self.addresses, key)
-        return (value,) if isinstance(value, Address) else value
+        return (value,) if isinstance(value, Address) else value or ()
 
     def process(self, kind: ProcessKind, number: int = 1) -> Process:
         """One process. Raises ConfigError for one that is not configured."""
@@ -219,7 +220,8 @@ def same_names(names: Iterable[str], section: Any) -> dict[str, Any]:
 
 def tcp_addresses(config: Config) -> list[tuple[Address, str]]:
     """Every address that a process listens on for TCP, with its key."""
-    return _named_addresses(config, (key for kind in PROCESSES for key in kind.ports))
+    names = (key for kind in PROCESSES for key in (*kind.ports, *kind.optional_ports))
+    return _named_addresses(config, names)
 
 
 def _named_addresses(config: Config, names: Iterable[str]) -> list[tuple[Address, str]]:

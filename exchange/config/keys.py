@@ -223,6 +223,7 @@ EXCHANGE_ID = Kind(
 )
 
 ADDRESS = Kind(_read_address, "host:port (port 1-65535)", '"127.0.0.1:9001"')
+ADDRESS_OR_NOTHING = Kind(or_nothing(_read_address), f'{ADDRESS.allowed}, or ""', ADDRESS.example)
 ADDRESSES = Kind(
     list_of(_read_address, least=1),
     f"{ADDRESS.allowed} in a list with one per node",
@@ -280,6 +281,7 @@ _OF_TYPE: Final[dict[Any, Kind]] = {
     Path: PATH,
     Path | None: PATH_OR_NOTHING,
     Address: ADDRESS,
+    Address | None: ADDRESS_OR_NOTHING,
     tuple[Address, ...]: ADDRESSES,
     tuple[IPv4Network | IPv6Network, ...]: NETWORKS,
     PasswordHash | None: PASSWORD_HASH,

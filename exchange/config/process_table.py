@@ -43,6 +43,8 @@ class ProcessKind(NamedTuple):
     """Its HTTP is public or requires a login; otherwise operators must restrict access."""
     is_always_numbered: bool = False
     """The first process has -1 at the end of its names."""
+    optional_ports: tuple[str, ...] = ()
+    """Keys of further ports for clients, which it opens only if the file has their address."""
 
     @property
     def name(self) -> str:
@@ -159,6 +161,7 @@ MARKET_DATA: Final = ProcessKind(
     client_id="marketdata.client_id",
     role=Role.READER,
     listener="marketdata.glimpse_tls_",
+    optional_ports=("itch",),
     has_public_http=True,
 )
 OPERATIONS: Final = ProcessKind(

@@ -95,6 +95,9 @@ class Addresses:
     """MoldUDP64 re-requests (UDP)."""
     glimpse: Address = feed.GLIMPSE
     """GLIMPSE: snapshots of all books over SoupBinTCP."""
+    itch: Address | None = None
+    """The ITCH feed over SoupBinTCP, with the login and the certificate of GLIMPSE; "": it is not
+    served. `exchange init` writes "127.0.0.1:5301"."""
     marketdata_http: Address = feed.HTTP
     """Market data over HTTP: /book/SYMBOL /trades/SYMBOL."""
 

@@ -296,4 +296,5 @@ def marketdata_settings(config: Config) -> MarketDataSettings:
         http_bind=config.bind("marketdata_http"),
         http_names=http_names(config),
         glimpse_bind=config.bind("glimpse"),
+        itch_bind=config.bind("itch") if config.addresses.itch else None,
     )
