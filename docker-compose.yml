@@ -3,6 +3,7 @@
 #   docker compose up -d --build      (docker-compose 1.29 works as well)
 #   FIX client to 127.0.0.1:9001, SenderCompID CLIENT1 .. CLIENT9, TargetCompID EXCH
 #   OUCH client to 127.0.0.1:9101, user OUCH1 .. OUCH9, password "password"
+#   ITCH over SoupBinTCP at 127.0.0.1:5301 and GLIMPSE at 127.0.0.1:5201, user GLIMPS, password "password"
 #   Page at http://localhost:8080 for: docker compose exec node1 exchange users add ann --account ACC1
 #   Operations at http://localhost:8090 for: docker compose exec node1 exchange users add eve --role operator
 #   docker kill the leader's container: trading goes on. docker start brings it back.

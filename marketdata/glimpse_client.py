@@ -68,7 +68,7 @@ async def fetch_snapshot(
             )
     except (OSError, TimeoutError, SoupBinTCPError) as error:
         raise GlimpseError(f"GLIMPSE at {address}: {error or 'no answer'}") from error
-    heartbeats = asyncio.create_task(_send_heartbeats(writer))
+    heartbeats = asyncio.create_task(send_heartbeats(writer))
     try:
         writer.write(login)
         return await _receive(reader, silence_s)
@@ -84,10 +84,12 @@ async def fetch_snapshot(
             await writer.wait_closed()
 
 
-async def _send_heartbeats(writer: asyncio.StreamWriter) -> None:
-    while True:
-        await asyncio.sleep(HEARTBEAT_S)
+async def send_heartbeats(writer: asyncio.StreamWriter) -> None:
+    """Send a client's heartbeats until the connection is lost."""
+    await asyncio.sleep(HEARTBEAT_S)
+    while not writer.is_closing():
         writer.write(soupbintcp.CLIENT_HEARTBEAT_PACKET)
+        await asyncio.sleep(HEARTBEAT_S)
 
 
 async def _receive(stream: asyncio.StreamReader, silence_s: float) -> Snapshot:

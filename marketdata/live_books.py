@@ -15,6 +15,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Coroutine, Sequence
+from typing import Protocol
 
 from cluster.client import ClusterClient
 from cluster.gaps import Gap
@@ -47,6 +48,13 @@ def dated(timestamp: int, near_ns: int) -> int:
     return (near_ns - timestamp + NS_PER_DAY // 2) // NS_PER_DAY * NS_PER_DAY + timestamp
 
 
+class Follower(Protocol):
+    """Is told of each change of the message store, right after it."""
+
+    def on_messages(self, messages: Sequence[bytes]) -> None: ...
+    def on_gap(self, gap: Gap) -> None: ...
+
+
 class LiveBooks:
     """Follows the feed between `start` and `close`."""
 
@@ -66,6 +74,7 @@ class LiveBooks:
         self.store = MessageStore(
             settings.store_dir, session, settings.memory_bytes, max_bytes=settings.store_bytes
         )
+        self.followers: list[Follower] = []
         self.nodes = Nodes(cluster, sorted(settings.nodes), session)
         self.receiver = FeedReceiver(
             settings.lines,
@@ -123,13 +132,18 @@ class LiveBooks:
         """The time of the last message, in ns since 1970."""
         return dated(self.depth.timestamp, self._applied_ns)
 
+    @property
+    def is_denied(self) -> bool:
+        """Whether the nodes deny the role of this process."""
+        return bool(self._cluster.denial)
+
     def not_ready(self) -> str | None:
         """The reason why the process is not ready; None if it is."""
         return self.history.damage or self.books_not_ready()
 
     def books_not_ready(self) -> str | None:
         """The reason why the books are currently unreliable; None if they are reliable."""
-        if self._cluster.denial:
+        if self.is_denied:
             return "the nodes deny the role of this process"
         silent_ns = self.receiver.silent_ns()
         if silent_ns is None:
@@ -161,10 +175,14 @@ class LiveBooks:
             return
         store.append(messages)
         self._applied_ns = time.monotonic_ns() + self._clock_offset_ns
+        for follower in self.followers:
+            follower.on_messages(messages)
 
     def _skip(self, gap: Gap) -> None:
         self.store.skip_to(gap.resumed)
         self.depth.continue_at(gap.resumed)
+        for follower in self.followers:
+            follower.on_gap(gap)
 
     def _on_missing(self, first: int, count: int, attempt: int) -> None:
         """Query the nodes, one query at a time; the receiver repeats while the gap lasts."""

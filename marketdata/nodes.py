@@ -57,6 +57,11 @@ class Nodes:
         self._cluster = cluster
         self._session = session
 
+    @property
+    def leader_id(self) -> int | None:
+        """The node that leads, as far as this process knows."""
+        return self._cluster.leader_id
+
     async def position(self) -> int | None:
         """The number of the next message."""
         position: int | None = await self._ask(["position"], _Positive)

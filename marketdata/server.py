@@ -1,5 +1,5 @@
 """MarketDataServer: the market-data process. It serves the live books over HTTP, snapshots of them
-over SoupBinTCP, and re-requests over UDP."""
+and the feed over SoupBinTCP, and re-requests over UDP."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ from marketdata.glimpse import GlimpseServer
 from marketdata.live_books import LiveBooks
 from marketdata.rerequest import ReRequestServer
 from marketdata.settings import MarketDataSettings
+from marketdata.soup_port import Logins
+from marketdata.stream import ItchStream
 from marketdata.ticks import TickStream
 from marketdata.web import Pages, error_as_json
 
@@ -47,13 +49,16 @@ class MarketDataServer:
         """Open all sockets; the nodes may start later. Raises OSError if an address is in use."""
         settings, session = self._settings, self._settings.lines.session
         handle_failures(asyncio.get_running_loop(), self._stop_with)
-        self.glimpse = GlimpseServer(settings, session, self._complete_books)
+        stream_connections = settings.itch_max_connections if settings.itch_bind else 0
+        self.logins = Logins(settings, settings.glimpse_max_connections + stream_connections)
+        self.glimpse = GlimpseServer(settings, session, self.logins, self._complete_books)
         self.books = books = LiveBooks(settings, self._cluster, self._stop_with)
         self.rerequests = ReRequestServer(
             session, books.store, settings, books.fetch_older, books.nodes.gaps
         )
         self.ticks = TickStream(books)
-        pages = Pages(books, self.ticks, self.rerequests.counters, self.glimpse.counters)
+        self.stream = stream = ItchStream(settings, books, self.logins)
+        pages = Pages(books, self.ticks, self.rerequests.counters, self.glimpse.counters, stream)
         self.http = HttpServer(
             pages.app(),
             settings.http_names,
@@ -62,11 +67,14 @@ class MarketDataServer:
         )
         for part in (books, self.http, self.ticks):
             self._parts.push_async_callback(part.close)
-        self._parts.callback(self.glimpse.close)
-        self._parts.callback(self.rerequests.close)
+        for port in (self.logins, self.glimpse, stream, self.rerequests):
+            self._parts.callback(port.close)
         try:
             self.rerequests.start(settings.rerequest_bind)
             await self.glimpse.listener.start(settings.glimpse_bind)
+            if settings.itch_bind is not None:
+                stream.start()
+                await stream.listener.start(settings.itch_bind)
             await self.http.start(settings.http_bind)
             await books.start()
         except OSError:

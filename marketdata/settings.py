@@ -86,6 +86,12 @@ class ServerSettings(PublisherSettings):
     rerequest_networks: tuple[Network, ...] = ()
     """Networks whose re-requests are answered; an empty list means all. The source of a datagram
     can be forged, so list the members' networks if other networks can reach the port."""
+    itch_max_connections: Annotated[int, Meta(ge=1, le=10_000)] = 200
+    """Connections open at once at `addresses.itch`. At the limit a new one replaces the oldest
+    without a login, or one that does not read."""
+    itch_client_timeout_s: Annotated[int, Meta(ge=2, le=3_600)] = 15
+    """A client of `addresses.itch` that sends no heartbeat for this long is disconnected, unless
+    its login names another timeout."""
     silent_after_ms: Annotated[int, Meta(ge=100, le=600_000)] = 3_000
     """The market-data process is not ready when both lines have been silent for longer than
     this."""
@@ -108,8 +114,8 @@ class FeedSettings(PublisherSettings, LineSettings):
 
 @dataclass(frozen=True)
 class GlimpseSettings:
-    """The keys of [marketdata] for snapshots over SoupBinTCP. User name and password are compared
-    ignoring case and surrounding blanks."""
+    """The keys of [marketdata] for snapshots and the feed over SoupBinTCP. User name and password
+    are compared ignoring case and surrounding blanks."""
 
     glimpse_username: Annotated[str, Text(6, "GLIMPS")] = "GLIMPS"
     """User name of the GLIMPSE login."""
@@ -130,7 +136,8 @@ class GlimpseSettings:
     glimpse_login_timeout_s: Annotated[int, Meta(ge=1, le=600)] = 10
     """A GLIMPSE connection is closed if its login takes longer than this."""
     glimpse_send_timeout_s: Annotated[int, Meta(ge=1, le=3_600)] = 60
-    """A client that takes longer than this to read its snapshot is disconnected."""
+    """A client that takes longer than this to read its snapshot is disconnected, and so is one that
+    reads nothing of the feed over TCP for this long."""
 
     @property
     def glimpse_tls(self) -> ListenerTls | None:

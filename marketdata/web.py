@@ -27,6 +27,7 @@ from marketdata.quotes import (
     price_text,
 )
 from marketdata.rerequest import ReRequestCounters
+from marketdata.stream import ItchStream
 from marketdata.ticks import TickStream
 from oms.price import format_price
 
@@ -52,6 +53,7 @@ class Pages:
     ticks: TickStream
     rerequests: ReRequestCounters
     glimpse: GlimpseCounters
+    stream: ItchStream
     share: ReaderShare = field(default_factory=ReaderShare)
 
     def app(self) -> web.Application:
@@ -123,6 +125,7 @@ class Pages:
             "lines": lines,
             "rerequests": asdict(self.rerequests),
             "glimpse": asdict(self.glimpse),
+            "itch": asdict(self.stream.counters) | {"readers": self.stream.readers()},
         }
         return web.json_response(status)
 
@@ -203,6 +206,20 @@ class Pages:
             yield _labeled(f"line_{name}", text, "line", values)
         yield _labeled("rerequests", "Re-requests over UDP", "outcome", rerequests)
         yield _labeled("glimpse", "GLIMPSE connections and snapshots", "outcome", glimpse)
+        yield from self._collect_stream()
+
+    def _collect_stream(self) -> Iterable[Metric]:
+        outcomes = asdict(self.stream.counters)
+        name, text = _PREFIX + "itch_connections", "Connections of the feed over TCP"
+        yield GaugeMetricFamily(name, text, outcomes.pop("connections"))
+        name, text = _PREFIX + "itch_readers", "Clients that are logged in to the feed over TCP"
+        readers = GaugeMetricFamily(name, text, labels=["state"])
+        for state, count in self.stream.readers().items():
+            readers.add_metric([state], count)
+        yield readers
+        sent = {each: outcomes.pop(f"{each}_messages") for each in ("live", "stored", "fetched")}
+        yield _labeled("itch_messages", "Messages sent over TCP, to all readers", "source", sent)
+        yield _labeled("itch", "Logins and disconnects of the feed over TCP", "outcome", outcomes)
 
 
 def _labeled(name: str, text: str, label: str, values: Mapping[str, int]) -> Metric:

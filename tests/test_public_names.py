@@ -69,6 +69,8 @@ NAMES = {
     "marketdata.glimpse_client": """
         HEARTBEAT_S SILENCE_S READ_BYTES GlimpseError Snapshot fetch_snapshot BooksFromSnapshot
     """,
+    "marketdata.stream_client": "read_stream StreamError",
+    "marketdata.depth": "MarketDepth",
     "marketdata.settings": "LineSettings",
     "matching.order_book": "OrderBook MatchNumbers",
     "matching.types": "BookOrder Executed OrderType Side TimeInForce",
@@ -101,6 +103,7 @@ MEMBERS = {
         restore apply apply_all last_time_ns snapshot_parts state_hash check_invariants
     """,
     "marketdata.glimpse_client:BooksFromSnapshot": "start close",
+    "marketdata.depth:MarketDepth": "apply book",
 }
 FIRST_PARAMETERS = {
     "cluster.client:ClusterClient": """

@@ -5,23 +5,38 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import ssl
+import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
+from functools import partial
 from itertools import islice
 from pathlib import Path
 
 import click
 
 from cluster.gaps import Gap
-from exchange.commands.options import EXIT_OK, EXIT_PROBLEM, PATH, Failed, cli, config_verb
+from exchange.commands.options import (
+    EXIT_OK,
+    EXIT_PROBLEM,
+    PATH,
+    Failed,
+    cli,
+    config_verb,
+    read_password,
+)
 from exchange.config.file import Config
+from exchange.config.keys import ConfigError
 from exchange.config.settings import line_settings
 from exchange.http_client import CONNECT_ERRORS, get_json, node_statuses
 from exchange.output import print_json, print_table, say, wants_json
+from marketdata.settings import ITCH
+from marketdata.stream_client import StreamError, read_stream
 from marketdata.tape import CaptureWriter, Tape, format_line, live, read_capture
 from marketdata.validator import Finding, StreamValidator
 
 Show = Callable[[int, bytes], None]
+Messages = AsyncGenerator[tuple[int, bytes], None]
 
 PROGRESS_EVERY_S = 5.0
 
@@ -35,6 +50,7 @@ PROGRESS_EVERY_S = 5.0
 @click.option(
     "--capture", metavar="NEW", type=PATH, help="Write all messages to this new BinaryFILE instead."
 )
+@click.option("--tcp", is_flag=True, help="Read the feed from addresses.itch instead of multicast.")
 @click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
 def tape(
     config: Config,
@@ -42,6 +58,7 @@ def tape(
     from_start: bool,
     validate: bool,
     capture: Path | None,
+    tcp: bool,
     count: int | None,
 ) -> int:
     """Print decoded ITCH messages, one per line.
@@ -53,7 +70,13 @@ def tape(
     each contradiction (sequence numbers, order references, shares, crossed books, priority,
     match numbers, time, states, ...) and counts at the end. Exit 1 when there are any.
     --capture writes all messages that are kept, and may be combined with it.
+
+    --tcp logs in as the user of GLIMPSE. If the file has only the hash of the password, the command
+    prompts for it or reads the first line of stdin.
     """
+    if tcp and source is not None:
+        raise click.UsageError("--tcp and FILE exclude each other")
+    read_live = _over_tcp(config) if tcp else partial(_over_multicast, config)
     first = None
     if source is None and (from_start or validate or capture is not None):
         first = asyncio.run(_first_kept(config))
@@ -84,10 +107,10 @@ def tape(
                     take(sequence, message)
             else:
                 with contextlib.suppress(KeyboardInterrupt):
-                    asyncio.run(_show_live(config, first, count, take, on_gap))
+                    asyncio.run(_show_live(read_live(first, on_gap), count, take))
     except BrokenPipeError:  # as in `exchange tape | head`
         raise
-    except (OSError, ValueError) as error:  # ItchError, BinaryFileError, DayFileError
+    except (OSError, ValueError, StreamError) as error:  # ItchError, BinaryFileError, DayFileError
         if validation is not None:
             validation.end()
         raise Failed(f"tape: {error}") from error
@@ -156,17 +179,60 @@ async def _first_kept(config: Config) -> int:
         return 1
 
 
-async def _show_live(
-    config: Config, first: int | None, count: int | None, show: Show, on_gap: Callable[[Gap], None]
-) -> None:
+async def _over_multicast(
+    config: Config, first: int | None, on_gap: Callable[[Gap], None]
+) -> Messages:
     messages = live(
         line_settings(config), rerequest=config.addresses.rerequest, start_at=first, on_gap=on_gap
     )
     if not await node_statuses(dict(enumerate(config.addresses.node_http, 1))):
         where = f"{config.addresses.line_a} and {config.addresses.line_b}"
         say(f"no node answers; waiting for messages on {where}")
-    shown = 0
     async with contextlib.aclosing(messages):  # type: ignore[type-var]
+        async for numbered in messages:
+            yield numbered
+
+
+def _over_tcp(config: Config) -> Callable[[int | None, Callable[[Gap], None]], Messages]:
+    """Ask for the password if it is needed. Raises ConfigError if the feed has no TCP port."""
+    address, keys = config.addresses.itch, config.marketdata
+    if address is None:
+        problem = "is not set, so the market-data process does not serve the feed over TCP"
+        raise ConfigError("addresses.itch", problem, f'"{ITCH}"')
+    password = keys.glimpse_password
+    if keys.glimpse_password_hash is not None and sys.stdin.isatty():
+        password = click.prompt(f"Password of {keys.glimpse_username}", hide_input=True, err=True)
+    elif keys.glimpse_password_hash is not None:
+        password = read_password()
+    tls = None
+    if (certificate := keys.glimpse_tls_certificate) is not None:
+        # The file names the server's own certificate, so exactly that one is trusted.
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.check_hostname = False
+        tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        try:
+            tls.load_verify_locations(cadata=_first_certificate(certificate))
+        except (OSError, ValueError) as error:
+            raise Failed(f"tape: --tcp needs the certificate {certificate}: {error}") from error
+    return lambda first, on_gap: read_stream(
+        address,
+        keys.glimpse_username,
+        password,
+        start_at=first or 0,
+        session=keys.feed_session,
+        tls=tls,
+        on_gap=on_gap,
+    )
+
+
+def _first_certificate(path: Path) -> str:
+    text = path.read_text(encoding="ascii")
+    return text[: text.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER)]
+
+
+async def _show_live(messages: Messages, count: int | None, show: Show) -> None:
+    shown = 0
+    async with contextlib.aclosing(messages):
         async for sequence, message in messages:
             show(sequence, message)
             shown += 1

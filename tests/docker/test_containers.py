@@ -8,6 +8,7 @@ import socket
 import time
 from bisect import bisect_left
 from collections.abc import Iterator
+from contextlib import aclosing
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -18,13 +19,18 @@ from containers import NODES, Containers, CutOff, Killed, Paused, engine_is_ther
 from cluster import admin
 from cluster.admin import Unreachable
 from cluster.settings import Address
-from exchange.http_client import get_json, leader_of, node_statuses
+from exchange.http_client import get_json, is_ready, leader_of, node_statuses
 from exchange.journals import read_journals
+from harness.deadlines import scaled
 from harness.local import LocalExchangeError, wait_for
 from harness.report import settle
 from harness.trading.ledger import first_answer_after
 from harness.trading.reconcile import check_log, check_sessions, check_trades, lost_and_duplicated
 from harness.trading.traders import Trader
+from marketdata.depth import MarketDepth
+from marketdata.glimpse import snapshot_messages
+from marketdata.glimpse_client import fetch_snapshot
+from marketdata.stream_client import read_stream
 
 pytestmark = [
     pytest.mark.docker,
@@ -33,6 +39,7 @@ pytestmark = [
 
 FIX = Address("127.0.0.1", 9001)
 BOOKS = Address("127.0.0.1", 8081)
+GLIMPSE, ITCH = Address("127.0.0.1", 5201), Address("127.0.0.1", 5301)
 NODE_HTTP = {number: Address("127.0.0.1", 7200 + number) for number in (1, 2, 3)}
 LONGEST_GAP_S = 2.0
 SERVICES = (*NODES, "gateway-fix", "gateway-ouch", "marketdata")
@@ -122,9 +129,34 @@ async def break_leaders(containers: Containers) -> tuple[list[Trader], dict[str,
     return traders, gaps_s
 
 
+async def follow_feed(depth: MarketDepth) -> None:
+    """Keep books on the host, which no multicast reaches, until canceled."""
+    async with aclosing(read_stream(ITCH, "GLIMPS", "password", start_at=1)) as stream:
+        async for number, message in stream:
+            assert number == depth.next_sequence_number
+            depth.apply([message])
+
+
+async def has_the_books_of_glimpse(depth: MarketDepth, following: asyncio.Task[None]) -> None:
+    snapshot = await fetch_snapshot(GLIMPSE, "GLIMPS", "password")
+    async with asyncio.timeout(scaled(15.0)):
+        while depth.next_sequence_number < snapshot.next_sequence_number:
+            if following.done():
+                following.result()
+            await asyncio.sleep(0.05)
+    ours = [each[11:] for each in snapshot_messages(depth) if each[:1] == b"A"]
+    assert ours == [each[11:] for each in snapshot.messages if each[:1] == b"A"]
+    assert ours, "orders are left in the books"
+
+
 async def run_story(containers: Containers) -> tuple[list[Trader], dict[str, float], Any]:
     try:
+        await wait_for(lambda: is_ready(BOOKS), "market data is ready", 30.0, poll_s=0.2)
+        depth = MarketDepth()
+        following = asyncio.create_task(follow_feed(depth))
         traders, gaps_s = await break_leaders(containers)
+        await has_the_books_of_glimpse(depth, following)
+        following.cancel()
         status = await get_json(BOOKS, "/status")
         for trader in traders:
             await trader.stop()

@@ -25,7 +25,7 @@ from exchange.config.settings import line_settings
 from exchange.http_client import get_json
 from harness.capture import FeedCapture, capture_of
 from harness.deadlines import scaled
-from harness.local import LocalExchange, new_local_exchange, wait_for
+from harness.local import WITH_ITCH, LocalExchange, new_local_exchange, wait_for
 from harness.report import settle
 from harness.trading.ledger import Report
 from harness.trading.ouch_client import OuchClient
@@ -204,6 +204,7 @@ class BusyDay:
         self._folder = folder
         self._runner = asyncio.Runner()
         changes = {"ouch.silence_ms": str(SILENCE_MS), "marketdata.heartbeat_ms": "200"}
+        changes |= WITH_ITCH
         self.exchange: LocalExchange = new_local_exchange(folder / "exchange", changes)
         self.config = self.exchange.config
         self.lines = line_settings(self.config)

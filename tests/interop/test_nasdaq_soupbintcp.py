@@ -1,4 +1,4 @@
-"""Nasdaq's own SoupBinTCP client at our OUCH gateway and at GLIMPSE."""
+"""Nasdaq's own SoupBinTCP client at our OUCH gateway, at GLIMPSE and at the feed over TCP."""
 
 from __future__ import annotations
 
@@ -156,3 +156,30 @@ def test_it_reads_a_whole_snapshot_from_glimpse(busy: BusyDay) -> None:
     for symbol in busy.symbols:
         assert orders(snapshot.book(symbol)) == orders(ours.book(symbol))
     assert snapshot.order_count == ours.order_count > 100
+
+
+@pytest.mark.parametrize("first", [1, 777])
+def test_it_replays_the_feed_from_a_number(busy: BusyDay, day: Day, first: int) -> None:
+    config, expected = busy.config, day.messages[first - 1 :]
+
+    async def test() -> None:
+        session = await log_in(config.addresses.itch, "GLIMPS", first)
+        assert session.session_id.session == config.marketdata.feed_session
+        assert await read_messages(session, len(expected)) == expected
+        await session.close()
+
+    assert len(expected) > 1_000
+    busy.run(asyncio.wait_for(test(), LONGEST_S))
+
+
+def test_it_hears_heartbeats_of_the_feed_and_understands_a_refusal(busy: BusyDay) -> None:
+    address = busy.config.addresses.itch
+
+    async def test() -> None:
+        session = await log_in(address, "GLIMPS", 0, session_factory=CountingSession)
+        await wait_for(lambda: session.heard >= 2, "two heartbeats", 10.0)
+        await session.close()
+        with pytest.raises(ConnectionRefusedError):
+            await soup.connect_async(tuple(address), "GLIMPS", "password", "OTHER", 1)
+
+    busy.run(asyncio.wait_for(test(), LONGEST_S))

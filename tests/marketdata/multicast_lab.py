@@ -199,6 +199,7 @@ async def a_server(lab: Lab, **settings: Any) -> AsyncIterator[MarketDataServer]
             rerequest_bind=Address(LOOPBACK, 0),
             http_bind=Address(LOOPBACK, 0),
             glimpse_bind=Address(LOOPBACK, 0),
+            itch_bind=Address(LOOPBACK, 0),
             **settings,
         ),
         lab.cluster,

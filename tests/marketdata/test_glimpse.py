@@ -363,7 +363,7 @@ def test_a_client_that_does_not_read_is_given_up_and_holds_nobody_up(tmp_path: P
 def test_a_client_that_was_just_served_does_not_give_way(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("marketdata.glimpse.STALLED_S", 3_600)
+    monkeypatch.setattr("marketdata.soup_port.STALLED_S", 3_600)
 
     async def test() -> None:
         async with trading(tmp_path, max_connections=1) as (lab, server):

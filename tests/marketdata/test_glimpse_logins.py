@@ -52,11 +52,11 @@ def test_16_clients_that_do_not_read_block_nobody(
                     ),
                     "all are sent a snapshot and do not read it",
                 )
-                monkeypatch.setattr("marketdata.glimpse.STALLED_S", 3_600)
+                monkeypatch.setattr("marketdata.soup_port.STALLED_S", 3_600)
                 # Another address has its share whatever they do.
                 assert len(messages_of(await ask_from(server, "127.0.0.2", LOGIN))) > 50_000
                 # Their own has one again when they have been silent for long enough.
-                monkeypatch.setattr("marketdata.glimpse.STALLED_S", 0)
+                monkeypatch.setattr("marketdata.soup_port.STALLED_S", 0)
                 assert len(messages_of(await ask(server, LOGIN))) > 50_000
             finally:
                 for one in slow:
@@ -76,7 +76,7 @@ def test_guesses_are_delayed_and_delay_nobody_elsewhere(
             for _ in range(3):
                 assert await ask(server, guess) == REFUSED
             waiting = asyncio.create_task(ask(server, guess))
-            await until(lambda: server.glimpse._passwords.under_way == 1, "it waits")
+            await until(lambda: server.logins.passwords.under_way == 1, "it waits")
             assert len(messages_of(await ask_from(server, "127.0.0.2", LOGIN))) > 20
             assert not waiting.done()
             waiting.cancel()
