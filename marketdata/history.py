@@ -147,7 +147,7 @@ class TradeHistory:
 
     async def recent(self, symbol: str, limit: int) -> list[TradePrint] | None:
         """The newest trades that are not busted, stored or waiting; None while the file cannot be
-        read."""
+        read. The time of a stored trade counts from 1970, that of a waiting one from midnight."""
         if self._store is None:
             return None
         self._depth.take_in_trades()
@@ -316,7 +316,7 @@ def _prints(trades: Iterable[Trade], busted: set[int], limit: int) -> list[Trade
         if wanted < 0:
             break
         if not trade.is_part or trade.match_number in busted:
-            found.append(trade._replace(time_ns=trade.time_ns % NS_PER_DAY))
+            found.append(trade)
     for match_number in busted.intersection(trade.match_number for trade in found):
         found = without(found, match_number)
     whole = sorted((trade for trade in found if not trade.is_part), reverse=True)

@@ -15,8 +15,9 @@ from cluster.server.http_library import web
 from cluster.server.http_server import in_turn
 from cluster.server.reader_share import ReaderShare
 from marketdata.bar_pages import BarPages
+from marketdata.depth import InstrumentBook
 from marketdata.glimpse import GlimpseCounters
-from marketdata.live_books import LiveBooks
+from marketdata.live_books import LiveBooks, dated
 from marketdata.quotes import (
     DEFAULT_DEPTH,
     MAX_DEPTH,
@@ -25,14 +26,18 @@ from marketdata.quotes import (
     levels_as_json,
     positive,
     price_text,
+    time_text,
 )
 from marketdata.rerequest import ReRequestCounters
 from marketdata.stream import ItchStream
 from marketdata.ticks import TickStream
+from marketdata.trades import TradePrint
 from oms.price import format_price
+from protocols.itch50 import NS_PER_DAY
 
 _Page: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
+_TRADES_MAX: Final = 1_000
 _PREFIX: Final = "exchange_marketdata_"
 _LINE_METRICS: Final = {
     "datagrams": "Datagrams received on a line",
@@ -74,6 +79,7 @@ class Pages:
             "/v1/book/{symbol}": in_turn(share, quotes.book),
             # These wait for a thread, and must not delay the other routes.
             "/trades/{symbol}": in_turn(ReaderShare(), self.trades),
+            "/v1/trades/{symbol}": in_turn(ReaderShare(), self.dated_trades),
             "/v1/history": in_turn(share_of_history, quotes.histories),
             "/v1/history/{symbol}": in_turn(share_of_history, quotes.history),
             "/v1/bars": in_turn(share_of_history, bars.bars),
@@ -160,13 +166,35 @@ class Pages:
         book = known_book(self.live.depth, request.match_info["symbol"])
         limit = positive(request, "limit", min(100, book.trades_kept), book.trades_kept)
         sequence = self.live.sequence
-        recent = await self.live.history.recent(book.symbol, limit)
         trades = [
-            {"time_ns": at, "price": format_price(price), "quantity": shares, "match_number": match}
-            for at, price, shares, match in (book.trades(limit) if recent is None else recent)
+            {
+                "time_ns": at % NS_PER_DAY,
+                "price": format_price(price),
+                "quantity": shares,
+                "match_number": match,
+            }
+            for at, price, shares, match in await self._recent(book, limit)
         ]
-        page = {"symbol": book.symbol, "sequence": sequence, "trades": trades}
-        return web.json_response(page)
+        return web.json_response({"symbol": book.symbol, "sequence": sequence, "trades": trades})
+
+    async def dated_trades(self, request: web.Request) -> web.Response:
+        book = known_book(self.live.depth, request.match_info["symbol"])
+        limit = positive(request, "limit", 100, _TRADES_MAX)
+        sequence = self.live.sequence
+        trades = [
+            {
+                "timestamp": time_text(at if at >= NS_PER_DAY else dated(at, self.live.time_ns)),
+                "price": format_price(price),
+                "quantity": shares,
+                "matchNumber": match,
+            }
+            for at, price, shares, match in await self._recent(book, limit)
+        ]
+        return web.json_response({"symbol": book.symbol, "sequence": sequence, "trades": trades})
+
+    async def _recent(self, book: InstrumentBook, limit: int) -> list[TradePrint]:
+        recent = await self.live.history.recent(book.symbol, limit)
+        return book.trades(limit) if recent is None else recent
 
     def collect(self) -> Iterable[Metric]:
         """Read the counters when Prometheus scrapes, so that counting does not slow the stream."""

@@ -29,6 +29,7 @@ from oms.price import HIGHEST_PRICE, format_price, parse_price
 from oms.state.reference_data import LONGEST_SYMBOL, is_symbol
 
 HIGHEST_PORT: Final = 65_535
+LONGEST_LABEL: Final = 120
 
 Reader: TypeAlias = Callable[[Any], Any]
 """Takes what the TOML reader found and returns the value; raises ValueError if it is invalid."""
@@ -160,6 +161,12 @@ def _read_price(value: Any) -> int:
     return price
 
 
+def _read_label(value: Any) -> str:
+    """A label decides nothing, so it is tidied and never refused."""
+    printable = "".join(each if each.isprintable() else " " for each in _read_text(value))
+    return " ".join(printable.split())[:LONGEST_LABEL].rstrip()
+
+
 def read_time(value: Any) -> time:
     """A time of day as HH:MM:SS, H:MM or TOML's own local time; raises ValueError."""
     if isinstance(value, time) and value.microsecond == 0:
@@ -197,6 +204,7 @@ SYMBOL = Kind(
     f"a symbol of 1..{LONGEST_SYMBOL} printable ASCII characters without blanks and '='",
     '"AAPL" or "BRK.B"',
 )
+LABEL = Kind(_read_label, f"a text, of which {LONGEST_LABEL} characters are kept", '"Apple Inc."')
 PRICE = Kind(
     _read_price,
     f"a price above 0 and up to {format_price(HIGHEST_PRICE)} as text with at most four decimals",

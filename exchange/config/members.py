@@ -11,7 +11,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from cluster.settings import BY_NAME, Text
-from exchange.config.keys import NAMES, PRICE, SYMBOL
+from exchange.config.keys import LABEL, NAMES, PRICE, SYMBOL
 from gateway.fix.session_layer.settings import FixClientSettings, FixSessionSettings
 from gateway.ouch.settings import OuchUserSettings
 from gateway.settings import ACCOUNT
@@ -51,6 +51,9 @@ class InstrumentSection:
     none."""
     index_weight: Annotated[int, Meta(ge=0, le=1_000_000_000, examples=[1])] = 0
     """Weight in the index that the circuit breakers watch; 0: not in the index."""
+    name: Annotated[str, LABEL] = ""
+    """Name of the company, for the trading page and the lists of the web gateway. The log does not
+    hold it: a web gateway reads it when it starts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,8 +89,20 @@ class DropCopySessionSection(FixClientSettings):
     `firms`, an empty `sessions` adds nothing."""
 
 
-DEFAULT_SYMBOLS = ("AAPL", "MSFT", "NVDA", "TSLA", "AMZN", "GOOG", "INTC", "ZVZZT")
-DEFAULT_INSTRUMENTS = tuple(InstrumentSection(symbol=symbol) for symbol in DEFAULT_SYMBOLS)
+DEFAULT_NAMES = {
+    "AAPL": "Apple Inc.",
+    "MSFT": "Microsoft Corporation",
+    "NVDA": "NVIDIA Corporation",
+    "TSLA": "Tesla, Inc.",
+    "AMZN": "Amazon.com, Inc.",
+    "GOOG": "Alphabet Inc.",
+    "INTC": "Intel Corporation",
+    "ZVZZT": "Test stock",
+}
+DEFAULT_SYMBOLS = tuple(DEFAULT_NAMES)
+DEFAULT_INSTRUMENTS = tuple(
+    InstrumentSection(symbol=symbol, name=name) for symbol, name in DEFAULT_NAMES.items()
+)
 DEFAULT_ACCOUNTS = tuple(AccountSection(account=f"ACC{n}") for n in range(1, 10))
 DEFAULT_FIX_SESSIONS = tuple(
     FixSessionSettings(comp_id=f"CLIENT{n}", account=f"ACC{n}") for n in range(1, 10)

@@ -242,6 +242,7 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
         token_key=config.data_dir / "web-logins.key",
         marketdata=config.addresses.marketdata_http,
         time_zone=config.trading_day.time_zone,
+        company_names={each.symbol: each.name for each in config.instruments if each.name},
     )
 
 

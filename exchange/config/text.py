@@ -15,7 +15,6 @@ _HEADER: Final = """\
 # docs/configuration.md describe every other key; a key that is not here has its default.
 # `exchange check-config` checks the file and prints each value. Processes read it when they start.
 # Ports on addresses other than loopback need certificates and passwords: exchange init --tls.
-
 """
 _SHOWN: Final[dict[str, dict[str, str]]] = {
     "": {

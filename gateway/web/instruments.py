@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final
 
 from gateway.http.errors import ApiError, Code
@@ -15,10 +15,12 @@ _FRESH_FOR_UNKNOWN_S: Final = 0.5
 
 
 class Instruments:
-    """`ask` returns what a node holds of its configuration, as plain values."""
+    """`ask` returns what a node holds of its configuration, as plain values. `names` are the
+    companies by symbol, which the nodes do not hold."""
 
-    def __init__(self, ask: Callable[[], Awaitable[object]]) -> None:
+    def __init__(self, ask: Callable[[], Awaitable[object]], names: Mapping[str, str]) -> None:
         self._ask = ask
+        self.names = names
         self._known: dict[str, Instrument] = {}
         self._accounts: dict[str, Account] = {}
         self._asked_s = float("-inf")

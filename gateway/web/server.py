@@ -152,7 +152,7 @@ class WebSite:
         self.users = UserDirectory(TO_WEB_GATEWAYS)
         entry.on_batches.append(self.users.on_batch)
         self.accounts = Accounts(entry, self.users)
-        self.instruments = Instruments(self._configuration)
+        self.instruments = Instruments(self._configuration, settings.company_names)
         passwords = PasswordChecks(time.monotonic_ns, threads.run_aside)
         self._authentication = Authentication(self.users, tokens, passwords)
         self._market_data = MarketData(settings.marketdata)
@@ -209,7 +209,7 @@ class WebSite:
             *StatementHandlers(trading.lookup, zone).routes(),
             *FeeHandlers(self.entry).routes(),
             *FirmHandlers(self.entry).routes(),
-            *MarketHandlers(self._market_data, instruments).routes(),
+            *MarketHandlers(self._market_data, instruments, zone).routes(),
             *self._stream.routes(),
             *TradingStatusHandlers(self.entry.cluster, self._market_data).routes(),
             Route(

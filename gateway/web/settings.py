@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from datetime import UTC, tzinfo
 from pathlib import Path
 from typing import Annotated
@@ -43,4 +44,6 @@ class WebGatewaySettings(WebSettings, ProcessSettings):
     """HTTP of the market-data process."""
     time_zone: tzinfo = UTC
     """Of the exchange: it decides which date is today."""
+    company_names: Mapping[str, str] = field(default_factory=dict)
+    """By symbol, of the instruments that have one in exchange.toml."""
     gateway_id: str = "web-1"

@@ -65,9 +65,9 @@ def write_larger_files(config: Config, accounts: int, instruments: int) -> Path:
     rows = [f"{each.account},{each.firm},house,{each.cash}" for each in config.accounts]
     rows += [f"A{number},F{number % 100},margin,100000" for number in range(accounts)]
     (folder / "accounts.csv").write_text("\n".join(["account,firm,type,cash", *rows]))
-    rows = [f"{each.symbol},100.00" for each in config.instruments]
+    rows = [f'{each.symbol},100.00,"{each.name}"' for each in config.instruments]
     rows += [f"S{number},25.00" for number in range(instruments)]
-    (folder / "symbols.csv").write_text("\n".join(["symbol,reference_price", *rows]))
+    (folder / "symbols.csv").write_text("\n".join(["symbol,reference_price,name", *rows]))
     source = folder / "larger.toml"
     names = 'instruments = "symbols.csv"\naccounts = "accounts.csv"\n'
     source.write_text(names + _LISTS.sub("", config.source.read_text()))

@@ -199,3 +199,11 @@ def test_what_thousands_of_instruments_did_is_a_line(
     monkeypatch.setattr(admin, "ask_leader", market)
     halted = run("market", "halt", "--config", large)
     assert halted.stdout == "halted: AAPL, S0000, S0001 and 7,997 more\n"
+
+
+def test_a_name_is_tidied_and_never_refused(tmp_path: Path) -> None:
+    names = ('"Nestlé, ""S.A."""', '"two\nlines  =1"', "x" * 500, "3.000")
+    rows = "".join(f"S{at},10.00,{name}\n" for at, name in enumerate(names))
+    config = config_of(tmp_path, f"symbol,reference_price,name\n{rows}".encode())
+    kept = ['Nestlé, "S.A."', "two lines =1", "x" * 120, "3.000"]
+    assert [each.name for each in config.instruments] == kept

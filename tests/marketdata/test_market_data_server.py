@@ -17,12 +17,14 @@ from order_flow import SYMBOLS, assert_same_books
 
 from cluster.interface import NodeRole
 from cluster.settings import Address
+from gateway.http.amounts import parse_time
 from marketdata import snapshot_pieces
 from marketdata.depth import FeedError
 from marketdata.instrument_facts import FactsPage, facts_page
 from marketdata.rerequest import ReRequestClient
 from marketdata.server import MarketDataServer
 from protocols import itch50, moldudp64
+from protocols.itch50 import NS_PER_DAY
 from protocols.itch50_messages import AddOrder, OrderDelete
 
 
@@ -367,6 +369,13 @@ def test_the_pages_show_books_trades_and_health(tmp_path: Path) -> None:
                 trade.match_number for trade in book.trades(2)
             ]
             assert set(page["trades"][0]) == {"time_ns", "price", "quantity", "match_number"}
+            _, dated = await get(server, "/v1/trades/AAPL?limit=2")
+            for plain, trade in zip(page["trades"], dated["trades"], strict=True):
+                at_ns = parse_time(trade.pop("timestamp"))
+                assert at_ns is not None
+                assert abs(at_ns % NS_PER_DAY - plain.pop("time_ns")) < 1_000
+                assert at_ns >= NS_PER_DAY
+                assert list(trade.values()) == list(plain.values())
 
             _, page = await get(server, "/symbols")
             assert [one["symbol"] for one in page["symbols"]] == list(SYMBOLS)

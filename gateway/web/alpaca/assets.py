@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Mapping
 from typing import Final, Literal
 
 from msgspec import Struct
@@ -59,7 +60,8 @@ class AssetHandlers:
             return []
         async with self._reading:
             if time.monotonic() - self._read_s > _LIST_FRESH_S:
-                self._all = [asset_of(each) for each in await self._facts.all_listings()]
+                listings = await self._facts.all_listings()
+                self._all = [asset_of(each, self._facts.names) for each in listings]
                 self._read_s = time.monotonic()
         return [each for each in self._all if query.status in ("", each["status"])]
 
@@ -69,7 +71,7 @@ class AssetHandlers:
         found = await self._facts.listings([symbol] if is_symbol(symbol) else [])
         if not found:
             raise ApiError(Code.NOT_FOUND, f"asset not found for {symbol[:40]}")
-        return asset_of(found[symbol])
+        return asset_of(found[symbol], self._facts.names)
 
 
 def is_marginable(listing: ListingFacts) -> bool:
@@ -81,7 +83,7 @@ def _percent_text(rate_bps: int | None) -> str | None:
     return None if rate_bps is None else f"{rate_bps / 100:.10g}"
 
 
-def asset_of(listing: ListingFacts) -> Json:
+def asset_of(listing: ListingFacts, names: Mapping[str, str]) -> Json:
     """An instrument as an asset. A pause of trading, such as an auction, does not change it."""
     percent = None if listing.margin_bps is None else listing.margin_bps / 100
     return {
@@ -89,7 +91,7 @@ def asset_of(listing: ListingFacts) -> Json:
         "class": ASSET_CLASS,
         "exchange": EXCHANGE,
         "symbol": listing.symbol,
-        "name": listing.symbol,
+        "name": names.get(listing.symbol, listing.symbol),
         "cusip": None,
         "status": "inactive" if listing.status == Status.HALTED else "active",
         "tradable": listing.status < Status.SUSPENDED,

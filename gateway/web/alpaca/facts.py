@@ -21,6 +21,7 @@ class Facts:
     ) -> None:
         self._ask = ask
         self._instruments = instruments
+        self.names = instruments.names
         self._symbols: dict[str, str] = {}
         """By asset id. An instrument is never removed, and new ones are appended."""
 

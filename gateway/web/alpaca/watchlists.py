@@ -164,7 +164,8 @@ class WatchlistHandlers:
 
     async def _with_assets(self, watchlist: Watchlist) -> Json:
         listings = await self._facts.listings(watchlist.symbols.split())
-        return _without_assets(watchlist) | {"assets": [*map(asset_of, listings.values())]}
+        assets = [asset_of(each, self._facts.names) for each in listings.values()]
+        return _without_assets(watchlist) | {"assets": assets}
 
 
 def _target(call: Call) -> tuple[int, str]:

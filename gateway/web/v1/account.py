@@ -34,13 +34,13 @@ class HistoryQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"},
     cursor: Annotated[int, Meta(ge=1, le=LAST)] | None = None
 
 
-def span_of(query: HistoryQuery) -> Span:
+def span_of(first: str | None, end: str | None, cursor: int | None, limit: int) -> Span:
     """The part of a list that a request wants. Raises ApiError."""
     return Span(
-        after_ns=max(time_parameter("from", query.from_, 0) - 1, 0),
-        until_ns=time_parameter("to", query.to, LAST),
-        before_seq=query.cursor or LAST,
-        limit=query.limit,
+        after_ns=max(time_parameter("from", first, 0) - 1, 0),
+        until_ns=time_parameter("to", end, LAST),
+        before_seq=cursor or LAST,
+        limit=limit,
     )
 
 
@@ -83,9 +83,10 @@ class AccountHandlers:
 
     async def history(self, call: Call) -> TradeList:
         """GET /v1/portfolio/history."""
-        account = call.identity.user.account
-        await self._lookup.check_cursor(account, call.query.cursor)
-        page = await self._lookup.fills(account, span_of(call.query))
+        account, query = call.identity.user.account, call.query
+        await self._lookup.check_cursor(account, query.cursor)
+        span = span_of(query.from_, query.to, query.cursor, query.limit)
+        page = await self._lookup.fills(account, span)
         cursor = str(page.rows[-1].seq) if page.has_more else None
         return TradeList([*map(trade_of, page.rows)], cursor, page.total, page.is_stale)
 

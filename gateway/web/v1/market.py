@@ -1,8 +1,9 @@
-"""Quotes, books, candles, instruments and the time over `/v1`."""
+"""Quotes, books, trades, candles, instruments and the time over `/v1`."""
 
 from __future__ import annotations
 
 import time
+from datetime import tzinfo
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Raw, Struct
@@ -41,6 +42,12 @@ class BooksQuery(BookQuery):
     """The same for several instruments."""
 
     symbols: Symbols | None = None
+
+
+class PrintsQuery(Struct, forbid_unknown_fields=True):
+    """The number of trades."""
+
+    limit: Annotated[int, Meta(ge=1, le=1_000)] = 100
 
 
 class CandlesQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"}):
@@ -106,6 +113,23 @@ class BookList(Struct):
     books: list[Book]
 
 
+class Print(Struct):
+    """A trade of the market. An auction is one trade."""
+
+    timestamp: str
+    price: str
+    quantity: int
+    matchNumber: int
+
+
+class Prints(Struct):
+    """The latest trades that are not busted, the newest first, as of feed message `sequence`."""
+
+    symbol: str
+    sequence: int
+    trades: list[Print]
+
+
 class Candle(Struct):
     """The trades of an interval that starts at `timestamp`."""
 
@@ -146,6 +170,7 @@ _FORWARDED: Final = (
     ("/v1/quotes", "Show the best prices of several instruments", QuotesQuery, QuoteList),
     ("/v1/book/{symbol}", "Show the order book", BookQuery, Book),
     ("/v1/book", "Show the order books of several instruments", BooksQuery, BookList),
+    ("/v1/trades/{symbol}", "List the latest trades of the market", PrintsQuery, Prints),
     ("/v1/history/{symbol}", "List candles", CandlesQuery, History),
     ("/v1/history", "List candles of several instruments", HistoriesQuery, HistoryList),
 )
@@ -154,9 +179,10 @@ _FORWARDED: Final = (
 class MarketHandlers:
     """Public market data."""
 
-    def __init__(self, market_data: MarketData, instruments: Instruments) -> None:
+    def __init__(self, market_data: MarketData, instruments: Instruments, zone: tzinfo) -> None:
         self._market_data = market_data
         self._instruments = instruments
+        self._zone = zone
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -188,10 +214,12 @@ class MarketHandlers:
             [
                 InstrumentAnswer(
                     symbol=each.symbol,
+                    name=self._instruments.names.get(each.symbol, ""),
                     tickSize=price_text(each.tick_size),
                     lotSize=each.lot_size,
                     maxQuantity=each.max_quantity,
                     referencePrice=price_text(each.reference_price),
+                    priceBandBps=each.price_band_bps,
                 )
                 for each in await self._instruments.all()
             ]
@@ -199,4 +227,4 @@ class MarketHandlers:
 
     async def time(self, call: Call) -> Time:
         """GET /v1/time."""
-        return Time(time_text(time.time_ns()))
+        return Time(time_text(time.time_ns()), str(self._zone))

@@ -126,22 +126,25 @@ class OrderAnswer(Struct, omit_defaults=True, kw_only=True):
     stopPrice: str = ""
     trailAmount: str = ""
     displayQuantity: int = 0
+    displayRange: int = 0
     minQuantity: int = 0
     hidden: bool = False
     postOnly: bool = False
     allOrNone: bool = False
     peg: str = ""
+    pegOffset: str = ""
     expireTime: str = ""
     adopted: bool = False
 
 
 class OrderList(Struct, omit_defaults=True):
     """Orders, the newest first. `nextCursor` continues the list; null: there are no more. `total`
-    counts all pages. `stale`: the gateway cannot reach the exchange, and may be behind."""
+    counts all pages; it is null if the request has `from` or `to`. `stale`: the gateway cannot
+    reach the exchange, and may be behind."""
 
     orders: list[OrderAnswer]
     nextCursor: str | None
-    total: int
+    total: int | None
     stale: bool = False
 
 
@@ -209,13 +212,16 @@ class Portfolio(Struct):
 
 
 class InstrumentAnswer(Struct):
-    """An instrument. Prices are multiples of `tickSize`, quantities of `lotSize`."""
+    """An instrument. Prices are multiples of `tickSize`, quantities of `lotSize`. `name` is the
+    company, or empty. `priceBandBps` is the width of the price band to each side."""
 
     symbol: str
+    name: str
     tickSize: str
     lotSize: int
     maxQuantity: int
     referencePrice: str
+    priceBandBps: int
 
 
 class InstrumentList(Struct):
@@ -225,9 +231,10 @@ class InstrumentList(Struct):
 
 
 class Time(Struct):
-    """The clock of the gateway."""
+    """The clock of the gateway. `timeZone` is the exchange's, by its name in the IANA database."""
 
     timestamp: str
+    timeZone: str
 
 
 def reason_name(reason: int, *, is_reject: bool) -> str:
@@ -260,22 +267,27 @@ def answer_of(order: Order) -> OrderAnswer:
     if order.session != web_session(order.account):
         found.session = order.session
     if order.terms:
-        _add_terms(found, as_terms(order.terms))
+        terms = as_terms(order.terms)
+        add_terms(found, terms)
+        found.type = "TRAILING_STOP" if terms.trail_amount > 0 else found.type
     return found
 
 
-def _add_terms(found: OrderAnswer, terms: Terms) -> None:
+def add_terms(found: Any, terms: Terms) -> None:
+    """Set the fields for these terms, which an order and its updates have under the same names."""
     found.stopPrice = price_text(terms.stop_price) if terms.stop_price > 0 else ""
     found.displayQuantity = terms.display_qty
+    found.displayRange = terms.display_range
     found.minQuantity = terms.min_qty
     found.hidden = bool(terms.instructions & Instruction.HIDDEN)
     found.postOnly = bool(terms.instructions & Instruction.POST_ONLY)
     found.allOrNone = bool(terms.instructions & Instruction.ALL_OR_NONE)
     if terms.trail_amount > 0:
         found.trailAmount = price_text(terms.trail_amount)
-        found.type = "TRAILING_STOP"
     if terms.peg in PEGS.values():
         found.peg = PegType(terms.peg).name
+    if terms.peg_offset:
+        found.pegOffset = money_text(terms.peg_offset)
     if 0 < terms.expire_time_ns < 2**63:
         found.expireTime = time_text(terms.expire_time_ns)
 

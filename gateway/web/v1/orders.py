@@ -16,6 +16,7 @@ from gateway.web.order_entry import NotKnown, Unanswered
 from gateway.web.orders import PENDING, Order
 from gateway.web.trading import Closed, OrderRequest, Trading, no_such_order
 from gateway.web.trading import OrderChange as NewValues
+from gateway.web.v1.account import span_of
 from gateway.web.v1.models import (
     PEGS,
     SELF_TRADES,
@@ -31,6 +32,7 @@ from gateway.web.v1.models import (
     OrderList,
     StatusName,
     Symbol,
+    TimeText,
     answer_of,
 )
 from matching.types import MARKET
@@ -62,12 +64,15 @@ _NONE_GIVEN: Final = tuple(each.default for each in _TERMS)
 """Most orders have no further terms, and one comparison finds that out."""
 
 
-class OrderQuery(Struct, forbid_unknown_fields=True, kw_only=True):
-    """Which orders are listed. OPEN includes partially filled ones. CANCELED means CANCELLED."""
+class OrderQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"}, kw_only=True):
+    """Which orders are listed. OPEN includes partially filled ones. CANCELED means CANCELLED.
+    `from` (included) and `to` (excluded) bound the time of entry."""
 
     status: Literal[StatusName, "CANCELED"] | None = None
     symbol: Symbol | None = None
     clientOrderId: ClientOrderId | None = None
+    from_: TimeText | None = None
+    to: TimeText | None = None
     limit: Annotated[int, Meta(ge=1, le=500)] = 50
     cursor: Annotated[int, Meta(ge=1, le=LAST)] | None = None
 
@@ -145,16 +150,17 @@ class OrderHandlers:
         """GET /v1/orders."""
         query: OrderQuery = call.query
         account = call.identity.user.account
+        span = span_of(query.from_, query.to, query.cursor, query.limit)
         if query.clientOrderId is not None or query.status == "PENDING":
-            found = [each for each in await self._few(account, query) if _fits(each, query)]
+            found = [each for each in await self._few(account, query) if _fits(each, query, span)]
             page = Page(found[: query.limit], False, len(found), not self._trading.entry.is_current)
         else:
             wanted = OrderFilter(_STATUSES[query.status], [query.symbol] if query.symbol else [])
             await self._lookup.check_cursor(account, query.cursor)
-            span = Span(before_seq=query.cursor or LAST, limit=query.limit)
             page = await self._lookup.orders(account, wanted, span)
         cursor = str(page.rows[-1].entered_seq) if page.has_more else None
-        return OrderList([*map(answer_of, page.rows)], cursor, page.total or 0, page.is_stale)
+        total = None if query.from_ or query.to else page.total or 0
+        return OrderList([*map(answer_of, page.rows)], cursor, total, page.is_stale)
 
     async def _few(self, account: str, query: OrderQuery) -> Sequence[Order]:
         """The order with a name, or the pending ones. Other gateways may have pending orders too,
@@ -288,6 +294,7 @@ def _terms_of(asked: NewOrder) -> Terms:
     )
 
 
-def _fits(order: Order, query: OrderQuery) -> bool:
+def _fits(order: Order, query: OrderQuery, span: Span) -> bool:
     is_of_status = query.status is None or order.status in _STATUSES[query.status]
-    return is_of_status and query.symbol in (None, order.symbol)
+    is_in_time = span.after_ns < order.entered_ns < span.until_ns
+    return is_of_status and is_in_time and query.symbol in (None, order.symbol)

@@ -7,7 +7,6 @@ from datetime import date, time, timedelta, tzinfo
 from typing import Final
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from gateway.http.amounts import money_text, parse_time, price_text, time_text
 from gateway.http.endpoint import Call, Route
@@ -77,7 +76,7 @@ class StatementHandlers:
         account = call.identity.user.account
         first = start_of_day(call.query.from_, 0, self._zone)
         end = start_of_day(call.query.to, 1, self._zone)
-        span = span_of(replace(call.query, from_=first, to=end))
+        span = span_of(first, end, call.query.cursor, call.query.limit)
         await self._lookup.check_cursor(account, call.query.cursor)
         reach, page = await self._lookup.statement(account, span)
         return AccountStatement(

@@ -43,7 +43,14 @@ from gateway.web.orders import (
     order_id_of,
 )
 from gateway.web.v1.calls import CallUpdate, call_of
-from gateway.web.v1.models import SIDE_NAMES, STATUS_NAMES, TIME_NAMES, TYPE_NAMES, reason_name
+from gateway.web.v1.models import (
+    SIDE_NAMES,
+    STATUS_NAMES,
+    TIME_NAMES,
+    TYPE_NAMES,
+    add_terms,
+    reason_name,
+)
 from oms.events import Event, EventKind
 from oms.events.table import decode
 from oms.state.users import web_session
@@ -87,6 +94,16 @@ class OrderUpdate(Struct, omit_defaults=True, tag_field="type", tag="ORDER_UPDAT
     timeInForce: str
     session: str = ""
     stopPrice: str = ""
+    trailAmount: str = ""
+    displayQuantity: int = 0
+    displayRange: int = 0
+    minQuantity: int = 0
+    hidden: bool = False
+    postOnly: bool = False
+    allOrNone: bool = False
+    peg: str = ""
+    pegOffset: str = ""
+    expireTime: str = ""
     lastQty: int = 0
     lastPrice: str = ""
     tradeId: str = ""
@@ -162,7 +179,7 @@ def order_update(account: str, seq: int, time_ns: int, event: Event) -> bytes:
     )
     if order.terms:
         terms = as_terms(order.terms)
-        update.stopPrice = price_text(terms.stop_price) if terms.stop_price > 0 else ""
+        add_terms(update, terms)
         update.orderType = "TRAILING_STOP" if terms.trail_amount else update.orderType
     if order.kind in (EXECUTED, BUSTED):
         update.lastQty = order.last_qty
