@@ -148,6 +148,9 @@ class Agent:
     def on_state(self, quote: Quote) -> None:
         """The trading state has changed."""
 
+    def on_reference(self, quote: Quote) -> None:
+        """The last price has changed without a trade, as after a split."""
+
     def quote(self, symbol: str) -> Quote:
         """The latest quote that has reached this agent."""
         floor = self.floor
@@ -159,6 +162,10 @@ class Agent:
     def wake_at(self, time_ns: int, action: Callable[..., None], *arguments: Any) -> None:
         """Call `action(*arguments)` at a time, or at once if the time has passed."""
         self.floor.schedule(time_ns, action, arguments)
+
+    def wake_in(self, seconds: float, action: Callable[..., None], *arguments: Any) -> None:
+        floor = self.floor
+        floor.schedule(floor.now_ns + int(seconds * SECOND_NS) + 1, action, arguments)
 
     def enter(
         self,
@@ -242,7 +249,7 @@ class Floor:
             ticker = self.tickers[symbol]
             ticker.kept_ns = max(ticker.kept_ns, agent.delay_ns)
             ticker.depth = max(ticker.depth, depth)
-            for name in ("on_quote", "on_trade", "on_state"):
+            for name in ("on_quote", "on_trade", "on_state", "on_reference"):
                 if getattr(type(agent), name) is not getattr(Agent, name):
                     listener = agent.delay_ns, getattr(agent, name)
                     self._listeners.setdefault((name, symbol), []).append(listener)
@@ -362,8 +369,8 @@ class Floor:
 
     def set_reference(self, now_ns: int, symbol: str, price: int) -> None:
         """The last price has changed without a trade, as after a split."""
-        if ticker := self.tickers.get(symbol):
-            ticker.set_last(now_ns, price, 0)
+        if (ticker := self.tickers.get(symbol)) and ticker.latest.last != price:
+            self._publish("on_reference", ticker.set_last(now_ns, price, 0))
 
     def _publish(self, name: str, news: Quote | Trade) -> None:
         for delay_ns, action in self._listeners.get((name, news.symbol), ()):

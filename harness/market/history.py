@@ -1,42 +1,53 @@
-"""Trades of a past that no exchange has seen, to fill a chart."""
+"""Trades of a past that no exchange has seen, to fill a chart.
+
+They come from the hidden values directly, without orders or matching, which is some hundred times
+faster. Prices move as in the simulated market, and the number of trades follows its activity.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from heapq import merge
+from random import Random
 from typing import Final
 
-from harness.market.floor import Agent
 from harness.market.messages import SECOND_NS, Trade
-from harness.market.offline import OfflineMarket
-from harness.market.population import populate
+from harness.market.population import LIVE_PACE
+from harness.market.trader import clip_of, usual_clips
+from harness.market.value import HALF_SPREAD, HiddenValue
+from matching.types import BUY, SELL
+from oms.price import HIGHEST_PRICE
 from oms.state.reference_data import Instrument
 
-HISTORY_PACE: Final = 0.01
+_TRADES_PER_S: Final = 1.1
+"""In the simulated market at pace 1."""
+_STEP_S: Final = 3
 
 
-class _Recorder(Agent):
-    def __init__(self, market: OfflineMarket, trades: list[Trade]) -> None:
-        super().__init__(market.floor, "", list(market.floor.tickers))
-        self._trades = trades
-
-    def on_trade(self, trade: Trade) -> None:
-        self._trades.append(trade)
-
-
-def history(instruments: Sequence[Instrument], seed: int, end_ns: int, seconds: int) -> list[Trade]:
+def history(
+    instruments: Sequence[Instrument], seed: int, end_ns: int, seconds: int, pace: float = LIVE_PACE
+) -> list[Trade]:
     """The trades of the `seconds` before `end_ns`, the oldest first. The last trade of each
     instrument is at its reference price."""
-    market = OfflineMarket(instruments, start_ns=end_ns - seconds * SECOND_NS)
-    populate(market.floor, seed, HISTORY_PACE)
-    trades: list[Trade] = []
-    _Recorder(market, trades)
-    market.run(end_ns - 1)
-    last = {trade.symbol: trade.price for trade in trades}
-    rules = {each.symbol: each for each in instruments}
+    start_ns = end_ns - seconds * SECOND_NS
+    return list(merge(*(_trades(each, seed, start_ns, end_ns, pace) for each in instruments)))
 
-    def scaled(trade: Trade) -> Trade:
-        instrument = rules[trade.symbol]
-        ticks = trade.price * instrument.reference_price / last[trade.symbol] / instrument.tick_size
-        return trade._replace(price=max(round(ticks), 1) * instrument.tick_size)
 
-    return list(map(scaled, trades))
+def _trades(
+    instrument: Instrument, seed: int, start_ns: int, end_ns: int, pace: float
+) -> Iterator[Trade]:
+    symbol, _, tick, lot, last_price, _, _ = instrument
+    # With the seed itself, the market that follows would repeat the moves of its past.
+    value = HiddenValue(symbol, last_price, ~seed, start_ns, (), _STEP_S)
+    random, time_ns, past = Random(f"{seed} history {symbol}"), start_ns, []
+    while time_ns < end_ns:
+        value.advance(time_ns)
+        side = random.choice((BUY, SELL))
+        price = value.price * (1 + HALF_SPREAD if side == BUY else 1 - HALF_SPREAD)
+        quantity = max(int(usual_clips(random) * clip_of(instrument)) // lot, 1) * lot
+        past.append((time_ns, quantity, price, side))
+        time_ns += int(random.expovariate(_TRADES_PER_S * pace * value.activity) * SECOND_NS) + 1
+    for time_ns, quantity, price, side in past:
+        ticks = round(price * last_price / past[-1][2] / tick)
+        ticks = max(min(ticks, HIGHEST_PRICE // tick), 1)
+        yield Trade(time_ns, symbol, quantity, ticks * tick, side)

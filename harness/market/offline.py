@@ -344,8 +344,7 @@ class OfflineMarket:
     def _state_changed(self, event: Event) -> None:
         _, _, symbol, _, state, _ = event
         floor, price = self.floor, self.machine.state.listings[symbol].auction_reference
-        if symbol in floor.tickers and floor.tickers[symbol].latest.last != price:
-            floor.set_reference(floor.now_ns, symbol, price)
+        floor.set_reference(floor.now_ns, symbol, price)
         floor.set_state(floor.now_ns, symbol, int(state))
 
     def _band_set(self, event: Event) -> None:

@@ -5,14 +5,20 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
+from harness.market.actors import HaltOperator, Spoofer
 from harness.market.floor import Floor
-from harness.market.scenario import Scenario
-from harness.market.traders import MarketMaker, NoiseTrader
+from harness.market.makers import FleetingQuoter, MarketMaker
+from harness.market.scenario import Kind, Scenario
+from harness.market.takers import MomentumTrader, NoiseTrader, Slicer, ValueTrader
+from harness.market.trader import Setting
 from harness.market.value import HiddenValue
 
 REALISTIC_PACE: Final = 1.0
 """About 25 requests a second in each instrument, as in a busy share."""
 LIVE_PACE: Final = 0.2
+
+_WIDEST_SPREAD: Final = 0.01
+"""The midpoint of a wider spread says little about the price."""
 
 
 class Accounts(NamedTuple):
@@ -36,12 +42,30 @@ def populate(
     accounts: Accounts = ACCOUNTS,
     symbols: Sequence[str] | None = None,
 ) -> Mapping[str, HiddenValue]:
-    """Add the traders of `symbols`, or of all instruments, and return the hidden values. Each value
-    starts at the instrument's present midpoint, or else at its last price."""
-    values = {}
+    """Add the traders of `symbols`, or of all instruments, and return the hidden values.
+
+    Each value starts at the instrument's present midpoint, or else at its last price. `pace`
+    multiplies the rates at which the traders wake. The scenario's times count from now.
+    """
+    assert pace > 0, f"the pace is {pace}"
+    values, now_ns = {}, floor.now_ns
     for symbol in floor.tickers if symbols is None else symbols:
-        price = floor.tickers[symbol].latest.middle
-        value = values[symbol] = HiddenValue(symbol, price, seed, floor.now_ns, scenario)
-        MarketMaker(floor, accounts.makers, symbol, value, f"{seed} maker {symbol}", pace)
-        NoiseTrader(floor, accounts.noise, symbol, value, f"{seed} noise {symbol}", pace)
+        quote = floor.tickers[symbol].latest
+        is_narrow = quote.ask - quote.bid <= _WIDEST_SPREAD * quote.bid
+        price = quote.middle if is_narrow else quote.last
+        value = values[symbol] = HiddenValue(symbol, price, seed, now_ns, scenario)
+        setting = Setting(floor, symbol, value, seed, pace)
+        MarketMaker(setting, accounts.makers, 0)
+        MarketMaker(setting, accounts.makers, 1)
+        FleetingQuoter(setting, accounts.makers)
+        ValueTrader(setting, accounts.value)
+        MomentumTrader(setting, accounts.momentum)
+        NoiseTrader(setting, accounts.noise)
+        Slicer(setting, accounts.slicer)
+        for episode in scenario:
+            if episode.kind is Kind.SPOOFING and episode.concerns(symbol):
+                Spoofer(setting, accounts.slicer, episode, now_ns)
+    for episode in scenario:
+        if episode.kind is Kind.HALT:
+            HaltOperator(floor, list(filter(episode.concerns, values)), episode, now_ns)
     return values

@@ -13,15 +13,17 @@ from typing import Final
 from harness.market.messages import SECOND_NS
 from harness.market.scenario import Episode, Kind, Scenario
 
-VOLATILITY: Final = 0.55e-4
+HALF_SPREAD: Final = 1.4e-4
+"""Half of the usual spread, as a share of the price."""
+VOLATILITY: Final = 0.8e-4
 """Standard deviation of the value's relative change in a second of usual activity."""
 COMMON_SHARE: Final = 0.4
 """The share of the variance, of value and of activity, that all instruments have in common."""
 _MEMORY_S: Final = 5 * 86_400
 """The value returns to its start with this time constant, which bounds it."""
-_JUMP_EVERY_S: Final = 240
-_JUMP_SIZE: Final = 5 * VOLATILITY
-_MOODS: Final = ((6.0, 0.5), (300.0, 0.3))
+_JUMP_EVERY_S: Final = 400
+_JUMP_SIZE: Final = 7 * VOLATILITY
+_MOODS: Final = ((5.0, 0.7), (300.0, 0.35))
 """The logarithm of activity is the sum of two processes: (time constant in s, deviation)."""
 _MOOD_OFFSET: Final = sum(deviation**2 for _, deviation in _MOODS) / 2
 """It makes the mean activity 1."""
@@ -66,10 +68,10 @@ class HiddenValue:
         self._step_s = step_s
         self._episodes = [each for each in scenario if each.concerns(symbol)]
 
-    def rescale(self, factor: float) -> None:
-        """Follow a change of the unit, such as a split."""
-        self._base *= factor
-        self.price *= factor
+    def move_to(self, price: int) -> None:
+        """Continue from another price, such as that after a split."""
+        self._base *= price / self.price
+        self.price = float(price)
 
     def advance(self, now_ns: int) -> None:
         if now_ns < self._next_ns:
