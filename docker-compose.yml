@@ -1,7 +1,8 @@
-# Three nodes, a FIX, an OUCH and a web gateway, the market-data process and the operations page on one network with multicast.
+# Three nodes, a FIX, an OUCH, a web and a market-data gateway, the market-data process and the operations page on one network with multicast.
 #
 #   docker compose up -d --build      (docker-compose 1.29 works as well)
 #   FIX client to 127.0.0.1:9001, SenderCompID CLIENT1 .. CLIENT9, TargetCompID EXCH
+#   FIX market data at 127.0.0.1:9003, SenderCompID MD1 .. MD3, with ResetSeqNumFlag(141)=Y
 #   OUCH client to 127.0.0.1:9101, user OUCH1 .. OUCH9, password "password"
 #   ITCH over SoupBinTCP at 127.0.0.1:5301 and GLIMPSE at 127.0.0.1:5201, user GLIMPS, password "password"
 #   Page at http://localhost:8080 for: docker compose exec node1 exchange users add ann --account ACC1
@@ -51,6 +52,7 @@ services:
       - gateway-ouch-tls:/tls/gateway-ouch-1
       - gateway-web-tls:/tls/gateway-web-1
       - marketdata-tls:/tls/marketdata
+      - gateway-market-data-tls:/tls/gateway-market-data
       - operations-tls:/tls/operations
 
   node1:
@@ -106,6 +108,12 @@ services:
     volumes: ["marketdata:/data", "marketdata-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:8081:8081", "127.0.0.1:5101:5101/udp", "127.0.0.1:5201:5201", "127.0.0.1:5301:5301"]
 
+  gateway-market-data:
+    <<: *process
+    command: [gateway, market-data]
+    volumes: ["gateway-market-data:/data", "gateway-market-data-tls:/etc/exchange/tls:ro", *configuration]
+    ports: ["127.0.0.1:9003:9003", "127.0.0.1:9204:9204"]
+
   operations:
     <<: *process
     command: [operations]
@@ -124,6 +132,7 @@ volumes:
   gateway-ouch:
   gateway-web:
   marketdata:
+  gateway-market-data:
   operations:
   authority:
   node1-tls:
@@ -133,4 +142,5 @@ volumes:
   gateway-ouch-tls:
   gateway-web-tls:
   marketdata-tls:
+  gateway-market-data-tls:
   operations-tls:

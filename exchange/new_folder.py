@@ -16,6 +16,7 @@ from cluster.server.tls import client_name
 from cluster.settings import Address
 from exchange.config.file import FILE_NAME, Config, resolved
 from exchange.config.keys import ConfigError, toml_text
+from exchange.config.members import MarketDataSessionSection
 from exchange.config.process_table import LISTENERS
 from exchange.config.risk import with_us_margin
 from exchange.config.settings import AUTHORITY, MEMBERS, certificate_names
@@ -25,6 +26,7 @@ from marketdata.settings import ITCH, LOOPBACK
 SYMBOLS: Final = "symbols.csv"
 _CASH: Final = 1_000_000
 """Of each sample account."""
+_SUBSCRIBERS: Final = tuple(MarketDataSessionSection(comp_id=f"MD{n}") for n in (1, 2, 3))
 PASSWORDS: Final = "passwords.csv"
 """The members' passwords; exchange.toml has only their hashes."""
 _FIX_PASSWORD_LENGTH: Final = 20
@@ -37,8 +39,8 @@ RETENTIONS: Final[dict[str, object]] = {
 
 def new_config(*, with_pages: bool) -> Config:
     """The settings of a new exchange, in a folder or in containers. They differ from the defaults
-    of the keys, which older files rely on. `with_pages` adds a web gateway, an operations page
-    and the feed over TCP.
+    of the keys, which older files rely on. `with_pages` adds a web gateway, an operations page,
+    the feed over TCP and market data over FIX.
     """
     config = Config()
     pages = replace(
@@ -47,10 +49,13 @@ def new_config(*, with_pages: bool) -> Config:
         web_http=(Address(LOOPBACK, 8091),),
         operations=(Address(LOOPBACK, 8090),),
         itch=ITCH,
+        fix_market_data=(Address(LOOPBACK, 9003),),
+        fix_market_data_http=(Address(LOOPBACK, 9204),),
     )
     return replace(
         config,
         addresses=pages if with_pages else config.addresses,
+        market_data_sessions=_SUBSCRIBERS if with_pages else (),
         # Order dates and trading days must agree.
         fix=replace(config.fix, time_zone=config.trading_day.time_zone),
         risk=with_us_margin(replace(config.risk, enabled=True)),
@@ -145,7 +150,10 @@ def _with_passwords(config: Config) -> tuple[Config, str]:
     glimpse = drawn("GLIMPSE", config.marketdata.glimpse_username)
     marketdata = replace(config.marketdata, glimpse_password_hash=glimpse)
     config = replace(config, fix_sessions=tuple(fix), ouch_users=tuple(ouch), marketdata=marketdata)
-    return config, "".join(lines)
+    subscribers = tuple(
+        replace(one, password_hash=drawn("FIX", one.comp_id)) for one in config.market_data_sessions
+    )
+    return replace(config, market_data_sessions=subscribers), "".join(lines)
 
 
 def _random_text(length: int) -> str:

@@ -112,6 +112,22 @@ def drop_copy_gateway(config: Config, process: Process) -> Factory:
     return _reloadable(config, process, DropCopyGateway, settings.drop_copy_settings)
 
 
+def market_data_gateway(config: Config, process: Process) -> Factory:
+    """Market data over FIX: the sessions are a gateway's, and their content is the feed's."""
+    from gateway.fix.unstored.server import MarketDataGateway
+    from marketdata.fix.follower import FeedFollower
+
+    follower = partial(
+        FeedFollower,
+        node_ids=list(config.node_ids),
+        lines=settings.line_settings(config),
+        silent_after_ms=config.marketdata.silent_after_ms,
+        max_waiting_trades=config.fix.max_backlog_messages,
+    )
+    settings_of = partial(settings.market_data_gateway_settings, number=process.number)
+    return _reloadable(config, process, partial(MarketDataGateway, follower), settings_of)
+
+
 def ouch_gateway(config: Config, process: Process) -> Factory:
     """Order entry over OUCH."""
     from gateway.ouch.server import OuchGateway

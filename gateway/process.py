@@ -140,6 +140,10 @@ class GatewayProcess(ABC, Generic[Settings]):
         """Whether a client has yet to confirm the end of its session."""
         return False
 
+    def _problem(self) -> str:
+        """The protocol's own reason why the process is not ready; "" if there is none."""
+        return ""
+
     def _new_cluster(self, **options: Any) -> ClusterClient:
         """A client with this gateway's name, whose refusal stops the process."""
         settings = self.settings
@@ -293,6 +297,8 @@ class GatewayProcess(ABC, Generic[Settings]):
     async def _readyz(self, request: web.Request) -> web.Response:
         if self._cut_off.reason:
             return web.Response(text=f"cut off: {self._cut_off.reason}\n", status=503)
+        if problem := self._problem():
+            return web.Response(text=f"{problem}\n", status=503)
         state = self._cluster.state if self._cluster is not None else ConnectionState.SEARCHING
         is_ready = state is ConnectionState.READY and self._listener is not None
         return web.Response(

@@ -38,6 +38,11 @@ WITH_WEB = {
 """Changes for an exchange with a web gateway."""
 WITH_ITCH = {"addresses.itch": '"127.0.0.1:5301"'}
 """Changes for an exchange that serves its feed over TCP."""
+WITH_FIX_MARKET_DATA = {
+    "addresses.fix_market_data": '["127.0.0.1:9003"]',
+    "addresses.fix_market_data_http": '["127.0.0.1:9204"]',
+}
+"""Changes for an exchange with a market-data gateway. Its sessions go into `more`."""
 COMMON_CHANGES: dict[str, str] = {}
 """Changes for all local exchanges of this process. The tests set small journal segments here."""
 CLOSE_BEHIND = 50

@@ -27,6 +27,7 @@ LOWEST_SHIFT, HIGHEST_SHIFT = 6_000, 23_500
 """Default ports shifted by these stay below 32768."""
 WEB_PORTS: Final = (8080, 8082, 8090, 8091, 8092)
 """The usual ports of two web gateways and the operations page, which have no defaults."""
+FIX_MARKET_DATA_PORTS: Final = (9003, 9204)
 RESERVED_MAX: Final = 500
 """A process keeps only its latest reservations, so that a long run does not use up all ports."""
 TRIES: Final = 1_000
@@ -52,7 +53,7 @@ def free_port() -> int:
 
 def usual_ports() -> list[int]:
     """The ports of an exchange with base_port 0."""
-    ports = set(WEB_PORTS)
+    ports = {*WEB_PORTS, *FIX_MARKET_DATA_PORTS}
     ports.add(ITCH.port)
     for item in dataclasses.fields(Addresses):
         value = item.default

@@ -15,7 +15,7 @@ from marketdata.bars import SIZES, BarRequest, BarSize, Position, read_bars
 from marketdata.candle_store import CandleStore
 from marketdata.candles import DAY_S
 from marketdata.depth import InstrumentBook
-from marketdata.live_books import LiveBooks, dated
+from marketdata.live_books import LiveBooks
 from marketdata.quotes import (
     MAX_SYMBOLS,
     candle_as_json,
@@ -27,6 +27,7 @@ from marketdata.quotes import (
 from marketdata.trades import Trade
 from oms.price import format_price
 from oms.state.adjustments import Adjustment, AdjustmentKind
+from protocols.itch50 import dated
 
 DEFAULT_BARS: Final = 1_000
 MAX_BARS: Final = 10_000

@@ -119,9 +119,12 @@ class InstrumentBook:
         sign = -1 if side is SideCode.BUY else 1
         return sorted(found, key=lambda order: sign * order.price)  # the sort is stable
 
+    def levels(self, side: str, depth: int | None) -> list[tuple[int, int, int]]:
+        """The best levels of a side (B or S) as plain tuples, which are faster to build."""
+        return self._orders.levels(side_key(self.stock_locate, side), depth)
+
     def _side(self, code: SideCode, depth: int | None) -> list[PriceLevel]:
-        levels = self._orders.levels(side_key(self.stock_locate, code), depth)
-        return list(map(PriceLevel._make, levels))
+        return list(map(PriceLevel._make, self.levels(code, depth)))
 
     def trades(self, limit: int | None = None) -> list[TradePrint]:
         """Recent trades, newest first; at most `limit`, or all that are kept for None."""

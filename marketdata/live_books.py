@@ -1,10 +1,8 @@
 """LiveBooks: the books and the message store of the market-data process, kept current.
 
 It loads the current books from a node and continues with the next message, however long the
-history. It requests missing messages from the leader first and then from each node, because after a
-failover the new leader may not yet have applied what the old one published. If no node knows the
-messages that a datagram announced, the leader's position is authoritative. Changes that the feed
-does not report come from the nodes, too (instrument_facts.py).
+history. It requests missing messages from the nodes (gap_filler.py). Changes that the feed does not
+report come from the nodes, too (instrument_facts.py).
 
 An inconsistent feed is a bug: the books stop, and `on_failure` receives a FeedError.
 """
@@ -24,6 +22,7 @@ from marketdata.candle_retention import expire_candles
 from marketdata.candle_store import file_name
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.feed import FeedDates
+from marketdata.gap_filler import GapFiller
 from marketdata.history import TradeHistory
 from marketdata.instrument_facts import awaiting_page, take_page
 from marketdata.message_store import MessageStore
@@ -31,7 +30,7 @@ from marketdata.nodes import Nodes
 from marketdata.publisher import MAX_QUERY_MESSAGES
 from marketdata.receiver import FeedReceiver
 from marketdata.settings import MarketDataSettings
-from protocols.itch50 import NS_PER_DAY, ItchError
+from protocols.itch50 import NS_PER_DAY, ItchError, dated
 
 POSITION_INTERVAL_S = 1.0
 REVISION_INTERVAL_S = 0.25
@@ -41,11 +40,6 @@ BUSY_SHARE = 0.1
 """Maximum share of the time spent fetching messages from before this process started."""
 
 log = logging.getLogger(__name__)
-
-
-def dated(timestamp: int, near_ns: int) -> int:
-    """The time nearest to `near_ns` (since 1970) with this time of day (ns since midnight UTC)."""
-    return (near_ns - timestamp + NS_PER_DAY // 2) // NS_PER_DAY * NS_PER_DAY + timestamp
 
 
 class Follower(Protocol):
@@ -76,10 +70,11 @@ class LiveBooks:
         )
         self.followers: list[Follower] = []
         self.nodes = Nodes(cluster, sorted(settings.nodes), session)
-        self.receiver = FeedReceiver(
+        filler = GapFiller(self.nodes, self._spawn)
+        self.receiver: FeedReceiver = FeedReceiver(
             settings.lines,
             on_messages=self._apply,
-            request=self._on_missing,
+            request=lambda *missing: filler.request(self.receiver, *missing),
             hold=True,
             joins=True,
             on_gap=self._skip,
@@ -96,7 +91,6 @@ class LiveBooks:
         self._applied_ns = 0
         """When the last message was applied, by a node's clock."""
         self._tasks: set[asyncio.Task[None]] = set()
-        self._filling = False
         self._restatements = 0
         self._older_s = 0.0
         """When older messages may be fetched again."""
@@ -183,30 +177,6 @@ class LiveBooks:
         self.depth.continue_at(gap.resumed)
         for follower in self.followers:
             follower.on_gap(gap)
-
-    def _on_missing(self, first: int, count: int, attempt: int) -> None:
-        """Query the nodes, one query at a time; the receiver repeats while the gap lasts."""
-        if (gap := self.nodes.gaps.around(first - 1)) is not None:
-            self.receiver.stop_as_lost(gap.kept + 1)
-        elif (resumed := self.nodes.gaps.number_after(first - 1)) != first:
-            self.receiver.pass_gap(resumed)
-        elif not self._filling:
-            self._filling = True
-            self._spawn(self._fill(first, count, attempt))
-
-    async def _fill(self, first: int, count: int, attempt: int) -> None:
-        turns = [None, *self.nodes.ids]  # the leader, then each node
-        try:
-            messages = await self.nodes.messages(first, count, turns[(attempt - 1) % len(turns)])
-            known_nowhere = messages == [] and attempt >= len(turns)
-            position = await self.nodes.position() if known_nowhere else None
-        finally:
-            self._filling = False
-        if messages:
-            self.receiver.fill(first, messages)
-        elif position is not None:
-            log.warning("message %d is missing and the leader is at %d", first, position)
-            self.receiver.confirm_position(position)
 
     async def _follow_nodes(self) -> None:
         """Load the books from a node, then poll the nodes' position while the lines are silent.

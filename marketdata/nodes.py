@@ -13,6 +13,7 @@ from cluster.client import ClusterClient
 from cluster.gaps import Gap, Gaps
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.feed import DatedMessage
+from marketdata.instrument_details import DetailsPage
 from marketdata.instrument_facts import FactsPage
 from marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
 from marketdata.snapshot_pieces import BooksFromPieces, Piece
@@ -90,6 +91,11 @@ class Nodes:
         """The facts about the instruments from index `first` on."""
         page: FactsPage | None = await self._ask(["facts", first], FactsPage)
         return page
+
+    async def details(self, page: int) -> DetailsPage | None:
+        """A page of the details of instruments."""
+        found: DetailsPage | None = await self._ask(["details", page], DetailsPage)
+        return found
 
     async def messages(
         self, first: int, count: int, node_id: int | None = None, timeout_s: float = QUERY_TIMEOUT_S

@@ -25,6 +25,7 @@ from typing import Any
 from cluster.interface import AppliedBatch, NodeRole
 from cluster.settings import Address
 from marketdata.feed import ItchFeed
+from marketdata.instrument_details import details_page
 from marketdata.instrument_facts import facts_page
 from marketdata.message_store import MessageStore
 from marketdata.settings import FeedSettings
@@ -81,6 +82,7 @@ class ItchPublisher:
     * ["dates", first] -> the next message number, this node's time in ns since 1970, and the
       marketdata.feed.DatedMessages for the messages from `first` on
     * ["facts", first] -> a marketdata.instrument_facts.FactsPage
+    * ["details", page] -> a marketdata.instrument_details.DetailsPage
     * ["revision"] -> a number that changes when those facts may have changed without a message
     * ["position"] -> the next message number
     * ["status"] -> a dict of counts
@@ -174,6 +176,8 @@ class ItchPublisher:
                 return self._snapshots.read(key, state, next_number, time.monotonic(), timestamp)
             case ["facts", int(first)] if 0 <= first <= len(state.listings):
                 return facts_page(state, first, self.feed.next_sequence_number)
+            case ["details", int(page)] if 0 <= page <= len(state.listings):
+                return details_page(state, page, self.feed.next_sequence_number)
             case ["revision"]:
                 return self._first_revision + self.feed.revisions
             case ["dates", int(first)]:
@@ -186,8 +190,8 @@ class ItchPublisher:
         # The text omits the request, because repr raises on deeply nested arrays.
         raise ValueError(
             "no such query; supported are ['messages', session, first, count], ['books', "
-            "session, key], ['dates', first], ['facts', first], ['revision'], ['position'], "
-            "['status']"
+            "session, key], ['dates', first], ['facts', first], ['details', page], ['revision'], "
+            "['position'], ['status']"
         )
 
     def day_files(self) -> tuple[Path, list[tuple[str, int]]]:

@@ -1,7 +1,8 @@
 """FIX.4.2: the layouts and enumerations of the messages that we support.
 
-The notation is that of protocols/fix_tables.py. Layouts are complete, with the one addition of the
-self-trade tags (2362, 2964, 7928, 8000) that orders may carry in any version.
+The notation is that of protocols/fix_tables.py. Layouts are complete but for underlyings, which no
+share has. The one addition are the self-trade tags (2362, 2964, 7928, 8000) that orders may carry
+in any version.
 Source: FIX 4.2 with errata of 2001-05-01.
 """
 
@@ -38,8 +39,11 @@ _TERMS: Final = """109 76 1 63 64 18 110 111 38 152 44 99 15 376 377 59 168 432 
     120 58 354 355 193 192 77 210 211 388 389 439 440"""
 _ORDER: Final = f"""11! 21! 55! {_INSTRUMENT} 54! 60! 40! {_TERMS}
     78(79 80) 100 386(336) 114 121 203 204 {SELF_TRADE} {SELF_TRADE_ALIASES}"""
-_MD_ENTRY: Final = f"""269! 270! 15 271 272 273 274 275 336 276 277 282 283 284 286 59 432 126 110
-    18 287 37 299 288 289 346 290 {TEXT}"""
+_MD_TERMS: Final = """15 271 272 273 274 275 336 276 277 282 283 284 286 59 432 126 110
+    18 287 37 299 288 289 346 290"""
+_MD_ENTRY: Final = f"269! 270! {_MD_TERMS} {TEXT}"
+MD_UPDATE: Final = "279! 285 269 278 280 55"
+"""The first fields of an entry of an incremental refresh."""
 
 _MESSAGES: Final[dict[str, str]] = {
     **SESSION_MESSAGES,
@@ -53,7 +57,10 @@ _MESSAGES: Final[dict[str, str]] = {
     "9": f"37! 198 11! 41! 39! 109 76 66 1 60 434! 102 {TEXT}",
     "V": f"262! 263! 264! 265 266 267!(269!) 146!(55! {_INSTRUMENT} 336)",
     "W": f"262 55! {_INSTRUMENT} 291 292 387 268!({_MD_ENTRY})",
+    "X": f"262 268!({MD_UPDATE} {_INSTRUMENT} 291 292 270 {_MD_TERMS} 387 {TEXT})",
     "Y": f"262! 281 {TEXT}",
+    "c": f"320! 321! 55 {_INSTRUMENT} 15 {TEXT} 336",
+    "d": f"320! 322! 323 393! 55 {_INSTRUMENT} 15 336 {TEXT}",
     "e": f"324! 55! {_INSTRUMENT} 15 263! 336",
     "f": f"324 55! {_INSTRUMENT} 15 336 325 326 291 292 327 328 329 330 331 332 333 31 60 334",
     "g": "335! 336 338 339 263!",
@@ -92,8 +99,12 @@ ENUMERATIONS: Final[dict[int, str]] = {
     274: "0 1 2 3",
     276: "A B C D E F G H I",
     277: "A B C D E F G H I J K L M N",
+    279: "0 1 2",
     281: "0 1 2 3 4 5 6 7 8",
+    285: "0 1",
     286: "0 1 2",
+    321: "0 1 2 3",
+    323: "1 2 3 4 5 6",
     326: "1 2 3 4 5 6 7 8 9 10 12 13 14 15 16 17 18 19 20",
     327: "D E I M P X",
     334: "1 2 3",

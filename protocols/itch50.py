@@ -159,6 +159,11 @@ def timestamp_of(data: bytes) -> int:
     return int.from_bytes(data[5:11])
 
 
+def dated(timestamp: int, near_ns: int) -> int:
+    """The time nearest to `near_ns` (since 1970) with this time of day (ns since midnight UTC)."""
+    return (near_ns - timestamp + NS_PER_DAY // 2) // NS_PER_DAY * NS_PER_DAY + timestamp
+
+
 def stock_locate_of(data: bytes) -> int:
     """The stock locate of a message, 0 when it concerns no single instrument."""
     return int.from_bytes(data[1:3])

@@ -94,6 +94,7 @@ async def _sessions(config: Config) -> dict[str, dict[str, Any]]:
     fix_http, ouch_http = config.addresses.fix_http, config.addresses.ouch_http
     if config.drop_copy_sessions:
         fix_http = (*fix_http, config.addresses.drop_copy_http)
+    fix_http = (*fix_http, *config.addresses.fix_market_data_http)
     asked = (*fix_http, *ouch_http)
     requests = (get_json(address, "/sessions") for address in asked)
     answers = await asyncio.gather(*requests, return_exceptions=True)

@@ -16,13 +16,21 @@ from cluster.server.tls import is_open_to_others
 from cluster.settings import Address
 from exchange.config.file import LISTS, TABLES, Config, is_loopback
 from exchange.config.keys import ConfigError, keys_of, several
-from exchange.config.process_table import MARKET_DATA, OPERATIONS, OPERATORS_HTTP, OUCH, Process
+from exchange.config.process_table import (
+    FIX_MARKET_DATA,
+    MARKET_DATA,
+    OPERATIONS,
+    OPERATORS_HTTP,
+    OUCH,
+    Process,
+)
 from exchange.config.settings import clients_of, listener_tls, tls_settings
 from gateway.fix.session_layer.settings import FixClientSettings
 from gateway.ouch.settings import OuchUserSettings
 from protocols.soupbintcp import normalized_credential
 
 _BETWEEN_PROCESSES: Final = ("node_raft", "node_client")
+_WITHOUT_ORDERS: Final = (MARKET_DATA, FIX_MARKET_DATA, OPERATIONS)
 _KNOWN_PASSWORD: Final = OuchUserSettings().password
 """The default password of OUCH and GLIMPSE clients."""
 
@@ -127,7 +135,7 @@ def _at_client_port(config: Config, server: _Server) -> Iterator[Finding]:
         return
     tls = listener_tls(config, kind)
     if server.is_in_network and tls is None:
-        crossing = "passwords" if kind in (MARKET_DATA, OPERATIONS) else "passwords and orders"
+        crossing = "passwords" if kind in _WITHOUT_ORDERS else "passwords and orders"
         yield Finding(
             f"{crossing} cross the network in clear on {server}: set "
             f"{kind.listener}certificate and {kind.listener}key",

@@ -82,6 +82,7 @@ class Config:
     accounts: tuple[members.AccountSection, ...] = members.DEFAULT_ACCOUNTS
     fix_sessions: tuple[FixSessionSettings, ...] = members.DEFAULT_FIX_SESSIONS
     drop_copy_sessions: tuple[members.DropCopySessionSection, ...] = ()
+    market_data_sessions: tuple[members.MarketDataSessionSection, ...] = ()
     ouch_users: tuple[OuchUserSettings, ...] = members.DEFAULT_OUCH_USERS
     fees: tuple[FeeSection, ...] = ()
     source: Annotated[Path | None, NO_KEY] = None
@@ -155,7 +156,7 @@ class Config:
         found = self.processes(kind)
         if 1 <= number <= len(found):
             return found[number - 1]
-        if not found and not kind.clients:
+        if not found and kind.runs_without_clients:
             example = ", ".join(
                 f'{key} = ["127.0.0.1:{port}"]' for port, key in enumerate(kind.ports, 8090)
             )
@@ -190,6 +191,7 @@ LISTS: dict[str, tuple[type[Any], str]] = {
     "accounts": (members.AccountSection, "account"),
     "fix_sessions": (FixSessionSettings, "comp_id"),
     "drop_copy_sessions": (members.DropCopySessionSection, "comp_id"),
+    "market_data_sessions": (members.MarketDataSessionSection, "comp_id"),
     "ouch_users": (OuchUserSettings, "username"),
     "fees": (FeeSection, "tier"),
 }
@@ -422,6 +424,11 @@ def _check_clients(config: Config) -> None:
                 if name.startswith(web_session("")):
                     problem = f"{name!r} is not the web session of an account in [[accounts]]"
                 raise ConfigError(f"{where}.sessions", problem, f'["{min(sessions)}"]')
+    taken = {*sessions, *config.by_name("drop_copy_sessions")}
+    for name in config.by_name("market_data_sessions"):
+        if name in taken:
+            problem = "a trading or drop copy session has the same name"
+            raise ConfigError(f"market_data_sessions.{name}", problem, "MD1")
     for kind in PROCESSES:
         authority = f"{kind.listener}client_authority"
         for name, client in config.by_name(kind.clients).items():

@@ -1,4 +1,4 @@
-"""The declarations of the lists in exchange.toml: instruments, accounts and drop copies.
+"""The declarations of the lists in exchange.toml: instruments, accounts, and clients that read.
 
 The gateways declare the clients that trade, in their settings.py.
 """
@@ -10,9 +10,9 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from cluster.settings import BY_NAME, Text
+from cluster.settings import BY_NAME, NO_KEY, Text
 from exchange.config.keys import LABEL, NAMES, PRICE, SYMBOL
-from gateway.fix.session_layer.settings import FixClientSettings, FixSessionSettings
+from gateway.fix.session_layer.settings import FixClientSettings, FixSessionSettings, FixVersion
 from gateway.ouch.settings import OuchUserSettings
 from gateway.settings import ACCOUNT
 from oms.accounts.limits import AccountType
@@ -87,6 +87,16 @@ class DropCopySessionSection(FixClientSettings):
     firms: Annotated[tuple[str, ...], NAMES] = ()
     """Firms whose reports it reads: all sessions of their accounts, the web's included. With
     `firms`, an empty `sessions` adds nothing."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MarketDataSessionSection(FixClientSettings):
+    """FIX clients that subscribe to market data at addresses.fix_market_data, and send no
+    orders."""
+
+    version: Annotated[FixVersion, NO_KEY] = FixVersion.FIX_4_4
+    max_messages_per_s: Annotated[int, Meta(ge=0, le=1_000_000, examples=[100])] = 0
+    """Requests that the session may send per second; 0: no limit."""
 
 
 DEFAULT_NAMES = {

@@ -164,6 +164,17 @@ MARKET_DATA: Final = ProcessKind(
     optional_ports=("itch",),
     has_public_http=True,
 )
+FIX_MARKET_DATA: Final = ProcessKind(
+    verb="gateway market-data",
+    title="a market-data gateway",
+    task="subscriptions to books and trades over FIX",
+    service="exchange.wiring:market_data_gateway",
+    ports=("fix_market_data", "fix_market_data_http"),
+    client_id="fix.market_data_id",
+    role=Role.READER,
+    listener="fix.tls_",
+    clients="market_data_sessions",
+)
 OPERATIONS: Final = ProcessKind(
     verb="operations",
     title="the operations page",
@@ -175,7 +186,7 @@ OPERATIONS: Final = ProcessKind(
     listener="operations.tls_",
     has_public_http=True,
 )
-PROCESSES: Final = (NODE, FIX, OUCH, WEB, DROP_COPY, MARKET_DATA, OPERATIONS)
+PROCESSES: Final = (NODE, FIX, OUCH, WEB, DROP_COPY, MARKET_DATA, FIX_MARKET_DATA, OPERATIONS)
 """In the order in which they are started."""
 
 LISTENERS: Final = tuple(dict.fromkeys(kind.listener for kind in PROCESSES if kind.listener))

@@ -52,9 +52,9 @@ class Addresses:
     """Host every TCP port is bound to; "" means the host of its address below. Containers set
     "0.0.0.0"."""
     monitoring_bind_host: Annotated[str, Text(255, "127.0.0.1", may_be_empty=True)] = ""
-    """Host that the pages for operators (node_http, fix_http, drop_copy_http, ouch_http, web_http)
-    are bound to; "" means the same as other ports. The pages show the addresses and message counts
-    of members."""
+    """Host that the pages for operators (node_http, fix_http, drop_copy_http,
+    fix_market_data_http, ouch_http, web_http) are bound to; "" means the same as other ports. The
+    pages show the addresses and message counts of members."""
     monitoring_hosts: Annotated[tuple[str, ...], keys.HOST_NAMES] = ()
     """Further host names that the HTTP servers accept, such as that of a proxy. IP addresses, names
     without a dot and the hosts in this table need no entry. Other names are refused, which protects
@@ -73,6 +73,11 @@ class Addresses:
     """FIX drop copy; its gateway is started when there are [[drop_copy_sessions]]."""
     drop_copy_http: Address = Address(LOOPBACK, 9203)
     """HTTP of the drop copy gateway."""
+    fix_market_data: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
+    """Market data over FIX, an address per gateway; [] starts none. Each of
+    [[market_data_sessions]] may log on at any of them. `exchange init` writes "127.0.0.1:9003"."""
+    fix_market_data_http: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
+    """HTTP of the market-data gateways."""
     ouch: Annotated[tuple[Address, ...], keys.GATEWAYS] = (Address(LOOPBACK, 9101),)
     """OUCH order entry, an address per gateway; any user may log in at any of them."""
     ouch_http: Annotated[tuple[Address, ...], keys.GATEWAYS] = (Address(LOOPBACK, 9202),)
@@ -138,13 +143,16 @@ class Tls:
 
 @dataclass(frozen=True)
 class Fix(FixSettings):
-    """FIX order entry and drop copies."""
+    """FIX order entry, drop copies and market data."""
 
     gateway_id: Annotated[str, Text(20, "fix-1")] = "fix-1"
     """Name under which the first gateway connects to the nodes; the second has -2 at its end:
     fix-2."""
     drop_copy_id: Annotated[str, Text(20, "drop-copy")] = "drop-copy"
     """Name under which the drop copy gateway connects to the nodes."""
+    market_data_id: Annotated[str, Text(16, "fix-md")] = "fix-md"
+    """Name under which the first market-data gateway connects to the nodes; the second has -2 at
+    its end."""
     comp_id: Annotated[str, COMP_ID] = "EXCH"
     """CompID of the exchange: TargetCompID(56) of clients."""
     tls_certificate: Path | None = None

@@ -78,6 +78,8 @@ def first_grants(config: Config) -> dict[str, Grant]:
             served = clients_of(config, process)
             if process.kind is kinds.DROP_COPY:
                 served = {name: one for one in served.values() for name in config.copied_by(one)}
+            elif process.kind is kinds.FIX_MARKET_DATA:
+                served = {}  # its clients are no trading sessions
             grants[process.client_id] = Grant(process.kind.role, tuple(served))
     return grants
 
@@ -154,7 +156,8 @@ def trading_days(config: Config) -> TradingDays | None:
     day = config.trading_day
     if not day.enabled:
         return None
-    readers = (config.marketdata.client_id, config.fix.drop_copy_id)
+    subscribed = (each.client_id for each in config.places(kinds.FIX_MARKET_DATA))
+    readers = (config.marketdata.client_id, config.fix.drop_copy_id, *subscribed)
     # A due phase waits for the next tick.
     outage_ms = OUTAGE_S * 1_000 + config.cluster.clock_tick_ms
     return TradingDays(
@@ -225,6 +228,15 @@ def drop_copy_settings(config: Config) -> FixGatewaySettings:
         for name, item in config.by_name("drop_copy_sessions").items()
     }
     return _fix_gateway(config, config.places(kinds.DROP_COPY)[0], sessions=readers)
+
+
+def market_data_gateway_settings(config: Config, number: int = 1) -> FixGatewaySettings:
+    """Settings of one market-data gateway. Raises ConfigError for one that is not configured."""
+    sessions = {
+        name: FixSessionSettings(**_same(FixSessionSettings, item))
+        for name, item in config.by_name("market_data_sessions").items()
+    }
+    return _fix_gateway(config, config.process(kinds.FIX_MARKET_DATA, number), sessions=sessions)
 
 
 def ouch_gateway_settings(config: Config, number: int) -> OuchGatewaySettings:

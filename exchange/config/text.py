@@ -64,11 +64,13 @@ _SHOWN: Final[dict[str, dict[str, str]]] = {
         "max_order_value": "price in 1/10,000 times quantity",
     },
     "fix_sessions": {"comp_id": "SenderCompID(49) of the client", "account": ""},
+    "market_data_sessions": {"comp_id": "subscribes to market data over FIX"},
     "ouch_users": {"username": "", "password": "in clear: only for tests", "account": ""},
 }
 """The keys in the file and their comments, by table; of a list, those of its first member."""
 _RETENTIONS: Final = {
     "kept_days": "for which sent messages can be resent; 0: no limit",
+    "fix_market_data": "books and trades over FIX",
     "intraday_candle_days": "for which candles below a day are kept; 0: no limit",
 }
 """Comments of keys that are written only for a new exchange."""

@@ -10,18 +10,17 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Container
 from dataclasses import dataclass, field
-from typing import Annotated, Final
+from typing import Annotated, Final, Generic, Protocol, TypeVar
 
 from cluster.server.admission.addresses import objection
 from cluster.server.admission.password_checks import RIGHT, WRONG, PasswordChecks
 from cluster.server.admission.passwords import PasswordHash
 from cluster.server.connection_slots import eviction_candidate
 from cluster.server.limited_log import LimitedLog
-from gateway.fix.client_session import ClientSession
 from gateway.fix.connection import Connection
 from gateway.fix.session_layer.logon import password_of
-from gateway.fix.session_layer.session import LOGON, Traffic
-from gateway.fix.session_layer.settings import FixGatewaySettings
+from gateway.fix.session_layer.session import LOGON, FixSession, Traffic
+from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from protocols.fix import NS_PER_SECOND, FixMessage
 from protocols.fix_validation import printable
 
@@ -31,8 +30,8 @@ _of_strangers = LimitedLog(logging.getLogger(__name__))
 
 
 @dataclass(slots=True)
-class Counters(Traffic):
-    """Totals since the start of the process."""
+class ConnectionCounters(Traffic):
+    """Totals of every FIX port since the start of the process."""
 
     connections: Annotated[int, "TCP connections accepted"] = 0
     connections_refused: Annotated[
@@ -40,6 +39,12 @@ class Counters(Traffic):
     ] = 0
     logons: Annotated[int, "Sessions opened"] = 0
     disconnects: Annotated[int, "Session connections that ended for any reason"] = 0
+
+
+@dataclass(slots=True)
+class Counters(ConnectionCounters):
+    """Those of order entry and drop copies."""
+
     commands: Annotated[int, "Messages that became commands"] = 0
     compiled_in: Annotated[int, "Messages that the compiled core turned into commands"] = 0
     compiled_out: Annotated[int, "Reports that the compiled core wrote"] = 0
@@ -54,21 +59,35 @@ class Counters(Traffic):
     ] = 0
 
 
-def _password_of(session: ClientSession) -> PasswordHash | str | None:
+class Admitted(Protocol):
+    """A configured client, with its connection if it has one."""
+
+    settings: FixSessionSettings
+    connection: Connection | None
+    fix: FixSession
+
+    def detach_leaving(self) -> None:
+        """Detach the connection on which the session ended."""
+
+
+Session = TypeVar("Session", bound=Admitted)
+
+
+def _password_of(session: Admitted) -> PasswordHash | str | None:
     """The stored password or hash; None: the password is not checked."""
     return session.settings.password_hash or session.settings.password or None
 
 
 @dataclass(eq=False)
-class ConnectionAdmission:
+class ConnectionAdmission(Generic[Session]):
     """All connections of the gateway, with a session or without; at most `max_connections`. A
     reload replaces `settings`."""
 
     settings: FixGatewaySettings
-    _sessions: dict[str, ClientSession]
+    _sessions: dict[str, Session]
     _removed: Container[str]
     _passwords: PasswordChecks
-    _counters: Counters
+    _counters: ConnectionCounters
     _clock_ns: Callable[[], int]
     connections: dict[Connection, None] = field(default_factory=dict)
 
@@ -96,9 +115,7 @@ class ConnectionAdmission:
         self.connections.pop(connection, None)
         self._passwords.forget(connection)
 
-    def admit(
-        self, connection: Connection, message: FixMessage, now_ns: int
-    ) -> ClientSession | None:
+    def admit(self, connection: Connection, message: FixMessage, now_ns: int) -> Session | None:
         """Bind a connection to its session. The first message must be a Logon of a client that is
         not connected. Returns None if it is refused, or while its password is being checked: then
         call it again later."""
@@ -129,9 +146,7 @@ class ConnectionAdmission:
         session.connection = connection
         return session
 
-    def _why_not(
-        self, connection: Connection, session: ClientSession | None, message: FixMessage
-    ) -> str:
+    def _why_not(self, connection: Connection, session: Session | None, message: FixMessage) -> str:
         """The reason to refuse a Logon before its password is checked, or ""."""
         comp_id, target = message.get(49) or "", message.get(56) or ""
         is_for_us = target == self.settings.sender_comp_id

@@ -42,7 +42,7 @@ BOOKS = Address("127.0.0.1", 8081)
 GLIMPSE, ITCH = Address("127.0.0.1", 5201), Address("127.0.0.1", 5301)
 NODE_HTTP = {number: Address("127.0.0.1", 7200 + number) for number in (1, 2, 3)}
 LONGEST_GAP_S = 2.0
-SERVICES = (*NODES, "gateway-fix", "gateway-ouch", "marketdata")
+SERVICES = (*NODES, "gateway-fix", "gateway-ouch", "gateway-market-data", "marketdata")
 CLIENTS = 4
 FAULTS = {"killed": Killed, "paused": Paused, "cut off from the network": CutOff}
 
@@ -205,6 +205,7 @@ def test_gateways_have_their_own_certificate_only(containers: Containers) -> Non
         "gateway-fix": {"ca.pem", *pair("client-fix-1")},
         "gateway-ouch": {"ca.pem", *pair("client-ouch-1")},
         "marketdata": {"ca.pem", *pair("client-md-1")},
+        "gateway-market-data": {"ca.pem", *pair("client-fix-md")},
     }
 
 

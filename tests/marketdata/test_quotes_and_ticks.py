@@ -17,12 +17,11 @@ from order_flow import START_NS, SYMBOLS
 from cluster.server.websockets import TOO_SLOW
 from harness.deadlines import scaled
 from marketdata import history, ticks
-from marketdata.live_books import dated
 from marketdata.quotes import time_text
 from marketdata.server import MarketDataServer
 from oms.events import EventKind, Liquidity, OrderExecuted
 from oms.price import format_price
-from protocols.itch50 import NS_PER_DAY
+from protocols.itch50 import NS_PER_DAY, dated
 
 
 async def get(server: MarketDataServer, path: str) -> tuple[int, Any]:

@@ -1,0 +1,1 @@
+"""A FIX acceptor that stores nothing, for market data."""

@@ -1,0 +1,150 @@
+"""A session that lasts for one connection and keeps no message."""
+
+from __future__ import annotations
+
+import socket
+from asyncio import BaseTransport
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from gateway.fix.application.requests import business_reject
+from gateway.fix.connection import Connection
+from gateway.fix.session_layer.session import FixSession, Role, Traffic
+from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
+from gateway.fix.session_layer.store import StoredMessage
+from protocols.fix import FixMessage, format_utc_timestamp
+from protocols.fix_application import Conversation
+
+UNSENT_BYTES: Final = 32 << 10
+"""Unsent bytes in the kernel, and again in the process, above which a client has no room. Larger
+buffers would only hold older states of the books."""
+
+
+class NoStore:
+    """A MessageStore that keeps messages until they are written. A resend finds none, so the
+    session answers with one gap fill."""
+
+    def __init__(self) -> None:
+        self.next_out = 1
+        self.was_asked_again = False
+        self.unwritten: list[bytes] = []
+
+    @property
+    def oldest_seq(self) -> int:
+        return self.next_out
+
+    def append_sent(
+        self, seq: int, frame: bytes, *, event_seq: int, answered_seq: int, is_admin: bool
+    ) -> None:
+        self.unwritten.append(frame)
+        self.next_out = seq + 1
+
+    def read_sent(self, first_seq: int, last_seq: int) -> Iterator[StoredMessage]:
+        """The ends of the range, as messages that are never resent."""
+        self.was_asked_again = True
+        return (StoredMessage(seq, True, b"") for seq in (first_seq, last_seq))
+
+    def read_frames(self, first_seq: int, last_seq: int) -> bytes:
+        first_unwritten = self.next_out - len(self.unwritten)
+        assert first_seq >= first_unwritten, f"message {first_seq} was written already"
+        return b"".join(
+            self.unwritten[first_seq - first_unwritten : last_seq - first_unwritten + 1]
+        )
+
+
+class Login:
+    """A client of the configuration. `fix` is the session of its connection, or of its next one."""
+
+    def __init__(
+        self, settings: FixSessionSettings, gateway: FixGatewaySettings, traffic: Traffic
+    ) -> None:
+        self.settings = settings
+        self.connection: Connection | None = None
+        self._gateway = gateway
+        self._traffic = traffic
+        self.renew()
+
+    def renew(self) -> None:
+        """Prepare for the next connection, whose numbers start at 1."""
+        self.connection = None
+        self.store = NoStore()
+        self.fix = FixSession(
+            Role.ACCEPTOR,
+            self._gateway.sender_comp_id,
+            self.settings.comp_id,
+            self.store,
+            self._traffic,
+            max_messages_per_s=self.settings.max_messages_per_s,
+            settings=self._gateway,
+        )
+
+    def detach_leaving(self) -> None:
+        """An earlier connection has a session of its own, so it can stay."""
+
+
+class UnstoredConnection(Connection):
+    """Writes each message at once. Its application stops sending while there is no room."""
+
+    client: Client | None = None
+
+    def connection_made(self, transport: BaseTransport) -> None:
+        if (connected := transport.get_extra_info("socket")) is not None:
+            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES)
+        super().connection_made(transport)
+
+    def pause_writing(self) -> None:
+        if self.client is not None:
+            self.client.has_room = False
+
+    def resume_writing(self) -> None:
+        if (client := self.client) is not None:
+            client.has_room = True
+            if client.conversation is not None:
+                client.conversation.on_room()
+        self._read_later()  # requests may have waited, too
+
+    def flush(self, now_ns: int) -> None:
+        session, client, transport = self.session, self.client, self.transport
+        if session is None or client is None or transport is None or transport.is_closing():
+            return
+        while data := session.data_to_send(now_ns):
+            transport.write(data)
+        store = client.store
+        store.unwritten.clear()
+        if store.was_asked_again:
+            store.was_asked_again = False
+            if client.conversation is not None:
+                client.conversation.on_loss()
+
+
+class Client:
+    """One connection with its session. Implements protocols.fix_application.Peer."""
+
+    def __init__(
+        self,
+        login: Login,
+        connection: UnstoredConnection,
+        clock_ns: Callable[[], int],
+        log_out: Callable[[Client, str], None],
+    ) -> None:
+        self.login = login
+        self.connection = connection
+        self.fix = login.fix
+        self.store = login.store
+        self.dictionary = login.fix.dictionary
+        self.has_room = True
+        self.conversation: Conversation | None = None
+        """None before the Logon is answered, and after the end of the session."""
+        self.send = login.fix.send
+        self._clock_ns = clock_ns
+        self._log_out = log_out
+
+    def flush(self) -> None:
+        self.connection.flush(self._clock_ns())
+
+    def reject(self, message: FixMessage, seq: int, reason: int, text: str) -> None:
+        msg_type, body = business_reject(message, seq, reason, text)
+        self.fix.send(msg_type, body, format_utc_timestamp(self._clock_ns()))
+
+    def log_out(self, text: str) -> None:
+        self._log_out(self, text)

@@ -1,0 +1,272 @@
+"""FeedFollower: keeps a Market current, and is the application behind the FIX acceptor.
+
+It reads the books from a node, follows both lines, and requests lost messages, as the market-data
+process does. It depends on no other process, and its queries do not depend on its subscribers.
+
+Subscribers get every trade or a Logout. So when the feed cannot be continued, because the nodes no
+longer have a message or a restore has undone one, it ends all sessions and reads the books again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Coroutine, Sequence
+from typing import Final
+
+from cluster.client import ClusterClient
+from cluster.gaps import Gap
+from cluster.server.failures import report_failure
+from marketdata.depth import FeedError
+from marketdata.fix.market import Market
+from marketdata.fix.subscriptions import Subscriber, Subscriptions
+from marketdata.gap_filler import GapFiller
+from marketdata.nodes import Nodes
+from marketdata.receiver import FeedReceiver
+from marketdata.settings import LineSettings
+from protocols.fix_application import Peer
+from protocols.itch50 import ItchError
+
+POLL_S: Final = 0.25
+"""Interval of the queries for the revision, and without multicast for the position."""
+GAP_S: Final = 1.0
+"""Subscribers are informed when the feed has stood at a missing message for this long."""
+CATCH_UP_S: Final = 1.0
+"""How long a page of details waits for the messages before it."""
+_STEP_S: Final = 0.005
+_INTERRUPTED: Final = "Market data was interrupted; log on and subscribe again"
+
+log = logging.getLogger(__name__)
+
+
+class FeedFollower:
+    """Implements protocols.fix_application.Application."""
+
+    def __init__(
+        self,
+        cluster: ClusterClient,
+        node_ids: list[int],
+        lines: LineSettings,
+        *,
+        silent_after_ms: int,
+        max_waiting_trades: int,
+    ) -> None:
+        """The owner of `cluster` starts and closes it."""
+        self._cluster = cluster
+        self._node_ids = node_ids
+        self._lines = lines
+        self._silent_after_s = silent_after_ms / 1_000
+        self._max_waiting_trades = max_waiting_trades
+        self._run: _Run | None = None
+        self._runs = 0
+        self._task: asyncio.Task[None] | None = None
+
+    @property
+    def is_open(self) -> bool:
+        return self._run is not None and self._run.is_open
+
+    @property
+    def problem(self) -> str:
+        hub = self._run.hub if self._run is not None and self._run.is_open else None
+        return "the books are being read from a node" if hub is None else hub.delay
+
+    def gauges(self) -> dict[str, tuple[str, int]]:
+        run = self._run
+        subscribers = run.hub.subscribers if run and run.hub else {}
+        return {
+            "subscriptions": (
+                "Subscriptions, one for each request and instrument",
+                sum(each.subscriptions for each in subscribers),
+            ),
+            "trades_waiting": (
+                "Trades that wait for slow clients",
+                sum(each.waiting_trades for each in subscribers),
+            ),
+            "feed_sequence": (
+                "Number of the last feed message in the books",
+                run.receiver.next_sequence_number - 1 if run else 0,
+            ),
+            "feed_missing": (
+                "Feed messages that are known to exist and are not in the books",
+                run.receiver.missing if run else 0,
+            ),
+            "snapshots_read": ("Times that the books were read from a node", self._runs),
+        }
+
+    async def start(self) -> None:
+        """Join the lines; the nodes may start later. Raises OSError."""
+        self._task = asyncio.create_task(self._follow(await self._new_run()))
+        self._task.add_done_callback(report_failure)
+
+    def open(self, peer: Peer) -> Subscriber:
+        assert self._run is not None, "start() comes first"
+        assert self._run.hub is not None, "there are no books"
+        return self._run.hub.open(peer)
+
+    async def close(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+        if self._run is not None:
+            await self._run.close()
+
+    async def _new_run(self) -> _Run:
+        nodes = Nodes(self._cluster, self._node_ids, self._lines.session)
+        run = self._run = _Run(nodes, self._lines, self._silent_after_s)
+        await run.receiver.start()
+        return run
+
+    async def _follow(self, run: _Run) -> None:
+        while True:
+            if not self._cluster.is_level:
+                await asyncio.sleep(10 * _STEP_S)
+                continue
+            await run.start(self._max_waiting_trades)
+            self._runs += 1
+            log.error("the books are read again: %s", await run.broken)
+            await run.close()
+            await asyncio.sleep(POLL_S)
+            run = await self._new_run()
+
+
+class _Run:
+    """The feed from one snapshot on. `broken` gets the reason why it cannot be continued."""
+
+    def __init__(self, nodes: Nodes, lines: LineSettings, silent_after_s: float) -> None:
+        self.hub: Subscriptions | None = None
+        self.is_open = False
+        self.broken: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        filler = GapFiller(nodes, self._spawn)
+        self.receiver: FeedReceiver = FeedReceiver(
+            lines,
+            on_messages=self._apply,
+            request=lambda *missing: filler.request(self.receiver, *missing),
+            hold=True,
+            joins=True,
+            on_gap=self._skip,
+            on_lost=self._break,
+        )
+        self._nodes = nodes
+        self._silent_after_s = silent_after_s
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._has_stale_pages = asyncio.Event()
+        self._polled_s = time.monotonic()
+        """When the leader last reported the feed's position."""
+
+    async def start(self, max_waiting_trades: int) -> None:
+        """Return once a node has supplied the books."""
+        depth = await self._nodes.books(trades_kept=1)
+        call_soon = asyncio.get_running_loop().call_soon
+        hub = self.hub = Subscriptions(Market(depth), max_waiting_trades, time.time_ns, call_soon)
+        self._polled_s = time.monotonic()
+        self.receiver.continue_at(depth.next_sequence_number)
+        for follow in (self._read_details, self._poll, self._watch):
+            self._spawn(follow(hub))
+
+    async def close(self) -> None:
+        """Leave the lines. Idempotent."""
+        self.is_open = False
+        await self.receiver.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _apply(self, first: int, messages: Sequence[bytes]) -> None:
+        hub = self.hub
+        assert hub is not None, "the receiver holds messages back until there are books"
+        if self.broken.done():
+            return
+        try:
+            hub.market.apply(messages)
+        except (FeedError, ItchError) as error:
+            self._break(f"the feed is inconsistent: {error}")
+            return
+        hub.wake()
+        if hub.market.stale_pages:
+            self._has_stale_pages.set()
+
+    def _skip(self, gap: Gap) -> None:
+        assert self.hub is not None, "the receiver requests nothing until there are books"
+        self.hub.market.depth.continue_at(gap.resumed)
+
+    def _break(self, reason: str) -> None:
+        if not self.broken.done():
+            self.broken.set_result(reason)
+        self.is_open = False
+        self.receiver.pause()
+        if self.hub is not None:
+            self.hub.log_out_all(_INTERRUPTED)
+
+    async def _read_details(self, hub: Subscriptions) -> None:
+        """Read stale pages. Clients can log on once every instrument has its details."""
+        market = hub.market
+        while True:
+            if not market.stale_pages:
+                self._has_stale_pages.clear()
+                await self._has_stale_pages.wait()
+                continue
+            with market.awaiting_page() as index:
+                is_taken = await self._read_page(market, index)
+            if not is_taken:
+                market.miss_page(index)
+            elif market.is_complete:
+                self.is_open = not self.broken.done()
+            hub.wake()
+            # The pause bounds the leader's work, however often pages become stale.
+            await asyncio.sleep(_STEP_S if is_taken else 10 * _STEP_S)
+
+    async def _read_page(self, market: Market, index: int) -> bool:
+        asked_at = market.depth.next_sequence_number
+        if (page := await self._nodes.details(index)) is None:
+            return False
+        self.receiver.announce(page.next_sequence_number)
+        deadline_s = time.monotonic() + CATCH_UP_S
+        while market.depth.next_sequence_number < page.next_sequence_number:
+            if time.monotonic() > deadline_s:
+                return False
+            await asyncio.sleep(_STEP_S)
+        return market.take_page(index, page, asked_at)
+
+    async def _poll(self, hub: Subscriptions) -> None:
+        """Ask the leader for changes that the feed does not report, for its position while the
+        lines are silent, and whether it still has the messages that are missing."""
+        nodes, receiver, known = self._nodes, self.receiver, None
+        while True:
+            if (revision := await nodes.revision()) not in (None, known):
+                known = revision
+                hub.market.outdate_details()
+                self._has_stale_pages.set()
+            if self._silent_s() > self._silent_after_s / 2 and (position := await nodes.position()):
+                self._polled_s = time.monotonic()
+                receiver.announce(position)
+            if receiver.missing and (first_kept := await nodes.first_kept()):
+                wanted = nodes.gaps.number_after(receiver.next_sequence_number - 1)
+                if wanted < first_kept:
+                    self._break(f"message {wanted} is missing, and the nodes no longer have it")
+            await asyncio.sleep(POLL_S)
+
+    def _silent_s(self) -> float:
+        silent_ns = self.receiver.silent_ns()
+        return float("inf") if silent_ns is None else silent_ns / 1e9
+
+    async def _watch(self, hub: Subscriptions) -> None:
+        """Inform subscribers while the books may be out of date."""
+        receiver, number, moved_s = self.receiver, 0, 0.0
+        while True:
+            now_s = time.monotonic()
+            if not receiver.missing or receiver.next_sequence_number != number:
+                number, moved_s = receiver.next_sequence_number, now_s
+            if now_s - moved_s > GAP_S:
+                hub.set_delay(f"message {number} of the feed is missing")
+            elif min(self._silent_s(), now_s - self._polled_s) > self._silent_after_s:
+                hub.set_delay("the feed is silent and the exchange does not answer")
+            else:
+                hub.set_delay("")
+            await asyncio.sleep(POLL_S)
+
+    def _spawn(self, work: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(report_failure)
