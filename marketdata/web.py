@@ -17,7 +17,7 @@ from cluster.server.reader_share import ReaderShare
 from marketdata.bar_pages import BarPages
 from marketdata.depth import InstrumentBook
 from marketdata.glimpse import GlimpseCounters
-from marketdata.live_books import LiveBooks, dated
+from marketdata.live_books import LiveBooks
 from marketdata.quotes import (
     DEFAULT_DEPTH,
     MAX_DEPTH,
@@ -33,7 +33,7 @@ from marketdata.stream import ItchStream
 from marketdata.ticks import TickStream
 from marketdata.trades import TradePrint
 from oms.price import format_price
-from protocols.itch50 import NS_PER_DAY
+from protocols.itch50 import NS_PER_DAY, dated
 
 _Page: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
