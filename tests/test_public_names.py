@@ -16,6 +16,7 @@ from marketdata.glimpse_client import BooksFromSnapshot
 from marketdata.settings import LineSettings
 
 NAMES = {
+    "harness.backtest": "Fill Order Quote Result Settings Strategy StrategyError Trade backtest",
     "protocols.itch50": """
         MAX_MESSAGE_LENGTH NS_PER_DAY ItchError LayoutError LENGTHS MESSAGE_CLASSES MESSAGE_TYPES
         stock_field encode decode decode_by_table body_decoder timestamp_of stock_locate_of order_of

@@ -1,0 +1,317 @@
+"""Backtests: what a strategy sees and earns, and the verb."""
+
+from __future__ import annotations
+
+import csv
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from exchange.cli import cli
+from harness.backtest import Settings, Strategy, StrategyError, backtest, run
+from harness.backtest.display import text_plot
+from harness.deadlines import scaled
+from oms.trading.account_facts import account_facts
+
+EXAMPLE = Path(__file__).parents[2] / "examples" / "backtest_quoter.py"
+OPEN = 34_200
+BOOK = ("0,1,1,200,999000,1", "0,1,2,200,1001000,-1")
+"""LOBSTER rows from 09:30 on: 200 shares bid at 99.90, and 200 offered at 100.10."""
+
+
+@pytest.fixture
+def flow(tmp_path):
+    """`flow(*rows)`: a file with BOOK, these rows, and a last row after 10 s."""
+
+    def write(*rows):
+        path = tmp_path / "XYZ_2012-06-21_34200000_37800000_message_1.csv"
+        parts = (row.split(",", 1) for row in (*BOOK, *rows, "10,1,99,1,950000,1"))
+        path.write_text("".join(f"{OPEN + float(time):.9f},{rest}\n" for time, rest in parts))
+        return path
+
+    return write
+
+
+class Script(Strategy):
+    """Calls `steps[second](self)`, and notes what it is told."""
+
+    def __init__(self, **steps):
+        self.steps, self.told = steps, []
+
+    def on_start(self):
+        for name, step in self.steps.items():
+            second = int(name.removeprefix("at"))
+            self.after(OPEN + second - self.now, lambda step=step: step(self))
+
+    def on_fill(self, order, fill):
+        self.told.append((round(self.now - OPEN, 3), order.status, fill))
+
+    def on_cancel(self, order):
+        self.told.append((round(self.now - OPEN, 3), order.status))
+
+    def on_reject(self, order, reason):
+        self.told.append((order.status, reason))
+
+
+def test_a_round_trip_costs_the_spread_and_two_fees(flow):
+    script = Script(
+        at1=lambda my: my.buy("XYZ", 100, "market"), at2=lambda my: my.sell("XYZ", 100, 99.90)
+    )
+    result = backtest(script, Settings(flow=flow(), delay_ms=5))
+    assert result.fills == [
+        (OPEN + 1.005, "XYZ", "buy", 100, 100.10, 0.30, "removed"),
+        (OPEN + 2.005, "XYZ", "sell", 100, 99.90, 0.30, "removed"),
+    ]
+    assert script.told == [(1.01, "filled", result.fills[0]), (2.01, "filled", result.fills[1])]
+    assert (result.profit, result.fees, result.drawdown) == (-20.60, 0.60, 20.60)
+    assert result.cash == script.cash == script.equity == 99_979.40
+
+
+def test_an_order_waits_behind_the_recorded_ones_and_earns_the_rebate(flow):
+    """Order 1 is ahead of the strategy, and order 3 behind it."""
+    rows = "2,1,3,300,999000,1", "3,4,1,200,999000,1", "4,4,3,50,999000,1"
+    result = backtest(Script(at1=lambda my: my.buy("XYZ", 100, 99.90)), Settings(flow=flow(*rows)))
+    assert result.fills == [(OPEN + 4, "XYZ", "buy", 50, 99.90, -0.10, "added")]
+    assert (result.holdings[0].position, result.profit) == (50, 5.10)
+
+
+@pytest.mark.parametrize(("change", "filled"), [({"quantity": 60}, 50), ({"quantity": 160}, 0)])
+def test_only_a_lower_quantity_keeps_the_place_in_the_queue(flow, change, filled):
+    script = Script(
+        at1=lambda my: my.buy("XYZ", 100, 99.95), at3=lambda my: my.orders()[0].replace(**change)
+    )
+    backtest(script, Settings(flow=flow("2,1,3,300,999500,1", "4,4,3,50,999500,1")))
+    [order] = script.orders()
+    assert (order.filled, order.remaining) == (filled, change["quantity"] - filled)
+
+
+@pytest.mark.parametrize(("delay_ms", "fills"), [(4, 1), (6, 0)])
+def test_the_delay_decides_a_race_in_both_directions(flow, delay_ms, fills):
+    """A cheap offer stands for 10 ms."""
+
+    class Sniper(Strategy):
+        def on_quote(self, quote):
+            if quote.ask == 99.95:
+                self.buy("XYZ", 10, quote.ask, time_in_force="ioc")
+
+    settings = Settings(flow=flow("1,1,3,10,999500,-1", "1.01,3,3,10,999500,-1"), delay_ms=delay_ms)
+    result = backtest(Sniper(), settings)
+    assert (result.orders, len(result.fills)) == (1, fills)
+    assert result.flow["skipped"] == ({"order_gone": 1} if fills else {})
+
+
+def test_a_cancel_that_is_too_late_does_not_prevent_the_fill(flow):
+    script = Script(at1=lambda my: my.sell("XYZ", 100, 100.05), at2=lambda my: my.cancel_all())
+    backtest(script, Settings(flow=flow("2.05,4,2,100,1001000,-1"), delay_ms=100))
+    assert [told[:2] for told in script.told] == [(2.15, "filled")]
+    assert script.position("XYZ") == -100
+
+
+def test_the_exchange_checks_ticks_margin_and_short_sales(flow):
+    def orders(my):
+        my.buy("XYZ", 10, 99.901)
+        my.buy("XYZ", 101, 99.90)
+        my.sell("XYZ", 10, 100.20)
+        my.buy("XYZ", 10, 100.10, post_only=True)
+        my.buy("XYZ", 10, 99.7 + 0.1 + 0.1)
+
+    script = Script(at1=orders)
+    result = backtest(script, Settings(flow=flow(), cash=10_000, margin=False))
+    *rejections, post_only = script.told
+    tick, cash, short = (reason for _, reason in rejections)
+    assert tick == "price 99.901 must be a multiple of 0.01"
+    assert "10,000.00" in cash or "10000.00" in cash
+    assert "short" in short
+    assert post_only == (1.002, "canceled")
+    assert result.rejections == dict.fromkeys((tick, cash, short), 1)
+    assert [order.price for order in script.orders()] == [99.90]
+
+
+@pytest.mark.parametrize(("quantity", "rejected"), [(190, 0), (210, 1)])
+def test_a_margin_account_buys_for_twice_its_cash(flow, quantity, rejected):
+    script = Script(at1=lambda my: my.buy("XYZ", quantity, 99.90))
+    result = backtest(script, Settings(flow=flow(), cash=10_000))
+    assert sum(result.rejections.values()) == rejected
+
+
+def test_stops_icebergs_and_hidden_orders(flow):
+    def orders(my):
+        my.buy("XYZ", 500, 99.95, display=100)
+        my.buy("XYZ", 70, 99.96, hidden=True)
+        my.buy("XYZ", 20, "market", stop_price=100.10)
+
+    script = Script(at1=orders, at2=lambda my: my.told.append(my.quote("XYZ").bids))
+    script.depth = 2
+    result = backtest(script, Settings(flow=flow("3,4,2,100,1001000,-1")))
+    assert script.told[0] == ((99.95, 100), (99.90, 200))
+    assert [fill[:5] for fill in result.fills] == [(OPEN + 3, "XYZ", "buy", 20, 100.10)]
+
+
+def test_a_strategy_joins_a_recorded_day_later_and_sees_its_halts(flow):
+    class Watcher(Strategy):
+        def on_start(self):
+            self.seen = [(self.now, self.quote("XYZ").bid)]
+
+        def on_quote(self, quote):
+            self.seen.append((quote.time, quote.state))
+
+    watcher, rows = Watcher(), ("1,1,3,5,999100,1", "4,7,0,0,-1,-1", "6,7,0,0,1,-1")
+    result = backtest(watcher, Settings(flow=flow(*rows), start=OPEN + 3, minutes=0.1))
+    assert watcher.seen[:2] == [(OPEN + 3.001, 99.91), (OPEN + 4, "halted")]
+    assert watcher.seen[-1] == (OPEN + 6, "trading")
+    assert (result.start, result.end) == (OPEN + 3, OPEN + 9)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "sentence"),
+    [
+        (lambda my: my.buy("XYZ", 1, None), "price is None"),
+        (lambda my: my.buy("XYZ", 1, 0), "price is 0"),
+        (lambda my: my.buy("XYZ", 1, float("nan")), "price is nan"),
+        (lambda my: my.buy("XYZ", 1.5, 99), "quantity is 1.5"),
+        (lambda my: my.sell("XYZ", -1, 99), "quantity is -1"),
+        (lambda my: my.buy("xyz", 1, 99), "'xyz' is not in this market"),
+        (lambda my: my.buy("XYZ", 1, 99, postonly=True), "no option 'postonly'"),
+        (lambda my: my.buy("XYZ", 1, 99, time_in_force="gtx"), "time_in_force is 'gtx'"),
+        (lambda my: my.every(0, print), "give at least 0.001"),
+        (lambda my: my.every(1, None), "without parentheses"),
+    ],
+)
+def test_a_mistake_of_the_strategy_ends_the_run_with_its_time(flow, mistake, sentence):
+    with pytest.raises(StrategyError, match=r"failed at 09:30:01\.000") as failure:
+        backtest(Script(at1=mistake), Settings(flow=flow()))
+    assert sentence in str(failure.value.__cause__)
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_result_strategy_and_ledger_agree_after_random_orders(seed, monkeypatch):
+    class Gambler(Strategy):
+        def on_start(self):
+            self.every(0.2, self.act)
+
+        def act(self):
+            symbol, random = self.random.choice(self.symbols), self.random
+            if self.seconds_left < 1:
+                return self.cancel_all()
+            price = round(self.quote(symbol).middle + random.randint(-9, 9) / 100, 2)
+            if (orders := self.orders(symbol)) and random.random() < 0.4:
+                return random.choice(orders).replace(random.randint(1, 90), price)
+            return random.choice((self.buy, self.sell))(symbol, random.randint(1, 90), price)
+
+    markets, make = [], run._market
+    monkeypatch.setattr(run, "_market", lambda *given: markets.append(make(*given)) or markets[0])
+    gambler = Gambler()
+    settings = Settings(symbols={"A": 20, "B": 50}, minutes=1, seed=seed, delay_ms=150)
+    result = backtest(gambler, settings)
+    assert len(result.fills) > 20
+    assert not gambler.orders()
+    assert [each.position for each in result.holdings] == [*map(gambler.position, "AB")]
+    ledger = account_facts(markets[0].machine.state, "STRATEGY")
+    assert ledger["cash"] / 10_000 == result.cash == gambler.cash
+    assert sum(each.profit for each in result.holdings) == pytest.approx(result.profit)
+
+
+def test_a_text_plot_has_the_range_of_each_column():
+    assert text_plot("t", [0, 0, 3, 1], 2, 0) == ["t", f"{3:12} ┤ ██", f"{0:12} ┤▄█▀"]
+
+
+# ---- the verb ----
+
+
+def verb(*words, env=None):
+    line = [sys.executable, "-m", "exchange", "backtest", *map(str, words)]
+    env = os.environ | (env or {})
+    return subprocess.run(line, capture_output=True, env=env, timeout=scaled(60), check=False)
+
+
+@pytest.mark.slow
+def test_the_example_gives_the_same_bytes_with_and_without_the_core(tmp_path):
+    outputs = []
+    for env in ({"PYTHONHASHSEED": "1"}, {"PYTHONHASHSEED": "2", "EXCHANGE_PYTHON_ONLY": "1"}):
+        fills, plot = tmp_path / "fills.csv", tmp_path / "plot.svg"
+        done = verb(EXAMPLE, "--minutes", 2, "--fills", fills, "--plot", plot, env=env)
+        assert done.returncode == 0, done.stderr
+        outputs.append((done.stdout.decode(), fills.read_text(), plot.read_text()))
+    assert outputs[0] == outputs[1]
+    text, fills, plot = outputs[0]
+    rows = list(csv.DictReader(fills.splitlines()))
+    assert rows
+    assert {row["liquidity"] for row in rows} == {"added"}
+    assert rows[-1]["time"] in text
+    assert "position in AAPL" in text
+    assert "<svg" in plot
+
+
+def test_parameters_seeds_and_prints_beside_json(tmp_path):
+    path = tmp_path / "mine.py"
+    path.write_text(
+        "from harness.backtest import Strategy\n"
+        "class Base(Strategy):\n    size = 1\n"
+        "class Mine(Base):\n"
+        "    def on_start(self):\n"
+        "        print('hello')\n"
+        "        self.after(5, lambda: self.buy('T', self.size, 'market'))\n"
+    )
+    words = "--symbols", "T=17.50", "--minutes", "0.5", "--set", "size=7", "--json"
+    done = CliRunner().invoke(cli, ["backtest", str(path), *words, "--runs", "3"])
+    facts = json.loads(done.stdout)
+    assert [(one["seed"], one["shares"]) for one in facts["runs"]] == [(1, 7), (2, 7), (3, 7)]
+    assert facts["parameters"] == {"depth": 0, "size": 7}
+    assert len({one["profit"] for one in facts["runs"]}) > 1
+    one = json.loads(CliRunner().invoke(cli, ["backtest", str(path), *words, "--seed", "2"]).stdout)
+    assert one["profit"] == facts["runs"][1]["profit"]
+    assert one["holdings"][0]["first_price"] == 17.50
+
+
+def test_a_failure_shows_only_the_lines_of_the_user(tmp_path):
+    path = tmp_path / "mine.py"
+    path.write_text(
+        "from harness.backtest import Strategy\n"
+        "class Mine(Strategy):\n    def on_start(self):\n        self.buy('AAPL', 0, 1)\n"
+    )
+    done = verb(path)
+    lines = done.stderr.decode().splitlines()
+    assert done.returncode == 1
+    assert [line for line in lines if "File" in line] == [f'  File "{path}", line 4, in on_start']
+    assert lines[-2:] == [
+        "ValueError: quantity is 0: give a whole number of shares above 0",
+        "exchange: the strategy has failed at 09:30:00.001",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("words", "sentence"),
+    [
+        ("--set sise=1", "has no parameter 'sise': it has depth, size, position_limit"),
+        ("--set size=many", "give a number"),
+        ("--class Other", "has Quoter: select one with --class"),
+        ("--minutes nan", "minutes is nan"),
+        ("--delay-ms 0", "give 0.01 to 60,000"),
+        ("--add-fee 2bps", "is not a rate"),
+        ("--symbols AAPL=187,25", "write a list as AAPL=187.25,MSFT"),
+        ("--from 10:00", "needs recorded flow"),
+        ("--scenario nothing", "there is no such file"),
+        ("--plot plot.gif", "must end in .png, .svg, .pdf"),
+        (f"--fills {EXAMPLE}", "would overwrite"),
+        ("--fills missing/fills.csv", "a folder that you can write to"),
+        (f"--flow {EXAMPLE}", "row 1"),
+    ],
+)
+def test_wrong_options_are_refused_with_their_cause(words, sentence):
+    done = CliRunner().invoke(cli, ["backtest", str(EXAMPLE), *words.split()])
+    assert sentence in done.output + str(done.exception)
+    assert getattr(done.exception, "code", None) == 2
+
+
+def test_the_examples_of_the_manual_run(capsys):
+    page = (EXAMPLE.parents[1] / "docs" / "backtest.md").read_text()
+    exec("\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL)), {})  # noqa: S102
+    runs = [line.split() for line in capsys.readouterr().out.splitlines()]
+    assert [delay for delay, _, _ in runs] == ["0.1", "50"]
+    assert all(int(fills) > 0 for _, _, fills in runs)
