@@ -21,6 +21,7 @@ from exchange.config.keys import keys_of, several
 
 LONGEST_LIST: Final = 20
 """Longer lists are truncated in tables and sentences; --json is complete."""
+_FORMULA_STARTS: Final = ("=", "+", "-", "@")
 
 
 class Table(NamedTuple):
@@ -124,6 +125,15 @@ def first_lines(lines: list[str]) -> list[str]:
     """Truncate a long list of lines."""
     more = len(lines) - LONGEST_LIST
     return lines if more <= 0 else [*lines[:LONGEST_LIST], f"and {more:,} more; see --json"]
+
+
+def no_formula(text: str) -> str:
+    """Clients choose the names of their orders, and a spreadsheet would run one that starts like a
+    formula. Where the separator is a semicolon, a cell also starts behind each of these."""
+    pieces = plain(text).split(";")
+    return ";".join(
+        f"'{one}" if one.lstrip(' "').startswith(_FORMULA_STARTS) else one for one in pieces
+    )
 
 
 def time_text(time_ns: int, zone: tzinfo = UTC) -> str:

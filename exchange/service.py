@@ -13,6 +13,7 @@ from oms.commands import ClockTick, CommandKind, GatewayLost, SetShortDisks, Sta
 from oms.events import EventKind, RoleGranted
 from oms.events.table import Category, kinds_of
 from oms.handlers.market_commands import clock_is_due
+from oms.operators import order_facts
 from oms.operators.facts import one_proposal, proposal_facts
 from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record
@@ -87,6 +88,12 @@ class ExchangeService(Service):
         "calls": calls_page,
         "margin_rules": margin_rules,
         "marks": mark_facts,
+        "open_orders": order_facts.open_orders_page,
+        "known_orders": order_facts.known_orders,
+        "selected_sessions": order_facts.selected_sessions,
+        "busts": order_facts.busts_among,
+        "session": order_facts.session_facts,
+        "account_sessions": order_facts.sessions_of_account,
     }
     event_categories = {
         str(category): kinds_of([category]) for category in Category if category != Category.SECRET

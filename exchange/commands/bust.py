@@ -14,7 +14,7 @@ from exchange.commands.options import Failed, acting_verb, cli
 from exchange.config.file import Config
 from exchange.node_queries import read_events
 from exchange.output import LONGEST_LIST, first_lines, report
-from exchange.trade_history import KINDS, TradeHistory
+from gateway.records.trade_history import KINDS, TradeHistory
 from oms.commands import BustTrade, Command, CommandKind
 from oms.events import BookingReason, BustRefusal, BustRefused, EventKind, TradeBusted
 from oms.events.table import decode

@@ -11,13 +11,12 @@ from typing import Any, Final
 import click
 
 from cluster.errors import ClientRefused
-from cluster.server.plain_text import plain
 from exchange.commands.accounts import accounts, amount_of
 from exchange.commands.events import event_reader
 from exchange.commands.nodes import act_or_fail
 from exchange.commands.options import COUNT, Failed, acting_verb, config_verb, reraised
 from exchange.config.file import Config
-from exchange.output import Table, report, say, time_text, wants_json
+from exchange.output import Table, no_formula, report, say, time_text, wants_json
 from exchange.statements import Excerpt, read_excerpt
 from oms import commands
 from oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
@@ -33,7 +32,6 @@ TABLE_LINES: Final = 1_000
 """The table shows the last so many lines. --csv and --json have all."""
 _YEARS: Final = range(1971, 2262)
 _NEVER_NS: Final = 2**63 - 1
-_FORMULA_STARTS: Final = ("=", "+", "-", "@")
 _COLUMNS: Final = (
     *("time", "event", "booking", "reason", "symbol", "quantity", "price", "amount", "cash"),
     *("position", "reference", "note"),
@@ -139,17 +137,8 @@ def _print_csv(lines: list[Line], zone: tzinfo) -> None:
     writer = csv.DictWriter(sys.stdout, _COLUMNS, lineterminator="\n")
     writer.writeheader()
     for line in lines:
-        texts = {"symbol": _no_formula(line.symbol), "note": _no_formula(line.note)}
+        texts = {"symbol": no_formula(line.symbol), "note": no_formula(line.note)}
         writer.writerow(_cells(line, zone) | texts)
-
-
-def _no_formula(text: str) -> str:
-    """Clients choose the names of their orders, and a spreadsheet would run one that starts like a
-    formula. Where the separator is a semicolon, a cell also starts behind each of these."""
-    pieces = plain(text).split(";")
-    return ";".join(
-        f"'{one}" if one.lstrip(' "').startswith(_FORMULA_STARTS) else one for one in pieces
-    )
 
 
 @acting_verb(accounts, "transfer", "exchange accounts transfer ACC1 ACC2 --cash 2500.00")

@@ -20,7 +20,7 @@ from cluster.settings import Address
 from cluster.submissions import reader_of
 from cluster.timings import Timings
 from exchange.service import ExchangeService
-from exchange.trade_history import TradeHistory
+from gateway.records.trade_history import TradeHistory
 from oms.commands import Command, CommandKind, LoadReferenceData, SetTradingState
 from oms.events import Event
 from oms.state.reference_data import Account, Instrument, SessionDefinition

@@ -68,8 +68,8 @@ from decimal import Decimal
 from account_script import ACCOUNT_COMMANDS, COUNTED, OF_STATEMENTS, AccountLines, start_of
 from exchange_answers import SECOND_NS, SIDES, TIMES_IN_FORCE, describe
 
-from exchange.trade_history import TradeHistory
 from gateway.outage import expire_stale
+from gateway.records.trade_history import TradeHistory
 from matching.types import PegType, SelfTradeAction
 from oms.commands import (
     CHANNEL_BITS,

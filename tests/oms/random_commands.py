@@ -6,7 +6,7 @@ import ast
 from pathlib import Path
 from random import Random
 
-from exchange.trade_history import TradeHistory
+from gateway.records.trade_history import TradeHistory
 from oms.commands import CHANNEL_BITS, CommandKind
 from oms.state_machine import ExchangeStateMachine
 

@@ -7,7 +7,7 @@ import pytest
 from operator_lab import DAY_NS, MILLION, Operators
 
 from cluster.codec import GRANT
-from exchange.trade_history import TradeHistory
+from gateway.records.trade_history import TradeHistory
 from oms.accounts.limits import Limits, Scope, Setter, Status
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, RejectReason, TradingState

@@ -7,7 +7,7 @@ from action_lab import DIVIDEND, EXPIRY, MERGER, SPLIT, Actions, money
 from firm_lab import of_kind
 from margin_lab import Broker
 
-from exchange.trade_history import TradeHistory
+from gateway.records.trade_history import TradeHistory
 from oms.commands import CommandKind
 from oms.events import TradingState
 from oms.state import work

@@ -11,7 +11,7 @@ from random_fees import random_fees
 from twins import Twins
 
 import native
-from exchange.trade_history import TradeHistory
+from gateway.records.trade_history import TradeHistory
 from oms.accounts.fee_rates import LIQUIDITIES, SIDES_OF_A_TRADE, Rate, Schedule, parse_rate
 from oms.accounts.limits import AccountType, BreachAction, Limits, Scope, Setter, Status
 from oms.commands import CommandKind as Kind

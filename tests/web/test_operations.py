@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
+import csv
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 from operations_lab import OperationsLab
 
+from exchange.cli import cli
 from gateway.http.errors import Code
 from harness.local import wait_for
+from oms.commands import BustTrade, CommandKind
 
 HALT = {"action": "halt", "symbol": "AAPL", "reason": "news"}
 LIMITS = {"scope": "account", "name": "ACC2", "reason": "new member"}
@@ -65,6 +70,41 @@ def test_the_state_of_the_exchange_is_shown(lab: OperationsLab) -> None:
         assert {"CLIENT1", "OUCH1"} <= set(names["session"])
 
     lab.run(run())
+
+
+def test_the_verbs_find_orders_and_trades(lab: OperationsLab) -> None:
+    async def run() -> None:
+        web = lab.web
+        buyer, seller = await web.add_user("bea", "ACC3"), await web.add_user("sam", "ACC4")
+        order = {"symbol": "INTC", "side": "BUY", "quantity": 30, "price": "99.50"}
+        for name in ("=1+1", "second"):
+            await web.ask(buyer, "POST", "/v1/orders", order | {"clientOrderId": name})
+        for _ in range(2):
+            await web.ask(seller, "POST", "/v1/orders", order | {"side": "SELL", "quantity": 10})
+        listed = await web.verb("orders", "--account", "ACC3", "--limit", "1")
+        [first] = listed.pop("orders")
+        assert listed == {"total": 2, "is_complete": False}
+        assert (first["name"], first["open"], first["price"]) == ("=1+1", 10, 995_000)
+        [_, older] = (await web.verb("trades", "--symbol", "INTC"))["trades"]
+        await web.act(BustTrade(CommandKind.BUST_TRADE, older["match_number"], "wrong"))
+
+        lines = (await printed(lab, "trades", "--account", "ACC4", "--from", "00:00")).splitlines()
+        assert [line.split()[-1] == "busted" for line in lines[-2:]] == [False, True]
+        assert lines[-1].split()[3:7] == ["INTC", "10", "99.50", "ACC3"]
+        history = await printed(lab, "orders", str(first["order_id"]), "--csv")
+        assert [(row["step"], row["name"]) for row in csv.DictReader(history.splitlines())] == [
+            (step, "'=1+1") for step in ("accepted", "executed", "executed", "busted")
+        ]
+        await web.ask(buyer, "DELETE", "/v1/orders")
+
+    lab.run(run())
+
+
+async def printed(lab: OperationsLab, *arguments: str) -> str:
+    words = [*arguments, "--config", str(lab.web.exchange.config.source)]
+    result = await asyncio.to_thread(CliRunner().invoke, cli, words, catch_exceptions=False)
+    assert result.exit_code == 0, result.output
+    return result.stdout
 
 
 def test_an_action_is_seen_with_the_name_and_the_reason(lab: OperationsLab) -> None:

@@ -1,0 +1,359 @@
+"""orders and trades: look them up."""
+
+from __future__ import annotations
+
+import asyncio
+import csv
+import json
+import sys
+from collections.abc import Callable, Coroutine, Iterable
+from datetime import date, datetime, time, timedelta, tzinfo
+from functools import partial
+from typing import Any, Final
+
+import click
+
+from cluster.errors import ClientRefused
+from exchange.commands.events import event_reader
+from exchange.commands.options import Failed, Function, cli, config_verb, reraised
+from exchange.config.file import Config
+from exchange.output import Table, no_formula, report, say, time_text, wants_json
+from gateway.http.amounts import average_text, money_text
+from gateway.records.log_search import LogSearch
+from gateway.records.open_orders import open_orders
+from gateway.records.rows import NEVER_NS, Found, Members, Row, TradeQuery
+
+LIMIT: Final = 100
+TABLE_ROWS_MAX: Final = 10_000
+_PAGE: Final = 10_000
+_YEARS: Final = range(1971, 2262)
+_ORDER_COLUMNS: Final = (
+    *("order_id", "name", "session", "account", "symbol", "side", "type", "time_in_force"),
+    *("quantity", "price", "filled", "open", "average_price", "status", "terms"),
+)
+_STEP_COLUMNS: Final = (
+    *("order_id", "session", "time", "event_seq", "step", "name", "quantity", "price", "open"),
+    *("match_number", "fee", "reason"),
+)
+_TRADE_COLUMNS: Final = (
+    *("match_number", "time", "symbol", "quantity", "price", "aggressor"),
+    *("buy_account", "buy_session", "buy_order_id", "buy_fee"),
+    *("sell_account", "sell_session", "sell_order_id", "sell_fee", "is_busted"),
+)
+_MONEY: Final = ("price", "fee", "buy_fee", "sell_fee", "stop_price", "trail_amount", "peg_offset")
+_TEXTS: Final = ("name", "session", "account", "symbol", "side", "type", "time_in_force")
+"""The ends of the columns that hold texts of clients."""
+
+
+def _selection(function: Function) -> Function:
+    options = (
+        click.option("--firm", default="", metavar="NAME", help="Only those of this firm."),
+        click.option("--account", default="", metavar="NAME", help="Only those of this account."),
+        click.option("--session", default="", metavar="NAME", help="Only those of this session."),
+        click.option("--symbol", default="", help="Only those in this instrument."),
+        click.option(
+            "--limit",
+            type=click.IntRange(1, 10**15),
+            metavar="N",
+            help=f"List at most N.  [default: {LIMIT}; with --csv, all]",
+        ),
+        click.option("--all", "wants_all", is_flag=True, help="List all."),
+        click.option("--csv", "as_csv", is_flag=True, help="Print CSV for a spreadsheet."),
+    )
+    for option in reversed(options):
+        function = option(function)
+    return function
+
+
+class _Output:
+    """Prints the rows of a list. CSV and JSON are printed as they arrive, so that a list of any
+    length needs little memory."""
+
+    def __init__(self, key: str, columns: Iterable[str], zone: tzinfo, options: Row) -> None:
+        limit, wants_all, as_csv = options["limit"], options["wants_all"], options["as_csv"]
+        if as_csv and wants_json():
+            raise click.UsageError("choose --csv or --json")
+        if limit and wants_all:
+            raise click.UsageError("choose --limit or --all")
+        self.most: int = limit or (NEVER_NS if wants_all or as_csv else LIMIT)
+        self.is_table = not (as_csv or wants_json())
+        if self.is_table:
+            self.most = min(self.most, TABLE_ROWS_MAX)
+        self.count = 0
+        self._key, self._zone = key, zone
+        self._kept: list[Row] = []
+        self._csv = None
+        if as_csv:
+            options = {"extrasaction": "ignore", "lineterminator": "\n"}
+            self._csv = csv.DictWriter(sys.stdout, [*columns], **options)
+        self._has_started = False
+
+    @property
+    def room(self) -> int:
+        return min(self.most - self.count, _PAGE)
+
+    @property
+    def how_to_get_the_rest(self) -> str:
+        return "--csv lists all" if self.most == TABLE_ROWS_MAX else "--all or --csv lists all"
+
+    def add(self, rows: list[Row]) -> None:
+        if self._csv is not None:
+            if not self._has_started:
+                self._csv.writeheader()
+            self._csv.writerows(_safe(_cells(row, self._zone)) for row in rows)
+        elif self.is_table:
+            self._kept += rows
+        else:
+            start = "" if self._has_started else f'{{"{self._key}": ['
+            comma = ", " if self.count and rows else ""
+            sys.stdout.write(start + comma + json.dumps(rows)[1:-1])
+        self._has_started = True
+        self.count += len(rows)
+
+    def end(self, title: str, table_row: Callable[[Row], Row], facts: Row, remark: str) -> None:
+        if self.is_table:
+            rows = (table_row(_cells(row, self._zone)) for row in self._kept)
+            report(None, Table(title, rows), *filter(None, [remark]))
+            return
+        if self._csv is None:
+            click.echo(f"], {json.dumps(facts)[1:]}")
+        if remark:
+            say(remark)
+
+
+def _cells(row: Row, zone: tzinfo) -> Row:
+    """A row with texts for its prices and its time."""
+    cells = row | {name: money_text(row[name]) for name in _MONEY if row.get(name) is not None}
+    if row.get("price") == 0:
+        cells["price"] = None
+    if "time_ns" in row:
+        second, rest_ns = time_text(row["time_ns"], zone), row["time_ns"] % 10**9
+        cells["time"] = f"{second[:19]}.{rest_ns // 1000:06d}{second[19:]}"
+    if row.get("filled"):
+        cells["average_price"] = average_text(row["filled_value"], row["filled"])
+    if "terms" in row:
+        cells["terms"] = " ".join(_term(key, value, zone) for key, value in row["terms"].items())
+    if "is_busted" in row:
+        cells["is_busted"] = "yes" if row["is_busted"] else "no"
+    return cells
+
+
+def _term(name: str, value: int, zone: tzinfo) -> str:
+    if name == "expire_time_ns":
+        return f"expires={time_text(value, zone)}"
+    return f"{name}={money_text(value) if name in _MONEY else value}"
+
+
+def _safe(cells: Row) -> Row:
+    return {name: no_formula(v) if name.endswith(_TEXTS) else v for name, v in cells.items()}
+
+
+def _run(work: Coroutine[Any, Any, Any]) -> Any:
+    with reraised(ClientRefused, Failed), reraised(ValueError, Failed):
+        return asyncio.run(work)
+
+
+def _search(config: Config) -> LogSearch:
+    return LogSearch(partial(event_reader, config, None))
+
+
+def _members(options: Row) -> Members:
+    return Members(options["firm"], options["account"], options["session"])
+
+
+# --- orders ---------------------------------------------------------------------------------------
+
+
+@config_verb(cli, "orders", "exchange orders --account ACC1 --symbol AAPL")
+@click.argument("order", default="")
+@click.option("--name", default="", help="Show the orders to which a client gave this name.")
+@click.option("--side", type=click.Choice(["buy", "sell"]), help="Only purchases, or only sales.")
+@_selection
+def orders(config: Config, order: str, name: str, side: str | None, **options: Any) -> None:
+    """List open orders, or show one order with its history.
+
+    ORDER is the exchange's number of an order: OrderID(37) in FIX. Any other text is the client's
+    name for it, as with --name: ClOrdID(11), the UserRefNum of OUCH, or the clientOrderId of the
+    web. Finished and rejected orders are found as long as the nodes keep their events.
+    """
+    if order and name:
+        raise click.UsageError("choose ORDER or --name")
+    if not (order or name):
+        _list_orders(config, side or "", options)
+        return
+    if side or options["symbol"] or options["limit"] or options["wants_all"]:
+        raise click.UsageError("for one order, only --firm, --account and --session apply")
+    is_id = order.isascii() and order.isdigit() and len(order) < 19 and int(order) > 0
+    _show_orders(config, int(order) if is_id else 0, "" if is_id else order or name, options)
+
+
+def _list_orders(config: Config, side: str, options: Row) -> None:
+    output = _Output("orders", _ORDER_COLUMNS, config.trading_day.time_zone, options)
+    nodes = event_reader(config, None)
+    ask = partial(open_orders, nodes, _members(options), options["symbol"], side)
+
+    async def read() -> tuple[int, bool]:
+        page = await ask(output.room)
+        total = page.total or 0
+        output.add(page.rows)
+        while page.next and output.room:
+            page = await ask(output.room, page.next)
+            output.add(page.rows)
+        return (max(total, output.count + 1), True) if page.next else (output.count, False)
+
+    total, is_cut = _run(read())
+    cut = f"the list has {output.count:,} of {total:,} open orders; {output.how_to_get_the_rest}"
+    facts = {"total": total, "is_complete": not is_cut}
+    output.end("open orders", _order_line, facts, cut if is_cut else "")
+
+
+def _order_line(cells: Row) -> Row:
+    kind = f"{cells['type']} {cells['time_in_force']}".replace("_", " ")
+    return {
+        "order": cells["order_id"],
+        **{name: cells[name] for name in ("name", "session", "account", "symbol")},
+        "side": cells["side"].replace("_", " "),
+        "type": f"{kind} {cells['terms']}".strip(),
+        "price": cells["price"],
+        **{name: f"{cells[name]:,}" for name in ("quantity", "filled", "open")},
+    }
+
+
+def _show_orders(config: Config, order_id: int, name: str, options: Row) -> None:
+    zone = config.trading_day.time_zone
+    output = _Output("orders", _STEP_COLUMNS, zone, options)
+    found: Found = _run(_search(config).orders(_members(options), order_id, name))
+    if not found.rows:
+        what = f"number {order_id}" if order_id else f"name {name!r}"
+        whose = " among those selected" if any(_members(options)) else ""
+        kept = " in the events that the nodes keep" if found.is_start_deleted else ""
+        other = f"; for a client's name, use --name {order_id}" if order_id else ""
+        raise Failed(f"no order has the {what}{whose}{kept}{other}")
+    remarks = [
+        f"the history of order {row['order_id']} is incomplete: the nodes have deleted its start, "
+        "or it is too long. `exchange events read` prints all events that they keep"
+        for row in found.rows
+        if not row["is_history_whole"]
+    ]
+    if found.next:
+        remarks.append(f"these are the latest {len(found.rows)} orders; narrow them with --session")
+    if options["as_csv"]:
+        owners = [{key: row[key] for key in ("order_id", "session")} for row in found.rows]
+        pairs = zip(owners, found.rows, strict=True)
+        output.add([owner | step for owner, row in pairs for step in row["history"]])
+        for remark in remarks:
+            say(remark)
+        return
+    parts = [part for row in found.rows for part in ("", *_described(row, zone))]
+    report({"orders": found.rows, "is_complete": not found.next}, *parts[1:], *remarks)
+
+
+def _described(row: Row, zone: tzinfo) -> tuple[str, str, Table]:
+    cells = _cells(row, zone)
+    line = _order_line(cells)
+    price = f" at {cells['price']}" if cells["price"] else ""
+    filled = f"; {row['filled']:,} filled at {cells['average_price']}" if row["filled"] else ""
+    number = f"order {row['order_id']}" if row["order_id"] else "an order without a number"
+    steps = (_cells(step, zone) for step in row["history"])
+    shown = ("step", "name", "quantity", "price", "open", "match_number", "reason")
+    return (
+        f"{number}, named {row['name']}, of session {row['session']} and account {row['account']}",
+        f"{line['side']} {row['quantity']:,} {row['symbol']}{price}, {line['type']}: "
+        f"{row['status'].replace('_', ' ')}{filled}",
+        Table(
+            f"history; times in {zone}",
+            (
+                {"time": _short(step["time"])}
+                | {name.removesuffix("_number"): step[name] for name in shown}
+                for step in steps
+            ),
+        ),
+    )
+
+
+def _short(moment: str) -> str:
+    """To the millisecond, and without the zone."""
+    return moment[:23].replace("T", " ")
+
+
+# --- trades ---------------------------------------------------------------------------------------
+
+
+def _time_ns(option: str, text: str, zone: tzinfo) -> int:
+    """A date stands for its start in --from, and for its end in --to."""
+    try:
+        if len(text) >= len("2030-01-31") and text[4] == "-":
+            moment = datetime.fromisoformat(text)
+            is_day = len(text) == len("2030-01-31")
+        else:
+            today: date = datetime.now(zone).date()
+            moment, is_day = datetime.combine(today, time.fromisoformat(text.zfill(5))), False
+            if ":" not in text:
+                raise ValueError(text)
+    except ValueError:
+        problem = f"{text!r} is not a time such as 2030-01-31, '2030-01-31 09:30' or 09:30:15"
+        raise click.BadParameter(problem, param_hint=option) from None
+    if moment.year not in _YEARS:
+        problem = f"{text} is not in the years {_YEARS[0]} to {_YEARS[-1]}"
+        raise click.BadParameter(problem, param_hint=option)
+    moment += timedelta(days=is_day and option == "--to")
+    moment = moment if moment.tzinfo else moment.replace(tzinfo=zone)
+    return int(moment.replace(microsecond=0).timestamp()) * 10**9 + moment.microsecond * 1000
+
+
+@config_verb(cli, "trades", "exchange trades --symbol AAPL --from 09:30 --to 09:35")
+@click.argument("match", type=click.IntRange(1, NEVER_NS), required=False)
+@click.option("--from", "start", metavar="TIME", help="The first day, or the earliest time.")
+@click.option("--to", "end", metavar="TIME", help="The last day, or the time before which to end.")
+@_selection
+def trades(
+    config: Config, match: int | None, start: str | None, end: str | None, **options: Any
+) -> None:
+    """List trades, the newest first, with the match numbers that `exchange bust` takes.
+
+    MATCH selects one trade. TIME is a date, a date with a time, or a time of today, in
+    trading_day.time_zone unless it names an offset. Trades are found as long as the nodes keep
+    their events.
+    """
+    zone = config.trading_day.time_zone
+    from_ns = _time_ns("--from", start, zone) if start else 0
+    to_ns = _time_ns("--to", end, zone) if end else NEVER_NS
+    if to_ns <= from_ns:
+        raise click.UsageError(f"--to {end} is not after --from {start}")
+    output = _Output("trades", _TRADE_COLUMNS, zone, options)
+    query = TradeQuery(_members(options), options["symbol"], from_ns, to_ns, match or 0)
+
+    async def read() -> Found:
+        search = _search(config)
+        found = await search.trades(query, output.room)
+        output.add(found.rows)
+        while found.next and output.room:
+            found = await search.trades(query._replace(before=found.next), output.room)
+            output.add(found.rows)
+        return found
+
+    found: Found = _run(read())
+    remark = ""
+    if found.next:
+        remark = f"the list ends after the latest {output.count:,}; {output.how_to_get_the_rest}"
+    elif found.is_start_deleted:
+        since = found.searched_from_ns and f" before {time_text(found.searched_from_ns, zone)}"
+        remark = f"the nodes have deleted their oldest events: trades{since or ''} may be missing"
+    facts = {"is_complete": not found.next, "is_start_deleted": found.is_start_deleted}
+    output.end(f"trades; times in {zone}" if output.count else "trades", _trade_line, facts, remark)
+
+
+def _trade_line(cells: Row) -> Row:
+    notes = {"auction": not cells["aggressor"], "busted": cells["is_busted"] == "yes"}
+    return {
+        "match": cells["match_number"],
+        "time": _short(cells["time"]),
+        "symbol": cells["symbol"],
+        "quantity": f"{cells['quantity']:,}",
+        "price": cells["price"],
+        "buyer": cells["buy_account"],
+        "buy order": cells["buy_order_id"],
+        "seller": cells["sell_account"],
+        "sell order": cells["sell_order_id"],
+        "note": ", ".join(note for note, applies in notes.items() if applies),
+    }

@@ -1,0 +1,1 @@
+"""Finds orders and trades for operators: see README.md."""
