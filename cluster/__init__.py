@@ -1,1 +1,3 @@
 """Replication: commands in, one agreed order of them, numbered events out."""
+
+DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py

@@ -1,6 +1,11 @@
 """The `exchange` command and its exit codes. The verbs are in exchange/commands."""
 
+# ruff: noqa: E402
 from __future__ import annotations
+
+from exchange.installation import exit_unless_whole
+
+exit_unless_whole()  # before an import finds a foreign package
 
 import asyncio
 import errno

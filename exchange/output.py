@@ -67,6 +67,17 @@ def say(sentence: str) -> None:
     print(plain(sentence), file=sys.stderr, flush=True)
 
 
+def warn(sentence: str) -> None:
+    """Print a warning on stderr."""
+    say(f"warning: {sentence}")
+
+
+def counted(number: int, noun: str, singular: str = "", plural: str = "") -> str:
+    """`1 position is`, `2 positions are`: the last two arguments are the forms of a verb."""
+    words = f"{noun} {singular}" if number == 1 else f"{noun}s {plural}"
+    return f"{number:,} {words}".rstrip()
+
+
 def program() -> str:
     """How this program was invoked, for a command that the user can copy."""
     called = sys.argv[0]

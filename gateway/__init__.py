@@ -1,1 +1,3 @@
 """Order entry: public protocols in, commands out."""
+
+DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py

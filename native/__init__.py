@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import os
 
+DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py
+
 SWITCH = "EXCHANGE_PYTHON_ONLY"
 """With this variable of the environment set, the core is not used."""
 

@@ -1,1 +1,3 @@
 """The rules of the exchange: accounts, risk checks, order life cycle, trading states. Pure."""
+
+DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py

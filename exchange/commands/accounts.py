@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -26,7 +26,7 @@ from exchange.config.file import Config, read_table
 from exchange.config.keys import ConfigError, keys_of
 from exchange.config.members import LARGEST_QUANTITY, AccountSection
 from exchange.config.risk import PositionRow
-from exchange.output import Table, report
+from exchange.output import Table, counted, report, warn
 from oms import commands
 from oms.accounts.limits import AccountType, Scope
 from oms.commands import CommandKind
@@ -195,17 +195,41 @@ def locate(config: Config, account: str, symbol: str, shares: int) -> None:
 
 @acting_verb(accounts, "import-positions", "exchange accounts import-positions positions.csv")
 @click.argument("file", type=FILE)
-def import_positions(config: Config, file: Path) -> None:
+@options.column_option
+@options.yes_option
+def import_positions(config: Config, file: Path, columns: tuple[str, ...], yes: bool) -> None:
     """Book shares that accounts bring from elsewhere.
 
     FILE is CSV as spreadsheets save it, with the columns account, symbol, quantity and price
-    (what a share has cost on average). Cash stays as it is. A second import books the shares a
-    second time.
+    (what a share has cost on average). Cash stays as it is. If the exchange has booked one of
+    the rows before, the command asks whether to book the shares a second time.
     """
     check_counted(config)
-    rows = known_positions(config, file)
+    rows = known_positions(config, file, columns)
+    if not yes:
+        _ask_about_repeats(config, file, rows)
     book_positions(config, rows)
-    report({"positions": len(rows)}, f"{len(rows):,} positions are booked")
+    report({"positions": len(rows)}, f"{counted(len(rows), 'position', 'is', 'are')} booked")
+
+
+def _ask_about_repeats(config: Config, file: Path, rows: list[Position]) -> None:
+    """Raise ExitWith unless the rows are new, or the operator wants them twice. The nodes remember
+    the rows, so it does not matter under which name, or by whom, the file was imported."""
+    earlier = {tuple(row) for row in ask_all(config, "deliveries")["deliveries"]}
+    repeated = [row for row in rows if row in earlier]
+    if not repeated:
+        return
+    account, symbol, quantity, _ = repeated[0]
+    found = (
+        f"{len(repeated):,} of the {counted(len(rows), 'row')} of {file.name} "
+        f"{'was' if len(repeated) == 1 else 'were'} booked or proposed before, such as "
+        f"{quantity:,} {symbol} for {account}"
+    )
+    refusal = "nothing was booked; --yes books all rows again"
+    try:
+        options.confirm(False, f"{found}. Book the whole file again?", refusal)
+    except click.Abort:  # a script has no answer
+        raise Failed(refusal) from None
 
 
 def _add_payment(name: str, sign: int, help_text: str) -> None:
@@ -256,10 +280,10 @@ def check_known(place: str, what: str, name: str, known: Container[str]) -> None
         raise options.ExitWith(options.EXIT_USAGE, problem)
 
 
-def read_positions(file: Path) -> dict[str, Position]:
+def read_positions(file: Path, columns: Sequence[str] = ()) -> dict[str, Position]:
     """The position of each line, by its place. Raises ConfigError."""
     rows = {}
-    for place, table in read_csv_members(file, PositionRow, "symbol"):
+    for place, table in read_csv_members(file, PositionRow, "symbol", columns, warn):
         for column, key in keys_of(PositionRow).items():
             if column not in table:
                 problem = "is missing: each line needs account, symbol, quantity and price"
@@ -272,10 +296,10 @@ def read_positions(file: Path) -> dict[str, Position]:
     return rows
 
 
-def known_positions(config: Config, file: Path) -> list[Position]:
+def known_positions(config: Config, file: Path, columns: Sequence[str]) -> list[Position]:
     """The positions of a file, all of which the exchange can book: a file that is booked in part
     cannot be imported again. Raises ConfigError."""
-    rows = read_positions(file)
+    rows = read_positions(file, columns)
     names = {one["account"] for one in ask_all(config, "accounts")["accounts"]}
     symbols = {one["symbol"] for one in ask_all(config, "instruments")["instruments"]}
     for place, (account, symbol, _, _) in rows.items():

@@ -31,7 +31,7 @@ from exchange.config.file import Config, reference_data
 from exchange.config.risk import ledger_command
 from exchange.config.settings import first_grants
 from exchange.node_queries import configuration
-from exchange.output import listed, report
+from exchange.output import listed, report, warn
 from oms.commands import (
     AddReferenceData,
     ChangeAccounts,
@@ -70,6 +70,8 @@ def apply(config: Config, changes: bool) -> None:
     open orders are canceled. Away from the exchange's data folder, as in an operator's folder, the
     file may be an old copy, so this needs --changes.
     """
+    for sentence in config.file_warnings:
+        warn(sentence)
     held = _held(config)
     removal = remove_clients(config, held, is_trusted=changes or config.data_dir.is_dir())
     wanted = dict(zip(("instruments", "accounts", "sessions"), reference_data(config), strict=True))

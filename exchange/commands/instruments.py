@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -28,7 +29,7 @@ from exchange.config.file import Config, read_table
 from exchange.config.keys import ConfigError
 from exchange.config.members import LARGEST_QUANTITY, InstrumentSection
 from exchange.config.risk import SecurityRow
-from exchange.output import Table, joined, report
+from exchange.output import Table, counted, joined, report, warn
 from oms import commands
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind, SetStatus, SetTradingState
@@ -203,10 +204,12 @@ def _restrictions(wanted: dict[str, dict[str, Any]]) -> dict[str, bool]:
     return {name: each["restricted"] for name, each in wanted.items() if "restricted" in each}
 
 
-def read_securities(file: Path) -> dict[str, tuple[str, dict[str, Any]]]:
+def read_securities(
+    file: Path, columns: Sequence[str] = ()
+) -> dict[str, tuple[str, dict[str, Any]]]:
     """(place, the terms that its line names) by symbol. Raises ConfigError."""
     found: dict[str, tuple[str, dict[str, Any]]] = {}
-    for place, table in read_csv_members(file, SecurityRow, "symbol"):
+    for place, table in read_csv_members(file, SecurityRow, "symbol", columns, warn):
         row = read_table(place, SecurityRow, table)
         if not row.symbol:
             raise ConfigError(f"{place}.symbol", "is missing", "AAPL")
@@ -227,20 +230,21 @@ def price_of(said: str, *, may_be_zero: bool = False) -> int:
 
 @acting_verb(instruments, "import-risk", "exchange instruments import-risk securities.csv")
 @click.argument("file", type=FILE)
-def import_risk(config: Config, file: Path) -> None:
+@options.column_option
+def import_risk(config: Config, file: Path, columns: tuple[str, ...]) -> None:
     """Set sector, margin and average volume of instruments.
 
     FILE is CSV as spreadsheets save it, with the column symbol and any of sector, margin_bps,
     initial_bps, short_bps, average_volume, hard_to_borrow and restricted. A column that is missing
     and an empty cell leave the value as it is.
     """
-    lines, known = read_securities(file), _by_symbol(config)
+    lines, known = read_securities(file, columns), _by_symbol(config)
     for symbol, (place, _) in lines.items():
         check_known(place, "instrument", symbol, known)
     wanted = {symbol: terms for symbol, (_, terms) in lines.items()}
     _check_terms(config, wanted)
     end_if_waiting(_set_terms(config, known, wanted))
-    report({"instruments": len(lines)}, f"{len(lines):,} instruments are set")
+    report({"instruments": len(lines)}, f"{counted(len(lines), 'instrument', 'is', 'are')} set")
 
 
 @acting_verb(instruments, "delist", "exchange instruments delist OLDCO --reason 'bankruptcy'")

@@ -64,7 +64,11 @@ def kill_leader(config: Config) -> None:
         raise ExitWith(EXIT_NO_QUORUM, f"there is no leader; nodes that answer: {joined(found)}")
     name = f"node-{leader}"
     if (pid := running_pid(config, name)) is None:
-        problem = f"{name} is the leader, but its pid file is not in {config.data_dir / 'run'}"
+        problem = (
+            f"{name} is the leader, but its pid file is not in {config.data_dir / 'run'}, so it "
+            "runs on another machine or in a container. Kill it there; for the containers, type "
+            f"on their host: docker kill $(docker compose ps -q node{leader})"
+        )
         raise ExitWith(EXIT_UNREACHABLE, problem)
     os.kill(pid, signal.SIGKILL)
     deadline_s = time.monotonic() + KILL_TIMEOUT_S

@@ -22,6 +22,7 @@ from cluster.codec import REASON_LENGTH
 from exchange import commands, verb_index
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.settings import node_addresses
+from exchange.config.text_file import first_line
 from exchange.output import LONGEST_LIST, joined, say
 
 EXIT_OK = 0
@@ -36,6 +37,7 @@ FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 FOLDER: Final = click.Path(path_type=Path, exists=True, file_okay=False)
 COUNT: Final = click.IntRange(0, 10**15)
 CONFIG_HELP: Final = "Configuration file.  [default: ./exchange.toml, else built-in defaults]"
+_LONGEST_PASSWORD_LINE: Final = 1 << 16
 _BUILD = ", compiled" if native.IS_COMPILED else f"\nThe core is not compiled: {native.WHY_NOT}"
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -186,6 +188,13 @@ config_option = click.option(
     "--config", type=PATH, default=None, callback=lambda _, __, path: load(path), help=CONFIG_HELP
 )
 yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+column_option = click.option(
+    "--column",
+    "columns",
+    multiple=True,
+    metavar="KEY=HEADING",
+    help="Read the file's column HEADING as KEY; skip=HEADING leaves it out. Repeatable.",
+)
 _reason_option = click.option(
     "--reason",
     default="",
@@ -261,7 +270,8 @@ def read_password() -> str:
     """Prompt twice on a terminal; otherwise read the first line of stdin."""
     if sys.stdin.isatty():
         return str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
-    return sys.stdin.readline().rstrip("\r\n")
+    with reraised(ValueError, click.UsageError):
+        return first_line(sys.stdin.buffer.readline(_LONGEST_PASSWORD_LINE))
 
 
 @contextlib.contextmanager

@@ -14,7 +14,7 @@ from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb
 from exchange.config.file import Config
 from exchange.config.members import AccountSection
 from exchange.config.risk import ledger_command, margin_commands
-from exchange.output import Table, joined, listed, report
+from exchange.output import Table, counted, joined, listed, report
 from oms.accounts.limits import (
     IN_MONEY,
     AccountType,
@@ -161,7 +161,8 @@ def _units(limit: str, value: Any) -> int:
     type=FILE,
     help="CSV of the positions that accounts have: account, symbol, quantity, price.",
 )
-def start(config: Config, positions: Path | None) -> None:
+@options.column_option
+def start(config: Config, positions: Path | None, columns: tuple[str, ...]) -> None:
     """Count cash and positions from now on, on an exchange that did not.
 
     Between two trading days, while all instruments are closed. Types and cash of the accounts
@@ -172,7 +173,7 @@ def start(config: Config, positions: Path | None) -> None:
         raise Failed(
             "this exchange counts already; `exchange accounts import-positions` adds shares"
         )
-    rows = known_positions(config, positions) if positions else []
+    rows = known_positions(config, positions, columns) if positions else []
     named = config.by_name("accounts")
     held = (one["account"] for one in ask_all(config, "accounts")["accounts"])
     others = [
@@ -185,7 +186,7 @@ def start(config: Config, positions: Path | None) -> None:
     for command in margin_commands(config.risk):
         act_or_fail(config, command)
     book_positions(config, rows)
-    lines = [f"counted from now on; {len(rows):,} positions"]
+    lines = [f"counted from now on; {counted(len(rows), 'position')}"]
     if names := [each.account for each in others]:
         lines.append(
             f"cash accounts without cash, because exchange.toml does not name them: {listed(names)}"

@@ -14,13 +14,24 @@ import click
 from cluster.server.admission.passwords import hash_password
 from exchange.commands import options
 from exchange.commands.options import PATH, cli, config_verb, report_option, reraised, verb
-from exchange.config.differences import DIFFERS, differences
+from exchange.config.differences import DIFFERS, INSTRUMENT_RULES, differences
 from exchange.config.file import FILE_NAME, LISTS, TABLES, Config, load
-from exchange.config.keys import toml_text
+from exchange.config.keys import keys_of, toml_text
+from exchange.config.members import InstrumentSection
 from exchange.config.settings import AUTHORITY, certificate_names, trading_days
-from exchange.config.warnings import port_warnings, warnings
+from exchange.config.warnings import exchange_warnings, port_warnings, warnings
 from exchange.new_folder import PASSWORDS, write_exchange_folder
-from exchange.output import LONGEST_LIST, Table, config_rows, program, report, say, wants_json
+from exchange.output import (
+    LONGEST_LIST,
+    Table,
+    config_rows,
+    counted,
+    joined,
+    program,
+    report,
+    say,
+    wants_json,
+)
 from oms.events import TradingState
 from protocols.fix import NS_PER_SECOND
 
@@ -48,14 +59,22 @@ from protocols.fix import NS_PER_SECOND
     "--symbols",
     type=click.Path(path_type=Path, dir_okay=False),
     help="CSV file of instruments, copied to DIR/symbols.csv. Its columns are the keys of "
-    "[[instruments]], such as symbol, tick_size, reference_price.",
+    "[[instruments]], such as symbol and reference_price, or usual headings (docs/files.md).",
 )
+@options.column_option
 @report_option
 def init(
-    folder: Path, base_port: int, tls: bool, operator: str | None, symbols: Path | None
+    folder: Path,
+    base_port: int,
+    tls: bool,
+    operator: str | None,
+    symbols: Path | None,
+    columns: tuple[str, ...],
 ) -> None:
     """Create DIR with exchange.toml and a data folder."""
-    changes = {}
+    if columns and symbols is None:
+        raise click.UsageError("--column describes the file of --symbols: give that, too")
+    changes = {"instrument_columns": toml_text(columns)} if columns else {}
     if tls:
         from exchange.operators import check_name, login_name
 
@@ -67,9 +86,11 @@ def init(
         folder, base_port, changes, tls=tls, for_members=tls, with_pages=True, symbols=symbols
     )
     config, scheme = load(path), "https" if tls else "http"
-    for sentence in port_warnings(config):
+    for sentence in [*exchange_warnings(config), *port_warnings(config)]:
         say(f"warning: {sentence}")
     lines = [f"wrote {path}; start it with: {program()} up --dir {shlex.quote(str(folder))}"]
+    if symbols is not None:
+        lines.insert(0, _instruments_line(config))
     for what, port, words in (
         ("trade", config.addresses.web[0].port, "ann --account ACC1"),
         ("operate", config.addresses.operations[0].port, "olga --role operator"),
@@ -86,6 +107,18 @@ def init(
             "impersonate any node. For production see README.txt in this folder.",
         ]
     report({"config": str(path), "base_port": base_port, "tls": tls}, *lines)
+
+
+def _instruments_line(config: Config) -> str:
+    """The number of instruments, and the rules that all of them have from the defaults."""
+    defaults = [
+        f"{name} = {key.kind.write(key.default)}"
+        for name, key in keys_of(InstrumentSection).items()
+        if name in INSTRUMENT_RULES
+        and all(getattr(each, name) == key.default for each in config.instruments)
+    ]
+    rules = f", all with {joined(defaults)}" if defaults else ""
+    return counted(len(config.instruments), "instrument") + rules
 
 
 @config_verb(cli, "check-config", "exchange check-config --config my-exchange/exchange.toml")

@@ -1,9 +1,8 @@
-"""Lists of instruments and accounts out of a CSV file, as spreadsheets save it.
+"""Lists out of a CSV file, as spreadsheets and data vendors write it. See docs/files.md.
 
-The columns are the keys of the list in exchange.toml, in any order; an empty cell is the key's
-default. Spreadsheets write semicolons or tabs where the comma is the decimal mark, decimal places
-that nobody typed, and titles above the header: all of it is read. A number that may be two numbers
-is refused.
+The columns are the keys of a section, in any order; an empty cell is the key's default. This module
+finds the delimiter, the header and the rows. csv_columns.py reads the headings, and csv_numbers.py
+the numbers. Whatever is left out or open to doubt gets a warning.
 """
 
 from __future__ import annotations
@@ -12,25 +11,52 @@ import contextlib
 import csv
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from enum import Enum
+from itertools import islice
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple, TypeAlias
 
-from exchange.config.keys import FLAG, PRICE, ConfigError, Key, Kind, keys_of, matching
+from exchange.config.csv_columns import (
+    HeaderError,
+    candidates,
+    chosen_columns,
+    places_of_keys,
+    spelled,
+)
+from exchange.config.csv_numbers import Notation, Number, Unit, number_in
+from exchange.config.keys import (
+    AMOUNT,
+    FLAG,
+    PRICE,
+    ConfigError,
+    Key,
+    Kind,
+    keys_of,
+    matching,
+    several,
+)
 from exchange.config.text_file import read_text_file
+
+Member: TypeAlias = tuple[str, Any]
+"""The place of a line, and its table as exchange.toml would have it."""
+Warn: TypeAlias = Callable[[str], None]
+
+COLUMN_OPTION: Final = '--column "{}"'
 
 _DELIMITERS: Final = (",", ";", "\t", "|")
 _HEADER_WITHIN: Final = 20
 """Lines of a title, at most."""
-_LONGEST_NUMBER: Final = 32
-_MINUS: Final = "-\u2212"
-_GROUP_BLANKS: Final = re.compile("(?<=[0-9])[ \u00a0\u2009\u202f'\u2019](?=[0-9]{3}(?![0-9]))")
-_EXPONENT: Final = re.compile("[0-9]([.,][0-9]{1,15})?E[+-]?[0-9]{1,2}", re.IGNORECASE)
-_GROUPED: Final = re.compile("[0-9]{1,3}([.,][0-9]{3})+")
+_COLUMNS_MAX: Final = 1_000
+_COLUMNS_NAMED: Final = 20
 _FENCE: Final = "```"
 """Around a table that was copied from a chat or a wiki."""
+_RULE: Final = re.compile(":?-{3,}:?")
+"""A cell of the line below the header of such a table."""
+_SENTENCE: Final = re.compile(r"#|.*: |\S+ \S+ \S")
+_TEST_ISSUE: Final = "test_issue"
+_THOUSANDS: Final = re.compile(r"[^0-9]{0,4}[0-9]{1,3},[0-9]{3}(\.[0-9]+)?")
 _TOTALS: Final = ("total", "totals", "grand total", "sum", "summe", "gesamt")
 _FLAGS: Final = {
     **dict.fromkeys(("1", "true", "yes", "y", "x"), True),
@@ -43,150 +69,259 @@ AVERAGE_PRICE: Final = Kind(
 """A price that no order has, so that it may be 0 and have any decimals."""
 
 
-def read_csv_members(path: Path, section: type[Any], identity: str) -> list[tuple[str, Any]]:
-    """(place, table) of each line, as exchange.toml would have it: `section` declares its keys,
-    `identity` is the one that every line has. Raises ConfigError."""
+class _Row(NamedTuple):
+    line: int
+    cells: list[str]
+
+    def cell(self, place: int) -> str:
+        return self.cells[place] if place < len(self.cells) else ""
+
+
+def read_csv_members(
+    path: Path,
+    section: type[Any],
+    identity: str,
+    columns: Sequence[str] = (),
+    warn: Warn = lambda sentence: None,
+    option: str = COLUMN_OPTION,
+) -> list[Member]:
+    """The members of a file. `section` declares their keys, and `identity` is the one that every
+    line has. `columns` are the user's choices, each KEY=HEADING, and `option` is the format in
+    which the user makes one. Raises ConfigError."""
     known = keys_of(section)
     example = f'a first line "{",".join(list(known)[:3])}", then one for each'
     text = read_text_file(path, example)
-    delimiter = _delimiter_of(text, known, identity)
-    if delimiter is None:
-        problem = f"has no column {identity!r}; its columns may be {', '.join(known)}"
-        raise ConfigError(str(path), problem, example)
+    where = str(path)
     try:
-        rows = _rows(text, delimiter)
-        # Lines above the header are titles.
-        named = ((line, [_column(cell) for cell in cells]) for line, cells in rows)
-        line, header = next((row for row in named if identity in row[1]), (0, []))
-        if fault := _header_problem(header, known):
-            raise ConfigError(f"{path.name}, line {line}", fault, example)
-        members = []
-        for line, cells in rows:
-            place = f"{path.name}, line {line}"
-            if not any(cells) or cells[0].startswith(_FENCE):
-                continue
-            if fault := _row_problem(header, cells):
-                raise ConfigError(place, fault, example)
-            table = {
-                name: _value(f"{place}.{name}", known[name], cell, delimiter)
-                for name, cell in zip(header, cells, strict=False)
-                if cell
-            }
-            members.append((place, table))
+        chosen = chosen_columns(columns, known)
+        found = _header_of(text, known, identity, chosen)
+        if found is None:
+            delimiter, header = ",", _Row(0, [identity])
+            rows = [] if chosen else _bare_list(text, known[identity], identity)
+            if not rows:
+                raise HeaderError(
+                    f"has no column {identity!r}; its columns may be {', '.join(known)}. Add a "
+                    f"header, or name the column with {option.format(f'{identity}=HEADING')}"
+                )
+            warn(f"{path.name} has no header, so {rows[0].cells[0]!r} is its first {identity}")
+        else:
+            delimiter, header = found
+            rows = [
+                row for row in _rows(text, delimiter) if row.line > header.line and _has_data(row)
+            ]
+        where = f"{path.name}, line {header.line}"
+        places = places_of_keys(header.cells, [row.cells for row in rows], known, chosen, option)
     except csv.Error as error:
         raise ConfigError(str(path), f"is no CSV file ({error})", example) from error
-    if not members:
+    except HeaderError as error:
+        raise ConfigError(where, str(error), example) from error
+    rows, left_out = _without_footer(rows, known[identity], places[identity])
+    rows, tests = _without_test_issues(header, rows, chosen, places[identity])
+    skipped = {place for place in range(len(header.cells)) if place not in places.values()}
+    for row in rows:
+        if fault := _row_problem(header.cells, row.cells, skipped, delimiter):
+            raise ConfigError(f"{path.name}, line {row.line}", fault, example)
+    if not rows:
         raise ConfigError(str(path), "has a header but no rows", example)
+    members = _members(path.name, rows, places, known, delimiter, warn)
     _check_for_total(members, identity)
+    for sentence in (*_column_notes(header.cells, places, rows), *tests, *left_out):
+        warn(f"{path.name}: {sentence}")
     return members
 
 
-def _check_for_total(members: list[tuple[str, Any]], identity: str) -> None:
+# --- header and rows ------------------------------------------------------------------------------
+
+
+def _rows(text: str, delimiter: str) -> Iterator[_Row]:
+    reader = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, strict=True)
+    for cells in reader:
+        yield _Row(reader.line_num, [cell.strip().replace("\u00a0", " ") for cell in cells])
+
+
+def _header_of(
+    text: str, known: Mapping[str, Key], identity: str, chosen: Mapping[str, str]
+) -> tuple[str, _Row] | None:
+    """The delimiter with which a line has the most known columns, and the first such line. Lines
+    above it are titles, which may have a usual heading by chance: the key itself goes first."""
+    best, most = None, (False, 0)
+    for delimiter in _DELIMITERS:
+        # A quote may only make sense with another delimiter, or not at all: later lines tell.
+        with contextlib.suppress(csv.Error):
+            for row in islice(_rows(text, delimiter), _HEADER_WITHIN):
+                found = candidates(row.cells[:_COLUMNS_MAX], known, chosen)
+                if identity not in found:
+                    continue
+                score = spelled(row.cells[found[identity][0]]) == identity, len(found)
+                if score > most:
+                    best, most = (delimiter, row), score
+                if score[0]:
+                    break
+    if best is not None and len(best[1].cells) > _COLUMNS_MAX:
+        raise HeaderError(f"has more than {_COLUMNS_MAX:,} columns: remove those that are not read")
+    return best
+
+
+def _has_data(row: _Row) -> bool:
+    filled = [cell for cell in row.cells if cell]
+    is_rule = len(filled) > 1 and all(map(_RULE.fullmatch, filled))
+    return bool(filled) and not row.cells[0].startswith(_FENCE) and not is_rule
+
+
+def _bare_list(text: str, key: Key, identity: str) -> list[_Row]:
+    """The names of a file without a header: one on each line, or symbols on a single line. Returns
+    none for a file that may be anything else."""
+    rows = [row for row in _rows(text, ",") if _has_data(row)]
+    if len(rows) == 1 and identity == "symbol" and (line := ",".join(rows[0].cells)).isupper():
+        rows = [_Row(rows[0].line, [name]) for name in re.split(r"[\s,;|]+", line) if name]
+    if not rows or any(any(row.cells[1:]) or re.search("[;\t|]", row.cells[0]) for row in rows):
+        return []
+    first, *others = (row.cells[0] for row in rows[:2])
+    # An unknown heading above symbols or accounts differs from them by its small letters.
+    is_heading = identity != "team" and not first.isupper() and all(map(str.isupper, others))
+    return [] if is_heading or not _is_valid(key, first) else rows
+
+
+def _is_valid(key: Key, cell: str) -> bool:
+    try:
+        key.kind.read(cell)
+    except ValueError:
+        return False
+    return True
+
+
+def _without_footer(rows: list[_Row], key: Key, place: int) -> tuple[list[_Row], list[str]]:
+    """A footer is a sentence in the first cell of the last lines. A misspelled name is none."""
+    end = len(rows)
+    while end and not any((cells := rows[end - 1].cells)[1:]) and _SENTENCE.match(cells[0]):
+        if place == 0 and _is_valid(key, cells[0]):
+            break
+        end -= 1
+    if end == len(rows):
+        return rows, []
+    line, cells = rows[end]
+    return rows[:end], [f"skipped the footer from line {line} on: {cells[0][:60]!r}"]
+
+
+def _without_test_issues(
+    header: _Row, rows: list[_Row], chosen: Mapping[str, str], place: int
+) -> tuple[list[_Row], list[str]]:
+    """Nasdaq's lists mark the symbols that exist only for tests."""
+    names = [spelled(cell) for cell in header.cells]
+    if _TEST_ISSUE not in names or _TEST_ISSUE in chosen:
+        return rows, []
+    mark = names.index(_TEST_ISSUE)
+    real: list[_Row] = []
+    tests: list[_Row] = []
+    for row in rows:
+        (tests if _FLAGS.get(row.cell(mark).casefold()) else real).append(row)
+    symbols = several([row.cell(place) for row in tests])
+    return real, [f"skipped the test issues {symbols}"] if tests else []
+
+
+def _row_problem(header: list[str], cells: list[str], skipped: set[int], delimiter: str) -> str:
+    if any(cells[len(header) :]):
+        hint = ". A value with a comma needs quotes" if delimiter == "," else ""
+        return f"has {len(cells)} values, and the header {len(header)} columns{hint}"
+    for place in sorted(skipped):
+        cell = cells[place] if place < len(cells) else ""
+        if cell and not header[place] and place:  # the first may number the rows
+            return f"{cell!r} is in a column without a name: name it, or remove it"
+        is_shifted = cell.startswith("0") or len(cells) > len(header)
+        if is_shifted and delimiter == "," and place and place - 1 not in skipped:
+            number = f"{cells[place - 1]},{cell}" if cell else ""
+            if _THOUSANDS.fullmatch(number):
+                return f"the comma divides {number} into two values: put it in quotes"
+    return ""
+
+
+def _column_notes(header: list[str], places: Mapping[str, int], rows: list[_Row]) -> list[str]:
+    """One sentence for the columns that are read under another name, and those that are not."""
+    renamed = [
+        f"{header[at]!r} as {key}" for key, at in places.items() if spelled(header[at]) != key
+    ]
+    skipped = [
+        repr(heading)
+        for place, heading in enumerate(header)
+        if place not in places.values() and (heading or any(row.cell(place) for row in rows))
+    ]
+    parts = [f"read {', '.join(renamed)}"] if renamed else []
+    if skipped:
+        parts.append(f"skipped the column{'s' * (len(skipped) > 1)} ")
+        parts[-1] += several(skipped, most=_COLUMNS_NAMED)
+    return ["; ".join(parts)] if parts else []
+
+
+# --- values ---------------------------------------------------------------------------------------
+
+
+def _unit_of(name: str, key: Key) -> Unit | None:
+    if key.kind is PRICE or key.kind is AVERAGE_PRICE:
+        return Unit.PRICE
+    if key.kind is AMOUNT:
+        return Unit.AMOUNT
+    if type(key.default) is not int:
+        return None
+    return Unit.BPS if name.endswith("_bps") else Unit.WHOLE
+
+
+def _members(
+    file_name: str,
+    rows: list[_Row],
+    places: Mapping[str, int],
+    known: Mapping[str, Key],
+    delimiter: str,
+    warn: Warn,
+) -> list[Member]:
+    """The key's kind reports what is wrong with a value, so an invalid cell stays as it is."""
+    units = {name: _unit_of(name, known[name]) for name in places}
+    members: list[Member] = []
+    numbers: list[tuple[dict[str, Any], str, Number]] = []
+    for row in rows:
+        place, table = f"{file_name}, line {row.line}", dict[str, Any]()
+        members.append((place, table))
+        for name, unit in units.items():
+            if not (cell := row.cell(places[name])):
+                continue
+            table[name] = cell
+            if unit is not None:
+                numbers.append((table, name, number_in(f"{place}.{name}", cell, unit)))
+            elif known[name].kind is FLAG:
+                table[name] = _FLAGS.get(cell.casefold(), cell)
+            elif isinstance(known[name].default, Enum):
+                table[name] = cell.casefold()
+    notation = Notation((number for _, _, number in numbers), delimiter)
+    for table, name, number in numbers:
+        if (text := notation.plain(number)) is not None:
+            whole, _, decimals = text.partition(".")
+            if number.unit is not Unit.PRICE and not decimals.strip("0"):
+                table[name] = int(whole)
+            elif number.unit in (Unit.PRICE, Unit.AMOUNT):
+                # The decimal mark is settled, so the key need not doubt a third decimal.
+                table[name] = text + "0" * (number.unit is Unit.AMOUNT and len(decimals) == 3)
+    for sentence in notation.warnings.values():
+        warn(sentence if sentence.startswith(file_name) else f"{file_name}: {sentence}")
+    return members
+
+
+def _check_for_total(members: list[Member], identity: str) -> None:
     """Refuse a last line of sums, which would become an account with everybody's cash. A name in
     capitals may be a real one, and counts as a sum only if one of its numbers is."""
     *others, (place, last) = members
     name = last.get(identity, "")
     if not others or name.casefold().rstrip(":") not in _TOTALS:
         return
+
+    def number(row: dict[str, Any], key: str) -> Decimal | int | None:
+        value = row.get(key)
+        if key == "cash":
+            with contextlib.suppress(ValueError):
+                return Decimal(AMOUNT.read(value))
+        return value if type(value) is int else None
+
     has_a_sum = any(
-        type(value) is int
-        and value == sum(n for _, row in others if type(n := row.get(key)) is int)
-        for key, value in last.items()
+        number(last, key) == sum(number(row, key) or 0 for _, row in others) for key in last
     )
     if has_a_sum or not name.isupper():
         problem = f"{name!r} looks like a line of sums: remove it, or move it up if it is a name"
         raise ConfigError(place, problem, f"a last line with an ordinary {identity}")
-
-
-def _rows(text: str, delimiter: str) -> Iterator[tuple[int, list[str]]]:
-    """(number of the line, cells without blanks around them)."""
-    reader = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, strict=True)
-    for cells in reader:
-        yield reader.line_num, [cell.strip().replace("\u00a0", " ") for cell in cells]
-
-
-def _column(cell: str) -> str:
-    return re.sub("[ -]+", "_", cell.casefold())
-
-
-def _delimiter_of(text: str, known: dict[str, Key], identity: str) -> str | None:
-    """The one with which a header has the most known columns."""
-    start = "\n".join(text.splitlines()[:_HEADER_WITHIN])
-    best, most = None, 0
-    for delimiter in _DELIMITERS:
-        # A quote may only make sense with another delimiter, or not at all: later lines tell.
-        with contextlib.suppress(csv.Error):
-            for _, cells in _rows(start, delimiter):
-                names = {_column(cell) for cell in cells}
-                found = len(known.keys() & names) if identity in names else 0
-                if found > most:
-                    best, most = delimiter, found
-    return best
-
-
-def _header_problem(header: list[str], known: dict[str, Key]) -> str | None:
-    for place, name in enumerate(header):
-        if name and name not in known:
-            return f"there is no column {name!r}: remove it, or call it one of {', '.join(known)}"
-        if name and name in header[:place]:
-            return f"the column {name!r} is there twice"
-    return None
-
-
-def _row_problem(header: list[str], cells: list[str]) -> str | None:
-    if any(cells[len(header) :]):
-        return f"has {len(cells)} values, and the header {len(header)} columns"
-    for name, cell in zip(header, cells, strict=False):
-        if cell and not name:
-            return f"{cell!r} is in a column without a name: name it, or remove it"
-    return None
-
-
-def _value(place: str, key: Key, cell: str, delimiter: str) -> Any:
-    """A cell as the value that exchange.toml would have; what is wrong with it is for the key's
-    kind to say."""
-    if key.kind is FLAG:
-        return _FLAGS.get(cell.casefold(), cell)
-    if isinstance(key.default, Enum):
-        return cell.casefold()
-    if len(cell) > _LONGEST_NUMBER:
-        return cell
-    if key.kind is PRICE or key.kind is AVERAGE_PRICE:
-        return _plain_number(place, cell, delimiter)
-    if type(key.default) is not int:
-        return cell
-    if cell[0] + cell[-1] == "()":  # below zero, as accountants write it
-        cell = f"-{cell[1:-1]}"
-    elif cell[-1] in _MINUS:
-        cell = f"-{cell[:-1]}"
-    if cell[0] in _MINUS:
-        positive = _value(place, key, cell[1:].lstrip(), delimiter) if cell[1:].strip() else cell
-        return -positive if type(positive) is int and positive > 0 else cell
-    whole, _, decimals = _plain_number(place, cell, delimiter).partition(".")
-    is_whole = whole.isascii() and whole.isdigit() and not decimals.strip("0")
-    return int(whole) if is_whole else cell
-
-
-def _plain_number(place: str, cell: str, delimiter: str) -> str:
-    """`1 234,50`, `1.234,50` and `1,234.50` as `1234.50`. Raises ConfigError when it could be
-    either a decimal mark or the mark between thousands."""
-    if _EXPONENT.fullmatch(cell):
-        return f"{Decimal(cell.replace(',', '.')):f}"
-    cell = _GROUP_BLANKS.sub("", cell)
-    marks = [character for character in cell if character in ".,"]
-    if not marks:
-        return cell
-    decimal = marks[-1]
-    whole, _, decimals = cell.rpartition(decimal)
-    if len(marks) == 1:
-        # Where the comma divides cells, a point can only be the decimal mark.
-        is_clear = decimal == "." and delimiter == ","
-        if not is_clear and _GROUPED.fullmatch(cell) and not cell.startswith("0"):
-            problem = f"{cell!r} may be {whole}{decimals} or {whole}.{decimals}"
-            raise ConfigError(place, problem, f"{whole}{decimals} or {whole}.{decimals}0")
-        return f"{whole}.{decimals}"
-    if decimal in marks[:-1]:
-        is_grouped = len(set(marks)) == 1 and _GROUPED.fullmatch(cell)
-        return cell.replace(decimal, "") if is_grouped else cell
-    is_grouped = len(set(marks[:-1])) == 1 and _GROUPED.fullmatch(whole)
-    return f"{whole.replace(marks[0], '')}.{decimals}" if is_grouped else cell

@@ -7,13 +7,13 @@ instruments it concerns.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from exchange.config.file import FILE_NAME, Config, reference_data
 from exchange.config.keys import several
 from exchange.config.protection import KEY_OF_RULE, protection_command
-from oms.price import format_price
+from oms.price import format_exactly, format_price
 from oms.state.protection_rules import InstrumentProtection
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.users import web_session
@@ -23,7 +23,11 @@ _NEW_CLUSTER: Final = "this key applies only to a new cluster with empty data fo
 _APPLY: Final = "`exchange apply` adds what is new in the file"
 _CHANGE: Final = "`exchange apply --changes` applies the file"
 _PROTECT: Final = "`exchange market protect` applies the file"
-_PRICES: Final = ("tick_size", "reference_price")
+_TEXTS: Final[dict[str, Callable[[int], str]]] = {
+    "tick_size": format_price,
+    "reference_price": format_price,
+    "max_order_value": format_exactly,
+}
 INSTRUMENT_RULES: Final = ("tick_size", "lot_size", "price_band_bps", "max_quantity")
 ORDER_LIMITS: Final = ("max_order_quantity", "max_order_value")
 """The fields of ChangeInstruments and of ChangeAccounts, after the name."""
@@ -94,7 +98,7 @@ def _compare_fields(section: str, ours: Mapping[str, Any], theirs: Mapping[str, 
     # Most are equal, and there may be thousands.
     both = [(who, row, theirs[who]) for who, row in ours.items() if row != theirs.get(who, row)]
     for place, field in enumerate(both[0][1]._fields if both else ()):
-        text = format_price if field in _PRICES else str
+        text = _TEXTS.get(field, str)
         differ = [
             f"{who} {text(row[place])} in the file, {text(held[place])} on the exchange"
             for who, row, held in both

@@ -14,6 +14,7 @@ import tomllib
 from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final, TypeAlias, TypeVar
 
@@ -23,7 +24,8 @@ from cluster.access import EVERYBODY
 from cluster.codec import MAX_OWNERS
 from cluster.settings import NO_KEY, Address
 from exchange.config import keys, members, sections
-from exchange.config.csv_file import read_csv_members
+from exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
+from exchange.config.defaults import Tables, account_warnings, instrument_warnings
 from exchange.config.fees import FeeSection, check_fees
 from exchange.config.keys import HIGHEST_PORT, ConfigError, keys_of, several, toml_text
 from exchange.config.process_table import LISTENERS, OPERATORS_HTTP, PROCESSES, Process, ProcessKind
@@ -66,6 +68,11 @@ class Config:
     passwords or log on without one. Use it only on a network that is private to the exchange."""
     log_level: sections.LogLevel = sections.LogLevel.INFO
     """Lowest level of the lines in DATA/log."""
+    instrument_columns: Annotated[tuple[str, ...], keys.COLUMNS] = ()
+    """Columns of the CSV file of instruments whose headings are not usual ones. The key "skip"
+    leaves a column out."""
+    account_columns: Annotated[tuple[str, ...], keys.COLUMNS] = ()
+    """The same for the CSV file of accounts."""
     addresses: Addresses = field(default_factory=Addresses)
     cluster: sections.Cluster = field(default_factory=sections.Cluster)
     tls: sections.Tls = field(default_factory=sections.Tls)
@@ -87,6 +94,8 @@ class Config:
     fees: tuple[FeeSection, ...] = ()
     source: Annotated[Path | None, NO_KEY] = None
     """The file it was read from; None: built-in defaults."""
+    file_warnings: list[str] = field(default_factory=list, compare=False)
+    """The parts of its lists that were skipped, are open to doubt, or were taken from defaults."""
 
     @property
     def node_ids(self) -> tuple[int, ...]:
@@ -184,7 +193,7 @@ class Config:
 TABLES: dict[str, type[Any]] = {
     item.name: item.default_factory  # type: ignore[misc]
     for item in dataclasses.fields(Config)
-    if isinstance(item.default_factory, type)
+    if dataclasses.is_dataclass(item.default_factory)
 }
 LISTS: dict[str, tuple[type[Any], str]] = {
     "instruments": (members.InstrumentSection, "symbol"),
@@ -196,8 +205,8 @@ LISTS: dict[str, tuple[type[Any], str]] = {
     "fees": (FeeSection, "tier"),
 }
 """Arrays of tables, and the key that identifies each member."""
-CSV_LISTS = ("instruments", "accounts")
-"""The lists that may name a CSV file instead."""
+CSV_LISTS = {"instruments": "instrument_columns", "accounts": "account_columns"}
+"""The lists that may name a CSV file instead, and the keys that choose its columns."""
 LISTENER_KEYS: Final = ("certificate", "key", "client_authority")
 """The keys that follow each prefix of LISTENERS, in the order of the fields of ListenerTls."""
 _TOP_LEVEL: Final = (*keys_of(Config), *TABLES, *LISTS)
@@ -209,7 +218,10 @@ def reference_data(config: Config) -> ReferenceData:
         Instrument(**same_names(Instrument._fields, item), stock_locate=stock_locate)
         for stock_locate, item in enumerate(config.instruments, 1)
     )
-    accounts = (Account(**same_names(Account._fields, item)) for item in config.accounts)
+    accounts = (
+        Account(item.account, item.firm, item.max_order_quantity, item.order_value_units)
+        for item in config.accounts
+    )
     sessions = map(SessionDefinition._make, config.sessions.items())
     return tuple(instruments), tuple(accounts), tuple(sessions)
 
@@ -287,16 +299,26 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
     """The Config of a TOML document, with ports and paths as written. CSV files are relative to
     `folder`."""
     values: dict[str, Any] = {}
+    notes: list[str] = []
+    written: dict[str, Tables] = {}
     for name, value in document.items():
         if name in TABLES:
             values[name] = read_table(name, TABLES[name], value)
         elif name in LISTS:
-            values[name] = _read_list(name, value, folder)
+            values[name], written[name] = _read_list(name, document, folder, notes.append)
         elif name in keys_of(Config):
             values[name] = keys_of(Config)[name].kind.value_of(name, value)
         else:
             raise _unknown_key(name, _TOP_LEVEL)
-    config = Config(**values)
+    is_counted = values.get("risk", Risk()).enabled
+    for name, check in (
+        ("instruments", instrument_warnings),
+        ("accounts", partial(account_warnings, is_counted=is_counted)),
+    ):
+        is_csv = isinstance(document.get(name), str)
+        source = Path(document[name]).name if is_csv else f"[[{name}]]"
+        notes += check(source, written.get(name, {}), has_columns=is_csv)
+    config = Config(**values, file_warnings=notes)
     _check_addresses(config)
     _check_clients(config)
     _check_client_ids(config)
@@ -319,6 +341,9 @@ def read_table(name: str, section: type[Section], table: Any) -> Section:
     for entry, value in table.items():
         if entry not in known:
             raise _unknown_key(f"{name}.{entry}", known)
+        if entry == "max_order_value" and not isinstance(value, int):
+            problem = f"{value!r} is not a whole number of 1/10,000: use order_value_limit"
+            raise ConfigError(f"{name}.{entry}", problem, "order_value_limit = 500000")
         values[entry] = known[entry].kind.value_of(f"{name}.{entry}", value)
     return section(**values)
 
@@ -333,14 +358,23 @@ def _unknown_key(name: str, known: Collection[str]) -> ConfigError:
     return ConfigError(name, f"there is no such key; {hint}", "`exchange settings` lists every key")
 
 
-def _read_list(name: str, items: Any, folder: Path) -> tuple[Any, ...]:
-    """The members of one of LISTS, from its tables or from the CSV file that it names."""
+def _read_list(
+    name: str, document: dict[str, Any], folder: Path, warn: Warn
+) -> tuple[tuple[Any, ...], Tables]:
+    """The members of one of LISTS, from its tables or from the CSV file that it names, and the keys
+    that each of them has there."""
     section, identity = LISTS[name]
+    items = document[name]
     example = f'{identity} = "..."'
     if items and isinstance(items, list):
         tables = [(f"{name}[{position}]", item) for position, item in enumerate(items, 1)]
     elif items and isinstance(items, str) and "\0" not in items and name in CSV_LISTS:
-        tables = read_csv_members(folder / items, section, identity)
+        key = CSV_LISTS[name]
+        columns = keys.COLUMNS.value_of(key, document.get(key, []))
+        option = f'{key} = ["{{}}"] in {FILE_NAME}'
+        if name == "instruments":
+            option = f"{COLUMN_OPTION} of `exchange init` ({key} in {FILE_NAME})"
+        tables = read_csv_members(folder / items, section, identity, columns, warn, option)
     else:
         in_csv = f', or {name} = "{name}.csv" above the first table' if name in CSV_LISTS else ""
         problem = f"{items!r} is not a list of tables"
@@ -356,7 +390,7 @@ def _read_list(name: str, items: Any, folder: Path) -> tuple[Any, ...]:
             problem = f"{who!r} appears twice, first in {first}"
             raise ConfigError(f"{place}.{identity}", problem, example)
         found[who] = member
-    return tuple(found.values())
+    return tuple(found.values()), dict(zip(found, (table for _, table in tables), strict=True))
 
 
 # --- constraints between keys ---------------------------------------------------------------------

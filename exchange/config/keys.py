@@ -14,6 +14,7 @@ import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, date, time, tzinfo
+from decimal import Decimal
 from enum import Enum
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_network
 from pathlib import Path
@@ -25,11 +26,13 @@ from msgspec import Meta
 from cluster.identity import ID_LENGTH_MAX
 from cluster.server.admission.passwords import PasswordHash
 from cluster.settings import BY_NAME, CASELESS, NO_KEY, SECRET, Address, Text
-from oms.price import HIGHEST_PRICE, format_price, parse_price
+from oms.price import HIGHEST_PRICE, format_price, parse_amount, parse_price
 from oms.state.reference_data import LONGEST_SYMBOL, is_symbol
 
 HIGHEST_PORT: Final = 65_535
 LONGEST_LABEL: Final = 120
+_HIGHEST_AMOUNT: Final = 10**12
+_UNIT: Final = 10_000
 
 Reader: TypeAlias = Callable[[Any], Any]
 """Takes what the TOML reader found and returns the value; raises ValueError if it is invalid."""
@@ -167,6 +170,28 @@ def _read_label(value: Any) -> str:
     return " ".join(printable.split())[:LONGEST_LABEL].rstrip()
 
 
+def _read_amount(value: Any) -> int | Decimal:
+    """A float of TOML is the number that was typed, as long as that has at most 15 digits."""
+    if type(value) is int:
+        amount = Decimal(value)
+    elif type(value) is float and (cents := parse_amount(repr(value))) is not None:
+        amount = Decimal(cents) / _UNIT
+    elif re.fullmatch(r"0+(\.0+)?", _read_text(value)):
+        amount = Decimal(0)
+    elif (units := parse_amount(value, decimals=4)) is not None and units % 100 == 0:
+        amount = Decimal(units) / _UNIT
+    else:
+        raise ValueError
+    if not 0 <= amount <= _HIGHEST_AMOUNT:
+        raise ValueError
+    return int(amount) if amount == int(amount) else amount
+
+
+def units_of(amount: int | Decimal) -> int:
+    """An amount of currency in 1/10,000."""
+    return int(amount * _UNIT)
+
+
 def read_time(value: Any) -> time:
     """A time of day as HH:MM:SS, H:MM or TOML's own local time; raises ValueError."""
     if isinstance(value, time) and value.microsecond == 0:
@@ -216,6 +241,15 @@ PRICE_OR_ZERO = Kind(
     f"a price from 0 to {format_price(HIGHEST_PRICE)} as text with at most four decimals",
     '"5.00"',
     lambda price: toml_text(format_price(price)),
+)
+AMOUNT = Kind(
+    _read_amount,
+    f"an amount of currency from 0 to {_HIGHEST_AMOUNT:,} with at most two decimals",
+    '250000 or "250000.50"',
+    lambda amount: toml_text(amount if type(amount) is int else f"{amount:.2f}"),
+)
+COLUMNS = Kind(
+    list_of(matching("[^=]+=.+")), "KEY=HEADING, in a list", '["symbol=Code", "skip=Tick"]'
 )
 NAMES = Kind(list_of(matching(".+")), "a name, in a list", '["CLIENT1", "OUCH1"]')
 SESSION = Kind(matching("[A-Za-z0-9]{1,10}"), "1..10 ASCII letters and digits", '"EXCH000001"')

@@ -6,12 +6,13 @@ The gateways declare the clients that trade, in their settings.py.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from decimal import Decimal
 from typing import Annotated
 
 from msgspec import Meta
 
 from cluster.settings import BY_NAME, NO_KEY, Text
-from exchange.config.keys import LABEL, NAMES, PRICE, SYMBOL
+from exchange.config.keys import AMOUNT, LABEL, NAMES, PRICE, SYMBOL, units_of
 from gateway.fix.session_layer.settings import FixClientSettings, FixSessionSettings, FixVersion
 from gateway.ouch.settings import OuchUserSettings
 from gateway.settings import ACCOUNT
@@ -67,12 +68,20 @@ class AccountSection:
     max_order_quantity: Annotated[int, _QUANTITY] = LARGEST_QUANTITY
     """Largest quantity of one order."""
     max_order_value: Annotated[int, Meta(ge=1, le=LARGEST_VALUE, examples=[10**12])] = LARGEST_VALUE
-    """Largest price times quantity of one order, with the price in 1/10,000."""
+    """The same limit as `order_value_limit`, in 1/10,000 of the currency. A file that sets it gets
+    a warning."""
     type: Annotated[AccountType, BY_NAME] = AccountType.HOUSE
     """Account type if [risk] is enabled: a house account clears for itself and needs no cash at the
     exchange."""
-    cash: Annotated[int, Meta(ge=0, le=10**12, examples=[1_000_000])] = 0
-    """Cash at the start of a new exchange, in whole units of the currency."""
+    cash: Annotated[int | Decimal, AMOUNT] = 0
+    """Cash with which the account is opened."""
+    order_value_limit: Annotated[int | Decimal, AMOUNT] = 0
+    """Largest price times quantity of one order, in currency; 0: no limit."""
+
+    @property
+    def order_value_units(self) -> int:
+        """The limit on the value of one order in 1/10,000, from the key that sets it."""
+        return min(units_of(self.order_value_limit), LARGEST_VALUE) or self.max_order_value
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

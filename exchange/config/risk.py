@@ -12,7 +12,7 @@ from msgspec import Meta
 
 from cluster.settings import Text
 from exchange.config.csv_file import AVERAGE_PRICE
-from exchange.config.keys import PRICE_OR_ZERO, SYMBOL, ConfigError
+from exchange.config.keys import AMOUNT, PRICE_OR_ZERO, SYMBOL, ConfigError, units_of
 from exchange.config.members import AccountSection
 from gateway.settings import ACCOUNT
 from oms.accounts.margin import HIGHEST_RATE_BPS, ONE_RATE, US_RULES, MarginRules, rule_problems
@@ -40,8 +40,8 @@ class Risk:
     """Least margin of a share sold short."""
     low_price_minimum: Annotated[int, PRICE_OR_ZERO] = 0
     """Least margin of a share sold short whose price is below `short_minimum`."""
-    min_equity: Annotated[int, Meta(ge=0, le=10**12, examples=[2_000])] = 0
-    """Least equity of an account that borrows cash or shares, in whole units of the currency."""
+    min_equity: Annotated[int | Decimal, AMOUNT] = 0
+    """Least equity of an account that borrows cash or shares."""
     liquidate: bool = False
     """Whether the exchange closes positions of accounts that do not meet their call."""
     call_deadline_s: Annotated[int, Meta(ge=0, le=30 * 86_400)] = ONE_RATE.call_deadline_s
@@ -98,7 +98,7 @@ class SecurityRow:
 
 def ledger_command(section: Risk, accounts: Sequence[AccountSection]) -> StartLedger:
     """The command that begins to count."""
-    rows = tuple((each.account, int(each.type), each.cash * _UNIT) for each in accounts)
+    rows = tuple((each.account, int(each.type), units_of(each.cash)) for each in accounts)
     return StartLedger(CommandKind.START_LEDGER, section.revalue_s * _SECOND_NS, rows)
 
 
@@ -128,7 +128,7 @@ def _margin_rules(section: Risk) -> MarginRules:
         section.short_bps,
         section.short_minimum,
         section.low_price_minimum,
-        section.min_equity * _UNIT,
+        units_of(section.min_equity),
         int(section.liquidate),
         section.call_deadline_s,
         section.collar_bps,

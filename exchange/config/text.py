@@ -60,14 +60,19 @@ _SHOWN: Final[dict[str, dict[str, str]]] = {
     "accounts": {
         "account": "",
         "firm": "",
-        "max_order_quantity": "",
-        "max_order_value": "price in 1/10,000 times quantity",
+        "order_value_limit": "price times quantity of one order, in currency; 0: no limit",
+        "type": "cash, margin, or house: trades without cash and shares",
     },
     "fix_sessions": {"comp_id": "SenderCompID(49) of the client", "account": ""},
     "market_data_sessions": {"comp_id": "subscribes to market data over FIX"},
     "ouch_users": {"username": "", "password": "in clear: only for tests", "account": ""},
 }
 """The keys in the file and their comments, by table; of a list, those of its first member."""
+_ALWAYS: Final = {
+    "instruments": ("symbol", "reference_price"),
+    "accounts": ("account", "firm", "type"),
+}
+"""The keys of all further members. A default for one of them would cause a warning."""
 _RETENTIONS: Final = {
     "kept_days": "for which sent messages can be resent; 0: no limit",
     "fix_market_data": "books and trades over FIX",
@@ -111,7 +116,8 @@ def default_text(
     for table in LISTS:
         members = () if table == "instruments" and instruments_file else getattr(config, table)
         firsts += [f"[[{table}]]\n{_lines(one, _SHOWN.get(table, {}), {})}" for one in members[:1]]
-        others += [f"[[{table}]]\n{_lines(one, {}, {})}" for one in members[1:]]
+        always = dict.fromkeys(_ALWAYS.get(table, ()), "")
+        others += [f"[[{table}]]\n{_lines(one, always, {})}" for one in members[1:]]
     return "".join([*parts, _NEW_EXCHANGE, "\n".join(firsts), _OTHERS, *others])
 
 

@@ -62,6 +62,17 @@ def read_text_file(path: Path, example: str) -> str:
         raise ConfigError(str(path), problem, example) from error
 
 
+def first_line(start: bytes) -> str:
+    """The first line of a stream, from its bytes up to the first line feed. Raises ValueError."""
+    encoding, content = _encoding_of(start)
+    if encoding.endswith("-le") and content.endswith(b"\n"):  # the rest of that character follows
+        content = content[:-1]
+    try:
+        return content.decode(encoding).rstrip("\r\n")
+    except UnicodeDecodeError as error:
+        raise ValueError(f"the line is not {encoding.upper()}: save the file as UTF-8") from error
+
+
 def toml_problem(text: str, error: str) -> str:
     """Explain an error of the TOML reader in plain words."""
     lines = text.splitlines()

@@ -30,7 +30,7 @@ def warnings(config: Config, processes: Collection[str] = ()) -> list[str]:
 
 def exchange_warnings(config: Config) -> list[str]:
     """Warnings about instruments, names and the calendar."""
-    found = [*_reference_data_warnings(config), *_time_zone_warnings(config)]
+    found = [*config.file_warnings, *_reference_data_warnings(config), *_time_zone_warnings(config)]
     days = trading_days(config)
     if days is not None and days.schedule_at(time.time_ns()) is None:
         found.append(

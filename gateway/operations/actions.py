@@ -66,7 +66,7 @@ _STATES: Final = {
 _DONE: Final = {
     MarketAction.OPEN: "open",
     MarketAction.HALT: "halted",
-    MarketAction.RESUME: "as the schedule has it",
+    MarketAction.RESUME: "resumed",
     MarketAction.CLOSE: "closed",
     MarketAction.EMERGENCY_CLOSE: "closed, and all orders are being canceled",
 }

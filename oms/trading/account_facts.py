@@ -20,6 +20,7 @@ from oms.accounts.limits import (
 )
 from oms.accounts.statuses import Party
 from oms.accounts.sums import DAY_LOSS, DaySums
+from oms.commands import CommandKind
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument
@@ -30,6 +31,7 @@ from oms.trading.margin_facts import payout_facts
 ACCOUNTS_PER_PAGE: Final = 500
 INSTRUMENTS_PER_PAGE: Final = 500
 POSITIONS_PER_PAGE: Final = 1_000
+DELIVERIES_PER_PAGE: Final = 2_500
 ACCOUNTS_LOOKED_AT: Final = 2_000
 NEAR_BPS: Final = 8_000
 """Usage, in 1/100 percent, from which a limit counts as near."""
@@ -72,6 +74,21 @@ def balances_of(state: ExchangeState, name: str) -> dict[str, Any] | None:
         "cash": clamped(account.cash),
         "positions": {symbol: clamped(each.quantity) for symbol, each in held if each.quantity},
     }
+
+
+def deliveries_page(state: ExchangeState, first: int) -> dict[str, Any]:
+    """A page of the rows of AdjustPositions that the state remembers: those that can still be
+    reversed, and those that wait for a second operator or for their turn."""
+    rows = [
+        (each.account, each.symbol, each.quantity, each.value)
+        for each in state.bookings.reversible.values()
+        if each.symbol and not (each.other_half or each.reversed_by)
+    ]
+    waiting = (each.command for _, each in state.proposals.pending(state.last_time_ns))
+    for command in chain(waiting, (task.command for task in state.tasks.open.values())):
+        if command and command[0] == CommandKind.ADJUST_POSITIONS:
+            rows += command[1]
+    return {"total": len(rows), "deliveries": rows[first : first + DELIVERIES_PER_PAGE]}
 
 
 def account_row(state: ExchangeState, account: Account) -> dict[str, Any]:

@@ -158,6 +158,7 @@ MAY_ASK: Final = {
     "accounts": {"operator", "page"},
     "account": {"operator", "page"},
     "balances": {"operator", "page"},
+    "deliveries": {"operator", "page"},
     "instruments": {"operator", "page"},
     "positions": {"operator", "page"},
     "limits": {"operator", "page"},

@@ -121,8 +121,14 @@ def all_parts_of_a_file_wait_for_the_second_operator(operator: Operator) -> None
     operator("apply")
     rows = operator.file("account,symbol,quantity,price\n" + "NEW,MSFT,1,50.00\n" * 3)
     assert operator(f"accounts import-positions {rows}") == {"waits_for_approval": [1, 2]}
+    with pytest.raises(ExitWith, match="nothing was booked; --yes"):
+        operator(f"accounts import-positions {rows}")
     operator("approvals approve 1 2", "bob")
     assert operator("accounts show NEW")["positions"][0]["quantity"] == 3
+    saved_again = operator.file("Account;Ticker;Shares;Average cost\nNEW;MSFT;1;$50\n")
+    with pytest.raises(ExitWith, match="nothing was booked; --yes"):
+        operator(f"accounts import-positions {saved_again}")
+    assert operator(f"accounts import-positions {saved_again} --yes") == {"waits_for_approval": [3]}
 
 
 @pytest.mark.processes

@@ -33,6 +33,7 @@ from oms.version import RULES_VERSION
 NEW = """
 [[instruments]]
 symbol = "NEWCO"
+reference_price = "25.00"
 
 [[fix_sessions]]
 comp_id = "CLIENT10"

@@ -172,6 +172,8 @@ def test_what_is_allowed_and_unwise_is_said_once_for_all_instruments(tmp_path: P
         )
     )
     assert found == [
+        "[[instruments]]: 1 of 6 has no reference_price and gets 100.00 (a1): orders outside the "
+        "price band around it are rejected",
         "reference_price is not a multiple of tick_size: A0 (415.23, 0.05), A1 (415.23, 0.05), "
         "A2 (415.23, 0.05) and 2 more",
         "lot_size is above max_quantity, so no order is possible: a1 (100, 50)",

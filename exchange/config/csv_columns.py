@@ -1,0 +1,143 @@
+"""Which column of a CSV file has which key. See docs/files.md.
+
+A heading names a key by the key itself, by a usual word for it, or because the user has said so.
+All other columns are skipped, except one that looks like a misspelled key: skipping it would give
+each row the key's default.
+"""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+SKIP: Final = "skip"
+"""In place of a key: the column is not read."""
+
+_USUAL: Final = {
+    key: tuple(headings.split())
+    for key, headings in {
+        "symbol": "symbols ticker tickers ticker_symbol stock_symbol trading_symbol act_symbol",
+        "name": "security_name security company company_name",
+        "reference_price": "price last last_price last_sale close closing_price close_price "
+        "previous_close prev_close ref_price",
+        "tick_size": "price_increment",
+        "account": "accounts account_id account_no account_number account_name acct",
+        "firm": "firm_id firm_name",
+        "type": "account_type",
+        "cash": "balance cash_balance opening_balance opening_cash starting_cash",
+        "quantity": "qty shares position units",
+        # Beside one of the others, a broker's column Price is the price of the market.
+        "price": "price average_price avg_price average_cost avg_cost cost_per_share unit_cost "
+        "purchase_price",
+        "sector": "gics_sector",
+        "average_volume": "avg_volume average_daily_volume adv",
+        "hard_to_borrow": "htb",
+        "team": "teams team_name name group",
+    }.items()
+}
+_ONLY_SHOWN: Final = ("name",)
+"""Of several columns for such a key the first is read, and a misspelled one is skipped."""
+_OF_OTHERS: Final = ("round_lot_size", "round_lot", "index", "volume", "average", "account_value")
+"""Headings of well-known lists that resemble a key and mean something else. A round lot is a unit
+of quotation, whereas `lot_size` would forbid all other quantities."""
+_CURRENCY_AT_END: Final = re.compile(r"_?[(\[](in_)?([$€£¥]|usd|eur|gbp|chf)[)\]]$|_(in_)?usd$")
+_SIMILAR: Final = 0.8
+_LONGEST_HEADING: Final = 80
+_SHORTEST_START: Final = 3
+
+
+class HeaderError(ValueError):
+    """The text says what is wrong with a header, and what to do."""
+
+
+def spelled(heading: str) -> str:
+    """A heading as a key would spell it: `Tick Size` is `tick_size`."""
+    return re.sub(r"[\s-]+", "_", heading.strip().casefold())
+
+
+def chosen_columns(columns: Sequence[str], known: Collection[str]) -> dict[str, str]:
+    """The key of each heading, from texts of the form KEY=HEADING. Raises HeaderError."""
+    chosen: dict[str, str] = {}
+    for text in columns:
+        key, _, heading = map(spelled, text.partition("="))
+        if not heading or key not in (*known, SKIP):
+            keys = ", ".join(known)
+            raise HeaderError(f"{text!r} is not KEY=HEADING with {SKIP} or one of {keys}")
+        if heading in chosen or (key != SKIP and key in chosen.values()):
+            raise HeaderError(f"{text!r} repeats the key or the heading of an earlier choice")
+        chosen[heading] = key
+    return chosen
+
+
+def candidates(
+    header: Sequence[str], known: Collection[str], chosen: Mapping[str, str]
+) -> dict[str, list[int]]:
+    """The places of the columns that may have each key. The user's choice comes first, then the key
+    itself, then usual headings."""
+    names = [spelled(cell) for cell in header]
+    free = [(place, name) for place, name in enumerate(names) if name and name not in chosen]
+    short = [(place, _CURRENCY_AT_END.sub("", name).replace(".", "")) for place, name in free]
+    found = {}
+    for key in known:
+        usual = _USUAL.get(key, ())
+        places = (
+            [place for place, name in enumerate(names) if chosen.get(name) == key]
+            or [place for place, name in free if name == key and key not in usual]
+            or [place for place, name in short if name == key or name in usual]
+        )
+        if places:
+            found[key] = places
+    return found
+
+
+def places_of_keys(
+    header: Sequence[str],
+    rows: Sequence[Sequence[str]],
+    known: Collection[str],
+    chosen: Mapping[str, str],
+    option: str,
+) -> dict[str, int]:
+    """The place of each key that the file has. `option` is the format in which the user can choose
+    a column. Raises HeaderError."""
+    names = [spelled(cell) for cell in header]
+    for heading in chosen:
+        if heading not in names:
+            raise HeaderError(f"has no column {heading!r}, only {', '.join(filter(None, header))}")
+    found = candidates(header, known, chosen)
+    for key, (first, *others) in found.items():
+        for other in () if key in _ONLY_SHOWN else others:
+            if names[other] == names[first]:
+                raise HeaderError(f"the column {names[first]!r} is there twice")
+            if any(row[first : first + 1] != row[other : other + 1] for row in rows):
+                raise HeaderError(
+                    f"both {header[first]!r} and {header[other]!r} may be the column {key!r}: "
+                    f"choose one, as with {option.format(f'{key}={header[other]}')}"
+                )
+    taken = {place for places in found.values() for place in places}
+    missing = [key for key in known if key not in found and key not in _ONLY_SHOWN]
+    explained = {*chosen, *(usual for key in found for usual in _USUAL.get(key, ()))}
+    for place, name in enumerate(names):
+        if place not in taken and name not in explained and (near := _near_key(name, missing)):
+            read, skip = (option.format(f"{each}={header[place]}") for each in (near, SKIP))
+            raise HeaderError(
+                f"there is no column {name!r}, but it resembles {near!r}: rename it, read it as "
+                f"that with {read}, or leave it out with {skip}"
+            )
+    return {key: places[0] for key, places in found.items()}
+
+
+def _near_key(name: str, keys: Sequence[str]) -> str | None:
+    """The key that a heading misspells, shortens or extends, if there is one."""
+    if name in _OF_OTHERS or not _SHORTEST_START <= len(name) <= _LONGEST_HEADING:
+        return None
+    words = re.sub(r"[\W_]+", "_", name).strip("_")
+    for key in keys:
+        if key.startswith(f"{words}_") or words.startswith(f"{key}_") or words == key:
+            return key
+        if sorted(words) == sorted(key):  # two letters or words in the wrong order
+            return key
+    usual = {each: key for key in keys for each in (key, *_USUAL.get(key, ()))}
+    nearest = difflib.get_close_matches(words, usual, n=1, cutoff=_SIMILAR)
+    return usual[nearest[0]] if nearest else None
