@@ -48,7 +48,7 @@ class BarPages:
         size = BarSize.parse(name := request.query.get("size", "1m"))
         if size is None:
             raise web.HTTPBadRequest(text=f"size={name[:40]!r} is not one of {SIZES}.")
-        symbols = _symbols(request)
+        symbols = symbols_of(request)
         wanted = BarRequest(
             symbols,
             size,
@@ -63,7 +63,9 @@ class BarPages:
 
     async def snapshots(self, request: web.Request) -> web.Response:
         view, parts = self._view, _choices(request, "parts", _PARTS) or set(_PARTS)
-        books = [book for each in _symbols(request) if (book := view.depth.book(each)) is not None]
+        books = [
+            book for each in symbols_of(request) if (book := view.depth.book(each)) is not None
+        ]
         if not view.has_books:
             raise web.HTTPServiceUnavailable(text="The books are being read from a node.")
         found: dict[str, dict[str, Any]] = {book.symbol: {} for book in books}
@@ -148,7 +150,7 @@ def _trade_as_json(trade: Trade) -> dict[str, Any]:
     }
 
 
-def _symbols(request: web.Request) -> list[str]:
+def symbols_of(request: web.Request) -> list[str]:
     symbols = [each for each in request.query.get("symbols", "").split(",") if each]
     if not 1 <= len(symbols) <= MAX_SYMBOLS:
         raise web.HTTPBadRequest(

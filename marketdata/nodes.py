@@ -18,6 +18,7 @@ from marketdata.instrument_facts import FactsPage
 from marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
 from marketdata.snapshot_pieces import BooksFromPieces, Piece
 from oms.state.adjustments import Adjustment
+from oms.trading.public_facts import ListingFacts
 from protocols.itch50 import ItchError
 
 QUERY_TIMEOUT_S: Final = 1.0
@@ -109,6 +110,12 @@ class Nodes:
         """The corporate actions of at most 500 instruments, the oldest of each first."""
         request = ["adjustments", *symbols]
         found: list[Adjustment] | None = await self._ask(request, list[Adjustment], sink="node")
+        return found
+
+    async def listings(self, symbols: list[str]) -> list[ListingFacts] | None:
+        """The terms of at most 500 instruments."""
+        request = ["named_listings", *symbols]
+        found: list[ListingFacts] | None = await self._ask(request, list[ListingFacts], sink="node")
         return found
 
     async def books(self, trades_kept: int) -> MarketDepth:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import asdict, dataclass, field
+from functools import partial
 from typing import Final, TypeAlias
 
 from prometheus_client import generate_latest
@@ -17,6 +18,7 @@ from cluster.server.reader_share import ReaderShare
 from marketdata.bar_pages import BarPages
 from marketdata.depth import InstrumentBook
 from marketdata.glimpse import GlimpseCounters
+from marketdata.listing_page import listings_page
 from marketdata.live_books import LiveBooks
 from marketdata.quotes import (
     DEFAULT_DEPTH,
@@ -84,6 +86,7 @@ class Pages:
             "/v1/history/{symbol}": in_turn(share_of_history, quotes.history),
             "/v1/bars": in_turn(share_of_history, bars.bars),
             "/v1/snapshots": in_turn(ReaderShare(), bars.snapshots),
+            "/v1/listings": in_turn(ReaderShare(), partial(listings_page, self.live.nodes)),
             "/v1/ticks": self.ticks.serve,
         }
         app = web.Application()

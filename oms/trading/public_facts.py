@@ -34,6 +34,8 @@ class ListingFacts(NamedTuple):
     adjusted_through: int = 0
     initial_long_bps: int | None = None
     initial_short_bps: int | None = None
+    price_band_bps: int = 0
+    max_quantity: int = 0
 
 
 class WeeklyHours(NamedTuple):
@@ -116,4 +118,6 @@ def _facts(state: ExchangeState, listing: Listing) -> ListingFacts:
         adjustments[-1].last_match_number if adjustments else 0,
         None if security is None else security.rates.initial_long_bps,
         None if security is None else security.rates.initial_short_bps,
+        listing.instrument.price_band_bps,
+        listing.max_quantity,
     )
