@@ -8,6 +8,8 @@ VENV   := $(if $(COMPILED),.venv-compiled,.venv)
 BIN    := $(VENV)/bin
 PACKAGES := native matching oms protocols cluster gateway marketdata exchange harness
 INSTALL := EXCHANGE_COMPILED=$(COMPILED) $(BIN)/python -m pip install --quiet $(if $(COMPILED),,--editable)
+INSTALL_LISTED = $(BIN)/python -c 'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["project"]$(1), sep="\n")' | \
+  $(BIN)/python -m pip install --quiet --disable-pip-version-check --requirement /dev/stdin
 SOURCES := pyproject.toml setup.py $(wildcard native/src/*) $(if $(COMPILED),$(shell find $(PACKAGES) -name '*.py'))
 # What is installed is tested, not what lies in this folder.
 PYTEST := $(BIN)/python $(if $(COMPILED),-P) -m pytest $(if $(COMPILED),-o pythonpath=)
@@ -46,7 +48,7 @@ LOCK := uv pip compile --quiet --no-config --universal --python-version 3.11 --g
   --custom-compile-command "make lock"
 
 .DEFAULT_GOAL := help
-.PHONY: help install compiled .compiler wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-backups test-money fuzz test-browser check bench bench-report bench-smoke bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
+.PHONY: help install compiled .compiler .project .dependencies wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-backups test-money fuzz test-browser check bench bench-report bench-smoke bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
 
 help:  ## list the targets
 	@awk -F':[^#]*## +' '/^[a-z-]+:[^#]*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -58,8 +60,18 @@ $(BIN)/python:
 
 # One stamp per set of packages; each is made again when one of SOURCES changes.
 $(VENV)/.runtime: $(SOURCES) | $(BIN)/python
-	$(INSTALL) '.[encrypt]' --only-binary pyrage || $(INSTALL) .
+	@echo "make: installing into $(VENV) and compiling the core; this takes about half a minute"
+	@$(MAKE) --no-print-directory -j2 .project .dependencies
 	@touch $@
+
+# The core compiles on one processor while the dependencies are installed on another.
+.project:
+	@$(INSTALL) . --no-deps --disable-pip-version-check
+
+.dependencies:
+	@$(call INSTALL_LISTED,["dependencies"])
+	@$(call INSTALL_LISTED,["optional-dependencies"]["encrypt"]) --only-binary pyrage || \
+	  echo "make: pyrage has no wheel for this machine, so backups cannot be encrypted" >&2
 
 $(VENV)/.test: $(SOURCES) | $(BIN)/python
 	$(INSTALL) '.[test]'
@@ -115,7 +127,7 @@ compiled: .compiler  ## .venv-compiled: the exchange from a wheel, with its comp
 wheels: $(VENV)/.wheels  ## wheelhouse/: Linux on x86-64 and Arm, each Python (needs Docker)
 	$(BIN)/cibuildwheel --output-dir wheelhouse $(ARGS)
 
-demo: $(VENV)/.runtime  ## a real exchange; its leader is killed (KEEP=1: stays up)
+demo: $(VENV)/.runtime  ## a real exchange; its leader is killed (KEEP=1: then a live market)
 	$(BIN)/exchange demo $(if $(KEEP),--keep) $(ARGS)
 
 test-quick: $(VENV)/.test  ## the suite for each commit: minutes
