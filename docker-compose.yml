@@ -7,6 +7,7 @@
 #   ITCH over SoupBinTCP at 127.0.0.1:5301 and GLIMPSE at 127.0.0.1:5201, user GLIMPS, password "password"
 #   Page at http://localhost:8080 for: docker compose exec node1 exchange users add ann --account ACC1
 #   Operations at http://localhost:8090 for: docker compose exec node1 exchange users add eve --role operator
+#   Simulated traders, with simulated money (docs/traders.md): docker compose --profile traders up -d --build
 #   docker kill the leader's container: trading goes on. docker start brings it back.
 #
 # The configuration is deploy/exchange.toml, which the containers read where it is: after a change, restart.
@@ -54,6 +55,7 @@ services:
       - marketdata-tls:/tls/marketdata
       - gateway-market-data-tls:/tls/gateway-market-data
       - operations-tls:/tls/operations
+      - traders-tls:/tls/operator
 
   node1:
     <<: *process
@@ -120,6 +122,15 @@ services:
     volumes: ["operations:/data", "operations-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:8090:8090"]
 
+  traders:  # an operator beside the OUCH gateway: it adds the traders' accounts, and their password to that folder
+    <<: *process
+    profiles: [traders]
+    command: [traders, --add-accounts, --wait, "120"]
+    depends_on:
+      gateway-ouch: {condition: service_started}
+    healthcheck: {disable: true}  # it has no port
+    volumes: ["gateway-ouch:/data", "traders-tls:/etc/exchange/tls:ro", *configuration]
+
 networks:
   exchange:
     driver: bridge
@@ -144,3 +155,4 @@ volumes:
   marketdata-tls:
   gateway-market-data-tls:
   operations-tls:
+  traders-tls:

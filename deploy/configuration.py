@@ -39,7 +39,7 @@ _VALUES: Final[dict[str, Any]] = {
 
 def container_text() -> str:
     """The content of the file. Each process has the host name of its service."""
-    config = new_config(with_pages=True)
+    config = new_config(with_pages=True, with_prices=True)
     addresses: dict[str, list[str]] = {}
     for process in config.processes():
         host = f"node{process.number}" if process.kind is NODE else process.kind.name

@@ -152,6 +152,12 @@ KINDS: Final = (
         *_SESSIONS,
     ),
     Kind(
+        "the password of the simulated traders",
+        ("gateway-ouch-*/traders.password",),
+        Format.UNCHECKED,
+        *_SESSIONS,
+    ),
+    Kind(
         "order history and statements",
         (_JOURNAL,),
         Format.WEB_JOURNAL,

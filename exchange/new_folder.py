@@ -27,6 +27,17 @@ SYMBOLS: Final = "symbols.csv"
 _CASH: Final = 1_000_000
 """Of each sample account."""
 _SUBSCRIBERS: Final = tuple(MarketDataSessionSection(comp_id=f"MD{n}") for n in (1, 2, 3))
+SAMPLE_PRICES: Final = {
+    "AAPL": 100,
+    "MSFT": 420,
+    "NVDA": 135,
+    "TSLA": 250,
+    "AMZN": 185,
+    "GOOG": 165,
+    "INTC": 24,
+    "ZVZZT": 10,
+}
+"""Invented, in units of the currency. The examples of the manual trade AAPL near 100."""
 PASSWORDS: Final = "passwords.csv"
 """The members' passwords; exchange.toml has only their hashes."""
 _FIX_PASSWORD_LENGTH: Final = 20
@@ -37,12 +48,19 @@ RETENTIONS: Final[dict[str, object]] = {
 """Written into a new file. Without such a key, a file keeps all that its release kept."""
 
 
-def new_config(*, with_pages: bool) -> Config:
+def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:
     """The settings of a new exchange, in a folder or in containers. They differ from the defaults
     of the keys, which older files rely on. `with_pages` adds a web gateway, an operations page,
     the feed over TCP and market data over FIX.
+    `with_prices` gives the instruments SAMPLE_PRICES instead of 100.00 each.
     """
     config = Config()
+    if with_prices:
+        priced = (
+            replace(one, reference_price=SAMPLE_PRICES[one.symbol] * 10_000)
+            for one in config.instruments
+        )
+        config = replace(config, instruments=tuple(priced))
     pages = replace(
         config.addresses,
         web=(Address(LOOPBACK, 8080),),
@@ -75,6 +93,7 @@ def write_exchange_folder(
     tls: bool = False,
     for_members: bool = False,
     with_pages: bool = False,
+    with_prices: bool = False,
     more: str = "",
     symbols: Path | None = None,
 ) -> Path:
@@ -86,7 +105,7 @@ def write_exchange_folder(
 
     Raises ConfigError instead of overwriting a file or writing an invalid one.
     """
-    config = new_config(with_pages=with_pages)
+    config = new_config(with_pages=with_pages, with_prices=with_prices)
     path, certificates = folder / FILE_NAME, config.tls.certificates
     made = {FILE_NAME: True, str(certificates): tls, SYMBOLS: symbols, PASSWORDS: for_members}
     for name, is_made in made.items():

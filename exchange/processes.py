@@ -39,6 +39,12 @@ def command_line(config: Config, process: Process, *, supervised: bool) -> list[
     return line
 
 
+def traders_line(config: Config, *words: str) -> list[str]:
+    """The command line of simulated traders that end with this process."""
+    file = [] if config.source is None else ["--config", str(config.source)]
+    return [*run_module("exchange"), "traders", *file, "--supervised", str(os.getpid()), *words]
+
+
 def check_data_dir(config: Config) -> None:
     """Raise ConfigError if the data folder is not writable, before many processes each report
     it."""

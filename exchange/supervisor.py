@@ -18,7 +18,8 @@ from exchange.config.process_table import NODE, PROCESSES, Process
 from exchange.config.settings import client_tls, has_https, node_addresses
 from exchange.http_client import is_ready, leader_of, node_statuses
 from exchange.node_queries import configuration
-from exchange.processes import command_line, environment_of, has_started
+from exchange.processes import command_line, environment_of, has_started, traders_line
+from exchange.traders_status import NAME as TRADERS
 
 _PROGRESS_S = 10.0
 READY_POLL_S = 0.05
@@ -31,8 +32,10 @@ EXIT_UNREACHABLE = 3
 class Supervisor:
     """Starts the processes, reports their events on stdout and stops them in order."""
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, *, has_traders: bool = False) -> None:
+        """`has_traders`: simulated traders start when orders are accepted, and stop first."""
         self._config = config
+        self._has_traders = has_traders
         self._processes = config.processes()
         self._children: dict[str, asyncio.subprocess.Process] = {}
         self._watchers: list[asyncio.Task[None]] = []
@@ -51,7 +54,8 @@ class Supervisor:
         loop.add_signal_handler(signal.SIGUSR1, self._reopen_logs)
         try:
             for process in self._processes:
-                await self._start(process)
+                line = command_line(self._config, process, supervised=True)
+                await self._start(process.name, line, environment_of(process))
             code = await self._until_stopped()
         finally:
             begun_s = time.monotonic()
@@ -60,16 +64,16 @@ class Supervisor:
                 emit({"event": "stopped", "seconds": _seconds_since(begun_s)})
         return code
 
-    async def _start(self, process: Process) -> None:
+    async def _start(self, name: str, line: list[str], environment: dict[str, str] | None) -> None:
         child = await asyncio.create_subprocess_exec(
-            *command_line(self._config, process, supervised=True),
+            *line,
             stdin=asyncio.subprocess.DEVNULL,
-            env=environment_of(process),
+            env=environment,
             # In its own session a child does not get Ctrl-C, so children stop in order.
             start_new_session=True,
         )
-        self._children[process.name] = child
-        self._watchers.append(asyncio.create_task(self._watch(process.name, child)))
+        self._children[name] = child
+        self._watchers.append(asyncio.create_task(self._watch(name, child)))
 
     def _reopen_logs(self) -> None:
         for child in self._children.values():
@@ -102,10 +106,15 @@ class Supervisor:
                 told_s = time.monotonic()
                 print(f"waiting for {', '.join(waits) or 'a leader'}", file=sys.stderr)
             await self._stopped_within(READY_POLL_S)
+        if self._has_traders:
+            await self._start(TRADERS, traders_line(self._config), None)
+            waits.append(TRADERS)
         self._announce(leader, waits, _seconds_since(started_s))
         await self._compare()
         while waits and not await self._stopped_within(LATE_POLL_S):
             late = await self._not_ready()
+            if TRADERS in waits and not self._has_started(TRADERS):
+                late.append(TRADERS)
             for name in waits:
                 if name not in late:
                     seconds = _seconds_since(started_s)
@@ -119,21 +128,22 @@ class Supervisor:
             await asyncio.wait_for(self._stop.wait(), seconds)
         return self._stop.is_set()
 
-    def _is_up(self, process: Process) -> bool:
+    def _has_started(self, name: str) -> bool:
         """Whether the child has started. Until then, another exchange might answer at its
         address."""
-        return has_started(self._config, process.name, self._children[process.name].pid)
+        return has_started(self._config, name, self._children[name].pid)
 
     async def _not_ready(self) -> list[str]:
         async def one(process: Process) -> bool:
             tls = has_https(self._config, process)
-            return self._is_up(process) and await is_ready(process.http, has_https=tls)
+            is_up = self._has_started(process.name)
+            return is_up and await is_ready(process.http, has_https=tls)
 
         ready = await asyncio.gather(*map(one, self._processes))
         return [each.name for each, good in zip(self._processes, ready, strict=True) if not good]
 
     async def _leader(self) -> int | None:
-        nodes = [node for node in self._config.processes(NODE) if self._is_up(node)]
+        nodes = [node for node in self._config.processes(NODE) if self._has_started(node.name)]
         return leader_of(await node_statuses({node.number: node.http for node in nodes}))
 
     async def _compare(self) -> None:
@@ -163,6 +173,8 @@ class Supervisor:
     async def _stop_all(self) -> None:
         """Stop the nodes last, so that clients are logged out while the cluster still answers."""
         self._stop.set()
+        if TRADERS in self._children:
+            await self._end(TRADERS)  # they cancel their orders
         nodes = {node.name for node in self._config.processes(NODE)}
         await asyncio.gather(*(self._end(name) for name in self._children if name not in nodes))
         await asyncio.gather(*(self._end(name) for name in self._children if name in nodes))

@@ -32,6 +32,7 @@ from exchange.config.exposure import Unsafe, check_exposure
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import FIX, NODE, OUCH, Process
+from exchange.config.simulated_traders import users_at
 from exchange.config.warnings import exchange_warnings
 from exchange.exchange_ids import configured_exchange, exchange_of_gateway, note_exchange_once
 from exchange.node_queries import configuration
@@ -177,6 +178,8 @@ def reread_settings(
     or unsafe."""
     from gateway.control import Refused
 
+    if started.source is None and users_at(started.data_dir / process.name):
+        return settings_of(started)  # only the simulated traders can be new
     if started.source is None:
         raise Refused(f"the gateway was started without an {FILE_NAME}: restart it with one")
     try:

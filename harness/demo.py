@@ -16,8 +16,8 @@ from typing import Any
 from exchange.output import print_table, program, say
 from harness.drill import Drill
 from harness.local import WITH_WEB, new_local_exchange, wait_for
+from harness.market.live.past import write_past
 from harness.report import check_stopped, settle
-from harness.trading.live_market import LiveMarket
 from harness.trading.reconcile import fills, shortened
 from harness.trading.traders import OuchTrader, Trader
 from harness.users import add_user
@@ -26,6 +26,10 @@ SEED = 20_260_101
 SESSIONS = 6
 OUCH_USERS = 2
 SYMBOLS = ("AAPL", "MSFT", "NVDA", "TSLA")
+SYMBOLS_BEFORE_PAGE = ("TSLA", "AMZN", "GOOG", "ZVZZT")
+"""The burst of these orders would dwarf the volumes in the first charts that a visitor sees."""
+PAST_S = 3 * 3_600
+"""The charts of the page start with this much history."""
 ORDERS_WANTED = 2_400
 BEFORE_FAULT = 1_000
 LONGEST_TRADING_S = 40.0
@@ -40,12 +44,20 @@ class Demo(Drill):
     """One run. `facts` is what `--json` prints."""
 
     def __init__(self, folder: Path, seed: int, *, has_page: bool) -> None:
-        exchange = new_local_exchange(folder, _PAGES if has_page else None)
+        exchange = new_local_exchange(folder, _PAGES if has_page else None, with_prices=True)
         config = exchange.config
+        self._has_page = has_page
+        self._symbols = symbols = SYMBOLS_BEFORE_PAGE if has_page else SYMBOLS
+        prices = {each.symbol: each.reference_price for each in config.instruments}
         names = [f"CLIENT{number}" for number in range(1, SESSIONS + 1)]
-        traders = [Trader(name, config.fix_address(name), seed, SYMBOLS) for name in names]
+        traders = [
+            Trader(name, config.fix_address(name), seed, symbols, middles=prices) for name in names
+        ]
         names = [f"OUCH{number}" for number in range(1, OUCH_USERS + 1)]
-        traders += [OuchTrader(name, config.addresses.ouch[0], seed, SYMBOLS) for name in names]
+        traders += [
+            OuchTrader(name, config.addresses.ouch[0], seed, symbols, middles=prices)
+            for name in names
+        ]
         super().__init__(exchange, traders)
         self.facts: dict[str, Any] = {"seed": seed, "folder": str(folder)}
         self._started_s = time.monotonic()
@@ -63,6 +75,9 @@ class Demo(Drill):
     async def run(self, stack: AsyncExitStack) -> None:
         """Start, trade, kill, recover, reconcile what can be reconciled while it runs."""
         stack.push_async_callback(self.exchange.stop)
+        if self._has_page:
+            self.say(f"simulating the last {PAST_S // 3_600} hours for the charts")
+            write_past(self.exchange.config, self.facts["seed"], PAST_S)
         self.say(
             "starting 3 nodes, the FIX and OUCH gateways and market data as separate processes"
         )
@@ -73,7 +88,7 @@ class Demo(Drill):
         )
         await self.start_trading(stack)
         self.say(
-            f"{SESSIONS} FIX and {OUCH_USERS} OUCH sessions trade {', '.join(SYMBOLS)} "
+            f"{SESSIONS} FIX and {OUCH_USERS} OUCH sessions trade {', '.join(self._symbols)} "
             f"(seed {self.facts['seed']})"
         )
         await self._orders_reach(BEFORE_FAULT)
@@ -105,35 +120,32 @@ class Demo(Drill):
         hashes = await self.exchange.state_hashes()
         self.facts["hashes"] = {f"node-{node}": mark for node, mark in hashes.items()}
 
-    async def go_on(self, stack: AsyncExitStack) -> None:
+    async def go_on(self) -> None:
         """Keep a market moving for visitors, and print how to reach it."""
         for trader in self.traders:
             trader.cancel_all()
         await settle(self.ledgers)
         config = self.exchange.config
-        maker, taker, free = (f"CLIENT{SESSIONS + number}" for number in (1, 2, 3))
-        address = config.fix_address(maker)
-        symbols = [instrument.symbol for instrument in config.instruments]
-        accounts = {session.comp_id: session.account for session in config.fix_sessions}
-        market = LiveMarket(address, (maker, taker), symbols, self.facts["seed"])
-        stack.push_async_callback(market.stop)
-        await market.start()
-        guest = await add_user(self.exchange, GUEST, accounts[free])
+        await self.exchange.start_traders("--seed", str(self.facts["seed"]))
+        free = config.fix_sessions[-1]
+        guest = await add_user(self.exchange, GUEST, free.account)
         operator = await add_user(self.exchange, OPERATOR, "")
         kill = f"{program()} kill leader --config {config.source}"
         for line in (
             "",
-            "The market continues until Ctrl-C. Trade in it:",
-            f"  page             http://{config.addresses.web[0]}, user {GUEST}, "
-            f"password {guest.password}",
-            f"  operations       http://{config.addresses.operations[0]}, user {OPERATOR}, "
-            f"password {operator.password}",
+            "Simulated traders keep the market moving until Ctrl-C.",
             f"  FIX 4.4          {config.addresses.fix[0]}, TargetCompID {config.fix.comp_id}, "
-            f"SenderCompID {free}",
+            f"SenderCompID {free.comp_id}",
             f"  OUCH 5.0         {config.addresses.ouch[0]}, user OUCH{OUCH_USERS + 1}, "
             'password "password"',
             f"  kill the leader  {kill}",
             f"  status           {program()} status --config {config.source}",
+            f"  operations       http://{config.addresses.operations[0]}, user {OPERATOR}, "
+            f"password {operator.password}",
+            "",
+            "Open the trading page:",
+            f"  page             http://{config.addresses.web[0]}, user {GUEST}, "
+            f"password {guest.password}",
         ):
             say(line)
 
@@ -191,7 +203,7 @@ async def run_demo(folder: Path | None, seed: int, keep: bool) -> dict[str, Any]
             if keep:
                 wrong = {name: found for name, found in demo.findings.items() if found}
                 say(f"contradictions so far: {wrong or 'none'}; journals are read at the end")
-                await demo.go_on(stack)
+                await demo.go_on()
                 interrupted = asyncio.Event()
                 _on_interrupt(interrupted.set)
                 await interrupted.wait()

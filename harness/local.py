@@ -23,7 +23,15 @@ from exchange.config.risk import Risk
 from exchange.config.settings import client_tls, has_https, node_addresses
 from exchange.http_client import is_ready, leader_of, node_statuses
 from exchange.new_folder import RETENTIONS, write_exchange_folder
-from exchange.processes import command_line, environment_of, find_process, has_started, running_pid
+from exchange.processes import (
+    command_line,
+    environment_of,
+    find_process,
+    has_started,
+    running_pid,
+    traders_line,
+)
+from exchange.traders_status import NAME as TRADERS
 from harness.deadlines import scaled
 from harness.ports import NoFreePorts, free_base_port
 from harness.trading.tasks import wait_until_set
@@ -85,6 +93,8 @@ class LocalExchange:
         """`program` is the `exchange` command of another installation; None: this one."""
         self.config = config
         self.program = program
+        self.up_options: list[str] = []
+        """Further options of `exchange up`."""
         self.ready: dict[str, Any] = {}
         """The line {"event": "ready", ...}."""
         self.exited: list[dict[str, Any]] = []
@@ -104,7 +114,7 @@ class LocalExchange:
         """Start every process and wait for all; returns the ready line. Raises
         LocalExchangeError."""
         assert self.config.source is not None, "a local exchange needs its own exchange.toml"
-        line = [*self._command(), "up", "--config", str(self.config.source)]
+        line = [*self._command(), "up", "--config", str(self.config.source), *self.up_options]
         line += ["--supervised", str(os.getpid())]  # ends when this process is killed
         self.up = await asyncio.create_subprocess_exec(
             *line,
@@ -191,6 +201,22 @@ class LocalExchange:
             *self.command_line(name), stdin=asyncio.subprocess.DEVNULL, **options
         )
         self._children[name] = child
+        return child
+
+    async def start_traders(self, *words: str) -> asyncio.subprocess.Process:
+        """Start `exchange traders WORDS`, and wait until it trades. Raises LocalExchangeError."""
+        child = self._children[TRADERS] = await asyncio.create_subprocess_exec(
+            *traders_line(self.config, *words),
+            stdin=asyncio.subprocess.DEVNULL,
+            start_new_session=True,
+        )
+
+        def trades() -> bool:
+            if child.returncode is not None:
+                raise LocalExchangeError(f"the traders ended with code {child.returncode}")
+            return has_started(self.config, TRADERS, child.pid)
+
+        await wait_for(trades, "the traders have started", READY_TIMEOUT_S)
         return child
 
     async def ended(self, name: str, timeout_s: float = 15.0) -> int:
@@ -283,6 +309,8 @@ class LocalExchange:
             if pid is not None:  # a stopped process would not handle SIGTERM
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGCONT)
+        if TRADERS in self._children:
+            await _end(self._children[TRADERS])  # they cancel their orders
         children = self._children.items()
         await asyncio.gather(*(_end(c) for name, c in children if not name.startswith("node-")))
         nodes = [child for name, child in children if name.startswith("node-")]
@@ -344,19 +372,22 @@ def new_local_exchange(
     tls: bool = False,
     more: str = "",
     program: Path | None = None,
+    with_prices: bool = False,
 ) -> LocalExchange:
     """Write an exchange.toml on free ports into `folder` (which may exist, but not hold one).
 
     `changes`: key -> TOML text, with dotted keys such as {"cluster.durability": '"memory"'}.
     `tls`: with certificates of a development authority. `more`: TOML of further members.
-    `program`: as for LocalExchange.
+    `program`: as for LocalExchange. `with_prices`: those of `exchange init`, not 100.00 for all.
     """
     changes = COMMON_CHANGES | (changes or {})
     try:
         base_port = free_base_port()
     except NoFreePorts as error:
         raise LocalExchangeError(str(error)) from error
-    path = write_exchange_folder(folder, base_port, changes, tls=tls, more=more)
+    path = write_exchange_folder(
+        folder, base_port, changes, tls=tls, more=more, with_prices=with_prices
+    )
     if program is not None:
         _omit_newer_keys(path, program)
     return LocalExchange(configuration.load(path), program)

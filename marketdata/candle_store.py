@@ -174,6 +174,14 @@ class CandleStore:
             self._take(trades, breaks)
             self._go_on_at(next_number)
 
+    def add_past(self, minutes: dict[Minute, Candle]) -> None:
+        """Store invented candles, whose numbers are below 0. Raises ValueError unless the file has
+        seen nothing yet."""
+        if self.next_number > 1 or self.symbol_after("") is not None:
+            raise ValueError("only an empty file of candles can get a past")
+        with self._database:
+            self._join(minutes)
+
     def fill(self, trades: Trades, breaks: Breaks, gap: tuple[int, int], next_number: int) -> None:
         """Store a gap's trades up to message `next_number`; the rest remains a gap."""
         first, end = gap

@@ -10,10 +10,10 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
+from quoted_market import QuotedMarket
 
 from harness.deadlines import scaled
 from harness.local import LocalExchange
-from harness.trading.live_market import LiveMarket
 
 playwright = pytest.importorskip("playwright.async_api", reason="needs the package playwright")
 
@@ -59,7 +59,7 @@ async def opened(url: str) -> AsyncIterator[Any]:
 async def moving_market(exchange: LocalExchange) -> AsyncIterator[None]:
     """Two FIX sessions quote and trade AAPL and MSFT near 100.00. Prices move twice a second."""
     address = exchange.config.fix_address("CLIENT8")
-    market = LiveMarket(address, ("CLIENT8", "CLIENT9"), ("AAPL", "MSFT"), seed=1)
+    market = QuotedMarket(address, ("CLIENT8", "CLIENT9"), ("AAPL", "MSFT"), seed=1)
     await market.start()
     try:
         yield

@@ -14,7 +14,7 @@ from harness.deadlines import scaled
 
 OWNER = "EXCHANGE_TEST_OWNER"
 """A variable that all descendants of one pytest process inherit, also after their parent's end."""
-SERVING_VERBS = {"up", "node", "gateway", "marketdata", "operations", "demo", "bench"}
+SERVING_VERBS = {"up", "node", "gateway", "marketdata", "operations", "demo", "traders", "bench"}
 ENDING_S = 10.0
 """Time for a process to notice that its parent has ended."""
 

@@ -29,6 +29,7 @@ from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.http_client import leader_of, node_statuses
 from exchange.output import Table, joined, report, time_text
+from exchange.traders_status import read_status, status_line
 from oms.price import format_price
 
 SHORT_HASH = 16
@@ -55,6 +56,9 @@ def status(config: Config) -> int:
             lines.append(f"WARNING: node {node['node_id']}: {node['disk_warning']}")
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
         lines += [f"WARNING: {sentence}" for sentence in node.get("warnings", ())]
+    if (traders := read_status(config)) is not None:
+        facts["traders"] = traders
+        lines.append(status_line(traders))
     report(facts, Table(title, map(_status_row, facts["nodes"])), *lines)
     if not answering:
         return EXIT_UNREACHABLE

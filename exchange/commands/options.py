@@ -108,7 +108,7 @@ def _import_all_verbs() -> None:
         import_module(f"exchange.commands.{part.name}")  # adds its verbs to `cli`
     # These verbs test an exchange from outside. They are imported by name, because no module of the
     # program may depend on the harness.
-    for tool in ("demo", "bench", "simulate", "play", "backtest"):
+    for tool in ("demo", "bench", "simulate", "play", "backtest", "traders"):
         import_module(f"harness.verbs.{tool}").register(cli)
 
 

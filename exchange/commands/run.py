@@ -12,12 +12,14 @@ from cluster.settings import Address
 from exchange.commands import options
 from exchange.commands.options import EXIT_USAGE, PATH, ExitWith, Failed, cli, config_option, verb
 from exchange.config.file import FILE_NAME, Config, load
-from exchange.config.process_table import NODE, PROCESSES, ProcessKind
+from exchange.config.process_table import NODE, OUCH, PROCESSES, ProcessKind
 from exchange.config.sections import Addresses
+from exchange.config.simulated_traders import users_at
 from exchange.config.warnings import warnings
 from exchange.healthcheck import check
 from exchange.output import joined, program, say
 from exchange.processes import check_data_dir, end_with_parent, running_pid
+from exchange.traders_status import guard_of
 
 _supervised_option = click.option("--supervised", type=int, default=None, hidden=True)
 """The pid of `exchange up`, which passes it to its children."""
@@ -31,8 +33,13 @@ _supervised_option = click.option("--supervised", type=int, default=None, hidden
     type=click.Path(path_type=Path, file_okay=False),
     help="Folder that `exchange init` made; the same as --config DIR/exchange.toml.",
 )
+@click.option(
+    "--traders",
+    is_flag=True,
+    help="Also run `exchange traders`: a moving market, with simulated money. For tests only.",
+)
 @_supervised_option
-def up(config_path: Path | None, folder: Path | None, supervised: int | None) -> int:
+def up(config_path: Path | None, folder: Path | None, traders: bool, supervised: int | None) -> int:
     """Run a whole exchange on this machine, in the foreground.
 
     Prints {"event":"ready",...} when orders are accepted. Its "not_ready" lists slower processes;
@@ -53,6 +60,8 @@ def up(config_path: Path | None, folder: Path | None, supervised: int | None) ->
         remedy = "stop them, or: exchange init other-folder --base-port 10000"
         raise ExitWith(EXIT_USAGE, f"{problem}; {remedy}")
     check_data_dir(config)
+    if traders:
+        _check_traders(config)
     if config.source is None:
         does = "continues the" if any(config.data_dir.glob("node-*")) else "starts a NEW"
         open_to_all = sum(not session.password for session in config.fix_sessions)
@@ -65,7 +74,14 @@ def up(config_path: Path | None, folder: Path | None, supervised: int | None) ->
     unwise = warnings(config)
     for sentence in unwise if supervised is None else ():  # a program finds them in the logs
         say(f"warning: {sentence}")
-    return asyncio.run(Supervisor(config).run())
+    return asyncio.run(Supervisor(config, has_traders=traders).run())
+
+
+def _check_traders(config: Config) -> None:
+    """Refuse before anything starts, if the traders would refuse afterwards."""
+    guard = guard_of(config, takes_two_operators=config.operators.approvals > 1)
+    if guard and not any(users_at(config.data_dir / one.name) for one in config.processes(OUCH)):
+        raise ExitWith(EXIT_USAGE, f"start it without --traders: {guard}")
 
 
 @cli.group(epilog="Example: exchange gateway fix")

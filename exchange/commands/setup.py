@@ -83,7 +83,14 @@ def init(
             check_name(Config(), operator)
         changes["tls.operator"] = toml_text(operator)
     path = write_exchange_folder(
-        folder, base_port, changes, tls=tls, for_members=tls, with_pages=True, symbols=symbols
+        folder,
+        base_port,
+        changes,
+        tls=tls,
+        for_members=tls,
+        with_pages=True,
+        with_prices=True,
+        symbols=symbols,
     )
     config, scheme = load(path), "https" if tls else "http"
     for sentence in [*exchange_warnings(config), *port_warnings(config)]:

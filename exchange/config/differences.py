@@ -13,6 +13,7 @@ from typing import Any, Final
 from exchange.config.file import FILE_NAME, Config, reference_data
 from exchange.config.keys import several
 from exchange.config.protection import KEY_OF_RULE, protection_command
+from exchange.config.simulated_traders import ACCOUNTS, SESSIONS
 from oms.price import format_exactly, format_price
 from oms.state.protection_rules import InstrumentProtection
 from oms.state.replicated_configuration import ReplicatedConfiguration
@@ -43,7 +44,8 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
     instruments, accounts, ours = map(_by_name, reference_data(config))
     theirs = _by_name(held.sessions)
     found = _compare("instruments", instruments, _by_name(held.instruments), "cannot be traded")
-    found += _compare("accounts", accounts, _by_name(held.accounts), "cannot be used")
+    of_members = (row for row in held.accounts if row[0] in accounts or row[0] not in ACCOUNTS)
+    found += _compare("accounts", accounts, _by_name(of_members), "cannot be used")
     for name in ("fix_sessions", "ouch_users"):
         some = {who: ours[who] for who in config.by_name(name)}
         known = {who: theirs[who] for who in some if who in theirs}
@@ -57,8 +59,10 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
 
 
 def sessions_left(config: Config, held: ReplicatedConfiguration) -> list[str]:
-    """FIX sessions and OUCH users of the exchange that the file does not have."""
-    clients = (name for name, account in held.sessions if name != web_session(account))
+    """FIX sessions and OUCH users of the exchange that the file does not have, except for those of
+    the simulated traders."""
+    of_members = (row for row in held.sessions if row not in SESSIONS)
+    clients = (name for name, account in of_members if name != web_session(account))
     named = config.sessions
     return [name for name in clients if name not in named]
 

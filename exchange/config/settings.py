@@ -18,6 +18,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.process_table import Process, ProcessKind
 from exchange.config.protection import protection_command
 from exchange.config.risk import ledger_command, margin_commands
+from exchange.config.simulated_traders import users_at
 from exchange.config.trading_day import early_closing, phases
 from exchange.outage import OUTAGE_S, CallsAfterOutage
 from exchange.trading_day import TradingDays
@@ -242,7 +243,8 @@ def market_data_gateway_settings(config: Config, number: int = 1) -> FixGatewayS
 def ouch_gateway_settings(config: Config, number: int) -> OuchGatewaySettings:
     """Settings of one OUCH gateway. Raises ConfigError for one that is not configured."""
     ouch, process = config.ouch, config.process(kinds.OUCH, number)
-    users = {user.username: replace(user, firm=ouch.firm) for user in config.ouch_users}
+    served = (*users_at(config.data_dir / process.name), *config.ouch_users)
+    users = {user.username: replace(user, firm=ouch.firm) for user in served}
     return OuchGatewaySettings(**_gateway(OuchGatewaySettings, config, process, ouch), users=users)
 
 

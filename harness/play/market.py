@@ -45,8 +45,8 @@ T = TypeVar("T")
 class Market:
     """The nodes, as an operator reaches them. All methods raise Unreachable and NoQuorum."""
 
-    def __init__(self, config: Config, operator: str, reason: str) -> None:
-        """`operator` and `reason` appear in the audit trail."""
+    def __init__(self, config: Config, operator: str, reason: str, mark: str = _REASON) -> None:
+        """`operator` and `reason` appear in the audit trail, and `mark` as the reason of halts."""
         self.config = config
         self.patience_s = 0.0
         """How long a call waits for the cluster: not at all until the play has started."""
@@ -55,6 +55,7 @@ class Market:
         self.takes_two_operators = False
         """Known after `check`. The play then changes no trading state, because it could halt an
         instrument but not resume it."""
+        self._mark = mark
         self._nodes = node_addresses(config)
         self._tls = client_tls(config)
         self._author: dict[str, Any] = {"operator": operator, "reason": reason}
@@ -234,13 +235,13 @@ class Market:
         changed = []
         for symbol in symbols:
             left, status = self.interrupted.pop(symbol, TradingState.TRADING), statuses[symbol]
-            is_own = left is TradingState.TRADING or status["reason"] == _REASON
+            is_own = left is TradingState.TRADING or status["reason"] == self._mark
             if is_own and status["trading_state"] == left.name:
                 changed.append(symbol)
         if wanted is not TradingState.TRADING:
             self.interrupted |= dict.fromkeys(changed, wanted)
         if changed:
-            await self._act(*(_command(symbol, wanted) for symbol in changed))
+            await self._act(*(_command(symbol, wanted, self._mark) for symbol in changed))
         return changed
 
 
@@ -263,7 +264,7 @@ def _band_bps(profile: Profile) -> int:
     return min(max(profile.safe_band_bps, _DEFAULTS.price_band_bps), _WIDEST_BAND_BPS)
 
 
-def _command(symbol: str, state: TradingState) -> Command:
+def _command(symbol: str, state: TradingState, mark: str = "") -> Command:
     if state is TradingState.TRADING:
         return ResumeTrading(CommandKind.RESUME_TRADING, symbol, "")
-    return SetTradingState(CommandKind.SET_TRADING_STATE, symbol, int(state), _REASON)
+    return SetTradingState(CommandKind.SET_TRADING_STATE, symbol, int(state), mark)

@@ -76,7 +76,10 @@ async def choose(market: Market, wishes: Wishes, symbols: Collection[str]) -> li
 
     maker = candidates.get(wishes.maker) or best(candidates.get(wishes.taker))
     taker = candidates.get(wishes.taker) or best(maker)
-    passwords, tls = _read_passwords(config, wishes), _tls(config, wishes)
+    passwords, tls = (
+        _read_passwords(config, wishes),
+        gateway_tls(config, wishes.entry, wishes.certificate),
+    )
     return [
         await _login(market, each, clients[each.name], passwords, tls)
         for each in dict.fromkeys([maker, taker])
@@ -177,15 +180,15 @@ def _read_passwords(config: Config, wishes: Wishes) -> dict[str, str]:
     return {row[1]: row[2] for row in rows if len(row) == 3 and row[0].lower() == wishes.entry}
 
 
-def _tls(config: Config, wishes: Wishes) -> ssl.SSLContext | None:
+def gateway_tls(config: Config, entry: str, certificate: Path | None) -> ssl.SSLContext | None:
     """The gateway must present the certificate that the configuration names. On a machine without
     that file, it needs one for its address from the system's or the exchange's authorities."""
-    presented: Path | None = config.value(f"{wishes.entry}.tls_certificate")
+    presented: Path | None = config.value(f"{entry}.tls_certificate")
     if presented is None:
         return None
-    if config.value(f"{wishes.entry}.tls_client_authority") and wishes.certificate is None:
+    if config.value(f"{entry}.tls_client_authority") and certificate is None:
         raise Obstacle(
-            f"{wishes.entry}.tls_client_authority requires a certificate of each client: give "
+            f"{entry}.tls_client_authority requires a certificate of each client: give "
             "--certificate a PEM file with one and its key"
         )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -200,7 +203,7 @@ def _tls(config: Config, wishes: Wishes) -> ssl.SSLContext | None:
             context.load_default_certs()
             if path is not None:
                 context.load_verify_locations(path)
-        if (path := wishes.certificate) is not None:
+        if (path := certificate) is not None:
             key = path.with_suffix(".key")
             context.load_cert_chain(path, key if key.exists() else None)
     except (OSError, ValueError) as error:

@@ -42,9 +42,11 @@ class OuchClient:
         tls: ssl.SSLContext | None = None,
         server_hostname: str | None = None,
         on_login: Callable[[], None] = lambda: None,
+        pause_s: float = _PAUSE_S,
     ) -> None:
         """With `tls` the gateway's certificate must carry `server_hostname`; None: its host.
-        `on_login` runs after each login, before the first message arrives."""
+        `on_login` runs after each login, before the first message arrives. `pause_s` lies between
+        two connections."""
         self.username = username
         self.session = ""
         self.next_number = first
@@ -62,6 +64,7 @@ class OuchClient:
         self._tls: dict[str, Any] = {"ssl": tls, "server_hostname": server_hostname}
         self._on_message = on_message
         self._on_login = on_login
+        self._pause_s = pause_s
         self._writer: asyncio.StreamWriter | None = None
         self._unanswered: dict[Any, bytes] = {}
         self._logged_in = asyncio.Event()
@@ -74,9 +77,13 @@ class OuchClient:
         """The gateway in use."""
         return self._addresses[self._at % len(self._addresses)]
 
+    @property
+    def is_logged_in(self) -> bool:
+        return self._logged_in.is_set()
+
     async def start(self, timeout_s: float = 30.0) -> None:
         """Log in; raises LoginRejected, TimeoutError."""
-        self._task = asyncio.create_task(self._run(), name=f"ouch-{self.username}")
+        self._task = asyncio.create_task(self.run(), name=f"ouch-{self.username}")
         if not await wait_until_set(self._logged_in, self._task, timeout_s):
             raise TimeoutError(f"{self.username} is not logged in after {timeout_s} s")
 
@@ -120,7 +127,8 @@ class OuchClient:
 
     # ---- one connection after the other ----
 
-    async def _run(self) -> None:
+    async def run(self) -> None:
+        """Stay logged in; `start` runs this as a task. Raises LoginRejected."""
         while not self._stopping:
             at = self._at
             with contextlib.suppress(OSError, SoupBinTCPError, asyncio.IncompleteReadError):
@@ -133,7 +141,7 @@ class OuchClient:
                     self._writer = None
             if self._at == at:
                 self._at += 1
-            await asyncio.sleep(_PAUSE_S)
+            await asyncio.sleep(self._pause_s)
 
     async def _talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         wanted = ("" if self._asks_for_any else self.session, self.next_number)

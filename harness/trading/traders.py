@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from cluster.settings import Address
 from harness.trading.fix_client import FixClient
@@ -38,11 +38,14 @@ class Trader:
         *,
         rate_per_s: float = 60.0,
         turn_s: float = TURN_S,
+        middles: Mapping[str, int] | None = None,
     ) -> None:
+        """`middles` has the price of each symbol; None: MIDDLE_PRICE."""
         self.comp_id = comp_id
         self.ledger, self.client = self._connect(address)
         self._random = random.Random(f"{seed}/{comp_id}")
         self._symbols = symbols
+        self._middles = middles or dict.fromkeys(symbols, MIDDLE_PRICE)
         self._rate_per_s = rate_per_s
         self._turn_s = turn_s
         self._prefix = f"{comp_id}-{seed}-"
@@ -109,21 +112,22 @@ class Trader:
         symbol = self._random.choice(self._symbols)
         side = self._random.choice("12")
         quantity = self._random.randrange(1, 11) * 100
-        price = None if choice < 0.05 else self._price(side)
+        price = None if choice < 0.05 else self._price(symbol, side)
         time_in_force = "3" if 0.05 <= choice < 0.10 else "0"
         self.ledger.enter(self._next_name(), symbol, side, quantity, price, time_in_force)
 
     def _replace(self, order: Report) -> None:
         quantity = max(order.cum_qty + 1, order.quantity + self._random.choice((-100, 0, 100)))
-        price = self._price(order.side)
+        price = self._price(order.symbol, order.side)
         self.ledger.replace(
             self._next_name(), order.cl_ord_id, order.symbol, order.side, quantity, price
         )
 
-    def _price(self, side: str) -> str:
+    def _price(self, symbol: str, side: str) -> str:
         """Mostly a little behind the middle, sometimes beyond it, so that orders meet."""
         distance = self._random.randrange(-12, 30) * TICK
-        return format_price(MIDDLE_PRICE - distance if side == "1" else MIDDLE_PRICE + distance)
+        middle = self._middles[symbol]
+        return format_price(middle - distance if side == "1" else middle + distance)
 
     def _on_report(self, report: Report) -> None:
         if report.msg_type == "9":

@@ -22,7 +22,11 @@ def register(cli: click.Group) -> None:
         help="Folder for configuration, data and logs.  [default: a temporary one]",
     )
     @click.option("--seed", type=int, default=None, help="Seed of the traders.")
-    @click.option("--keep", is_flag=True, help="Leave the exchange running until Ctrl-C.")
+    @click.option(
+        "--keep",
+        is_flag=True,
+        help="Then leave it running with simulated traders and both pages, until Ctrl-C.",
+    )
     @json_option
     def demo(folder: Path | None, seed: int | None, keep: bool, as_json: bool) -> int:
         """Trade on a new exchange, kill its leader, reconcile.

@@ -31,7 +31,7 @@ def _speed(ctx: click.Context, param: click.Parameter, text: str) -> float:
     return speed
 
 
-def _symbols(ctx: click.Context, param: click.Parameter, texts: tuple[str, ...]) -> list[str]:
+def symbols_in(ctx: click.Context, param: click.Parameter, texts: tuple[str, ...]) -> list[str]:
     symbols = [symbol.strip() for text in texts for symbol in text.split(",")]
     for symbol in symbols:
         if not is_symbol(symbol):
@@ -54,7 +54,7 @@ def register(cli: click.Group) -> None:
         "--symbols",
         multiple=True,
         metavar="A,B",
-        callback=_symbols,
+        callback=symbols_in,
         help="Play only these symbols of an ITCH file. For a LOBSTER file: the instrument to play "
         "it in.  [default: all; the symbol in the name of a LOBSTER file]",
     )

@@ -17,7 +17,10 @@ def test_the_file_has_what_its_generator_writes() -> None:
 
 
 def test_only_places_and_ids_differ_from_a_new_folder(tmp_path: Path) -> None:
-    containers, new = load(PATH), load(write_exchange_folder(tmp_path, with_pages=True))
+    containers, new = (
+        load(PATH),
+        load(write_exchange_folder(tmp_path, with_pages=True, with_prices=True)),
+    )
     places = ("data_dir", "source", "addresses", "tls", "allow_plaintext_on_network")
     assert new == replace(
         containers,

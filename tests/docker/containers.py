@@ -48,6 +48,11 @@ class Containers:
         run(*self._compose, "build", timeout_s=600.0)
         run(*self._compose, "up", "-d", timeout_s=120.0)
 
+    def start_traders(self) -> None:
+        """Add the profile `traders`. All later commands include it."""
+        self._compose += ["--profile", "traders"]
+        run(*self._compose, "up", "-d", timeout_s=120.0)
+
     def down(self) -> None:
         """Remove containers, network and volumes."""
         run(*self._compose, "down", "-v", "--remove-orphans", timeout_s=120.0)

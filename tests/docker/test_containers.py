@@ -21,6 +21,7 @@ from cluster.admin import Unreachable
 from cluster.settings import Address
 from exchange.http_client import get_json, is_ready, leader_of, node_statuses
 from exchange.journals import read_journals
+from exchange.new_folder import SAMPLE_PRICES
 from harness.deadlines import scaled
 from harness.local import LocalExchangeError, wait_for
 from harness.report import settle
@@ -44,6 +45,7 @@ NODE_HTTP = {number: Address("127.0.0.1", 7200 + number) for number in (1, 2, 3)
 LONGEST_GAP_S = 2.0
 SERVICES = (*NODES, "gateway-fix", "gateway-ouch", "gateway-market-data", "marketdata")
 CLIENTS = 4
+PRICES = {symbol: price * 10_000 for symbol, price in SAMPLE_PRICES.items()}
 FAULTS = {"killed": Killed, "paused": Paused, "cut off from the network": CutOff}
 
 
@@ -104,7 +106,7 @@ async def break_leaders(containers: Containers) -> tuple[list[Trader], dict[str,
     """Trade from the host; each fault in turn hits whoever leads. Returns the gaps in seconds."""
     await wait_for_leader()
     traders = [
-        Trader(f"CLIENT{number}", FIX, 7, ("AAPL", "MSFT", "NVDA"), rate_per_s=50.0)
+        Trader(f"CLIENT{number}", FIX, 7, ("AAPL", "MSFT", "NVDA"), rate_per_s=50.0, middles=PRICES)
         for number in range(1, CLIENTS + 1)
     ]
     for trader in traders:

@@ -36,6 +36,7 @@ def test_compose_runs_each_process_with_a_certificate_of_its_own() -> None:
     started = {
         tuple(re.findall(r"[\w-]+", words)) for words in re.findall(r"command: \[(.*)\]", text)
     }
-    assert started == {process.verb for process in config.processes()}
+    assert len(traders := {words for words in started if words[0] == "traders"}) == 1
+    assert started - traders == {process.verb for process in config.processes()}
     folders = set(re.findall(r":/tls/([\w-]+)", text)) - {"authority"}
-    assert folders == set(certificate_names(config)) - {"operator"}
+    assert folders == set(certificate_names(config))  # the traders have the operator's

@@ -1,4 +1,7 @@
-"""A market that moves, for people who look at it: one FIX session quotes, another one trades."""
+"""The market of the tests of the pages: one FIX session quotes, another one trades.
+
+Unlike the simulated traders, it always has 16 prices on each side and stays near 100.00.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ LEVELS: Final = 16
 TRADES_PER_TURN: Final = 0.4
 
 
-class LiveMarket:
+class QuotedMarket:
     """Quotes and trades `symbols` until it is stopped, at a pace that people can follow."""
 
     def __init__(
@@ -42,7 +45,7 @@ class LiveMarket:
     async def start(self) -> None:
         """Log on and start."""
         await asyncio.gather(self._maker.start(), self._taker.start())
-        self._task = asyncio.create_task(self._run(), name="live-market")
+        self._task = asyncio.create_task(self._run(), name="quoted-market")
 
     async def stop(self) -> None:
         """Log out; the quotes stay. Raises the error that ended the trading, if any."""

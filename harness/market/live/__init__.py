@@ -1,0 +1,1 @@
+"""The simulated traders on a running exchange (docs/traders.md)."""

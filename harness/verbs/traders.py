@@ -1,0 +1,191 @@
+"""traders: simulated traders on a running exchange."""
+
+from __future__ import annotations
+
+import logging
+import secrets
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from exchange import log, processes
+from exchange.commands.nodes import ask, operator_name
+from exchange.commands.options import FILE, Failed, acting_verb, check_symbol, reraised
+from exchange.config.file import Config
+from exchange.output import Table, listed, report, say
+from exchange.traders_status import NAME, read_status
+from harness.verbs.play import symbols_in
+
+if TYPE_CHECKING:
+    from harness.market.scenario import Scenario
+
+MOST_SYMBOLS: Final = 200
+_PACES: Final = (0.01, 10.0)
+
+logger = logging.getLogger(__name__)
+
+
+def _between(low: float, high: float) -> Callable[[Any, Any, float | None], float | None]:
+    """Unlike click.FloatRange, it refuses nan."""
+
+    def check(ctx: click.Context, param: click.Parameter, value: float | None) -> float | None:
+        if value is not None and not low <= value <= high:
+            raise click.BadParameter(f"{value:g} is not a number from {low:g} to {high:,.0f}")
+        return value
+
+    return check
+
+
+def register(cli: click.Group) -> None:
+    """Add the verb of this file."""
+
+    @acting_verb(cli, NAME, "exchange traders --symbols AAPL,MSFT --scenario crash")
+    @click.option("--seed", type=int, help="Seed of their decisions.  [default: a random one]")
+    @click.option(
+        "--symbols",
+        multiple=True,
+        metavar="A,B",
+        callback=symbols_in,
+        help=f"Trade these instruments, at most {MOST_SYMBOLS}.  [default: the first 20]",
+    )
+    @click.option(
+        "--scenario", metavar="FILE", help="News, crashes, halts: a file, or the name of a sample."
+    )
+    @click.option(
+        "--pace",
+        type=float,
+        callback=_between(*_PACES),
+        help="Rate of orders; 1 is that of a busy share.  [default: 1]",
+    )
+    @click.option(
+        "--seconds",
+        type=float,
+        callback=_between(0.1, 10**8),
+        help="Stop after this time.  [default: at Ctrl-C]",
+    )
+    @click.option("--keep-orders", is_flag=True, help="Leave the last orders in the books.")
+    @click.option(
+        "--add-accounts",
+        is_flag=True,
+        help="Add the accounts even to an exchange with TLS, a network or two operators.",
+    )
+    @click.option("--remove", is_flag=True, help="Remove the traders' users and orders, and end.")
+    @click.option("--certificate", type=FILE, help="Client certificate and key (PEM), if required.")
+    @click.option(
+        "--wait",
+        "wait_s",
+        type=click.IntRange(0, 86_400),
+        default=0,
+        metavar="SECONDS",
+        help="Wait this long for an exchange that is starting.",
+    )
+    @click.option("--supervised", type=int, default=None, hidden=True)
+    def traders(
+        config: Config,
+        seed: int | None,
+        symbols: list[str],
+        scenario: str | None,
+        pace: float | None,
+        seconds: float | None,
+        keep_orders: bool,
+        add_accounts: bool,
+        remove: bool,
+        certificate: Path | None,
+        wait_s: int,
+        supervised: int | None,
+    ) -> None:
+        """Let simulated traders make a market.
+
+        Market makers and value, momentum and noise traders, and one that slices large orders, trade
+        over OUCH on a running exchange. The first start adds their five house accounts, with
+        simulated money: use it on an exchange for tests only. Run it on the machine of an OUCH
+        gateway.
+
+        They wait through outages, halts and nights. Ctrl-C cancels their orders and prints their
+        counts. Exit 1 if something prevents them from trading.
+        """
+        import uvloop
+
+        from harness.market.live import run, set_up
+        from harness.market.live.blotter import CannotTrade
+        from harness.market.live.driver import Access, Plan
+        from harness.market.population import REALISTIC_PACE
+        from harness.play.entries import Obstacle
+        from harness.play.members import gateway_tls
+
+        def note(sentence: str) -> None:
+            logger.info("%s", sentence)
+            say(sentence if supervised is None else f"{NAME}: {sentence}")
+
+        if supervised is not None:
+            processes.end_with_parent(supervised)
+        if len(symbols) > MOST_SYMBOLS:
+            raise click.UsageError(f"--symbols names {len(symbols):,}; the most is {MOST_SYMBOLS}")
+        if running := read_status(config):
+            raise Failed(
+                f"the traders are running already, as pid {running['pid']}: stop them first"
+            )
+        set_up.wait_for_exchange(config, wait_s)
+        held = set_up.held_by(config)
+        if remove:
+            removed = set_up.remove_traders(config, held)
+            done = f"removed {listed(removed)} and their orders; the accounts stay"
+            report({"removed": removed}, done if removed else "the exchange has no traders")
+            return
+        known = [each.symbol for each in held.instruments]
+        for symbol in symbols:
+            check_symbol(symbol, known)
+        episodes = () if scenario is None else _scenario(config, scenario, symbols, known)
+        seed = secrets.randbelow(10**6) if seed is None else seed
+        plan = Plan(seed, pace or REALISTIC_PACE, symbols, episodes)
+        with reraised(CannotTrade, Failed), reraised(Obstacle, Failed):
+            tls = gateway_tls(config, "ouch", certificate)
+            gateways = [each.addresses["ouch"] for each in set_up.local_gateways(config)]
+            with processes.pid_file(config, NAME):
+                with processes.writing_to(path := config.data_dir / "log" / f"{NAME}.log"):
+                    log.set_up(path, config.log_level, to_stderr=False)
+                password = set_up.add_traders(config, held, add_accounts, note)
+                note(f"seed {plan.seed}, pace {plan.pace:g}")
+                access = Access(gateways, password, tls, config.addresses.marketdata_http)
+                trading = run.trade(
+                    config,
+                    access,
+                    plan,
+                    operator=operator_name(config),
+                    seconds=seconds,
+                    keeps_orders=keep_orders,
+                    say=note,
+                )
+                facts = uvloop.run(trading)
+        logger.info("stopped: %s", facts)
+        if supervised is None:  # the stdout of `exchange up` has only its events
+            report(facts, _table(facts))
+
+
+def _scenario(config: Config, name: str, named: list[str], known: list[str]) -> Scenario:
+    """Raises UsageError, also for an episode that could not happen."""
+    from harness.market.live.driver import USUAL_SYMBOLS
+    from harness.market.scenario import Kind, ScenarioError, load_scenario
+
+    with reraised(ScenarioError, click.UsageError):
+        scenario = load_scenario(name, named or known[:USUAL_SYMBOLS])
+    has_halts = any(each.kind is Kind.HALT for each in scenario)
+    if has_halts and ask(config, "proposals")["approvals"] > 1:
+        raise click.UsageError(
+            f"{name} has a halt, and resuming takes two operators on this exchange: choose a "
+            "scenario without halts"
+        )
+    return scenario
+
+
+def _table(facts: dict[str, Any]) -> Table:
+    rejected = ", ".join(f"{count:,} {why}" for why, count in facts["rejected"].items())
+    values = {
+        "instruments": listed(facts["symbols"]),
+        **{name: f"{facts[name]:,}" for name in ("orders", "cancels", "fills", "shares")},
+        "rejected": rejected or "none",
+        "time": f"{facts['seconds']} s, with {facts['cpu_percent']} % of one core",
+    }
+    return Table.of_values(f"traders with seed {facts['seed']}", values)

@@ -1,0 +1,48 @@
+"""The profile `traders`, added to containers that have started without it."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+
+import pytest
+from containers import Containers, Killed, engine_is_there
+from traders_lab import books_trade, open_orders
+
+from cluster.settings import Address
+from exchange.http_client import leader_of, node_statuses
+from exchange.new_folder import SAMPLE_PRICES
+from harness.local import LocalExchangeError
+
+pytestmark = [
+    pytest.mark.docker,
+    pytest.mark.skipif(not engine_is_there(), reason="no Docker engine answers"),
+]
+
+BOOKS = Address("127.0.0.1", 8081)
+NODE_HTTP = {number: Address("127.0.0.1", 7200 + number) for number in (1, 2, 3)}
+
+
+async def story(containers: Containers) -> None:
+    containers.start_traders()
+    await books_trade(BOOKS, SAMPLE_PRICES, timeout_s=120.0)
+    Killed.break_it(containers, f"node{leader_of(await node_statuses(NODE_HTTP))}")
+    await books_trade(BOOKS, SAMPLE_PRICES, timeout_s=120.0)
+    Killed.break_it(containers, "traders")
+    assert await open_orders(BOOKS) > 0
+    Killed.repair(containers, "traders")
+    await books_trade(BOOKS, SAMPLE_PRICES, timeout_s=120.0)
+    containers.stop("traders")
+    await asyncio.sleep(1.0)
+    assert await open_orders(BOOKS) == 0
+
+
+def test_the_traders_make_a_market_through_a_leader_kill_and_their_own() -> None:
+    containers = Containers(f"exchange-traders-{os.getpid()}")
+    try:
+        containers.up()
+        asyncio.run(story(containers))
+    except LocalExchangeError as error:
+        raise AssertionError(f"{error}\n{containers.logs()}") from error
+    finally:
+        containers.down()
