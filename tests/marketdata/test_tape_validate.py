@@ -125,7 +125,7 @@ def test_the_live_stream_is_checked_from_its_first_message(
             await lab.publish_many(40)
             validation = _Validation(as_json=True)
             await _show_live(
-                _over_multicast(load(file), True, validation.pass_gap),
+                _over_multicast(load(file), 1, validation.pass_gap),
                 lab.position - 1,
                 validation.receive,
             )
