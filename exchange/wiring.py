@@ -100,10 +100,11 @@ def node(config: Config, process: Process) -> Factory:
 
 def fix_gateway(config: Config, process: Process) -> Factory:
     """Order entry over FIX."""
-    from gateway.fix.server import FixGateway
+    from gateway.fix.server import FaultyFixGateway, FixGateway
 
     settings_of = partial(settings.fix_gateway_settings, number=process.number)
-    return _reloadable(config, process, FixGateway, settings_of)
+    gateway = FaultyFixGateway if config.fix.test_exchange else FixGateway
+    return _reloadable(config, process, gateway, settings_of)
 
 
 def drop_copy_gateway(config: Config, process: Process) -> Factory:

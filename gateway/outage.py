@@ -34,6 +34,9 @@ def expire_stale(command: Command) -> Command:
     if kind in _NUMBERED:
         _, session, channel, *others = command
         return (kind, session, channel | NO_DAY, *others)
+    if kind == CommandKind.ENTER_FILLED_ORDER:
+        _, session, _, _, *order = command
+        return (int(CommandKind.ENTER_LATE_ORDER), session, *order)
     if kind in _ENDING_WITH_IS_LATE:
         return (*command[:-1], 1)
     return (_LATE.get(kind, kind), *command[1:])

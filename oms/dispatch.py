@@ -53,6 +53,10 @@ def _by_id(session: Session, command: Command) -> str:
     return _symbol_of(session.open_orders.get(command[4])) if 0 < command[4] < 2**63 else ""
 
 
+def _by_name(session: Session, command: Command) -> str:
+    return _symbol_of(session.names.target(command[3]))
+
+
 def _no_symbol(session: Session, command: Command) -> str:
     return ""
 
@@ -73,6 +77,8 @@ _OF_SESSIONS: Final[dict[int, _SymbolOf]] = {
         CommandKind.CHANGE_ORDER: _by_id,
         CommandKind.CLOSE_POSITION: _in_field(c.ClosePosition),
         CommandKind.QUERY_BOOK: _in_field(c.QueryBook),
+        CommandKind.PROVOKE_ORDER: _by_name,
+        CommandKind.ENTER_FILLED_ORDER: _in_field(c.EnterFilledOrder),
         **dict.fromkeys(
             (
                 CommandKind.ENTER_LATE_ORDER,

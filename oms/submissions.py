@@ -51,6 +51,7 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.REPLACE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID),
     CommandKind.CANCEL_ORDER: (_ORDER_ID,),
     CommandKind.ENTER_LATE_ORDER: (("terms", _TERMS | None, None), _MEMO),
+    CommandKind.ENTER_FILLED_ORDER: (("terms", _TERMS | None, None), _MEMO),
     CommandKind.REPLACE_BY_LATE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID),
     CommandKind.ENTER_NUMBERED_ORDER: (("terms", _TERMS, ()),),
     CommandKind.ADD_REFERENCE_DATA: (("funds", _FUNDS, ()),),

@@ -277,6 +277,10 @@ ACCOUNT_DESCRIPTIONS = {
     ),
     EventKind.SHORT_DISKS_SET: lambda _, nodes: f"the nearly full disks are {list(nodes)}",
     EventKind.TASK_PROGRESSED: lambda _, number, stage: f"task {number} is at stage {stage}",
+    EventKind.FAULT_ORDERED: lambda owner, name, *_: f"{owner} meets the fault {name}",
+    EventKind.ORDER_PROVOKED: lambda owner, _, name, shares, price, problem: (
+        f"{owner} {name} provoked: {problem or shares}"
+    ),
     EventKind.MARK_RULES_SET: lambda _, value: f"marks move from {value}",
     EventKind.MARGIN_RULES_SET: lambda _, *rules: f"margin rules: {rules}",
     EventKind.MARGIN_RATES_SET: lambda _, symbol, initial, short: (

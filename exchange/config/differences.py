@@ -14,6 +14,7 @@ from exchange.config.file import FILE_NAME, Config, reference_data
 from exchange.config.keys import several
 from exchange.config.protection import KEY_OF_RULE, protection_command
 from exchange.config.simulated_traders import ACCOUNTS, SESSIONS
+from oms.faults import COUNTERPARTY
 from oms.price import format_exactly, format_price
 from oms.state.protection_rules import InstrumentProtection
 from oms.state.replicated_configuration import ReplicatedConfiguration
@@ -44,7 +45,8 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
     instruments, accounts, ours = map(_by_name, reference_data(config))
     theirs = _by_name(held.sessions)
     found = _compare("instruments", instruments, _by_name(held.instruments), "cannot be traded")
-    of_members = (row for row in held.accounts if row[0] in accounts or row[0] not in ACCOUNTS)
+    unlisted = {*ACCOUNTS, COUNTERPARTY.account}
+    of_members = (row for row in held.accounts if row[0] in accounts or row[0] not in unlisted)
     found += _compare("accounts", accounts, _by_name(of_members), "cannot be used")
     for name in ("fix_sessions", "ouch_users"):
         some = {who: ours[who] for who in config.by_name(name)}

@@ -137,6 +137,8 @@ class ClientSession:
         self.leaving: Connection | None = None
         self.cancels_on_disconnect = settings.cancel_on_disconnect  # on this connection
         self.unanswered = Unanswered()
+        self.unprocessed_from = 0
+        """The MsgSeqNum of the first message that a test exchange delays; 0: none."""
         self.waits = False
         """Whether commands wait in the state machine (SessionWaits). None counts as answered."""
         self.notes = Notes()

@@ -184,12 +184,16 @@ class Connection(TcpConnection):
         data = session.data_to_send(now_ns, has_room=has_room)
         if not data:
             return
-        transport.write(data)
+        self._write(transport, data, now_ns)
         # The transport reports a full buffer a turn later than we can see it.
         limit = self._endpoint.write_buffer_bytes
         if session.is_behind or transport.get_write_buffer_size() > limit:
             self._writes_later = True
             self._endpoint.call_soon(self._write_on)
+
+    def _write(self, transport: asyncio.Transport, data: bytes, now_ns: int) -> None:
+        """A test exchange replaces this with its faults."""
+        transport.write(data)
 
     def _write_on(self) -> None:
         self._writes_later = False

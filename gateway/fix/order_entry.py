@@ -363,7 +363,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         elif message.msg_type in LONG_ANSWERS and (refusal := session.listings.refusal(message)):
             outcome = business_reject(message, seq, OTHER, refusal)
         else:
-            outcome = translate(message, seq, sending_time, session.sender)
+            outcome = self._translate(session, message, seq, sending_time)
         if isinstance(outcome, Answer):
             self._answer(session, outcome, seq, sending_time)
             return
@@ -377,6 +377,12 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             session.unanswered.add(1, self._queue.submit(command), seq, received_ns)
         self.counters.commands += len(outcome)
         self._waiting[session] = None
+
+    def _translate(
+        self, session: ClientSession, message: FixMessage, seq: int, sending_time: str
+    ) -> Outcome:
+        """A test exchange replaces this with its faults."""
+        return translate(message, seq, sending_time, session.sender)
 
     def _answer(self, session: ClientSession, answer: Answer, seq: int, sending_time: str) -> None:
         """Answer message `seq` without asking the cluster."""
@@ -403,7 +409,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         # Stop before the first message with an unanswered command: a crash may lose that command,
         # and the client must then resend the message.
         unanswered = session.unanswered
-        through = unanswered.first_seq - 1 if unanswered.count else session.fix.next_in - 1
+        if unanswered.count:
+            through = unanswered.first_seq - 1
+        else:
+            through = (session.unprocessed_from or session.fix.next_in) - 1
         if through != store.received_through:
             store.append_received(through)
             if session.notes.copies:

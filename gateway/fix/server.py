@@ -8,6 +8,7 @@ import time
 from cluster.client import ClusterClient
 from gateway.fix.connection import Connection
 from gateway.fix.drop_copy import DropCopy
+from gateway.fix.faults.order_entry import FaultyConnection, FaultyOrderEntry
 from gateway.fix.order_entry import OrderEntry
 from gateway.fix.session_layer.session import SessionState
 from gateway.fix.session_layer.settings import FixGatewaySettings
@@ -62,6 +63,20 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
 
     def _awaits_clients(self) -> bool:
         return self._listener is not None and self._fix.awaits_logouts
+
+
+class FaultyFixGateway(FixGateway):
+    """The FIX gateway of a test exchange."""
+
+    _order_entry_class = FaultyOrderEntry
+    _fix: FaultyOrderEntry
+
+    def _connection(self) -> asyncio.Protocol:
+        return FaultyConnection(self._fix)
+
+    async def _on_listening(self, cluster: ClusterClient) -> None:
+        self._fix.takes_faults = True
+        await super()._on_listening(cluster)
 
 
 class DropCopyGateway(FixGateway):

@@ -55,6 +55,8 @@ from oms.events.codes import TradingState as TradingState
 from oms.events.corporate_actions import CorporateActionApplied as CorporateActionApplied
 from oms.events.corporate_actions import RightsExercised as RightsExercised
 from oms.events.disks import ShortDisksSet as ShortDisksSet
+from oms.events.faults import FaultOrdered as FaultOrdered
+from oms.events.faults import OrderProvoked as OrderProvoked
 from oms.events.fees import FeeRatesSet as FeeRatesSet
 from oms.events.fees import FeesReported as FeesReported
 from oms.events.fees import FeeTiersSet as FeeTiersSet
@@ -176,6 +178,8 @@ class EventKind(IntEnum):
     FIRM_REQUEST_ANSWERED = 137
     EXCHANGE_RESTORED = 155
     SESSION_RESTORED = 156
+    FAULT_ORDERED = 170
+    ORDER_PROVOKED = 171
 
 
 # --- one order, to its session --------------------------------------------------------------------

@@ -9,6 +9,7 @@ from oms.operators import (
     accounts,
     approvals,
     corporate_actions,
+    faults,
     fees,
     firms,
     limits,
@@ -25,6 +26,7 @@ from oms.operators.declaration import UNPRINTABLE, OperatorCommand, Sender
 _COMMANDS: Final[tuple[OperatorCommand, ...]] = (
     *accounts.COMMANDS,
     *corporate_actions.COMMANDS,
+    *faults.COMMANDS,
     *fees.COMMANDS,
     *firms.COMMANDS,
     *limits.COMMANDS,

@@ -115,6 +115,8 @@ OF_A_SESSION: Final = {
     EventKind.ACCOUNT_CALLED,  # the same
     EventKind.CALL_ENDED,  # the same
     EventKind.LIQUIDATION_ORDERED,
+    EventKind.FAULT_ORDERED,
+    EventKind.ORDER_PROVOKED,
     EventKind.USERS_REPORTED,  # of all web gateways
 }
 """All others say something of the market, or of what operators did."""

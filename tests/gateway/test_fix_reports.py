@@ -101,6 +101,8 @@ def test_a_client_is_told_of_everything_but_what_the_gateway_or_another_protocol
         "ORDER_ENTRY_SET",
         "NUMBERS_REPORTED",
         "MARK_RULES_SET",
+        "FAULT_ORDERED",
+        "ORDER_PROVOKED",
         "SHORT_DISKS_SET",
         "TASK_PROGRESSED",
         "MARGIN_RULES_SET",

@@ -158,9 +158,11 @@ def test_it_reads_a_whole_snapshot_from_glimpse(busy: BusyDay) -> None:
     assert snapshot.order_count == ours.order_count > 100
 
 
-@pytest.mark.parametrize("first", [1, 777])
-def test_it_replays_the_feed_from_a_number(busy: BusyDay, day: Day, first: int) -> None:
-    config, expected = busy.config, day.messages[first - 1 :]
+@pytest.mark.parametrize("is_to_the_end", [False, True])
+def test_it_replays_the_feed_from_a_number(busy: BusyDay, day: Day, is_to_the_end: bool) -> None:
+    """The library sleeps after each message, so it reads only the start and the end of the day."""
+    first = len(day.messages) - 2_499 if is_to_the_end else 1
+    config, expected = busy.config, day.messages[first - 1 :][:2_500]
 
     async def test() -> None:
         session = await log_in(config.addresses.itch, "GLIMPS", first)
@@ -168,7 +170,7 @@ def test_it_replays_the_feed_from_a_number(busy: BusyDay, day: Day, first: int) 
         assert await read_messages(session, len(expected)) == expected
         await session.close()
 
-    assert len(expected) > 1_000
+    assert len(expected) == 2_500
     busy.run(asyncio.wait_for(test(), LONGEST_S))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import socket
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
@@ -18,6 +19,8 @@ from test_glimpse import trading
 
 from cluster.gaps import Gap
 from cluster.server.admission.passwords import hash_password
+from exchange.commands.tape import _over_tcp
+from exchange.config.file import parse
 from marketdata.depth import MarketDepth
 from marketdata.glimpse_client import fetch_snapshot
 from marketdata.server import MarketDataServer
@@ -347,6 +350,28 @@ def test_the_client_logs_in_over_tls_with_a_hashed_password(
                 await anext(read_stream(address, "GLIMPS", "password", **tls))
             with pytest.raises(StreamError):
                 await anext(read_stream(address, "GLIMPS", "secret"))  # without TLS
+
+    run(test)
+
+
+def test_the_tape_trusts_the_certificate_of_the_file_and_reads_the_password(
+    tmp_path: Path, lab: ClientCertificates, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    keys = {
+        "tls_certificate": lab.tls.certificate,
+        "tls_key": lab.tls.private_key,
+        "password_hash": hash_password("Secret", is_caseless=True),
+    }
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"secret\n")))
+
+    async def test() -> None:
+        async with trading(tmp_path, **keys) as (feed, server):
+            section = {f"glimpse_{key}": str(value) for key, value in keys.items()}
+            addresses = {"itch": str(server.stream.listener.address)}
+            section["feed_session"] = feed.lines.session
+            read = _over_tcp(parse({"addresses": addresses, "marketdata": section}))
+            async with aclosing(read(3, print)) as messages:
+                assert await anext(messages) == (3, feed.all_messages()[2])
 
     run(test)
 

@@ -40,6 +40,10 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
         (5_000, None, 5_0000, None, None, 1, None, None),
         "risk margin --initial-bps 5000 --short-minimum 5.00 --liquidate yes",
     ),
+    CommandKind.PROVOKE: (
+        ("CLIENT1", "reject", "business", 2, 4, "cancel", "Not now"),
+        "provoke reject CLIENT1 --of cancel --business --code 4 --count 2 --text 'Not now'",
+    ),
     CommandKind.SET_MARK_RULES: ((5_000_0000,), "risk marks --min-value 5,000.00"),
     CommandKind.SET_MARGIN_RATES: (
         ((("AAPL", None, 4_000),),),

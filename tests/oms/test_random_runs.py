@@ -426,6 +426,7 @@ def test_runs_meet_every_event_and_every_reason():
     # test_margin.py and test_margin_calls.py have these.
     never |= {"MARGIN_RULES_SET", "MARGIN_RATES_SET", "LIQUIDATION_ORDERED"}
     never |= {"SESSION_WAITS", "SESSION_CONTINUES"}  # test_waiting.py has them
+    never |= {"FAULT_ORDERED", "ORDER_PROVOKED"}  # test_provoked_orders.py has them
     never |= {"MARK_RULES_SET"}  # test_marks.py has it
     never |= {"SHORT_DISKS_SET", "rejected DISK_NEARLY_FULL"}  # short_disks.txt has them
     never |= {"EXCHANGE_RESTORED", "SESSION_RESTORED"}  # test_renumbering.py has them

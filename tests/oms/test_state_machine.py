@@ -106,6 +106,9 @@ SAMPLES = {
     112: (112, "A1", "F2", True),
     113: (113, ("S1",)),
     114: (114, 2, "A1", "", 3),
+    120: (120, "S1", "reject", "business", 2, 4, "cancel", "Not now"),
+    121: (121, "S1", 7, "a", 10, False),
+    122: (122, "S1", 7, 5, 1, "", "a", "AAPL", 1, 2, 0, 10, 100_0000),
 }
 
 
@@ -135,7 +138,7 @@ def test_a_handler_takes_exactly_the_fields_of_its_command(kind):
     open_exchange().apply(SAMPLES[kind], 3)
     # Commands to enter and to replace orders may have terms at their end; those to replace and to
     # cancel one may say its number.
-    may_end_with = {1: 2, 2: 2, 3: 1, 5: 1, 6: 1, 22: 2, 23: 2, 36: 1, 42: 1, 60: 1}
+    may_end_with = {1: 2, 2: 2, 3: 1, 5: 1, 6: 1, 22: 2, 23: 2, 36: 1, 42: 1, 60: 1, 122: 2}
     extra = (0,) * (1 + may_end_with.get(kind, 0))
     # The last field of a schedule is younger than the others.
     missing = 2 if kind == CommandKind.SCHEDULE_TRADING_DAY else 1

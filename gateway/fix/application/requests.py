@@ -197,7 +197,7 @@ def enter(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     get = message.get
     asked = _asked(message, now, sender, _DAY)
     if isinstance(asked, Refusal):
-        return _rejected(message, seq, now, sender, asked)
+        return order_rejected(message, seq, now, sender, asked)
     order, terms = asked
     account = get(1) or sender.account
     # An oms.commands.EnterOrder; a plain tuple is faster to build.
@@ -209,7 +209,7 @@ def enter(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
                 f"The capacity and the parties take {len(memo):,} bytes, and at most "
                 f"{LONGEST_FIX_MEMO:,} are allowed: send fewer or shorter parties"
             )
-            return _rejected(message, seq, now, sender, Refusal(OTHER_REASON, text))
+            return order_rejected(message, seq, now, sender, Refusal(OTHER_REASON, text))
         return ((*command, None if terms is None else tuple(terms), memo),)
     return (command,) if terms is None else ((*command, tuple(terms)),)
 
@@ -302,7 +302,9 @@ def _usual(tag: int, message: FixMessage) -> str | None:
     return _AS_USUAL.get(tag)
 
 
-def _rejected(message: FixMessage, seq: int, now: str, sender: Sender, refusal: Refusal) -> Answer:
+def order_rejected(
+    message: FixMessage, seq: int, now: str, sender: Sender, refusal: Refusal
+) -> Answer:
     """ExecutionReport of an order that did not become a command."""
     get = message.get
     echoed = [

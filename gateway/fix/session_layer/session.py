@@ -309,6 +309,8 @@ class FixSession:
         self.logon: FixMessage | None = None  # not yet answered by the acceptor
         self.is_behind = False
         """Whether messages that are in the store must go out before new ones."""
+        self.is_silent = False
+        """For a test exchange: it sends no heartbeats of its own, and answers no TestRequest."""
         self._store = store
         self._is_acceptor = role is Role.ACCEPTOR
         self._comp_id = comp_id
@@ -402,6 +404,19 @@ class FixSession:
         self._store.append_sent(seq, frame, event_seq=0, answered_seq=0, is_admin=is_admin)
         self._queue(frame)
         self._last_sent_ns = now_ns
+
+    def send_heartbeat(self, now_ns: int) -> None:
+        """Send a Heartbeat(0)."""
+        self._send(HEARTBEAT, [], now_ns)
+
+    def send_test_request(self, now_ns: int) -> None:
+        """Send a TestRequest(1). The session ends if the peer then stays silent."""
+        self._test_sent_ns = now_ns
+        self._send(TEST_REQUEST, [(112, f"TEST-{format_utc_timestamp(now_ns)}")], now_ns)
+
+    def send_resend_request(self, first_seq: int, last_seq: int, now_ns: int) -> None:
+        """Send a ResendRequest(2)."""
+        self._send(RESEND_REQUEST, [(7, first_seq), (16, last_seq)], now_ns)
 
     def _reject(self, message: FixMessage, reject: SessionReject, now_ns: int) -> None:
         fields: list[tuple[int, object]] = [(45, message.get(34) or 0)]
@@ -763,7 +778,7 @@ class FixSession:
                 self._reject(message, SessionReject(36, _OUT_OF_RANGE, text), now_ns)
         elif is_again:
             return None  # a resent administrative message only consumes its number
-        elif msg_type == TEST_REQUEST:
+        elif msg_type == TEST_REQUEST and not self.is_silent:
             self._send(HEARTBEAT, [(112, message.get(112))], now_ns)
         elif msg_type == RESEND_REQUEST:
             self._resend(message, now_ns)
@@ -862,7 +877,7 @@ class FixSession:
 
     def _ask_for_gap(self, now_ns: int) -> None:
         self._gap.asked(self.next_in, now_ns)
-        self._send(RESEND_REQUEST, [(7, self.next_in), (16, self._gap.last_missing)], now_ns)
+        self.send_resend_request(self.next_in, self._gap.last_missing, now_ns)
 
     def _sequence_reset(self, message: FixMessage, now_ns: int) -> None:
         """SequenceReset in reset mode: its own number does not matter."""
@@ -912,7 +927,7 @@ class FixSession:
 
     def on_time(self, now_ns: int) -> Ended | None:
         """Heartbeats, test requests, dead connections. To be called several times a second."""
-        if self.state is not SessionState.ACTIVE:
+        if self.state is not SessionState.ACTIVE or self.is_silent:
             return None
         if self._is_acceptor and (ended := self._end_for_gap(now_ns)):
             return ended
@@ -921,12 +936,11 @@ class FixSession:
             if now_ns - self._test_sent_ns >= timeout_ns:
                 return self.turn_away("the client did not answer a TestRequest")
         elif now_ns - self._last_received_ns >= timeout_ns:
-            self._test_sent_ns = now_ns
-            self._send(TEST_REQUEST, [(112, f"TEST-{format_utc_timestamp(now_ns)}")], now_ns)
+            self.send_test_request(now_ns)
         if self._gap.is_overdue(self.next_in, now_ns, self._heartbeat_ns):
             self._ask_for_gap(now_ns)
         if now_ns - self._last_sent_ns >= self._heartbeat_ns:
-            self._send(HEARTBEAT, [], now_ns)
+            self.send_heartbeat(now_ns)
         return None
 
     def _end_for_gap(self, now_ns: int) -> Ended | None:

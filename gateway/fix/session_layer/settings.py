@@ -71,7 +71,7 @@ class FixSettings:
 
     test_exchange: bool = False
     """true: this exchange is for tests; it accepts a Logon with TestMessageIndicator(464)=Y and
-    refuses one with N."""
+    refuses one with N. `exchange provoke` can make its sessions meet faults."""
     store_sync: bool = False
     """true: session stores are synced to disk (fdatasync) and survive a power failure. false: they
     survive a killed process, but the last messages may be lost in a power failure."""

@@ -1,0 +1,1 @@
+"""The FIX gateway of a test exchange, which produces faults on command."""

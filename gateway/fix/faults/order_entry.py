@@ -1,0 +1,384 @@
+"""The order entry of a test exchange: the usual one, with faults on command.
+
+A session without an open fault takes the paths of the base class, including the compiled ones. No
+fault changes what is stored, so the guarantees of a session hold through all of them. Faults live
+in memory and end with the process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import Any, Final
+
+from gateway.audience import Numbered
+from gateway.fix.application.reports import EXECUTION_REPORT, ORDER_CANCEL_REJECT
+from gateway.fix.application.requests import (
+    OTHER,
+    Answer,
+    Outcome,
+    business_reject,
+    order_rejected,
+    translate,
+)
+from gateway.fix.application.terms import OTHER_REASON, Refusal
+from gateway.fix.client_session import ClientSession, Times
+from gateway.fix.connection import Connection
+from gateway.fix.faults.pending import Delayed, Entry, SessionFaults, State
+from gateway.fix.inbox import Inbox
+from gateway.fix.order_entry import OrderEntry
+from gateway.fix.session_layer.session import LOGOUT, REJECT, Received, SessionState
+from oms.commands import CancelOrder, Command, CommandKind, ProvokeOrder, ReplaceOrder
+from oms.events import Event, EventKind, OrderProvoked
+from oms.faults import REQUESTS, USUAL_CODE, Fault, FaultName
+from oms.price import format_price
+from protocols.fix import NS_PER_SECOND, FixMessage, encode_body, format_utc_timestamp
+
+DELAYED_MAX: Final = 100
+"""With so many delayed messages the gateway stops reading from the client."""
+
+_NS_PER_MS: Final = 1_000_000
+_ORDER: Final = REQUESTS["order"]
+_SUBJECTS: Final = {msg_type: subject for subject, msg_type in REQUESTS.items()}
+_OF_REPORTS: Final = (FaultName.GAP, FaultName.GARBLE, FaultName.DUPLICATE)
+_REJECTED: Final = "Rejected on request of the test exchange's operator"
+_LOGGED_OUT: Final = "Logged out on request of the test exchange's operator"
+_NO_ORDER_ID: Final = "0"
+"""The state machine rejects a request with this OrderID, and reports the order's true state."""
+_CL_ORD_ID: Final = re.compile("\x0111=([^\x01]*)")
+_REASON_AND_TEXT: Final = re.compile("\x01102=.*", re.DOTALL)
+
+
+class FaultyConnection(Connection):
+    """A connection on which chosen messages are lost, garbled or doubled."""
+
+    _endpoint: FaultyOrderEntry
+
+    def _write(self, transport: asyncio.Transport, data: bytes, now_ns: int) -> None:
+        assert self.session is not None, "flush() has taken the data from it"
+        faults = self._endpoint.active.get(self.session.peer)
+        if faults is not None and faults.damaged:
+            data = faults.on_the_wire(data, format_utc_timestamp(now_ns))
+        transport.write(data)
+
+
+class FaultyOrderEntry(OrderEntry):
+    """All FIX sessions of one gateway of a test exchange."""
+
+    def _load(self) -> None:
+        self.takes_faults = False
+        """False while the gateway reads the events from before its start, whose faults are over."""
+        self.active: dict[str, SessionFaults] = {}
+        """The faults of the sessions that take the slow path."""
+        self._faults: dict[str, SessionFaults] = {}
+        super()._load()
+
+    def session_facts(self) -> list[dict[str, Any]]:
+        rows = super().session_facts()
+        for row in rows:
+            faults = self._faults.get(row["comp_id"])
+            row["faults"] = [] if faults is None else faults.facts()
+        return rows
+
+    # ---- the compiled core ----
+
+    def _take_frequent(self, connection: Connection, inbox: Inbox) -> bool:
+        if connection.session is not None and connection.session.peer in self.active:
+            return False
+        return super()._take_frequent(connection, inbox)
+
+    def _report_frequent(
+        self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
+    ) -> int:
+        if session.settings.comp_id in self.active:
+            return place
+        return super()._report_frequent(session, events, place, time_ns, now_ns)
+
+    # ---- commands of operators ----
+
+    def _on_event(
+        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
+    ) -> None:
+        name = session.settings.comp_id
+        if event[0] == EventKind.FAULT_ORDERED and self.takes_faults and not is_past:
+            faults = self.active[name] = self._faults.setdefault(name, SessionFaults(name))
+            entry = faults.add(seq, Fault(*event[2:]))
+            if entry.state is State.PENDING:
+                self._start(session, faults, entry)
+        elif event[0] == EventKind.ORDER_PROVOKED and name in self.active:
+            _note_answer(self.active[name], OrderProvoked(*event))
+        else:
+            super()._on_event(session, seq, event, times, is_past)
+
+    def _start(self, session: ClientSession, faults: SessionFaults, entry: Entry) -> None:
+        """Produce a fault, unless it waits for a request or a report."""
+        fault, fix, now_ns = entry.fault, session.fix, self.clock_ns()
+        if fault.name == FaultName.CLEAR:
+            cleared = [each for each in faults.open[:-1] if each.state is State.PENDING]
+            for each in cleared:
+                faults.end(each, State.CLEARED, each.result)
+            faults.end(entry, State.DONE, f"pending faults removed: {len(cleared)}")
+            fix.is_silent = False
+            self._release(session, faults, now_ns, of_all=True)
+        elif fault.name in (FaultName.FILL, FaultName.CANCEL) and not fault.variant:
+            if self._queue.pending >= self.settings.max_pending:
+                faults.end(entry, State.REFUSED, "the gateway's queue is full: try again")
+                return
+            head = int(CommandKind.PROVOKE_ORDER), fix.peer, entry.number
+            order = fault.subject, fault.amount, fault.name == FaultName.CANCEL
+            self._queue.submit(ProvokeOrder(*head, *order))
+            entry.state = State.SUBMITTED
+        elif _is_immediate(fault) and fix.state is not SessionState.ACTIVE:
+            faults.end(entry, State.REFUSED, f"{fix.peer} is not logged on")
+        elif fault.name == FaultName.SILENCE:
+            fix.is_silent, entry.until_ns = True, now_ns + fault.amount * NS_PER_SECOND
+        elif _is_immediate(fault):
+            faults.end(entry, State.DONE, self._disturb(session, faults, fault, now_ns))
+
+    def _disturb(
+        self, session: ClientSession, faults: SessionFaults, fault: Fault, now_ns: int
+    ) -> str:
+        """Produce a fault of the session layer now, and describe it."""
+        fix = session.fix
+        if fault.name == FaultName.GAP:
+            first = fix.next_out
+            faults.damaged |= dict.fromkeys(range(first, first + fault.times), FaultName.GAP)
+            for _ in range(fault.times + 1):
+                fix.send_heartbeat(now_ns)
+            return f"Heartbeat {fix.next_out - 1} follows message {first - 1}"
+        if fault.name == FaultName.RESEND_REQUEST:
+            first, last = max(1, fix.next_in - fault.times), fix.next_in - 1
+            fix.send_resend_request(first, last, now_ns)
+            return f"messages {first} to {last} are requested again"
+        if fault.name == FaultName.TEST_REQUEST:
+            fix.send_test_request(now_ns)
+            return f"TestRequest {fix.next_out - 1} is sent"
+        self._end_connection(session, fault, now_ns)
+        return "the connection is ended"
+
+    def _end_connection(self, session: ClientSession, fault: Fault, now_ns: int) -> None:
+        if fault.variant:
+            ended = session.fix.logout(fault.text or _LOGGED_OUT, now_ns)
+        else:
+            ended = session.fix.turn_away("an operator has provoked it")
+        self._act(session, ended, now_ns)
+
+    # ---- messages of the client ----
+
+    def _accept(self, connection: Connection, message: FixMessage, received_ns: int) -> bool:
+        fix = connection.session
+        faults = None if fix is None else self.active.get(fix.peer)
+        if fix is None or faults is None or fix.state is not SessionState.ACTIVE:
+            return super()._accept(connection, message, received_ns)
+        now_ns = self.clock_ns()
+        if message.msg_type == LOGOUT:  # it waits for the answers to all requests
+            self._release(self.sessions[fix.peer], faults, now_ns, of_all=True)
+        entry = faults.first(FaultName.RESEND_REQUEST)
+        if entry is None or message.msg_type not in _SUBJECTS or message.get(43) == "Y":
+            return super()._accept(connection, message, received_ns)
+        fix.heard(now_ns)
+        if faults.count(entry, f"message {fix.next_in} is missing"):
+            fix.send_test_request(now_ns)  # the answer reveals the gap
+        return True
+
+    def _is_full(self, session: ClientSession | None = None) -> bool:
+        faults = None if session is None else self.active.get(session.settings.comp_id)
+        is_delaying = faults is not None and len(faults.delayed) >= DELAYED_MAX
+        return is_delaying or super()._is_full(session)
+
+    def _deliver(
+        self, session: ClientSession, received: Received, now_ns: int, received_ns: int
+    ) -> None:
+        faults = self.active.get(session.settings.comp_id)
+        if faults is None:
+            super()._deliver(session, received, now_ns, received_ns)
+            return
+        entry = faults.first(FaultName.DELAY) if received.message.msg_type in _SUBJECTS else None
+        if entry is None and not faults.delayed:
+            self._process(session, faults, received, now_ns, received_ns)
+            return
+        due_ns = now_ns
+        if entry is not None:
+            due_ns += entry.fault.amount * _NS_PER_MS
+            faults.count(entry, f"message {received.seq} is delayed")
+        faults.delayed.append(Delayed(due_ns, received, received_ns))
+        session.unprocessed_from = faults.delayed[0].received.seq
+
+    def _release(
+        self, session: ClientSession, faults: SessionFaults, now_ns: int, *, of_all: bool = False
+    ) -> None:
+        """Process the delayed messages that are due, or all."""
+        delayed = faults.delayed
+        while delayed and (of_all or (delayed[0].due_ns <= now_ns and not super()._is_full())):
+            _, received, received_ns = delayed.popleft()
+            session.unprocessed_from = delayed[0].received.seq if delayed else 0
+            self._process(session, faults, received, now_ns, received_ns)
+
+    def _process(
+        self,
+        session: ClientSession,
+        faults: SessionFaults,
+        received: Received,
+        now_ns: int,
+        received_ns: int,
+    ) -> None:
+        super()._deliver(session, received, now_ns, received_ns)
+        entry = faults.first(FaultName.DISCONNECT)
+        is_order = received.message.msg_type == _ORDER
+        if entry is not None and is_order and session.fix.state is SessionState.ACTIVE:
+            faults.end(entry, State.DONE, f"the connection is ended after message {received.seq}")
+            self._end_connection(session, entry.fault, now_ns)
+
+    def _translate(
+        self, session: ClientSession, message: FixMessage, seq: int, sending_time: str
+    ) -> Outcome:
+        outcome = translate(message, seq, sending_time, session.sender)
+        faults, subject = self.active.get(session.settings.comp_id), _SUBJECTS.get(message.msg_type)
+        if faults is None or subject is None or isinstance(outcome, Answer):
+            return outcome
+        if entry := faults.first(FaultName.REJECT, subject=subject):
+            faults.count(entry, f"message {seq} is rejected")
+            return _rejection(session, faults, entry.fault, message, outcome[0], sending_time)
+        if message.msg_type == _ORDER and (entry := faults.first(FaultName.FILL)):
+            entry.state = State.SUBMITTED
+            _, name, *fields = outcome[0]
+            kind = int(CommandKind.ENTER_FILLED_ORDER)
+            return ((kind, name, entry.number, entry.fault.amount, *fields),)
+        return outcome
+
+    def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
+        self._end_with_the_numbers(session, now_ns)
+        super()._open(session, is_reset=is_reset, now_ns=now_ns)
+
+    def _unbind(self, session: ClientSession, reason: str) -> None:
+        self._end_with_the_numbers(session, self.clock_ns())
+        super()._unbind(session, reason)
+
+    def _end_with_the_numbers(self, session: ClientSession, now_ns: int) -> None:
+        """End what refers to the present connection or to its MsgSeqNums."""
+        if (faults := self.active.get(session.settings.comp_id)) is not None:
+            self._release(session, faults, now_ns, of_all=True)
+            faults.damaged.clear()
+            session.fix.is_silent = False
+            while entry := faults.first(FaultName.SILENCE):
+                faults.end(entry, State.DONE, "the connection has ended")
+
+    # ---- messages to the client ----
+
+    def _send(
+        self,
+        session: ClientSession,
+        msg_type: str,
+        body: str,
+        sending_time: str,
+        event_seq: int = 0,
+        answered_seq: int = 0,
+    ) -> None:
+        fix, faults = session.fix, self.active.get(session.settings.comp_id)
+        if faults is not None and msg_type == ORDER_CANCEL_REJECT:
+            body = _with_chosen_reason(session, faults, body)
+        super()._send(session, msg_type, body, sending_time, event_seq, answered_seq)
+        is_report = msg_type in (EXECUTION_REPORT, ORDER_CANCEL_REJECT)
+        if faults is None or not is_report or fix.state is not SessionState.ACTIVE:
+            return
+        if (entry := faults.first(*_OF_REPORTS)) is None:
+            return
+        seq, fault = fix.next_out - 1, entry.fault
+        if fault.name == FaultName.DUPLICATE and fault.variant:
+            super()._send(session, msg_type, f"97=Y\x01{body}", sending_time)
+        else:
+            faults.damaged[seq] = fault.name
+        if faults.count(entry, f"it has hit message {seq}") and fault.name != FaultName.DUPLICATE:
+            fix.send_heartbeat(self.clock_ns())  # it reveals the gap
+
+    # ---- time ----
+
+    def on_time(self) -> None:
+        if self.active and not self.is_abandoned:
+            now_ns = self.clock_ns()
+            for name, faults in list(self.active.items()):
+                self._on_time_of_faults(self.sessions[name], faults, now_ns)
+                if not faults.is_active:
+                    del self.active[name]
+            self._resume_stalled()
+        super().on_time()
+
+    def _on_time_of_faults(
+        self, session: ClientSession, faults: SessionFaults, now_ns: int
+    ) -> None:
+        self._release(session, faults, now_ns)
+        is_answered = not (self._queue.pending or session.waits or session.held)
+        for entry in list(faults.open):
+            if entry.fault.name == FaultName.SILENCE and entry.until_ns <= now_ns:
+                faults.end(entry, State.DONE, "heartbeats are sent again")
+                session.fix.is_silent = faults.first(FaultName.SILENCE) is not None
+            elif entry.state is State.SUBMITTED and is_answered:
+                faults.end(entry, State.REFUSED, "the exchange was unavailable")
+        if is_answered:
+            faults.rejections.clear()
+        self._flush(session, now_ns)
+
+
+def _is_immediate(fault: Fault) -> bool:
+    """Whether a fault of the session layer takes effect without a request or a report."""
+    match fault.name:
+        case FaultName.GAP:
+            return not fault.variant
+        case FaultName.RESEND_REQUEST:
+            return bool(fault.variant)
+        case FaultName.DISCONNECT:
+            return not fault.subject
+    return fault.name in (FaultName.SILENCE, FaultName.TEST_REQUEST)
+
+
+def _note_answer(faults: SessionFaults, answer: OrderProvoked) -> None:
+    for entry in [each for each in faults.open if each.number == answer.fault_number]:
+        shares = f"{answer.quantity:,} shares of order {answer.cl_ord_id} are"
+        if answer.problem:
+            faults.end(entry, State.REFUSED, answer.problem)
+        elif entry.fault.name == FaultName.CANCEL:
+            faults.end(entry, State.DONE, f"{shares} canceled")
+        else:
+            faults.end(entry, State.DONE, f"{shares} filled at {format_price(answer.price)}")
+
+
+def _rejection(
+    session: ClientSession,
+    faults: SessionFaults,
+    fault: Fault,
+    message: FixMessage,
+    command: Command,
+    sending_time: str,
+) -> Outcome:
+    """Reject the request that `command` stands for. A code that the session's version lacks becomes
+    that version's code for other reasons."""
+    seq, text, dictionary = command[2], fault.text or _REJECTED, session.dialect.dictionary
+    code = OTHER_REASON if fault.amount == USUAL_CODE else fault.amount
+    if fault.variant == "business":
+        is_known = str(code) in dictionary.enumerations[380]
+        return business_reject(message, seq, code if is_known else OTHER, text)
+    if fault.variant == "session-level":
+        known = [
+            each for each in (code, OTHER_REASON) if dictionary.reject_reason(each) is not None
+        ]
+        reason = [(373, each) for each in known[:1]]
+        return Answer(
+            REJECT, encode_body([(45, seq), (372, message.msg_type), *reason, (58, text)])
+        )
+    if message.msg_type == _ORDER:
+        return order_rejected(message, seq, sending_time, session.sender, Refusal(code, text))
+    faults.rejections[command[3]] = fault._replace(amount=code, text=text)
+    if command[0] == CommandKind.CANCEL_ORDER:
+        return ((*command[: len(CancelOrder._fields)], _NO_ORDER_ID),)
+    return ((*command[: len(ReplaceOrder._fields)], None, _NO_ORDER_ID),)
+
+
+def _with_chosen_reason(session: ClientSession, faults: SessionFaults, body: str) -> str:
+    """An OrderCancelReject(9), with the operator's code and text if it was provoked. These are its
+    last two fields."""
+    named = _CL_ORD_ID.search(body)
+    fault = None if named is None else faults.rejections.pop(named[1], None)
+    if fault is None:
+        return body
+    reason = f"102={session.dialect.code(102, fault.amount)}\x0158={fault.text}\x01"
+    return f"{_REASON_AND_TEXT.sub('', body)}\x01{reason}"

@@ -1,0 +1,43 @@
+"""The operator command that makes a session meet a fault on a test exchange."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from oms.commands import Command, CommandKind
+from oms.events import Event, EventKind
+from oms.faults import Fault, FaultName, fault_problem, fault_text
+from oms.handlers.account_commands import RefusedError, find
+from oms.handlers.provoked_orders import check_fill, open_order
+from oms.operators.declaration import OperatorCommand
+from oms.state.exchange_state import ExchangeState
+
+
+def _checked(state: ExchangeState, command: Command) -> Fault:
+    """The fault, with the ClOrdID of the open order that it means. Raises RefusedError."""
+    _, target, *fields = command
+    fault = Fault(*fields)
+    find("session", target, state.sessions)
+    if problem := fault_problem(fault):
+        raise RefusedError(problem)
+    if fault.name not in (FaultName.FILL, FaultName.CANCEL) or fault.variant:
+        return fault
+    order = open_order(state, target, fault.subject)
+    if fault.name == FaultName.FILL:
+        check_fill(state, order, fault.amount)
+    return fault._replace(subject=order.cl_ord_id)
+
+
+def _provoke(state: ExchangeState, command: Command) -> list[Event]:
+    return [(int(EventKind.FAULT_ORDERED), command[1], *_checked(state, command))]
+
+
+COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.PROVOKE,
+        handler=_provoke,
+        text=lambda target, *fields: f"provoke {fault_text(target, Fault(*fields))}",
+        alone=lambda state, command: bool(command[2] == FaultName.CLEAR),
+        check=_checked,
+    ),
+)
