@@ -193,7 +193,7 @@ class OfflineMarket:
         self._by_order[order] = self._by_number[number] = _Open(request, channel, number)
         command: Command = (
             *(_ENTER, account, channel, number, symbol),
-            *(int(side), int(order_type), int(time_in_force), quantity, price, 0, 0, 0, b""),
+            *(int(side), int(order_type), int(time_in_force), quantity, price, 0, 0, "", b""),
         )
         if terms is not None:
             if time_in_force == TimeInForce.GTD:  # a numbered order states a duration
@@ -217,7 +217,7 @@ class OfflineMarket:
             entered = known.request
             time_in_force = int(entered.time_in_force)
             new = (time_in_force, request.quantity, request.price, int(entered.order_type))
-            command = (_REPLACE, account, channel, known.number, number, *new, 0, 0, b"")
+            command = (_REPLACE, account, channel, known.number, number, *new, 0, "", b"")
             self.command(command if entered.terms is None else (*command, ()))
         else:
             quantity = request.quantity if isinstance(request, Reduce) else 0

@@ -67,8 +67,12 @@ class _Flow:
         self._levels = Counter[int](), Counter[int]()  # shares by price, of asks and of bids
 
     def best(self) -> tuple[int, int] | None:
+        """None while a side is empty or the book is crossed."""
         asks, bids = self._levels
-        return (max(bids), min(asks)) if bids and asks else None
+        if not bids or not asks:
+            return None
+        bid, ask = max(bids), min(asks)
+        return (bid, ask) if bid < ask else None
 
     def take(self, row: Row) -> None:
         if row.kind is RowKind.ADD:

@@ -10,8 +10,10 @@ from harness.market.trader import TRADING, Setting, Trader, usual_clips
 from matching.types import BUY, SELL
 
 _PARENT_TAIL: Final = 1.5
-_SMALLEST_PARENT: Final = 5
+_SMALLEST_PARENT: Final = 6
 _LARGEST_PARENT: Final = 120
+_FOLLOW_UP: Final = 0.55
+"""The chance that a slice follows another at once."""
 
 
 class ValueTrader(Trader):
@@ -87,7 +89,7 @@ class Slicer(Trader):
     """Works one large order after the other, in small slices. The sizes of the large orders follow
     a power law, which gives the sides of trades their long memory."""
 
-    wakes_per_s = 0.4
+    wakes_per_s = 0.22
     usual_delay_ns = MILLISECOND_NS
 
     def __init__(self, setting: Setting, account: str, number: int = 0) -> None:
@@ -101,3 +103,5 @@ class Slicer(Trader):
         clips = usual_clips(self.random)
         self._clips_left -= clips
         self.take(quote, self._side, clips)
+        if self._clips_left > 0 and self.random.random() < _FOLLOW_UP:
+            self.wake_in(self.random.expovariate(20), self.turn)

@@ -87,9 +87,12 @@ class Trader(Agent, ABC):
             self._rest_s = min(2 * self._rest_s or 1, _LONGEST_REST_S)
             self._rests_until_ns = self.floor.now_ns + self._rest_s * SECOND_NS
 
-    def _wake(self) -> None:
+    def turn(self) -> None:
         if quote := self.look():
             self.act(quote)
+
+    def _wake(self) -> None:
+        self.turn()
         self._sleep()
 
     def _sleep(self) -> None:

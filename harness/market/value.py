@@ -15,15 +15,17 @@ from harness.market.scenario import Episode, Kind, Scenario
 
 HALF_SPREAD: Final = 1.4e-4
 """Half of the usual spread, as a share of the price."""
-VOLATILITY: Final = 0.8e-4
+VOLATILITY: Final = 0.75e-4
 """Standard deviation of the value's relative change in a second of usual activity."""
 COMMON_SHARE: Final = 0.4
 """The share of the variance, of value and of activity, that all instruments have in common."""
 _MEMORY_S: Final = 5 * 86_400
 """The value returns to its start with this time constant, which bounds it."""
-_JUMP_EVERY_S: Final = 400
-_JUMP_SIZE: Final = 7 * VOLATILITY
-_MOODS: Final = ((5.0, 0.7), (300.0, 0.35))
+_JUMP_EVERY_S: Final = 250
+_JUMP_SIZE: Final = 8 * VOLATILITY
+_JUMP_EXCITES: Final = 1.2
+"""A jump adds this to the logarithm of activity."""
+_MOODS: Final = ((6.0, 0.75), (300.0, 0.35))
 """The logarithm of activity is the sum of two processes: (time constant in s, deviation)."""
 _MOOD_OFFSET: Final = sum(deviation**2 for _, deviation in _MOODS) / 2
 """It makes the mean activity 1."""
@@ -51,6 +53,7 @@ class _Factor:
         change = random.gauss(0, VOLATILITY * sqrt(seconds * exp(self.mood - _MOOD_OFFSET)))
         if random.random() * _JUMP_EVERY_S < seconds:
             change += random.gauss(0, _JUMP_SIZE)
+            moods[0] += _JUMP_EXCITES
         self.level += change - self.level * seconds / _MEMORY_S
 
 

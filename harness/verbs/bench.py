@@ -194,6 +194,56 @@ def revaluation(accounts: int) -> Facts:
     return measure_revaluation(accounts)
 
 
+@verb(bench, "realism", "exchange bench realism AAPL_2012-06-21_message_10.csv --seeds 5")
+@click.argument(
+    "file", required=False, type=click.Path(path_type=Path, exists=True, dir_okay=False)
+)
+@click.option("--symbol", help="The instrument of an ITCH file.")
+@_number("--seeds", 3, 1, 100, "Simulate with the seeds 1 to this one.")
+@click.option(
+    "--minutes",
+    type=click.IntRange(1, 1_440),
+    help="Length of each simulation.  [default: that of FILE, or 60]",
+)
+@json_option
+def realism(
+    file: Path | None, symbol: str | None, seeds: int, minutes: int | None, as_json: bool
+) -> int:
+    """Compare the simulated market with recorded order flow.
+
+    The same statistics of both: cancels, lifetimes, bursts, spread and returns. FILE is a LOBSTER
+    message file or an ITCH 5.0 file; the simulation takes its price. No exchange is started.
+    """
+    from harness.bench.realism import compare, table_of
+    from harness.play.rows import FlowError
+
+    try:
+        facts = compare(file, symbol, seeds, minutes)
+    except FlowError as error:
+        raise ExitWith(EXIT_USAGE, f"{file}: {error}") from error
+    if as_json:
+        print_json(facts)
+    else:
+        print_table("realism", *table_of(facts))
+    return EXIT_OK
+
+
+@_measurement("market", "--hours 6.5 --json")
+@_number("--hours", 6.5, 0.001, 240, "Simulated time.")
+@_number("--instruments", 1, 1, 100)
+@_number("--pace", 1.0, 0.01, 10, "1 is about 25 requests a second in each instrument.")
+@_number("--seed", 1, 0, None)
+def market(hours: float, instruments: int, pace: float, seed: int) -> Facts:
+    """The simulated traders in the offline market.
+
+    CPU time, a checksum of all events, and the positions and cash of the traders' accounts. No
+    exchange is started.
+    """
+    from harness.bench.offline_market import measure_market
+
+    return measure_market(hours, instruments, pace, seed)
+
+
 @_measurement("growth", "--json")
 @_number("--orders", 10_000, 10, 100_000, "Orders of a day, and open orders, at size one.")
 def growth(orders: int) -> Run:
