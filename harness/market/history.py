@@ -1,7 +1,7 @@
 """Trades of a past that no exchange has seen, to fill a chart.
 
-They come from the hidden values directly, without orders or matching, which is some hundred times
-faster. Prices move as in the simulated market, and the number of trades follows its activity.
+They come from the hidden values directly, without orders or matching, which is far faster. Prices
+move as in the simulated market, and the number of trades follows its activity.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import Final
 
 from harness.market.messages import SECOND_NS, Trade
 from harness.market.population import LIVE_PACE
+from harness.market.takers import TAKERS_PACE_POWER
 from harness.market.trader import clip_of, usual_clips
 from harness.market.value import HALF_SPREAD, HiddenValue
 from matching.types import BUY, SELL
@@ -40,13 +41,14 @@ def _trades(
     # With the seed itself, the market that follows would repeat the moves of its past.
     value = HiddenValue(symbol, last_price, ~seed, start_ns, (), _STEP_S)
     random, time_ns, past = Random(f"{seed} history {symbol}"), start_ns, []
+    trades_per_s = _TRADES_PER_S * pace**TAKERS_PACE_POWER
     while time_ns < end_ns:
         value.advance(time_ns)
         side = random.choice((BUY, SELL))
         price = value.price * (1 + HALF_SPREAD if side == BUY else 1 - HALF_SPREAD)
         quantity = max(int(usual_clips(random) * clip_of(instrument)) // lot, 1) * lot
         past.append((time_ns, quantity, price, side))
-        time_ns += int(random.expovariate(_TRADES_PER_S * pace * value.activity) * SECOND_NS) + 1
+        time_ns += int(random.expovariate(trades_per_s * value.activity) * SECOND_NS) + 1
     for time_ns, quantity, price, side in past:
         ticks = round(price * last_price / past[-1][2] / tick)
         ticks = max(min(ticks, HIGHEST_PRICE // tick), 1)

@@ -45,7 +45,7 @@ def populate(
     """Add the traders of `symbols`, or of all instruments, and return the hidden values.
 
     Each value starts at the instrument's present midpoint, or else at its last price. `pace`
-    multiplies the rates at which the traders wake. The scenario's times count from now.
+    scales the rates at which the traders wake. The scenario's times count from now.
     """
     assert pace > 0, f"the pace is {pace}"
     values, now_ns = {}, floor.now_ns

@@ -8,7 +8,11 @@ from typing import Final
 from harness.market.messages import MILLISECOND_NS, SECOND_NS, Quote
 from harness.market.trader import TRADING, Setting, Trader, usual_clips
 from matching.types import BUY, SELL
+from oms.state.trading_state import COLLECTING
 
+TAKERS_PACE_POWER: Final = 0.5
+
+_AUCTION_ORDERS: Final = 4
 _PARENT_TAIL: Final = 1.5
 _SMALLEST_PARENT: Final = 6
 _LARGEST_PARENT: Final = 120
@@ -16,13 +20,25 @@ _FOLLOW_UP: Final = 0.55
 """The chance that a slice follows another at once."""
 
 
-class ValueTrader(Trader):
+class Taker(Trader):
+    """A trader whose rate follows the root of the pace, so that a slow market still has trades."""
+
+    pace_power = TAKERS_PACE_POWER
+
+
+class ValueTrader(Taker):
     """Sees the value with an error. It takes a price that is better than its estimate, and
     otherwise waits with a limit order. A position makes it less willing to add to it."""
 
     wakes_per_s = 0.35
     usual_delay_ns = 2 * MILLISECOND_NS
     joins_auctions = True
+
+    def on_state(self, quote: Quote) -> None:
+        """The start of a call draws orders, so that even a short call finds a price."""
+        if quote.state in COLLECTING:
+            for _ in range(_AUCTION_ORDERS):
+                self.wake_in(self.random.uniform(0.1, 1.0), self.turn)
 
     def act(self, quote: Quote) -> None:
         random, step = self.random, self.step
@@ -31,7 +47,7 @@ class ValueTrader(Trader):
         clips = usual_clips(self.random)
         if quote.state != TRADING:
             side = self.leaning_side()
-            eager = step * random.uniform(0, 6)
+            eager = step * random.uniform(2, 8)
             self.rest(quote, side, estimate + (eager if side == BUY else -eager), 3 * clips, 60)
         elif 0 < quote.ask < estimate - step:
             self.take(quote, BUY, clips)
@@ -44,7 +60,7 @@ class ValueTrader(Trader):
             self.rest(quote, side, price, clips * self.value.liquidity, self.lifetime_s(20, 1.2))
 
 
-class MomentumTrader(Trader):
+class MomentumTrader(Taker):
     """Compares a fast and a slow average of the midpoint, and holds a position in the direction of
     their difference."""
 
@@ -68,7 +84,7 @@ class MomentumTrader(Trader):
             self.take(quote, BUY if missing > 0 else SELL, min(int(abs(missing)), 3))
 
 
-class NoiseTrader(Trader):
+class NoiseTrader(Taker):
     """Stands for many people with reasons of their own: a random side and size, at the best price
     or with a limit near it."""
 
@@ -85,7 +101,7 @@ class NoiseTrader(Trader):
             self.rest(quote, side, price, clips * self.value.liquidity, self.lifetime_s(8, 1.5))
 
 
-class Slicer(Trader):
+class Slicer(Taker):
     """Works one large order after the other, in small slices. The sizes of the large orders follow
     a power law, which gives the sides of trades their long memory."""
 

@@ -62,15 +62,17 @@ class Trader(Agent, ABC):
     usual_delay_ns: ClassVar[int]
     position_limit: ClassVar[int] = 200
     """Of the account, long or short, with all open orders of a side; in clips."""
+    pace_power: ClassVar[float] = 1.0
     joins_auctions: ClassVar[bool] = False
 
     def __init__(self, setting: Setting, account: str, number: int = 0) -> None:
-        floor, self.symbol, self.value, seed, self.pace = setting
+        floor, self.symbol, self.value, seed, pace = setting
         super().__init__(floor, account, (self.symbol,), self.usual_delay_ns)
         self.random = Random(f"{seed} {type(self).__name__} {number} {self.symbol}")
         self.ticker = floor.tickers[self.symbol]
         self.own = self.holding(self.symbol)
         self.clip = clip_of(self.ticker.instrument)
+        self._speed = pace**self.pace_power
         self._rest_s = self._rests_until_ns = 0
 
     @abstractmethod
@@ -96,7 +98,7 @@ class Trader(Agent, ABC):
         self._sleep()
 
     def _sleep(self) -> None:
-        rate = self.wakes_per_s * self.pace * self.value.activity
+        rate = self.wakes_per_s * self._speed * self.value.activity
         self.wake_in(self.random.expovariate(rate), self._wake)
 
     def look(self) -> Quote | None:

@@ -41,7 +41,7 @@ class _Factor:
 
     def __init__(self, seed: str) -> None:
         self._random = Random(seed)
-        self._moods = [self._random.gauss(0, deviation) for _, deviation in _MOODS]
+        self._moods = [0.0] * len(_MOODS)
         self.level = self.mood = 0.0
 
     def step(self, seconds: int) -> None:
