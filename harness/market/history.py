@@ -12,7 +12,7 @@ from random import Random
 from typing import Final
 
 from harness.market.messages import SECOND_NS, Trade
-from harness.market.population import LIVE_PACE
+from harness.market.population import REALISTIC_PACE
 from harness.market.takers import TAKERS_PACE_POWER
 from harness.market.trader import clip_of, usual_clips
 from harness.market.value import HALF_SPREAD, HiddenValue
@@ -26,7 +26,11 @@ _STEP_S: Final = 3
 
 
 def history(
-    instruments: Sequence[Instrument], seed: int, end_ns: int, seconds: int, pace: float = LIVE_PACE
+    instruments: Sequence[Instrument],
+    seed: int,
+    end_ns: int,
+    seconds: int,
+    pace: float = REALISTIC_PACE,
 ) -> list[Trade]:
     """The trades of the `seconds` before `end_ns`, the oldest first. The last trade of each
     instrument is at its reference price."""

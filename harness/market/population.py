@@ -15,7 +15,6 @@ from harness.market.value import HiddenValue
 
 REALISTIC_PACE: Final = 1.0
 """About 25 requests a second in each instrument, as in a busy share."""
-LIVE_PACE: Final = 0.2
 
 _WIDEST_SPREAD: Final = 0.01
 """The midpoint of a wider spread says little about the price."""

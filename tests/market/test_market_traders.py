@@ -11,7 +11,7 @@ from harness.market.floor import Agent
 from harness.market.history import history
 from harness.market.messages import SECOND_NS
 from harness.market.offline import START_NS, OfflineMarket, usual_instruments
-from harness.market.population import ACCOUNTS, LIVE_PACE, populate
+from harness.market.population import ACCOUNTS, populate
 from harness.market.scenario import load_scenario, parse_scenario
 from harness.market.takers import Slicer
 from harness.market.value import HiddenValue
@@ -24,6 +24,7 @@ from oms.state.reference_data import Instrument
 
 ABC = Instrument("ABC", 1, 100, 1, 2_000_000, 1_000, 999_999)
 XYZ = ABC._replace(symbol="XYZ", stock_locate=2)
+QUICK_PACE = 0.2
 
 
 class Market(OfflineMarket):
@@ -31,7 +32,7 @@ class Market(OfflineMarket):
 
     def __init__(self, instruments=(ABC,), scenario=(), seed=1, setup=()):
         super().__init__(instruments, setup=setup)
-        self.values = populate(self.floor, seed, LIVE_PACE, scenario)
+        self.values = populate(self.floor, seed, QUICK_PACE, scenario)
         self.counts, self.accounts = Counter(), {}
         self.observers.append(self._watch)
 
