@@ -161,11 +161,14 @@ def test_it_reads_a_whole_snapshot_from_glimpse(busy: BusyDay) -> None:
 @pytest.mark.parametrize("is_to_the_end", [False, True])
 def test_it_replays_the_feed_from_a_number(busy: BusyDay, day: Day, is_to_the_end: bool) -> None:
     """The library sleeps after each message, so it reads only the start and the end of the day."""
-    first = len(day.messages) - 2_499 if is_to_the_end else 1
-    config, expected = busy.config, day.messages[first - 1 :][:2_500]
+    published = list(day.messages)
+    while published[-1][:1] == b"S":  # the fixture has added the end of the day
+        published.pop()
+    first = len(published) - 2_499 if is_to_the_end else 1
+    config, expected = busy.config, published[first - 1 :][:2_500]
 
     async def test() -> None:
-        session = await log_in(config.addresses.itch, "GLIMPS", first)
+        session = await log_in(config.addresses.itch, "GLIMPS", first, client_heartbeat_interval=1)
         assert session.session_id.session == config.marketdata.feed_session
         assert await read_messages(session, len(expected)) == expected
         await session.close()
