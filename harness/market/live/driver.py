@@ -247,8 +247,11 @@ class Driver:
             await asyncio.sleep(_LOOK_S)  # until market data has the adjusted last price
             return _SOON_S
         missing = [found[symbol] for symbol in chosen if symbol not in self._desks]
-        if missing and not self.waits_for:
-            self._open_desks([each for each in missing if each.instrument.symbol in prices.ticks])
+        with_ticks = [each for each in missing if each.instrument.symbol in prices.ticks]
+        # The first desks open together, or some would miss the start of the scenario.
+        is_due = self._character is not None or with_ticks == missing
+        if with_ticks and is_due and not self.waits_for:
+            self._open_desks(with_ticks)
         return _SOON_S if missing and self._character is None else _LOOK_S
 
     def _choice(self, chosen: list[str]) -> str:
@@ -275,8 +278,6 @@ class Driver:
 
     def _open_desks(self, listings: list[Listing]) -> None:
         """Desks that open together share a seed, and so the common part of their moves."""
-        if not listings:
-            return
         now_ns, plan = time.monotonic_ns(), self._plan
         if self._character is None:
             self._character = Character(plan.seed, plan.pace, plan.scenario, now_ns)
