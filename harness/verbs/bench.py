@@ -324,6 +324,25 @@ def fanout(warm_up: float, **options: Any) -> Run:
     return run_fanout(Fanout(warm_up_s=warm_up, **options))
 
 
+@_measurement("subscribers", "--subscribers 100 --json")
+@_number("--subscribers", 1, 1, 900, "FIX sessions that subscribe to all instruments.")
+@_number("--depth", 10, 0, 1_000, "Levels of each side; 0: all.")
+@_number("--rate", 1_000, 1, 1_000_000)
+@_number("--seconds", 5.0, 0.1, 600)
+@_number("--clients", 2, 1, 64)
+@_number("--symbols", 8, 1, 100)
+@durability_option
+def subscribers(**options: Any) -> Run:
+    """CPU time of market data over FIX.
+
+    OUCH clients send --rate requests a second, while --subscribers receive bids, offers and trades
+    as incremental refreshes.
+    """
+    from harness.bench.subscribers import Subscribers, run_subscribers
+
+    return run_subscribers(Subscribers(**options))
+
+
 @_measurement("failover", "--trials 20 --json")
 @_number("--trials", 20, 1, 1_000)
 @_choice("--fault", "kill", ["kill", "stop", "partition"])

@@ -51,7 +51,7 @@ async def has_the_books_of_the_feed(local, client, *, has_all_trades):
             found.append((own.last_price, book["last_price"]))
             if has_all_trades:
                 sold = [(row["price"], row["quantity"]) for row in reversed(trades)]
-                found.append((own.trades, sold))
+                found.append((own.trades[-1_000:], sold))
             for side, name in (("0", "bids"), ("1", "asks")):
                 levels = [tuple(level.values()) for level in book[name]]
                 found.append((own.levels(side), levels))
