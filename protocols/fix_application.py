@@ -17,6 +17,8 @@ class Peer(Protocol):
     """A client from its Logon to the end of its session."""
 
     dictionary: FixDictionary
+    has_extension_packs: bool
+    """Whether its FIX.5.0SP2 includes them."""
     has_room: bool
     """False while the client is behind with reading. `Conversation.on_room` follows."""
 

@@ -106,6 +106,9 @@ class MarketDataSessionSection(FixClientSettings):
     version: Annotated[FixVersion, NO_KEY] = FixVersion.FIX_4_4
     max_messages_per_s: Annotated[int, Meta(ge=0, le=1_000_000, examples=[100])] = 0
     """Requests that the session may send per second; 0: no limit."""
+    extension_packs: bool = True
+    """Whether the client's dictionary of FIX.5.0SP2 has the extension packs, which require
+    LastUpdateTime(779) in a full refresh. true fits QuickFIX 1.16, and false QuickFIX/J 2.3."""
 
 
 DEFAULT_NAMES = {

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, TypeAlias
 from marketdata.fix.market import Instrument, Print
 from oms.price import format_price
 from protocols.fix import UtcTimestampCache
-from protocols.fix_dictionary import FIX42, FIX50SP2
+from protocols.fix_dictionary import FIX42
 from protocols.fix_validation import FixDictionary
 from protocols.itch50 import dated
 
@@ -57,6 +57,8 @@ class Terms(NamedTuple):
     entry_types: frozenset[str]
     depth: int | None
     is_incremental: bool
+    has_update_time: bool
+    """A full refresh has LastUpdateTime(779)."""
 
 
 class View:
@@ -118,7 +120,7 @@ class Topic:
         return self._full(view, trades, now_ns), view
 
     def _look(self) -> View:
-        instrument, (_, types, depth, _) = self.instrument, self.terms
+        instrument, types, depth = self.instrument, self.terms.entry_types, self.terms.depth
         book = instrument.book
         bids = book.levels("B", depth) if book and BID in types else []
         asks = book.levels("S", depth) if book and OFFER in types else []
@@ -137,7 +139,7 @@ class Topic:
         entries += [f"269={kind}\x01{text}" for kind, text in view.values.items()]
         self.work += len(entries)
         head, dictionary = self._symbol, self.terms.dictionary
-        if dictionary is FIX50SP2:
+        if self.terms.has_update_time:
             head += f"779={_now(now_ns)}\x01"
         elif dictionary is FIX42 and self.has_trades:  # it has no entry type for the volume
             head += f"387={self.instrument.day.volume}\x01"

@@ -6,7 +6,8 @@ from typing import Final, NamedTuple
 
 from marketdata.fix.refreshes import ENTRY_TYPES, Terms
 from protocols.fix import FixMessage
-from protocols.fix_validation import FixDictionary
+from protocols.fix_application import Peer
+from protocols.fix_dictionary import FIX50SP2
 
 MARKET_DATA: Final = "V"
 STATUS: Final = "e"
@@ -47,11 +48,11 @@ class Selection(NamedTuple):
     terms: Terms | None = None
 
 
-def selection_of(message: FixMessage, dictionary: FixDictionary) -> Selection:
+def selection_of(message: FixMessage, peer: Peer) -> Selection:
     """What a request for a snapshot or a subscription selects. Raises Refusal."""
     msg_type, get = message.msg_type, message.get
     symbols = list(dict.fromkeys(value for tag, value in message.fields if tag == 55))
-    terms = _terms(message, dictionary) if msg_type == MARKET_DATA else None
+    terms = _terms(message, peer) if msg_type == MARKET_DATA else None
     if msg_type == LIST and get(559) not in (_LIST_OF_ONE, _LIST_OF_ALL):
         text = f"SecurityListRequestType(559)={get(559)} is not 0 (symbol) or 4 (all)"
         raise Refusal(UNSUPPORTED, text)
@@ -67,8 +68,8 @@ def selection_of(message: FixMessage, dictionary: FixDictionary) -> Selection:
     return Selection(symbols, terms)
 
 
-def _terms(message: FixMessage, dictionary: FixDictionary) -> Terms:
-    get = message.get
+def _terms(message: FixMessage, peer: Peer) -> Terms:
+    get, dictionary = message.get, peer.dictionary
     depth = get(264) or ""
     if not depth.isdigit() or len(depth) > _MAX_DEPTH_DIGITS:
         raise Refusal(BAD_DEPTH, f"MarketDepth(264) {depth} is not a number of levels (0: all)")
@@ -83,4 +84,5 @@ def _terms(message: FixMessage, dictionary: FixDictionary) -> Terms:
         known = (each for each in ENTRY_TYPES.items() if each[0] in dictionary.enumerations[269])
         listed = ", ".join(f"{entry_type} ({name})" for entry_type, name in known)
         raise Refusal(BAD_ENTRY_TYPE, f"MDEntryType(269) may be {listed}")
-    return Terms(dictionary, entry_types, int(depth) or None, get(265) == "1")
+    has_update_time = dictionary is FIX50SP2 and peer.has_extension_packs
+    return Terms(dictionary, entry_types, int(depth) or None, get(265) == "1", has_update_time)

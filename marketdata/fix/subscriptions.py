@@ -374,7 +374,7 @@ class Subscriber:
             if key in self._requests:
                 text = f"{name} is that of a subscription; end it with 263=2, or use another ID"
                 raise Refusal(requests.DUPLICATE_ID, text)
-            symbols, terms = requests.selection_of(message, self.peer.dictionary)
+            symbols, terms = requests.selection_of(message, self.peer)
             request = _Request(message.msg_type, head, terms, is_for_all=symbols is None)
             instruments = self._instruments(symbols)
             yield _MESSAGE + len(instruments) // 20

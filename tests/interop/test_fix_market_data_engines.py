@@ -63,8 +63,10 @@ AppDataDictionary=FIX50SP2.xml
 
 
 @asynccontextmanager
-async def an_exchange(folder):
-    sessions = "".join(f'\n[[market_data_sessions]]\ncomp_id = "{name}"\n' for name in NAMES)
+async def an_exchange(folder, keys=""):
+    sessions = "".join(
+        f'\n[[market_data_sessions]]\ncomp_id = "{name}"\n{keys}\n' for name in NAMES
+    )
     async with local_exchange(folder, WITH_FIX_MARKET_DATA, more=sessions) as local:
         yield local
 
@@ -189,7 +191,7 @@ async def test_quickfixj_builds_the_books_of_the_feed(tmp_path):
         line = java_line("BookSubscriber")
     except NotInstalled as missing:
         pytest.skip(str(missing))
-    async with an_exchange(tmp_path / "exchange") as local:
+    async with an_exchange(tmp_path / "exchange", "extension_packs = false") as local:
         address, settings = local.config.addresses.fix_market_data[0], tmp_path / "quickfixj.cfg"
         settings.write_text(JAVA_SETTINGS.format(address=address, folder=tmp_path / "log"))
         pipes = dict.fromkeys(("stdin", "stdout"), asyncio.subprocess.PIPE)

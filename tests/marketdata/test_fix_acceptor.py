@@ -23,7 +23,7 @@ from marketdata.fix import follower
 from marketdata.fix.follower import FeedFollower
 from marketdata.message_store import MessageStore
 from oms.price import format_price
-from protocols.fix_dictionary import FIX42, FIX44
+from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
 
 SESSIONS = (
     FixSessionSettings(comp_id="MD1"),
@@ -131,6 +131,17 @@ async def test_orders_and_too_many_requests_are_rejected(tmp_path):
         await client.hears("35=j|372=D|380=3")
         await client.hears("35=j|372=e|380=0")
         assert "kept exceeding" in (await client.hears("35=5")).get(58)
+
+
+async def test_a_client_that_rejects_the_update_time_gets_its_own_form_next_time(tmp_path):
+    async with a_gateway(tmp_path) as gateway:
+        for has_time in (True, False, True):
+            client = await gateway.connect(version=FIX50SP2)
+            client.send(subscription("a", ["AAPL"]))
+            assert (779 in (await client.hears("35=W")).tags) == has_time
+            client.problems.clear()  # our own dictionary requires it
+            client.send(f"35=3|45=2|371=779|372=W|373={2 if has_time else 1}")
+            assert "LastUpdateTime(779)" in (await client.hears("35=5")).get(58)
 
 
 async def test_a_resend_request_gets_a_gap_fill_and_then_the_whole_book(tmp_path):

@@ -47,7 +47,7 @@ class Client:
 
     def __init__(self, venue, dictionary):
         self.dictionary = dictionary
-        self.has_room = True
+        self.has_room = self.has_extension_packs = True
         self.books = Replicas()
         self.said = []
         self.logout = None

@@ -63,6 +63,8 @@ class FixSessionSettings(FixClientSettings):
     """Number of the gateway in addresses.fix that the client connects to."""
     copies_of: Annotated[tuple[str, ...], NO_KEY] = ()
     """For a drop copy session: the trading sessions whose reports it receives."""
+    extension_packs: Annotated[bool, NO_KEY] = True
+    """For a market-data session: see [[market_data_sessions]]."""
 
 
 @dataclass(frozen=True)

@@ -42,6 +42,12 @@ _STARTS_AT_1: Final = (
     "A market-data session starts at MsgSeqNum(34) 1 with each connection: log on with "
     "ResetSeqNumFlag(141)=Y (QuickFIX: ResetOnLogon=Y)"
 )
+_LAST_UPDATE_TIME: Final = "779"
+"""In a full refresh of FIX.5.0SP2, some dictionaries require this field and others forbid it."""
+_OTHER_DICTIONARY: Final = (
+    "The client has rejected a full refresh because of LastUpdateTime(779). Log on and subscribe "
+    "again: the gateway now follows the client's dictionary"
+)
 
 
 @dataclass(slots=True)
@@ -170,6 +176,9 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
         if message.msg_type in REJECTS:
             said = printable(message.get(58) or "")
             logger.warning("%s rejected message %s: %s", client.fix.peer, message.get(45), said)
+            if message.get(371) == _LAST_UPDATE_TIME and client.dictionary.appl_ver_id:
+                client.login.has_extension_packs = not client.has_extension_packs
+                self._log_out(client, _OTHER_DICTIONARY)
         elif is_over_limit:
             self.counters.over_limit += 1
             client.reject(message, seq, OTHER, client.fix.limit_text)

@@ -60,6 +60,8 @@ class Login:
     ) -> None:
         self.settings = settings
         self.connection: Connection | None = None
+        self.has_extension_packs = settings.extension_packs
+        """A client corrects it by rejecting a message."""
         self._gateway = gateway
         self._traffic = traffic
         self.renew()
@@ -132,6 +134,7 @@ class Client:
         self.fix = login.fix
         self.store = login.store
         self.dictionary = login.fix.dictionary
+        self.has_extension_packs = login.has_extension_packs
         self.has_room = True
         self.conversation: Conversation | None = None
         """None before the Logon is answered, and after the end of the session."""
