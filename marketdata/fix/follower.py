@@ -113,7 +113,7 @@ class FeedFollower:
 
     async def _new_run(self) -> _Run:
         nodes = Nodes(self._cluster, self._node_ids, self._lines.session)
-        run = self._run = _Run(nodes, self._lines, self._silent_after_s)
+        run = self._run = _Run(self._cluster, nodes, self._lines, self._silent_after_s)
         await run.receiver.start()
         return run
 
@@ -133,7 +133,9 @@ class FeedFollower:
 class _Run:
     """The feed from one snapshot on. `broken` gets the reason why it cannot be continued."""
 
-    def __init__(self, nodes: Nodes, lines: LineSettings, silent_after_s: float) -> None:
+    def __init__(
+        self, cluster: ClusterClient, nodes: Nodes, lines: LineSettings, silent_after_s: float
+    ) -> None:
         self.hub: Subscriptions | None = None
         self.is_open = False
         self.broken: asyncio.Future[str] = asyncio.get_running_loop().create_future()
@@ -147,6 +149,7 @@ class _Run:
             on_gap=self._skip,
             on_lost=self._break,
         )
+        self._cluster = cluster
         self._nodes = nodes
         self._silent_after_s = silent_after_s
         self._tasks: set[asyncio.Task[None]] = set()
@@ -261,7 +264,7 @@ class _Run:
                 hub.set_delay(f"message {number} of the feed is missing")
             elif min(self._silent_s(), now_s - self._polled_s) > self._silent_after_s:
                 hub.set_delay("the feed is silent and the exchange does not answer")
-            else:
+            elif self._cluster.is_level:  # the lines alone may be those of a restored exchange
                 hub.set_delay("")
             await asyncio.sleep(POLL_S)
 

@@ -267,6 +267,14 @@ def test_latency_prints_the_limit_of_the_machine(entry: str) -> None:
 
 
 @pytest.mark.processes
+@pytest.mark.processes
+def test_subscribers_get_the_books_and_the_trades_of_the_feed() -> None:
+    facts = bench("subscribers", "--subscribers=3", "--rate=300", "--seconds=0.5")
+    assert facts["problems"] == []
+    assert min(facts["fix_messages"], facts["cpu_us_per_fix_message"]) > 0
+
+
+@pytest.mark.processes
 def test_fanout_measures_both_lines_from_the_commit() -> None:
     facts = bench("fanout", "--rate=300", "--seconds=1", "--warm-up=0.5", "--readers=5")
     assert (facts["lost"], facts["duplicated"], facts["hash_equal"]) == (0, 0, True)

@@ -207,7 +207,11 @@ async def test_a_silent_exchange_is_reported_and_so_is_its_return(tmp_path):
         lab.cluster.wrong_answer = "no answer"
         await until(lambda: "silent" in gateway.acceptor.application.problem, "it is not ready")
         await client.hears("35=B|148=Market data is delayed")
-        lab.cluster.wrong_answer = None
+        lab.cluster.wrong_answer, lab.cluster.is_level = None, False
+        asked = len(lab.cluster.asked)
+        await until(lambda: len(lab.cluster.asked) > asked + 10, "the gateway has polled again")
+        assert gateway.acceptor.application.problem, "no leader has accepted its position"
+        lab.cluster.is_level = True
         await client.hears("35=B|148=Market data is current again")
 
 

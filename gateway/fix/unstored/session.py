@@ -111,6 +111,8 @@ class UnstoredConnection(Connection):
             return
         while data := session.data_to_send(now_ns):
             transport.write(data)
+            if not session.is_behind:
+                break
         store = client.store
         store.unwritten.clear()
         if store.was_asked_again:
@@ -143,7 +145,8 @@ class Client:
         self._log_out = log_out
 
     def flush(self) -> None:
-        self.connection.flush(self._clock_ns())
+        if self.store.unwritten:
+            self.connection.flush(self._clock_ns())
 
     def reject(self, message: FixMessage, seq: int, reason: int, text: str) -> None:
         msg_type, body = business_reject(message, seq, reason, text)
