@@ -267,7 +267,6 @@ def test_latency_prints_the_limit_of_the_machine(entry: str) -> None:
 
 
 @pytest.mark.processes
-@pytest.mark.processes
 def test_subscribers_get_the_books_and_the_trades_of_the_feed() -> None:
     facts = bench("subscribers", "--subscribers=3", "--rate=300", "--seconds=0.5")
     assert facts["problems"] == []

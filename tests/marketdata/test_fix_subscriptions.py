@@ -111,7 +111,8 @@ class Venue:
         self.settle()
 
     def apply(self, *commands):
-        for command in commands:
+        for first in commands:
+            command = first
             while command is not None:
                 self._now_ns += 1
                 events = self.machine.apply(command, self._now_ns)
