@@ -59,6 +59,7 @@ class Desk:
             await self.lab.ask(self.ann, "DELETE", "/v1/orders")
             await self.page.set_viewport_size({"width": 1440, "height": 900})
             await self.page.context.clear_cookies()
+            await self.page.evaluate("localStorage.clear()")
             await self.page.goto("about:blank")
             await self.page.goto(self.lab.url("/"))
             await self.page.evaluate("window.isSamePage = true")
@@ -90,6 +91,18 @@ class Desk:
         await self.page.keyboard.type(quantity)
         await self.price.fill(price)
         await self.page.keyboard.press("Enter")
+
+    async def fill_in(self, fields: dict[str, str | bool]) -> None:
+        """Set fields of the ticket, each by the start of its label or by "post only"."""
+        for name, value in fields.items():
+            label = re.compile(rf"(^\s*|\(){re.escape(name)}")
+            field = self.page.locator(".ticket").get_by_label(label)
+            if isinstance(value, bool):
+                await field.set_checked(value)
+            elif name in ("Type", "Valid", "Follows", "Self-trades"):
+                await field.select_option(value)
+            else:
+                await field.fill(value)
 
     async def confirm(self, text: str) -> None:
         """Send a ticket whose review reads `text`."""

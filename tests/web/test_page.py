@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 from browser_lab import change_password, expect, log_in, market_moves, overflowing, press
@@ -36,8 +38,37 @@ NUMBERS = {
         "250.000": "may mean 250000 or 250:", "0.125": 1_250, "99.7030": 997_030,
         "99.703": "may mean 99703 or 99.7030:", "0.12345": "decimals",
     },
+    "typedOffset": {"-0,05": -500, "+.1": 1_000, "0": 0, "1.005": 10_050, "--1": "a number"},
 }  # fmt: skip
 """By function: each text with its value, or with a part of the refusal."""
+
+
+NEW_YORK, SANTIAGO = "America/New_York", "America/Santiago"
+CANDLES = [
+    {"time": 1_900_000_000 + hours * 3_600, "close": close, "vwap": close - 1, "volume": volume}
+    for hours, close, volume in ((0, 11, 100), (1, 15, 300), (10, 19, 100), (12, 31, 50))
+]
+"""In New York the last one is of the next day, and in UTC the last two are."""
+LEVELS = [{"price": 1_000_000 + 100 * at, "total": 100 * at} for at in range(1, 6)]
+FAR = {"price": 1_500_000, "total": 900_500}
+RESULTS: list[tuple[str, str, list[Any], Any]] = [
+    ("zones", "clockText", ["2030-01-01T03:00:00Z", NEW_YORK], "2029-12-31 22:00:00"),
+    ("zones", "clockText", ["2030-07-01T03:00:00Z", "Asia/Kathmandu"], "2030-07-01 08:45:00"),
+    ("zones", "offsetText", ["2030-07-01T03:00:00.000125Z", NEW_YORK],
+     "2030-06-30T23:00:00.000125-04:00"),
+    ("zones", "timesOf", ["2026-03-08T02:30", NEW_YORK], []),
+    ("zones", "timesOf", ["2026-11-01T01:30", NEW_YORK], [1_793_511_000_000, 1_793_514_600_000]),
+    ("zones", "startOf", ["2024-09-08", SANTIAGO], 1_725_768_000_000),  # at 01:00
+    ("zones", "isZone", ["Mars/Olympus"], False),
+    ("csv", "csvLine", [["-0.30", -5, None, True, 'a,"b"']], '-0.30,-5,,true,"a,""b"""\r\n'),
+    ("csv", "csvLine", [["=1+1", "+1", "-1-1", "@A1", " =1", "\t1", "a;=1"]],
+     "'=1+1,'+1,'-1-1,'@A1,' =1,\"'\t1\",\"a;'=1\"\r\n"),
+    ("indicators", "movingAverage", [CANDLES, 2], [None, 13, 17, 25]),
+    ("indicators", "exponentialAverage", [CANDLES, 3], [None, None, 15, 23]),
+    ("indicators", "dayVwap", [CANDLES, NEW_YORK], [10, 13, 14, 30]),
+    ("indicators", "dayVwap", [CANDLES, "UTC"], [10, 13, 18, 22]),
+]  # fmt: skip
+"""Module, function, arguments and result."""
 
 
 @pytest.fixture(scope="module")
@@ -57,6 +88,20 @@ def test_numbers_are_read_as_people_type_them(desk: Desk) -> None:
                 else:
                     assert found["value"] is None, (name, text)
                     assert expected in found["problem"], (name, text)
+
+    desk.run(run)
+
+
+def test_times_files_and_indicators_are_computed_right(desk: Desk) -> None:
+    async def run() -> None:
+        call = "async ([file, name, given]) => (await import(`/${file}.js`))[name](...given)"
+        for *asked, expected in RESULTS:
+            assert await desk.page.evaluate(call, asked) == expected, asked
+        near, wide = [
+            await desk.page.evaluate(call, ["depth-chart", "nearMarket", [[], asks, 100]])
+            for asks in (LEVELS, [*LEVELS, FAR])
+        ]
+        assert wide == near | {"beyond": [0, 900_000]}
 
     desk.run(run)
 
@@ -182,6 +227,244 @@ def test_hidden_conditions_are_not_sent(desk: Desk) -> None:
         await expect(page.locator("#list")).to_contain_text("No positions")
         closing = {"side": "SELL", "type": "MARKET", "quantity": holding["quantity"]}
         assert desk.sent == [("POST", BUY | closing | {"reduceOnly": True})]
+
+    desk.run(run)
+
+
+def test_every_kind_of_order_is_sent_as_reviewed_and_accepted(desk: Desk) -> None:
+    year = datetime.now(UTC).year + 1
+    kinds: list[tuple[dict[str, str | bool], str, dict[str, Any], str]] = [
+        (
+            {"Type": "TRAILING_STOP", "Distance": "4,5"},
+            "market, stop trailing by 4.50",
+            {"type": "TRAILING_STOP", "trailAmount": "4.50"},
+            "trails by 4.50",
+        ),
+        (
+            {"Type": "PEGGED", "Offset": "-2", "Limit": "95", "Minimum quantity": "50"},
+            "best bid \u2212 2.00, limit 95.00, at least 50 at once",
+            {"type": "PEGGED", "peg": "PRIMARY", "pegOffset": "-2.00", "price": "95.00"}
+            | {"minQuantity": 50},
+            "limit 95.00, at least 50 at once",
+        ),
+        (
+            {"Type": "LIMIT", "Price": "94", "Show only": "20", "Vary it": "5", "post only": True},
+            "94.00, post only, showing 20 ± 5",
+            {"price": "94.00", "displayQuantity": 20, "displayRange": 5, "postOnly": True},
+            "post only, showing 20 ± 5",
+        ),
+        (
+            {"Valid": "GTD", "Expires": f"{year}-07-01T16:00", "Hidden": True, "All or none": True},
+            f"94.00, until {year}-07-01 16:00:00 New York time, hidden, all or none",
+            {"price": "94.00", "timeInForce": "GTD", "expireTime": f"{year}-07-01T20:00:00Z"}
+            | {"hidden": True, "allOrNone": True},
+            f"until {year}-07-01 16:00, hidden, all or none",
+        ),
+        (
+            {"Valid": "AT_THE_CLOSE", "Self-trades": "CANCEL_OLDEST", "Group": "7"},
+            "94.00, closing auction, on a self-trade in group 7 cancel oldest",
+            {"price": "94.00", "timeInForce": "AT_THE_CLOSE"}
+            | {"selfTradeAction": "CANCEL_OLDEST", "selfTradeGroup": 7},
+            "at the close",
+        ),
+        (
+            {"Type": "STOP_LIMIT", "Stop price": "106", "Price": "107"},
+            "107.00, stop 106.00",
+            {"type": "STOP_LIMIT", "price": "107.00", "stopPrice": "106.00"},
+            "107.00, stop 106.00",
+        ),
+    ]
+
+    async def run() -> None:
+        await desk.page.get_by_text("Conditions").click()
+        for fields, review, terms, listed in kinds:
+            await desk.fill_in(fields)
+            await press(desk.page, "Enter")
+            await desk.confirm(f"Send: Buy 100 AAPL at {review}")
+            await expect(desk.rows.first).to_contain_text(listed)
+            await expect(desk.send).to_contain_text("Review")
+            assert desk.sent.pop() == ("POST", BUY | {"quantity": 100} | terms)
+        assert (await desk.get("/v1/orders?status=OPEN"))["total"] == len(kinds)
+        assert await overflowing(desk.page) == []
+
+        await desk.rows.last.get_by_role("button", name="Change").click()
+        await desk.fill_in({"Distance": "5", "Valid": "GTC"})
+        await press(desk.page, "Enter")
+        await desk.confirm("Change: Buy AAPL, distance 4.50 → 5.00, valid day → until cancelled")
+        await expect(desk.rows.last).to_contain_text(re.compile("GTC.*trails by 5.00"))
+        assert desk.sent == [("PATCH", {"trailAmount": "5.00", "timeInForce": "GTC"})]
+        await desk.page.set_viewport_size({"width": 390, "height": 844})
+        await desk.page.locator(".phone-tabs").get_by_text("Orders").click()
+        for tab in ("open", "all"):
+            await desk.page.locator(f"#tab-{tab}").click()
+            await expect(desk.rows.first).to_be_visible()
+            assert await overflowing(desk.page) == []
+
+    desk.run(run)
+
+
+def test_terms_that_the_exchange_would_reject_do_not_pass_the_review(desk: Desk) -> None:
+    async def run() -> None:
+        await desk.page.get_by_text("Conditions").click()
+        for fields, problem in (
+            ({"Price": "94", "Show only": "4"}, "must be at least 5"),
+            ({"Show only": "10", "Hidden": True}, "both: a shown quantity, and hidden"),
+            ({"Show only": "", "Minimum quantity": "101"}, "cannot be above the quantity"),
+            ({"Valid": "GTD"}, "Enter the date and time"),
+            ({"Expires": "2020-01-02T10:00"}, "in the future"),
+            ({"Expires": "2026-03-08T02:30"}, "The clocks skip"),
+            ({"Type": "PEGGED", "Offset": "0.005"}, "Offset must be a multiple of 0.01"),
+        ):
+            await desk.fill_in(fields)
+            await press(desk.page, "Enter")
+            await expect(desk.problem).to_contain_text(problem)
+
+    desk.run(run)
+
+
+def test_an_amount_or_a_part_of_the_funds_becomes_whole_shares(desk: Desk) -> None:
+    async def run() -> None:
+        page = desk.page
+        await desk.price.fill("94.00")
+        await page.get_by_role("button", name="By amount").click()
+        await expect(desk.quantity).to_have_value("9,400.00")
+        await desk.quantity.fill("93")
+        await page.keyboard.press("Enter")
+        await expect(desk.problem).to_have_text("93.00 is less than the price of one share.")
+        await desk.quantity.fill("$1,000")
+        await expect(page.locator("#ticket-quantity-note")).to_have_text("10 shares")
+        await page.keyboard.press("Enter")
+        await market_moves(page)
+        await desk.confirm("Send: Buy 10 AAPL at 94.00")
+        await expect(desk.send).to_contain_text("Review")
+        assert desk.sent == [("POST", BUY | {"quantity": 10, "price": "94.00"})]
+
+    async def spend_all(fields: dict[str, str | bool], shares: range) -> None:
+        await desk.fill_in(fields)
+        await desk.page.get_by_role("button", name="100 %").click()
+        await press(desk.page, "Enter")
+        await expect(desk.send).to_be_focused()
+        await desk.page.keyboard.press("Enter")
+        await expect(desk.send).to_contain_text("Review")
+        await expect(desk.problem).to_be_empty()
+        assert desk.sent.pop()[1]["quantity"] in shares
+
+    async def run_with_little_cash() -> None:
+        """The exchange holds a market order at the edge of the band, near 110.00."""
+        await desk.lab.verb("accounts", "add", "SMALL", "--firm", "FIRM1", "--type", "cash")
+        await desk.lab.act((CommandKind.ADJUST_CASH, "SMALL", 5_000_0000))
+        dora = await desk.lab.add_user("dora", "SMALL")
+        await desk.page.get_by_role("button", name="Log out").click()
+        await desk.log_in(dora)
+        await expect(desk.page.locator(".effect")).to_contain_text(re.compile(r"Cash\s*5,000.00"))
+        await spend_all({"Price": "94"}, range(53, 54))
+        await desk.lab.ask(dora, "DELETE", "/v1/orders")
+        await expect(desk.page.locator("#list")).to_contain_text("No open orders")
+        await expect(desk.page.locator(".effect")).to_contain_text(re.compile(r"power\s*5,000.00"))
+        await spend_all({"Type": "MARKET"}, range(42, 49))
+        [held] = (await desk.lab.ask(dora, "GET", "/v1/portfolio")).body["holdings"]
+        await expect(desk.page.locator("#tab-positions b")).to_have_text("1")
+        await desk.page.locator(".sides .sell").click()
+        await spend_all({}, range(held["quantity"], held["quantity"] + 1))
+
+    desk.run(run)
+    desk.run(run_with_little_cash)
+
+
+def test_an_order_that_is_dragged_in_the_chart_is_reviewed_first(desk: Desk) -> None:
+    async def run() -> None:
+        page, label = desk.page, desk.page.locator(".chart-labels button")
+        for price in ("30.00", "34.00", "31.00"):  # the candle's height
+            await desk.enter(desk.bob, "SELL", 1, price, symbol="WIDE")
+            await desk.enter(desk.bob, "BUY", 1, price, symbol="WIDE")
+        order = await desk.enter(desk.ann, "BUY", 300, "31.00", symbol="WIDE", displayQuantity=100)
+        await desk.rows.get_by_role("button", name="WIDE", exact=True).click()
+        await label.hover()
+        box = await label.bounding_box()
+        for is_given_up in (True, False):
+            await label.hover()
+            await page.mouse.down()
+            await page.mouse.move(box["x"] + 20, box["y"] - 60, steps=3)
+            if is_given_up:
+                await page.keyboard.press("Escape")
+            await page.mouse.up()
+            await expect(desk.send).to_contain_text("Review buy" if is_given_up else "Change:")
+        price = await desk.price.input_value()
+        assert 31.2 < float(price) < 33
+        assert desk.sent == []
+        await desk.confirm(f"Change: Buy WIDE, price 31.00 → {price}")
+        await expect(label).to_have_accessible_name(re.compile(f"Buy 300 at {price}"))
+
+        await label.focus()
+        for key in ("Shift+ArrowDown", "ArrowUp"):
+            await page.keyboard.press(key)
+        lower = f"{float(price) - 0.09:.2f}"
+        await expect(label).to_have_accessible_name(re.compile(f"Buy 300 at {lower}"))
+        await page.keyboard.press("Enter")
+        await desk.confirm(f"Change: Buy WIDE, price {price} → {lower}")
+        await desk.notices(f"→ {lower}")
+        assert desk.sent == [("PATCH", {"price": price}), ("PATCH", {"price": lower})]
+        assert (await desk.get(f"/v1/orders/{order['orderId']}"))["displayQuantity"] == 100
+
+        await page.locator(".candles").get_by_role("button", name="Table").click()
+        await expect(page.locator(".candles tbody td").last).not_to_be_empty()
+        await expect(page.locator(".candles tbody tr").first).to_contain_text(re.compile("31.67$"))
+        await page.get_by_text("Indicators").click()
+        await page.get_by_label("EMA 9").check()
+        await page.get_by_label("VWAP").uncheck()
+        await expect(page.locator(".candles thead")).to_contain_text(re.compile("MA 20EMA 9$"))
+
+    async def list_an_instrument() -> None:
+        band = ("--reference-price", "31.00", "--price-band-bps", "5000")
+        await desk.lab.verb("instruments", "add", "WIDE", *band)
+        await desk.lab.verb("market", "open", "WIDE")
+        await expect(desk.page.locator(".markets .count")).to_have_text("9 listed")
+        await run()
+
+    desk.run(list_an_instrument)
+
+
+def test_the_market_s_trades_appear_and_a_busted_one_leaves(desk: Desk) -> None:
+    async def run() -> None:
+        page, rows = desk.page, desk.page.locator(".trades tbody tr:not(.spacer)")
+        await expect(rows.first).to_be_visible()
+        await expect(rows.first).not_to_have_text(await rows.first.text_content())
+        await press(page, "/")
+        await page.keyboard.type("amazon")
+        await page.keyboard.press("Enter")
+        await expect(page.locator(".trades")).to_contain_text(re.compile(r"AMZN\s*No trades yet"))
+        for buyer, quantity, price in ((desk.bob, 7, "100.05"), (desk.ann, 1_200, "100.02")):
+            await desk.enter(desk.bob, "SELL", quantity, price, symbol="AMZN")
+            await desk.enter(buyer, "BUY", quantity, price, symbol="AMZN")
+        await expect(rows).to_have_text([re.compile("your trade100.02▼1,200$"), re.compile("057$")])
+        trade = (await desk.get("/v1/portfolio/history"))["trades"][0]
+        listed = (await desk.get("/v1/trades/AMZN?limit=1"))["trades"][0]
+        at = datetime.fromisoformat(listed["timestamp"])
+        assert abs(at - datetime.fromisoformat(trade["timestamp"])) < timedelta(seconds=1)
+        for choice, zone in (("exchange", ZoneInfo(NEW_YORK)), ("utc", UTC)):
+            await page.get_by_label("Time zone").select_option(choice)
+            shown = f"{at.astimezone(zone):%Y-%m-%d %H:%M:%S}"
+            await expect(rows.first.locator("time")).to_have_attribute("title", shown)
+        await desk.lab.verb("bust", trade["tradeId"])
+        await expect(rows).to_have_text([re.compile("100.057$")])
+
+    desk.run(run)
+
+
+def test_favourites_stand_first_and_belong_to_the_user(desk: Desk) -> None:
+    async def run() -> None:
+        page, names = desk.page, desk.page.locator(".markets .market")
+        await page.get_by_role("checkbox", name="Favourite TSLA").click()
+        await expect(names.first).to_contain_text("TSLATesla, Inc.")
+        await press(page, "j")
+        await press(page, "f")
+        await expect(names.nth(1)).to_contain_text("MSFT")
+        for user, first in ((desk.bob, "AAPL"), (desk.ann, "TSLA")):
+            await page.get_by_role("button", name="Log out").click()
+            await desk.log_in(user)
+            await expect(names.first).to_contain_text(first)
+        await page.get_by_role("checkbox", name="Favourite TSLA").click()
+        await expect(names.first).to_contain_text("MSFT")
 
     desk.run(run)
 

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import csv
 import json
 import re
 from collections.abc import Iterator
+from datetime import datetime, timedelta
 from itertools import islice, product
+from pathlib import Path
 from string import ascii_uppercase
 from typing import Any
 
@@ -81,6 +84,8 @@ def test_find_selects_the_symbol_that_was_typed(desk: Desk) -> None:
             ("msf", "MSFT"),
             ("VDA", "NVDA"),
             ("B", "BAA"),
+            ("alphabet", "GOOG"),
+            ("corp mic", "MSFT"),
         ):
             await press(page, "/")
             await page.keyboard.type(text)
@@ -100,9 +105,15 @@ def test_lists_have_their_true_counts_and_reach_every_row(desk: Desk) -> None:
         for tab, count in (("open", open_orders), ("fills", fills), ("all", orders)):
             await expect(desk.page.locator(f"#tab-{tab} b")).to_have_text(count)
 
+    async def exported() -> list[dict[str, str]]:
+        async with desk.page.expect_download() as download:
+            await desk.page.get_by_role("button", name="Export CSV").click()
+        text = await asyncio.to_thread(Path(await (await download.value).path()).read_text)
+        return list(csv.DictReader(text.splitlines()))
+
     async def run() -> None:
         page, listing = desk.page, desk.page.locator("#list")
-        await desk.enter(desk.ann, "BUY", 777, "93.00")
+        await desk.enter(desk.ann, "BUY", 777, "93.00", clientOrderId='=HYPERLINK("a","b")')
         await desk.enter(desk.bob, "SELL", 450, "100.00", symbol="NVDA")
         await enter(450, "BUY", "100.00", symbol="NVDA")
         await enter(1_000, "BUY", "100.00", symbol="TSLA")
@@ -123,6 +134,36 @@ def test_lists_have_their_true_counts_and_reach_every_row(desk: Desk) -> None:
             await listing.get_by_role("button", name="Show older").click()
         await expect(listing.locator("table")).to_have_attribute("aria-rowcount", "451")
         await expect(listing).not_to_contain_text("The newest")
+
+        fills = await exported()
+        assert len({each["tradeId"] for each in fills}) == len(fills) == 450
+        await page.locator("#tab-all").click()
+        orders = await exported()
+        assert len({each["orderId"] for each in orders}) == len(orders) == 2_451
+        assert (orders[0]["quantity"], orders[0]["clientOrderId"][:3]) == ("777", "'=H")
+        times = [datetime.fromisoformat(each["timestamp"]) for each in orders]
+        assert times == sorted(times)
+        assert times[0].utcoffset() in (timedelta(hours=-4), timedelta(hours=-5))
+        between = {"from": orders[1]["timestamp"], "to": orders[4]["timestamp"]}
+        found = (await desk.lab.ask(desk.ann, "GET", "/v1/orders", params=between)).body
+        assert [each["orderId"] for each in found["orders"]] == [
+            each["orderId"] for each in orders[3:0:-1]
+        ]
+
+        await page.get_by_label("To", exact=True).fill(str(times[0].date() - timedelta(days=1)))
+        await expect(listing).to_contain_text("No orders on these dates.")
+        await desk.enter(desk.ann, "BUY", 1, "93.00")
+        await expect(page.locator("#tab-open b")).to_have_text("2,002")
+        await expect(desk.rows).to_have_count(0)
+        assert await exported() == []
+        await page.get_by_label("From", exact=True).fill(str(times[0].date()))
+        await expect(page.locator(".period")).to_contain_text("The first date is after the last")
+        await page.get_by_role("button", name="7 days").click()
+        await counts_are("2,002", "200+", "200+")
+
+        await page.route("**/v1/orders?*cursor=*", lambda route: route.fulfill(status=500), times=1)
+        await page.get_by_role("button", name="Export CSV").click()
+        await desk.notices("No file was written")
 
     desk.run(run)
 

@@ -4,20 +4,26 @@ import { html, useState } from "./vendor/preact-htm.js";
 import { once } from "./dialog.js";
 import { FeeRates, feeText, hasFees, useFreshFees } from "./fees.js";
 import { select, useLastPrice } from "./market.js";
-import { countText, direction, momentText, moneyText, priceText } from "./numbers.js";
+import { countText, direction, moneyText, priceText } from "./numbers.js";
 import { changeOrder, closePosition } from "./order-form.js";
-import { TYPES, cancelAll, cancelOrders, isOpen, isOurs, orders, reasonText, sideText } from "./orders.js";
+import { TYPES, conditionWords, priceWords } from "./order-terms.js";
+import { cancelAll, cancelOrders, isOpen, isOurs, orders, reasonText, sideText } from "./orders.js";
+import { PeriodBar, usePeriod } from "./period.js";
 import { mayTrade, store } from "./state.js";
 import { Statement } from "./statement.js";
 import { useStore } from "./store.js";
 import { Table } from "./table.js";
 import { focusTicket } from "./ticket.js";
+import { shownTime, timeCell } from "./times.js";
 
 /** @type {Record<string, string>} */
 const STATUSES = {
   PENDING: "Pending", OPEN: "Open", PARTIALLY_FILLED: "Partly filled", FILLED: "Filled",
   CANCELLED: "Cancelled", EXPIRED: "Expired", REJECTED: "Rejected",
 };
+
+/** @type {Record<string, string>} */
+const SHORT_TIMES = { AT_THE_OPEN: "at the open", AT_THE_CLOSE: "at the close" };
 
 /**
  * @typedef {import("./state.js").Order} Order
@@ -34,6 +40,8 @@ export function Blotter() {
   const isCounted = useStore(store, (state) => state.status?.isCounted);
   const fees = useStore(store, (state) => state.fees);
   const tradingState = useStore(store, (state) => state.quotes[state.symbol]?.tradingState);
+  const isDated = useStore(store, (state) => Boolean(state.dates.from || state.dates.to));
+  usePeriod();
   // Rates change with the trading day, or at once, which the first fill with a fee reveals.
   useFreshFees([tradingState, Boolean(fills.rows[0]?.fee), tab === "fees" && holdings]);
   const positions = { rows: holdings ?? [], total: holdings?.length ?? null, hasMore: false, problem: "" };
@@ -60,15 +68,17 @@ export function Blotter() {
         <div class="tabs" role="tablist" aria-label="Lists" onKeyDown=${onKeyDown}>
           ${tabs.map(([name, text, count]) => html`
             <button type="button" role="tab" id=${`tab-${name}`} aria-selected=${tab === name} aria-controls="list"
-              tabindex=${tab === name ? 0 : -1} onClick=${() => setTab(name)}>${text} <b>${count === null ? "…" : count ? countText(count) : ""}</b></button>
+              tabindex=${tab === name ? 0 : -1} onClick=${() => setTab(name)}>${text} <b>${count === null ? "…" : count ? countText(count) : ""}${
+                (name === "fills" ? fills : name === "all" ? all : null)?.isAtLeast && "+"}</b></button>
           `)}
         </div>
         <button type="button" class="cancel-all" disabled=${!mayTrade()} onClick=${cancelAll} title="Shift+X">Cancel all</button>
       </header>
-      <div key=${tab} class="body scrolls" id="list" role="tabpanel" tabindex="0" aria-labelledby=${`tab-${tab}`}>
+      ${(tab === "fills" || tab === "all") && html`<${PeriodBar} key=${`period-${tab}`} list=${tab === "all" ? "orders" : "fills"} />`}
+      <div key=${tab} class="body scrolls" data-list=${tab} id="list" role="tabpanel" tabindex="0" aria-labelledby=${`tab-${tab}`}>
         ${tab === "open" && html`<${List} list=${open} view=${Orders} none="No open orders." />`}
-        ${tab === "all" && html`<${List} list=${all} view=${Orders} none="No orders yet." load=${() => orders.all.loadMore()} />`}
-        ${tab === "fills" && html`<${List} list=${fills} view=${Fills} none="No fills yet." load=${() => orders.fills.loadMore()} />`}
+        ${tab === "all" && html`<${List} list=${all} view=${AllOrders} none=${isDated ? "No orders on these dates." : "No orders yet."} load=${() => orders.all.loadMore()} />`}
+        ${tab === "fills" && html`<${List} list=${fills} view=${Fills} none=${isDated ? "No fills on these dates." : "No fills yet."} load=${() => orders.fills.loadMore()} />`}
         ${tab === "positions" && html`<${List} list=${positions} view=${Positions} none=${noPositions} />`}
         ${tab === "statement" && html`<${Statement} />`}
         ${tab === "fees" && fees && html`<${FeeRates} fees=${fees} />`}
@@ -81,10 +91,10 @@ export function Blotter() {
  * The rows of a list, and a line that says what is missing.
  * @param {{list: import("./state.js").List<any>, view: Function, none: string, load?: () => void}} props
  */
-function List({ list: { rows, total, hasMore, problem }, view, none, load }) {
+function List({ list: { rows, total, hasMore, problem, isAtLeast }, view, none, load }) {
   const text = problem ? `The list is incomplete: ${problem}`
     : total === null ? "Loading …"
-    : hasMore ? `The newest ${countText(rows.length)} of ${countText(total)}.`
+    : hasMore ? `The newest ${countText(rows.length)} of ${isAtLeast ? "these dates" : countText(total)}.`
     : rows.length ? "" : none;
   return html`
     ${rows.length > 0 && html`<${view} rows=${rows} />`}
@@ -107,38 +117,54 @@ function symbolCell(symbol) {
 }
 
 /** @param {{rows: Order[]}} props */
-function Orders({ rows }) {
+function AllOrders({ rows }) {
+  return html`<${Orders} rows=${rows} isDated />`;
+}
+
+/**
+ * A dated list keeps its times on a phone.
+ * @param {{rows: Order[], isDated?: boolean}} props
+ */
+function Orders({ rows, isDated }) {
   return html`
     <${Table} caption="Orders, the newest first" rows=${rows} cells=${orderCells} keyOf=${(/** @type {Order} */ order) => order.orderId || order.clientOrderId}
-      heads=${["~Time", "Symbol", "Side", "~Type", "Quantity#", "~Filled#", "Price#", "~Average#", "~Status", "#"]} />
+      heads=${[isDated ? "Time" : "~Time", "Symbol", "Side", "~Type", "Quantity#", "~Filled#", "Price#", "~Average#", "~Status", "#"]} />
   `;
 }
 
 /** @param {Order} order */
 function orderCells(order) {
   const name = `${sideText(order.side)} ${countText(order.quantity)} ${order.symbol}`;
-  const stop = order.stopPrice && `${order.type === "TRAILING_STOP" ? "trails from" : "stop"} ${priceText(order.stopPrice)}`;
-  const price = [order.price && priceText(order.price), stop].filter(Boolean).join(", ");
+  const stop = order.trailAmount ? `trails by ${priceText(order.trailAmount)}` : order.stopPrice && `stop ${priceText(order.stopPrice)}`;
+  const price = order.type === "PEGGED" ? priceWords({ ...order, ...order.terms, price: null }).replace("best ", "")
+    : [order.price && priceText(order.price), stop].filter(Boolean).join(", ");
+  const { expireTime } = order.terms;
+  const terms = [
+    expireTime ? `until ${shownTime(expireTime).slice(0, 16)}` : SHORT_TIMES[order.timeInForce] ?? order.timeInForce,
+    order.type === "PEGGED" && order.price && `limit ${priceText(order.price)}`,
+    ...conditionWords(order.terms),
+  ].filter(Boolean).join(", ");
   const status = STATUSES[order.status] ?? order.status;
   const change = () => {
     changeOrder(order);
     focusTicket("quantity");
   };
   return [
-    momentText(order.timestamp),
+    timeCell(order.timestamp),
     symbolCell(order.symbol),
     sideCell(order.side),
-    html`${TYPES[/** @type {keyof typeof TYPES} */ (order.type)] ?? order.type} <small>${order.timeInForce}</small>`,
+    html`<span class="clipped" title=${terms}>${TYPES[order.type] ?? order.type} <small>${terms}</small></span>`,
     html`${order.filledQty > 0 && html`<small class="narrow">${countText(order.filledQty)} of </small>`}${countText(order.quantity)}`,
     html`<span class="filled"><i style=${{ width: `${(order.filledQty / order.quantity) * 100}%` }}></i><span>${countText(order.filledQty)}</span></span>`,
-    price || (order.type === "PEGGED" ? "Pegged" : "Market"),
+    html`<span class="prices">${price || "Market"}</span>`,
     priceText(order.avgPrice),
     html`${status}${order.status === "REJECTED" && html`<small>${reasonText(order.reason)}</small>`}`,
     isOurs(order) ? html`
       <span class="actions">
         <button type="button" aria-label=${`Change ${name}`} onClick=${once(change)}>Change</button>
         <button type="button" aria-label=${`Cancel ${name}`} onClick=${once(() => cancelOrders([order]))}>Cancel</button>
-      </span>`
+      </span>
+      <small class="instead">${status}</small>`
       : isOpen(order) && order.session ? html`<small><span class="minor">entered over </span>${order.session}</small>`
       : html`<small class="narrow">${status}</small>`,
   ];
@@ -149,7 +175,7 @@ function Fills({ rows }) {
   const showsFees = rows.some((fill) => fill.fee);
   /** @param {Fill} fill */
   const cells = (fill) => [
-    momentText(fill.timestamp), symbolCell(fill.symbol), sideCell(fill.side), countText(fill.quantity),
+    timeCell(fill.timestamp), symbolCell(fill.symbol), sideCell(fill.side), countText(fill.quantity),
     priceText(fill.price), moneyText(fill.quantity * fill.price), ...(showsFees ? [feeText(fill.fee)] : []), fill.orderId,
   ];
   return html`

@@ -1,26 +1,34 @@
-/** Candles with volume, the user's orders and position as lines, and the same as a table. */
+/** Candles with volume and indicators, and the same as a table. */
 
 import {
-  CandlestickSeries, ColorType, CrosshairMode, HistogramSeries, LineStyle, createChart,
+  CandlestickSeries, ColorType, CrosshairMode, HistogramSeries, LineSeries, TickMarkType, createChart,
 } from "./vendor/lightweight-charts.js";
-import { html, useEffect, useRef, useState } from "./vendor/preact-htm.js";
-import { UNITS, countText, priceText, toUnits } from "./numbers.js";
-import { sideText } from "./orders.js";
+import { html, useEffect, useMemo, useRef, useState } from "./vendor/preact-htm.js";
+import { ChartOrders } from "./chart-orders.js";
+import { INDICATORS } from "./indicators.js";
+import { UNITS, countText, priceText, toAverage, toUnits } from "./numbers.js";
 import { messageOf, request } from "./requests.js";
+import { saveTexts, savedTexts } from "./saved.js";
 import { store } from "./state.js";
 import { useStore } from "./store.js";
 import { Table } from "./table.js";
+import { colour } from "./theme.js";
+import { zoneOf } from "./times.js";
+import { clockText, startOf } from "./zones.js";
 
 const INTERVALS = { "1m": 60, "5m": 300, "15m": 900, "1h": 3600, "1d": 86_400 };
 const REFRESH_MS = 3_000;
 const CANDLES = 500;
-const LABELS_PX = 84; // labels of the user's orders stand left of the price scale
-const ORDER_LINES = 12;
+const LABELS_PX = 100; // labels of the user's orders stand left of the price scale
 const CANDLE_PX_MIN = 7;
 const CANDLE_PX_MAX = 22;
+const DAY_CANDLES_MAX = 1_000; // with CANDLES, all minutes of a day of 25 hours
+const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 /**
- * @typedef {{time: number, open: number, high: number, low: number, close: number, volume: number}} Candle
+ * @typedef {{time: number, open: number, high: number, low: number, close: number, volume: number,
+ *   vwap: number}} Candle
+ * @typedef {import("./indicators.js").Indicator & {values: (number | null)[]}} Line
  */
 
 /** @param {any} found @returns {Candle} */
@@ -28,7 +36,19 @@ function candleOf(found) {
   const [open, high, low, close] = [found.open, found.high, found.low, found.close].map(
     (text) => toUnits(text) ?? 0,
   );
-  return { time: Date.parse(found.timestamp) / 1000, open, high, low, close, volume: found.volume };
+  return { time: Date.parse(found.timestamp) / 1000, open, high, low, close, volume: found.volume, vwap: toAverage(found.vwap) ?? close };
+}
+
+/**
+ * The candles from midnight up to one that starts at `time`.
+ * @param {string} path
+ * @param {number} time
+ * @param {string} zone
+ * @returns {Promise<Candle[]>}
+ */
+async function earlierOfDay(path, time, zone) {
+  const [from, to] = [startOf(clockText(time * 1000, zone).slice(0, 10), zone), time * 1000].map((atMs) => new Date(atMs).toISOString());
+  return from < to ? (await request("GET", `${path}&from=${from}&to=${to}&limit=${DAY_CANDLES_MAX}`)).candles.map(candleOf) : [];
 }
 
 export function CandleChart() {
@@ -37,8 +57,22 @@ export function CandleChart() {
   const [interval, setIntervalName] = useState(/** @type {keyof typeof INTERVALS} */ ("1m"));
   const [showsTable, setShowsTable] = useState(false);
   const [candles, setCandles] = useState(/** @type {Candle[]} */ ([]));
-  const [pointed, setPointed] = useState(/** @type {Candle | null} */ (null));
+  const [pointed, setPointed] = useState(-1);
   const [problem, setProblem] = useState("");
+  const [chosen, setChosen] = useState(() => savedTexts("indicators") ?? ["MA 20", "VWAP"]);
+  const exchangeZone = useStore(store, (state) => state.exchangeZone);
+  const company = useStore(store, (state) => state.instruments.get(state.symbol)?.name);
+  const last = useStore(store, (state) => state.quotes[state.symbol]?.last ?? null);
+  const isDaily = interval === "1d";
+  const zone = useStore(store, (state) => (isDaily ? "UTC" : zoneOf(state))); // a daily candle has its date as midnight UTC
+  /** @type {Line[]} */
+  const lines = useMemo(() => INDICATORS.filter(({ name, isIntraday }) => chosen.includes(name) && !(isIntraday && isDaily))
+    .map((each) => ({ ...each, values: each.of(candles, exchangeZone) })), [candles, chosen, isDaily]);
+  /** @param {string[]} names */
+  const choose = (names) => {
+    saveTexts("indicators", names);
+    setChosen(names);
+  };
   const newest = useRef(candles);
   newest.current = candles;
 
@@ -46,17 +80,20 @@ export function CandleChart() {
     if (!symbol) return;
     let stopped = false;
     setCandles([]);
-    setPointed(null);
+    setPointed(-1);
     setProblem("");
     const path = `/v1/history/${encodeURIComponent(symbol)}?interval=${interval}`;
     /** @param {number} limit */
     const load = async (limit) => {
       try {
         const answer = await request("GET", `${path}&limit=${limit}`);
-        if (stopped) return;
         /** @type {Candle[]} */
-        const found = answer.candles.map(candleOf);
-        const first = found[0]?.time ?? Infinity;
+        let found = answer.candles.map(candleOf);
+        // The known candles may end before these start. The VWAP needs all of a day.
+        const startsAgain = found.length === CANDLES;
+        if (startsAgain && !isDaily) found = [...await earlierOfDay(path, found[0].time, exchangeZone), ...found];
+        if (stopped) return;
+        const first = startsAgain ? 0 : found[0]?.time ?? Infinity;
         setCandles([...newest.current.filter((each) => each.time < first), ...found]);
         setProblem(found.length || newest.current.length ? "" : "No trades yet.");
       } catch (error) {
@@ -79,54 +116,114 @@ export function CandleChart() {
       clearTimeout(soon);
       clearInterval(timer);
     };
-  }, [symbol, interval, restarts]);
+  }, [symbol, interval, restarts, exchangeZone]);
 
-  const shown = pointed ?? candles[candles.length - 1];
+  const shownAt = candles[pointed] ? pointed : candles.length - 1;
+  const shown = candles[shownAt] && atLast(candles[shownAt], shownAt === candles.length - 1 ? last : null);
   return html`
     <section class="panel candles" aria-labelledby="candles-title">
       <header>
-        <h2 id="candles-title">${symbol} <span class="muted">candles</span></h2>
+        <h2 id="candles-title">${symbol} <span class="muted">${company || "candles"}</span></h2>
         <div class="choices" role="group" aria-label="Length of a candle">
           ${Object.keys(INTERVALS).map((name) => html`
             <button type="button" aria-pressed=${name === interval}
               onClick=${() => setIntervalName(/** @type {keyof typeof INTERVALS} */ (name))}>${name}</button>
           `)}
         </div>
-        ${shown && html`
-          <dl class="facts legend" aria-hidden="true">
-            ${[["O", shown.open], ["H", shown.high], ["L", shown.low], ["C", shown.close]].map(([name, value]) => html`
-              <div><dt>${name}</dt><dd class=${shown.close >= shown.open ? "up" : "down"}>${priceText(/** @type {number} */ (value))}</dd></div>
-            `)}
-            <div><dt>V</dt><dd>${countText(shown.volume)}</dd></div>
-          </dl>
-        `}
+        <${IndicatorMenu} chosen=${chosen} onChoose=${choose} isDaily=${isDaily} />
         <button type="button" class="quiet" aria-pressed=${showsTable} onClick=${() => setShowsTable(!showsTable)}>Table</button>
       </header>
       <div class="body">
         ${showsTable
-          ? html`<${CandleTable} candles=${candles} isDaily=${interval === "1d"} />`
-          : html`<${Chart} symbol=${symbol} interval=${interval} candles=${candles} onPoint=${setPointed} />`}
+          ? html`<${CandleTable} candles=${candles} lines=${lines} zone=${zone} isDaily=${isDaily} />`
+          : html`<${Chart} symbol=${symbol} interval=${interval} zone=${zone} candles=${candles} lines=${lines} onPoint=${setPointed} />`}
+        ${shown && !showsTable && html`
+          <div class="values" aria-hidden="true">
+            <dl>
+              ${[["O", shown.open], ["H", shown.high], ["L", shown.low], ["C", shown.close]].map(([name, value]) => html`
+                <div><dt>${name}</dt><dd class=${shown.close >= shown.open ? "up" : "down"}>${priceText(/** @type {number} */ (value))}</dd></div>
+              `)}
+              <div><dt>V</dt><dd>${countText(shown.volume)}</dd></div>
+            </dl>
+            <dl>
+              ${lines.map((line) => html`
+                <div><dt><i style=${{ background: `var(${line.colour})` }}></i>${line.name}</dt><dd>${averageText(line.values[shownAt])}</dd></div>
+              `)}
+            </dl>
+          </div>
+        `}
         ${!candles.length && html`<p class="empty over">${problem || "Loading …"}</p>`}
       </div>
     </section>
   `;
 }
 
-/** @param {string} name */
-function colour(name) {
-  return getComputedStyle(document.documentElement).getPropertyValue(name).trim();
+/** @param {{chosen: string[], onChoose: (names: string[]) => void, isDaily: boolean}} props */
+function IndicatorMenu({ chosen, onChoose, isDaily }) {
+  const menu = useRef(/** @type {HTMLDetailsElement | null} */ (null));
+  useEffect(() => {
+    /** @param {any} event */
+    const closeOutside = (event) => {
+      if (menu.current && !menu.current.contains(event.target)) menu.current.open = false;
+    };
+    addEventListener("pointerdown", closeOutside);
+    addEventListener("focusin", closeOutside);
+    return () => {
+      removeEventListener("pointerdown", closeOutside);
+      removeEventListener("focusin", closeOutside);
+    };
+  }, []);
+  /** @param {KeyboardEvent} event */
+  const onKeyDown = (event) => {
+    if (event.key !== "Escape" || !menu.current?.open) return;
+    event.stopPropagation();
+    menu.current.open = false;
+    menu.current.querySelector("summary")?.focus();
+  };
+  return html`
+    <details class="menu" ref=${menu} onKeyDown=${onKeyDown}>
+      <summary>Indicators</summary>
+      <div>
+        ${INDICATORS.map(({ name, text, isIntraday }) => html`
+          <label><input type="checkbox" checked=${chosen.includes(name)} disabled=${isDaily && isIntraday}
+            onChange=${() => onChoose(chosen.includes(name) ? chosen.filter((each) => each !== name) : [...chosen, name])} />
+            ${name} <small>${text}</small></label>
+        `)}
+      </div>
+    </details>
+  `;
 }
 
 /**
- * @param {{symbol: string, interval: keyof typeof INTERVALS, candles: Candle[],
- *   onPoint: (candle: Candle | null) => void}} props
+ * An average with the decimals of the instrument's prices.
+ * @param {number | null | undefined} units
  */
-function Chart({ symbol, interval, candles, onPoint }) {
+function averageText(units) {
+  const step = (store.state.instruments.get(store.state.symbol)?.tick ?? 100) % 100 ? 1 : 100;
+  return priceText(units == null ? null : Math.round(units / step) * step);
+}
+
+/**
+ * The label of the time axis. The chart counts its days in UTC, so in another zone a date needs its time.
+ * @param {string} clock
+ * @param {number} kind
+ */
+function axisText(clock, kind) {
+  const [date, time] = [`${Number(clock.slice(8, 10))} ${MONTHS[Number(clock.slice(5, 7)) - 1]}`, clock.slice(11, 16)];
+  if (kind >= TickMarkType.Time) return time;
+  return time !== "00:00" ? `${date} ${time}` : kind === TickMarkType.Year ? clock.slice(0, 4) : date;
+}
+
+/**
+ * @param {{symbol: string, interval: keyof typeof INTERVALS, zone: string, candles: Candle[], lines: Line[],
+ *   onPoint: (at: number) => void}} props
+ */
+function Chart({ symbol, interval, zone, candles, lines, onPoint }) {
   const place = useRef(/** @type {HTMLElement | null} */ (null));
   const parts = useRef(/** @type {any} */ (null));
   const theme = useStore(store, (state) => state.theme);
-  const orders = useStore(store, (state) => state.openOrders.rows);
-  const portfolio = useStore(store, (state) => state.portfolio);
+  const tick = useStore(store, (state) => state.instruments.get(symbol)?.tick ?? 100);
+  const [isMade, setIsMade] = useState(false);
   const last = useStore(store, (state) => state.quotes[symbol]?.last ?? null);
 
   useEffect(() => {
@@ -134,25 +231,23 @@ function Chart({ symbol, interval, candles, onPoint }) {
       autoSize: true,
       crosshair: { mode: CrosshairMode.Normal },
       layout: { attributionLogo: false, fontSize: 11 }, // the footer has notice and link
-      rightPriceScale: { borderVisible: false, entireTextOnly: true, scaleMargins: { top: 0.06, bottom: 0.22 } },
+      rightPriceScale: { borderVisible: false, entireTextOnly: true, scaleMargins: { top: 0.13, bottom: 0.22 } },
       timeScale: { borderVisible: false, minBarSpacing: 1 },
     });
-    const prices = chart.addSeries(CandlestickSeries, {
-      borderVisible: false,
-      priceFormat: { type: "price", precision: 2, minMove: 0.01 },
-    });
+    const prices = chart.addSeries(CandlestickSeries, { borderVisible: false });
     const volumes = chart.addSeries(HistogramSeries, {
       priceScaleId: "volume", priceFormat: { type: "volume" }, lastValueVisible: false, priceLineVisible: false,
     });
     chart.priceScale("volume").applyOptions({ scaleMargins: { top: 0.84, bottom: 0 } });
-    parts.current = { chart, prices, volumes, lines: [], shown: "", candles: [] };
+    parts.current = { chart, prices, volumes, series: {}, shown: "", candles: [] };
+    setIsMade(true);
     chart.subscribeCrosshairMove((/** @type {any} */ event) => {
       const { candles: known } = parts.current;
-      onPoint(known.find((/** @type {Candle} */ each) => each.time === event.time) ?? null);
+      onPoint(known.findIndex((/** @type {Candle} */ each) => each.time === event.time));
     });
     return () => {
       parts.current = null;
-      chart.remove();
+      setTimeout(() => chart.remove()); // after the lines of the orders have left it
     };
   }, []);
 
@@ -191,52 +286,46 @@ function Chart({ symbol, interval, candles, onPoint }) {
   }, [candles, theme]);
 
   useEffect(() => {
-    // Each tick updates the newest candle. Candles with all trades follow every few seconds.
     const newest = candles[candles.length - 1];
-    if (!newest || last === null) return;
-    const [high, low] = [Math.max(newest.high, last), Math.min(newest.low, last)];
-    parts.current.prices.update(barOf({ ...newest, high, low, close: last }));
+    if (newest) parts.current.prices.update(barOf(atLast(newest, last)));
   }, [candles, last]);
 
   useEffect(() => {
-    const known = parts.current;
-    for (const line of known.lines) known.prices.removePriceLine(line);
-    const own = colour("--accent");
-    const held = portfolio?.holdings.find((each) => each.symbol === symbol);
-    known.lines = orderLines(orders, symbol)
-      .concat(held ? [{
-        price: held.avgPrice / UNITS,
-        title: `${held.quantity > 0 ? "Long" : "Short"} ${countText(Math.abs(held.quantity))}`,
-        lineStyle: LineStyle.Dotted,
-      }] : [])
-      .map((line) => known.prices.createPriceLine({
-        color: own, lineWidth: 1, axisLabelVisible: true, axisLabelColor: colour("--raised-strong"), axisLabelTextColor: own, ...line,
-      }));
-  }, [orders, portfolio, symbol, theme]);
+    const { chart, series } = parts.current;
+    for (const { name, colour: variable } of INDICATORS) {
+      const values = lines.find((each) => each.name === name)?.values ?? [];
+      series[name] ??= chart.addSeries(LineSeries, {
+        lineWidth: 1, priceLineVisible: false, lastValueVisible: false, crosshairMarkerVisible: false, autoscaleInfoProvider: () => null,
+      });
+      series[name].applyOptions({ color: colour(variable) });
+      series[name].setData(values.flatMap((value, at) => (value === null ? [] : { time: candles[at].time, value: value / UNITS })));
+    }
+  }, [lines, theme]);
 
-  return html`<div class="chart" ref=${place} role="img"
-    aria-label=${`Candles of ${symbol}. The button Table shows the same as a table.`}></div>`;
+  useEffect(() => {
+    const { chart, prices } = parts.current;
+    /** @param {number} time */
+    const clockOf = (time) => clockText(time * 1000, zone);
+    chart.applyOptions({
+      localization: { timeFormatter: (/** @type {number} */ time) => clockOf(time).slice(0, interval === "1d" ? 10 : 16) },
+      timeScale: { tickMarkFormatter: (/** @type {number} */ time, /** @type {number} */ kind) => axisText(clockOf(time), kind) },
+    });
+    prices.applyOptions({ priceFormat: { type: "price", precision: tick % 100 ? 4 : 2, minMove: tick % 100 ? 0.0001 : 0.01 } });
+  }, [zone, interval, tick]);
+
+  return html`
+    <div class="chart" ref=${place} role="img" aria-label=${`Candles of ${symbol}. The button Table shows the same as a table.`}></div>
+    ${isMade && candles.length > 0 && html`<${ChartOrders} symbol=${symbol} chart=${parts.current.chart} series=${parts.current.prices} />`}
+  `;
 }
 
 /**
- * One line for each side and price that has orders, of those nearest to the market.
- * @param {import("./state.js").Order[]} orders
- * @param {string} symbol
+ * Each tick updates the newest candle. Candles with all trades follow every few seconds.
+ * @param {Candle} candle
+ * @param {number | null} last
  */
-function orderLines(orders, symbol) {
-  /** @type {Map<string, {side: string, price: number, left: number}>} */
-  const sums = new Map();
-  for (const order of orders) {
-    const price = order.price ?? order.stopPrice;
-    if (order.symbol !== symbol || !order.orderId || !price) continue;
-    const key = `${order.side} ${price}`;
-    sums.set(key, { side: order.side, price, left: (sums.get(key)?.left ?? 0) + order.quantity - order.filledQty });
-  }
-  const market = store.state.quotes[symbol]?.last ?? store.state.instruments.get(symbol)?.reference ?? 0;
-  return [...sums.values()]
-    .sort((a, b) => Math.abs(a.price - market) - Math.abs(b.price - market))
-    .slice(0, ORDER_LINES)
-    .map(({ side, price, left }) => ({ price: price / UNITS, title: `${sideText(side)} ${countText(left)}`, lineStyle: LineStyle.Dashed }));
+function atLast(candle, last) {
+  return last === null ? candle : { ...candle, high: Math.max(candle.high, last), low: Math.min(candle.low, last), close: last };
 }
 
 /** @param {Candle} candle */
@@ -244,17 +333,18 @@ function barOf({ time, open, high, low, close }) {
   return { time, open: open / UNITS, high: high / UNITS, low: low / UNITS, close: close / UNITS };
 }
 
-/** @param {{candles: Candle[], isDaily: boolean}} props */
-function CandleTable({ candles, isDaily }) {
-  /** @param {Candle} each */
-  const cells = (each) => [
-    new Date(each.time * 1000).toISOString().slice(0, isDaily ? 10 : 16).replace("T", " "),
+/** @param {{candles: Candle[], lines: Line[], zone: string, isDaily: boolean}} props */
+function CandleTable({ candles, lines, zone, isDaily }) {
+  /** @param {[number, Candle]} row */
+  const cells = ([at, each]) => [
+    clockText(each.time * 1000, zone).slice(0, isDaily ? 10 : 16),
     ...[each.open, each.high, each.low, each.close].map(priceText), countText(each.volume),
+    ...lines.map(({ values }) => averageText(values[at])),
   ];
   return html`
     <div class="scrolls" tabindex="0">
-      <${Table} caption="Candles, the newest first" rows=${[...candles].reverse()} cells=${cells}
-        heads=${[isDaily ? "Date" : "Start", "Open#", "High#", "Low#", "Close#", "Volume#"]} />
+      <${Table} caption="Candles, the newest first" rows=${[...candles.entries()].reverse()} cells=${cells}
+        heads=${[isDaily ? "Date" : "Start", "Open#", "High#", "Low#", "Close#", "Volume#", ...lines.map(({ name }) => `${name}#`)]} />
       ${candles.length >= CANDLES && html`<p class="empty">The newest ${countText(candles.length)} candles. A longer interval reaches further back.</p>`}
     </div>
   `;

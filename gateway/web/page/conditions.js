@@ -1,6 +1,6 @@
 /** What keeps the user from trading, or makes the page's values old, in words. */
 
-import { momentText, timeText } from "./numbers.js";
+import { namedTime } from "./times.js";
 
 /**
  * @typedef {import("./notices.js").Banner} Banner
@@ -39,7 +39,7 @@ export function conditionsOf({ user, outage, status, connected, wasConnected, sy
   /** @param {Banner["kind"]} kind @param {string} label @param {string} title @param {string} text */
   const add = (kind, label, title, text) => found.push({ kind, label, title, text });
   if (outage) {
-    const since = `Since ${timeText(outage.sinceMs)} UTC this page cannot enter or cancel orders, and its values are old. Your open orders stay and can trade.`;
+    const since = `Since ${namedTime(outage.sinceMs)} this page cannot enter or cancel orders, and its values are old. Your open orders stay and can trade.`;
     if (outage.isSilent) add("bad", "No connection", "The gateway does not answer", since);
     else add("bad", "Unavailable", "The gateway is out of service", `${outage.text[0].toUpperCase()}${outage.text.slice(1)} ${since}`);
     return found;
@@ -62,7 +62,7 @@ export function conditionsOf({ user, outage, status, connected, wasConnected, sy
     const { state, reason, isHeld } = status.instrument;
     const [label, is, effect] = STATES[state];
     const next = !isHeld && status.nextPhase
-      ? ` Next in the schedule: ${STATES[status.nextPhase.state][0].toLowerCase()} at ${momentText(status.nextPhase.timestamp)} UTC.` : "";
+      ? ` Next in the schedule: ${STATES[status.nextPhase.state][0].toLowerCase()} at ${namedTime(status.nextPhase.timestamp)}.` : "";
     add(effect === COLLECTS ? "plain" : "bad", label, `${symbol} ${is}${reason && ` (${reason})`}`, effect + next);
   }
   if (wasConnected && !connected) {

@@ -7,11 +7,15 @@ import { useStore } from "./store.js";
 
 const WIDTH = 1000;
 const HEIGHT = 100;
+const MEDIANS_IN_VIEW = 3;
+const TICKS_IN_VIEW = 10;
+const MARGIN = 1.08;
 
 /** @typedef {import("./state.js").Level} Level */
 
 export function DepthChart() {
   const book = useStore(store, (state) => state.book);
+  const tick = useStore(store, (state) => state.instruments.get(state.symbol)?.tick ?? 100);
   const [showsTable, setShowsTable] = useState(false);
   const [bids, asks] = [sums(book?.bids ?? []), sums(book?.asks ?? [])];
   const isEmpty = !bids.length && !asks.length;
@@ -31,7 +35,7 @@ export function DepthChart() {
       <div class="body">
         ${isEmpty ? html`<p class="empty over">The book is empty.</p>`
           : showsTable ? html`<${DepthTable} bids=${bids} asks=${asks} />`
-          : html`<${Steps} bids=${bids} asks=${asks} />`}
+          : html`<${Steps} ...${nearMarket(bids, asks, tick)} />`}
       </div>
     </section>
   `;
@@ -46,10 +50,27 @@ function sums(levels) {
   return levels.map(({ price, quantity }) => ({ price, total: (total += quantity) }));
 }
 
-/** @param {{bids: {price: number, total: number}[], asks: {price: number, total: number}[]}} props */
-function Steps({ bids, asks }) {
-  const middle = bids.length && asks.length ? (bids[0].price + asks[0].price) / 2 : (bids[0] ?? asks[0]).price;
-  const reach = Math.max(1, ...[...bids, ...asks].map(({ price }) => Math.abs(price - middle)));
+/**
+ * The part of the book that the chart shows. It reaches a few times as far from the middle as the
+ * median price does, so distant orders change neither of its scales. `beyond` counts their shares.
+ * @param {{price: number, total: number}[]} allBids
+ * @param {{price: number, total: number}[]} allAsks
+ * @param {number} tick
+ */
+export function nearMarket(allBids, allAsks, tick) {
+  const middle = allBids.length && allAsks.length ? (allBids[0].price + allAsks[0].price) / 2 : (allBids[0] ?? allAsks[0]).price;
+  const distances = [...allBids, ...allAsks].map(({ price }) => Math.abs(price - middle)).sort((a, b) => a - b);
+  const limit = Math.max(MEDIANS_IN_VIEW * distances[(distances.length - 1) >> 1], TICKS_IN_VIEW * tick);
+  const reach = MARGIN * Math.max(tick, ...distances.filter((distance) => distance <= limit));
+  const [bids, asks] = [allBids, allAsks].map((side) => side.filter(({ price }) => Math.abs(price - middle) <= reach));
+  const beyond = [[allBids, bids], [allAsks, asks]].map(([all, near]) => (all.at(-1)?.total ?? 0) - (near.at(-1)?.total ?? 0));
+  return { bids, asks, middle, reach, beyond, tick };
+}
+
+/** @param {ReturnType<typeof nearMarket>} props */
+function Steps({ bids, asks, middle, reach, beyond, tick }) {
+  /** @param {number} price */
+  const label = (price) => priceText(Math.max(0, Math.round(price / tick) * tick));
   const most = Math.max(...[...bids, ...asks].map(({ total }) => total));
   /** @param {number} price */
   const x = (price) => Math.round(((price - middle) / reach / 2 + 0.5) * WIDTH * 10) / 10;
@@ -71,9 +92,9 @@ function Steps({ bids, asks }) {
         <path class="area ask" d=${ask.area} /><path class="line ask" d=${ask.line} />
       </svg>
       <p class="axis" aria-hidden="true">
-        <span>${priceText(Math.round((middle - reach) / 100) * 100)}</span>
-        <span>${priceText(Math.round(middle / 100) * 100)}</span>
-        <span>${priceText(Math.round((middle + reach) / 100) * 100)}</span>
+        <span>${label(middle - reach)}${beyond[0] > 0 && ` · ${countText(beyond[0])} more below`}</span>
+        <span>${priceText(middle)}</span>
+        <span>${beyond[1] > 0 && `${countText(beyond[1])} more above · `}${label(middle + reach)}</span>
       </p>
     </div>
   `;

@@ -5,12 +5,13 @@ import { STATES, conditionsOf, isStale } from "./conditions.js";
 import { UserButtons } from "./login.js";
 import { useTicks } from "./market.js";
 import { openMarkets } from "./markets.js";
-import { countText, direction, moneyText, percentText, priceText, timeText } from "./numbers.js";
+import { countText, direction, moneyText, percentText, priceText } from "./numbers.js";
 import { valueChange } from "./portfolio.js";
 import { logOut } from "./session.js";
 import { store } from "./state.js";
 import { useStore } from "./store.js";
 import { otherTheme } from "./theme.js";
+import { shownTime, zoneText } from "./times.js";
 
 const HOLDINGS_FOLLOWED = 50; // smaller ones are valued with each portfolio
 
@@ -113,7 +114,7 @@ function Connection() {
     <button type="button" class=${`quiet connection ${text === "Live" ? "live" : "lost"}`} title="State of the exchange"
       onClick=${() => store.set({ view: "status" })}>
       <span class="dot" aria-hidden="true"></span><span role="status">${text}</span>
-      <time class="wide">${timeText(now)}</time>
+      <time class="wide" title=${zoneText()}>${shownTime(now).slice(11)}</time>
     </button>
   `;
 }

@@ -5,7 +5,20 @@ import { messageOf, request } from "./requests.js";
 const PAGE_ROWS = 200;
 const NEW_ROWS_MAX = 5_000;
 
-/** @template {{sequence: number}} T */
+/**
+ * `fromMs` is included and `toMs` is not; null: no bound.
+ * @typedef {{fromMs: number | null, toMs: number | null}} Period
+ */
+
+/**
+ * The parameters for a period, each after an ampersand.
+ * @param {Period} period
+ */
+export function periodQuery({ fromMs, toMs }) {
+  return Object.entries({ from: fromMs, to: toMs }).map(([name, atMs]) => (atMs === null ? "" : `&${name}=${new Date(atMs).toISOString()}`)).join("");
+}
+
+/** @template {{sequence: number, timestamp: string | number}} T */
 export class History {
   /**
    * @param {{path: string, field: string, rowOf: (found: any) => T, keyOf: (row: T) => string | number,
@@ -24,6 +37,8 @@ export class History {
     /** @type {string | null} */
     this._cursor = null;
     this._problem = "";
+    /** @type {Period} */
+    this._period = { fromMs: null, toMs: null };
     /** Identifies the request whose answer counts. @type {object | null} */
     this._loading = null;
   }
@@ -31,8 +46,23 @@ export class History {
   /** @returns {import("./state.js").List<T>} */
   get list() {
     const rows = [...this._new.values()].reverse().map(({ row }) => row).concat([...this._listed.values()]);
-    const total = this._total === null ? null : this._total + this._new.size;
-    return { rows, total, hasMore: this._cursor !== null, problem: this._problem };
+    const hasMore = this._cursor !== null;
+    const isCounted = !periodQuery(this._period); // the gateway does not count the rows of a period
+    const total = this._total === null ? null : isCounted ? this._total + this._new.size : rows.length;
+    return { rows, total, hasMore, problem: this._problem, isAtLeast: hasMore && !isCounted };
+  }
+
+  /**
+   * List the rows of another period.
+   * @param {Period} period
+   */
+  show(period) {
+    if (periodQuery(period) === periodQuery(this._period)) return;
+    [this._period, this._sequence, this._total, this._cursor, this._problem] = [period, 0, null, null, ""];
+    this._listed.clear();
+    this._new.clear();
+    this._source.onChange();
+    void this.reload();
   }
 
   /** Drop the rows that the stream has added. */
@@ -62,6 +92,8 @@ export class History {
   /** @param {T} row a row that its event has just made */
   add(row) {
     const key = this._source.keyOf(row);
+    const [atMs, { fromMs, toMs }] = [new Date(row.timestamp).getTime(), this._period];
+    if (atMs < (fromMs ?? 0) || atMs >= (toMs ?? Infinity)) return;
     if (row.sequence <= this._sequence || this._new.has(key)) return;
     this._new.set(key, { row, since: row.sequence });
     if (this._new.size > NEW_ROWS_MAX && !this._loading) void this.reload();
@@ -83,13 +115,13 @@ export class History {
     const { path, field, rowOf, keyOf, onChange } = this._source;
     const loading = this._loading = {};
     try {
-      const answer = await request("GET", `${path}?limit=${PAGE_ROWS}${cursor ? `&cursor=${cursor}` : ""}`);
+      const answer = await request("GET", `${path}?limit=${PAGE_ROWS}${periodQuery(this._period)}${cursor ? `&cursor=${cursor}` : ""}`);
       if (loading !== this._loading) return;
       /** @type {{sequence: number}[]} */
       const found = answer[field];
       if (!cursor) {
         this._listed.clear();
-        this._total = answer.total;
+        this._total = answer.total ?? 0;
         // A row that was made after the last event of the newest page is in neither page nor total.
         this._sequence = Math.max(0, ...found.map((each) => each.sequence));
         for (const [key, { since }] of this._new) if (since <= this._sequence) this._new.delete(key);

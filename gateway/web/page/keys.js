@@ -2,7 +2,7 @@
 
 import { html, useEffect, useRef } from "./vendor/preact-htm.js";
 import { recentre } from "./ladder.js";
-import { selectNext } from "./market.js";
+import { selectNext, toggleFavourite } from "./market.js";
 import { openMarkets } from "./markets.js";
 import { goBack, openTicket, stepPrice, stepQuantity, submitTicket } from "./order-form.js";
 import { cancelAll } from "./orders.js";
@@ -15,8 +15,11 @@ const KEYS = [
   ["↑ ↓", "Change the price by a step; ten steps with Shift"], ["← →", "Change the quantity"],
   ["Enter", "Review the order, then send it"], ["Esc", "Go back, close this list"],
   ["Shift X", "Cancel all orders, after a confirmation"], ["J K", "Next or previous instrument"], ["/", "Find an instrument"],
-  ["C", "Recentre the ladder"], ["?", "Show the keys"],
+  ["F", "Add the instrument to the favourites, or remove it"], ["C", "Recentre the ladder"], ["?", "Show the keys"],
 ];
+
+/** By the id of its input. @type {Record<string, "stopPrice" | "trailAmount" | undefined>} */
+const STEPPED_FIELDS = { "ticket-stop": "stopPrice", "ticket-trail": "trailAmount" };
 
 /** @param {"BUY" | "SELL"} side */
 function open(side) {
@@ -32,7 +35,7 @@ function open(side) {
 function actionOf(event) {
   const target = /** @type {HTMLInputElement} */ (event.target);
   const steps = event.shiftKey ? 10 : 1;
-  const field = target.id === "ticket-stop" ? "stopPrice" : undefined;
+  const field = STEPPED_FIELDS[target.id];
   /** @type {Record<string, () => void>} */
   const price = { ArrowUp: () => stepPrice(steps, field), ArrowDown: () => stepPrice(-steps, field) };
   /** @type {Record<string, () => void>} */
@@ -54,6 +57,7 @@ function actionOf(event) {
     X: cancelAll,
     j: () => selectNext(1),
     k: () => selectNext(-1),
+    f: () => toggleFavourite(store.state.symbol),
     c: recentre,
     "/": openMarkets,
     "?": () => store.set({ showsKeys: true }),

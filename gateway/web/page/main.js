@@ -21,6 +21,8 @@ import { mayTrade, store } from "./state.js";
 import { Status } from "./status.js";
 import { useStore } from "./store.js";
 import { Ticket } from "./ticket.js";
+import { ZoneChoice, zoneOf } from "./times.js";
+import { Trades } from "./trades.js";
 
 const TABS = [["markets", "Markets"], ["chart", "Chart"], ["ladder", "Book"], ["trade", "Trade"], ["orders", "Orders"]];
 
@@ -40,6 +42,7 @@ function Workspace() {
   const view = useStore(store, (state) => state.view);
   const symbol = useStore(store, (state) => state.symbol);
   const stale = useStore(store, isStale);
+  useStore(store, zoneOf); // every part below shows its times again
   useEffect(() => {
     addEventListener("keydown", onKey);
     addEventListener("hashchange", selectFromAddress);
@@ -63,13 +66,16 @@ function Workspace() {
           <${DepthChart} />
         </div>
         <${Ladder} />
-        <${Ticket} />
+        <div class="side">
+          <${Ticket} />
+          <${Trades} />
+        </div>
         <${Blotter} />
       </main>
       <${PhoneTabs} tab=${tab} />
     `}
     <footer class="page-footer">
-      <span>Times are UTC</span>
+      <${ZoneChoice} />
       <span>Press <kbd>?</kbd> for all keys</span>
       <a href="https://www.tradingview.com/" target="_blank" rel="noopener">Charts: TradingView Lightweight Charts™, © 2026 TradingView, Inc.</a>
     </footer>

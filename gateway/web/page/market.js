@@ -3,8 +3,10 @@
 import { useEffect } from "./vendor/preact-htm.js";
 import { toUnits } from "./numbers.js";
 import { request, requestOnce } from "./requests.js";
-import { EMPTY_TICKET, store } from "./state.js";
+import { saveTexts, savedTexts } from "./saved.js";
+import { EMPTY_TICKET, lastingFields, store } from "./state.js";
 import { useStore } from "./store.js";
+import { loadExchangeZone } from "./times.js";
 
 const FOLLOW_MS = 80; // rows that only scroll past are not followed
 const CLOSE_AGE_MS = 60_000; // a new day or a split changes a close
@@ -25,21 +27,48 @@ export function followOn(next) {
 }
 
 export async function loadInstruments() {
-  const answer = await request("GET", "/v1/instruments");
+  const [answer] = await Promise.all([request("GET", "/v1/instruments"), loadExchangeZone()]);
   /** @type {Map<string, import("./state.js").Instrument>} */
   const instruments = new Map();
   for (const each of answer.instruments) {
     instruments.set(each.symbol, {
       symbol: each.symbol,
+      name: each.name ?? "",
       tick: toUnits(each.tickSize) || 100,
       lot: each.lotSize || 1,
       most: each.maxQuantity,
       reference: toUnits(each.referencePrice) ?? 0,
+      bandBps: each.priceBandBps ?? 0,
     });
   }
-  store.set({ instruments });
+  store.set({ instruments, favourites: savedFavourites() });
   if (!store.state.symbol) selectFromAddress();
-  if (!store.state.symbol) select(answer.instruments[0]?.symbol ?? "");
+  if (!store.state.symbol) select(listedSymbols(store.state)[0] ?? "");
+}
+
+function favouritesKey() {
+  return `favourites of ${store.state.user?.user}`;
+}
+
+/** Another tab may have changed them. */
+function savedFavourites() {
+  return savedTexts(favouritesKey()) ?? store.state.favourites;
+}
+
+/** @param {string} symbol */
+export function toggleFavourite(symbol) {
+  const others = savedFavourites().filter((each) => each !== symbol);
+  const favourites = store.state.favourites.includes(symbol) ? others : [...others, symbol];
+  saveTexts(favouritesKey(), favourites);
+  store.set({ favourites });
+}
+
+/**
+ * All symbols in the order of the list: the favourites, then the others.
+ * @param {Pick<import("./state.js").State, "instruments" | "favourites">} state
+ */
+export function listedSymbols({ instruments, favourites }) {
+  return [...new Set([...favourites.filter((each) => instruments.has(each)), ...instruments.keys()])];
 }
 
 export function selectFromAddress() {
@@ -55,8 +84,7 @@ export function select(symbol) {
   if (!instruments.has(symbol) || symbol === store.state.symbol) return;
   history.replaceState(null, "", `#${encodeURIComponent(symbol)}`);
   document.title = `${symbol} – Exchange`;
-  const { side, type, timeInForce, quantity } = ticket.changes ? EMPTY_TICKET : ticket;
-  store.set({ symbol, book: null, ticket: { ...EMPTY_TICKET, side, type, timeInForce, quantity } });
+  store.set({ symbol, book: null, ticket: { ...EMPTY_TICKET, ...lastingFields(ticket) } });
   follow();
 }
 
@@ -65,7 +93,7 @@ export function select(symbol) {
  * @param {number} steps
  */
 export function selectNext(steps) {
-  const symbols = [...store.state.instruments.keys()];
+  const symbols = listedSymbols(store.state);
   select(symbols[(symbols.indexOf(store.state.symbol) + steps + symbols.length) % symbols.length]);
 }
 

@@ -1,8 +1,9 @@
-/** All instruments. Those in view have their last prices. */
+/** All instruments, the favourites first. Those in view have their last prices. */
 
 import { html, useEffect, useMemo, useState } from "./vendor/preact-htm.js";
-import { findNames } from "./find.js";
-import { select, useLastPrice } from "./market.js";
+import { once } from "./dialog.js";
+import { findInstruments } from "./find.js";
+import { listedSymbols, select, toggleFavourite, useLastPrice } from "./market.js";
 import { countText, direction, percentText, priceText } from "./numbers.js";
 import { store } from "./state.js";
 import { useStore } from "./store.js";
@@ -24,7 +25,11 @@ export function Markets() {
   const instruments = useStore(store, (state) => state.instruments);
   const selected = useStore(store, (state) => state.symbol);
   const [filter, setFilter] = useState("");
-  const symbols = useMemo(() => findNames(instruments.keys(), filter), [instruments, filter]);
+  const favourites = useStore(store, (state) => state.favourites);
+  const symbols = useMemo(
+    () => (filter.trim() ? findInstruments(instruments, filter) : listedSymbols({ instruments, favourites })),
+    [instruments, favourites, filter],
+  );
   const { ref, first, end, rowPx, beforePx, afterPx } = useVisibleRows(symbols.length);
 
   useEffect(() => {
@@ -38,7 +43,7 @@ export function Markets() {
   /** @param {KeyboardEvent} event */
   const onKeyDown = (event) => {
     const field = /** @type {HTMLInputElement} */ (event.target);
-    const [best] = event.key === "Enter" && field.value.trim() ? findNames(instruments.keys(), field.value) : [];
+    const [best] = event.key === "Enter" && field.value.trim() ? findInstruments(instruments, field.value) : [];
     if (event.key === "Escape") setFilter("");
     if (!best) return;
     choose(best);
@@ -50,8 +55,8 @@ export function Markets() {
     <section class="panel markets" aria-labelledby="markets-title">
       <header>
         <h2 id="markets-title">Markets</h2>
-        <input type="search" id="find-symbol" value=${filter} placeholder="Find  /" aria-label="Find an instrument"
-          autocomplete="off" autocapitalize="characters" spellcheck=${false}
+        <input type="search" id="find-symbol" value=${filter} placeholder="Symbol or name" title="Key /" aria-label="Find an instrument"
+          autocomplete="off" autocapitalize="off" spellcheck=${false}
           onInput=${(/** @type {any} */ event) => setFilter(event.target.value)} onKeyDown=${onKeyDown} />
       </header>
       <div class="body scrolls">
@@ -62,7 +67,7 @@ export function Markets() {
           `)}
           <li key="after" class="spacer" aria-hidden="true" style=${{ height: `${afterPx}px` }}></li>
         </ul>
-        ${filter && !symbols.length && html`<p class="empty">No instrument has “${filter.trim().toUpperCase()}” in its name.</p>`}
+        ${filter && !symbols.length && html`<p class="empty">No instrument has “${filter.trim().toUpperCase()}” in its symbol or name.</p>`}
       </div>
       <p class="count">${filter && `${countText(symbols.length)} of `}${countText(instruments.size)} listed</p>
     </section>
@@ -76,12 +81,19 @@ function Market({ symbol }) {
   const isSelected = useStore(store, (state) => state.symbol === symbol);
   const portfolio = useStore(store, (state) => state.portfolio);
   const held = useMemo(() => portfolio?.holdings.some((each) => each.symbol === symbol), [portfolio, symbol]);
+  const isFavourite = useStore(store, (state) => state.favourites.includes(symbol));
+  const name = store.state.instruments.get(symbol)?.name;
   const way = direction(last === null || !close ? 0 : last - close);
   return html`
-    <button type="button" aria-pressed=${isSelected} onClick=${() => choose(symbol)}>
-      <span class="name">${symbol}${held && html`<i title="You have a position"><span class="hidden">, held</span></i>`}</span>
+    <button type="button" class="market" aria-pressed=${isSelected} onClick=${() => choose(symbol)}>
+      <span class="name">${symbol}${held && html`<i class="mark" title="You have a position"><span class="hidden">, held</span></i>`}</span>
+      <small class="company" title=${name}>${name}</small>
       <span class="number">${priceText(last)}</span>
       <span class=${`number ${way}`}>${percentText(last, close)}</span>
+    </button>
+    <button type="button" class="star" role="checkbox" aria-checked=${isFavourite} aria-label=${`Favourite ${symbol}`}
+      title="Favourite (key F)" tabindex=${isSelected ? 0 : -1} onClick=${once(() => toggleFavourite(symbol))}>
+      <svg viewBox="0 0 16 16" width="13" height="13" aria-hidden="true"><path d="M8 1.6l2 4.2 4.5.6-3.3 3.2.8 4.5-4-2.2-4 2.2.8-4.5L1.5 6.4 6 5.8z" /></svg>
     </button>
   `;
 }

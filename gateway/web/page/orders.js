@@ -13,16 +13,12 @@ import { mayTrade, store } from "./state.js";
 const SHOW_MS = 40;
 const EVENTS_KEPT = 20_000;
 const ASK_AGAIN_MS = 2_000;
+const TERMS = ["displayQuantity", "displayRange", "minQuantity", "hidden", "postOnly", "allOrNone", "peg", "pegOffset", "expireTime"];
 
 /**
  * @typedef {import("./state.js").Order} Order
  * @typedef {import("./state.js").Fill} Fill
  */
-
-export const TYPES = {
-  LIMIT: "Limit", MARKET: "Market", STOP: "Stop", STOP_LIMIT: "Stop limit",
-  TRAILING_STOP: "Trailing stop", MARKET_TO_LIMIT: "Market to limit", PEGGED: "Pegged",
-};
 
 /** The lists of one login. */
 export class Orders {
@@ -93,8 +89,9 @@ export class Orders {
   onUpdate(update) {
     const isNew = update.event === "ACCEPTED" || update.event === "REJECTED";
     const whole = orderOf({ ...update, type: update.orderType, timestamp: update.ts });
-    const { timestamp, stopPrice, type, ...changing } = whole;
-    const changes = isNew ? whole : update.stopPrice ? { ...changing, stopPrice } : changing;
+    // Only some events repeat the terms.
+    const { timestamp, stopPrice, trailAmount, terms, type, ...changing } = whole;
+    const changes = isNew ? whole : { ...changing, ...(stopPrice && { stopPrice }), ...(trailAmount && { trailAmount }) };
     this._remember(changes);
     const order = this._newest(this._open.get(update.orderId) ?? { ...whole, timestamp: isNew ? timestamp : "" });
     if (isNew) this.all.add(whole);
@@ -245,6 +242,8 @@ function orderOf(found) {
     orderId, clientOrderId, symbol, side, type, timeInForce, quantity, status, timestamp,
     price: toUnits(found.price) || null,
     stopPrice: toUnits(found.stopPrice) || null,
+    trailAmount: toUnits(found.trailAmount) || null,
+    terms: Object.fromEntries(TERMS.filter((name) => found[name]).map((name) => [name, found[name]])),
     filledQty: found.filledQty ?? 0,
     avgPrice: toAverage(found.avgPrice),
     sequence: found.sequence ?? 0,

@@ -1,11 +1,13 @@
 /** The state of the trading page. All prices and amounts in it are integers in 1/10,000. */
 
+import { savedTexts } from "./saved.js";
 import { Store } from "./store.js";
 import { savedTheme } from "./theme.js";
 
 /**
  * @typedef {{user: string, account: string, role: string, firm?: string}} User
- * @typedef {{symbol: string, tick: number, lot: number, most: number, reference: number}} Instrument
+ * @typedef {{symbol: string, name: string, tick: number, lot: number, most: number, reference: number,
+ *   bandBps: number}} Instrument
  * @typedef {{last: number | null, bid: number | null, bidSize: number, ask: number | null,
  *   askSize: number, volume: number, tradingState: string}} Quote
  * @typedef {{price: number, quantity: number, orders: number}} Level
@@ -13,7 +15,8 @@ import { savedTheme } from "./theme.js";
  * @typedef {{orderId: string, clientOrderId: string, symbol: string, side: string, type: string,
  *   timeInForce: string, quantity: number, price: number | null, stopPrice: number | null,
  *   status: string, filledQty: number, avgPrice: number | null, timestamp: string | number,
- *   sequence: number, reason: string, session: string}} Order
+ *   sequence: number, reason: string, session: string, trailAmount: number | null,
+ *   terms: Record<string, any>}} Order `terms` are its further fields, as the gateway sends them
  * @typedef {{sequence: number, tradeId: string, orderId: string, symbol: string, side: string, quantity: number,
  *   price: number, fee: number, timestamp: string | number}} Fill
  * @typedef {{perShare: string, percentOfValue: string}} FeeRate
@@ -31,9 +34,10 @@ import { savedTheme } from "./theme.js";
  */
 
 /**
- * `total` counts the rows that are not loaded too; null: it is not known.
+ * `total` counts the rows that are not loaded too; null: it is not known. With `isAtLeast` it
+ * counts only the loaded ones.
  * @template T
- * @typedef {{rows: T[], total: number | null, hasMore: boolean, problem: string}} List
+ * @typedef {{rows: T[], total: number | null, hasMore: boolean, problem: string, isAtLeast?: boolean}} List
  */
 
 /**
@@ -45,17 +49,32 @@ import { savedTheme } from "./theme.js";
  * The fields of the ticket, as typed. A `price` of null stands for the best price of the ticket's
  * side, so market data never writes into a ticket. `changes` is the order that it changes.
  * @typedef {{side: "BUY" | "SELL", type: string, timeInForce: string, quantity: string,
- *   price: string | null, stopPrice: string, displayQuantity: string, postOnly: boolean,
- *   isShort: boolean, reduceOnly: boolean, changes: Order | null, review: Review | null, isSending: boolean,
- *   problem: string}} Ticket
+ *   byAmount: boolean, amount: string, price: string | null, stopPrice: string, trailAmount: string,
+ *   peg: string, pegOffset: string, pegLimit: string, expiry: string, changes: Order | null,
+ *   review: Review | null, isSending: boolean, problem: string} & typeof NO_CONDITIONS} Ticket
  */
+
+/** The fields that an order does not pass on to the next one. */
+export const NO_CONDITIONS = {
+  isShort: false, reduceOnly: false, postOnly: false, hidden: false, allOrNone: false,
+  displayQuantity: "", displayRange: "", minQuantity: "", selfTradeAction: "", selfTradeGroup: "1",
+};
 
 /** @type {Ticket} */
 export const EMPTY_TICKET = {
-  side: "BUY", type: "LIMIT", timeInForce: "DAY", quantity: "100", price: null, stopPrice: "",
-  displayQuantity: "", postOnly: false, isShort: false, reduceOnly: false,
-  changes: null, review: null, isSending: false, problem: "",
+  side: "BUY", type: "LIMIT", timeInForce: "DAY", quantity: "100", byAmount: false, amount: "",
+  price: null, stopPrice: "", trailAmount: "", peg: "PRIMARY", pegOffset: "", pegLimit: "", expiry: "",
+  ...NO_CONDITIONS, changes: null, review: null, isSending: false, problem: "",
 };
+
+/**
+ * The fields that a ticket keeps for another instrument or side. One that changes an order keeps none.
+ * @param {Ticket} ticket
+ */
+export function lastingFields(ticket) {
+  const { side, type, timeInForce, expiry, quantity, byAmount, amount } = ticket.changes ? EMPTY_TICKET : ticket;
+  return { side, type, timeInForce, expiry, quantity, byAmount, amount };
+}
 
 /** @type {List<any>} */
 const NOT_LOADED = { rows: [], total: null, hasMore: false, problem: "" };
@@ -69,6 +88,10 @@ export const OF_A_LOGIN = {
   /** @type {Map<string, Instrument>} */
   instruments: new Map(),
   symbol: "",
+  /** @type {string[]} */
+  favourites: [],
+  /** The first and the last date of the lists of fills and orders; "": no bound. */
+  dates: { from: "", to: "" },
   /** Of the instruments in view. @type {Record<string, Quote>} */
   quotes: {},
   /** The last price of the day before. @type {Record<string, number>} */
@@ -105,6 +128,8 @@ export const store = new Store({
   /** The part that a small window shows. */
   tab: "chart",
   theme: savedTheme(),
+  zoneChoice: savedTexts("zone")?.find((each) => each === "local" || each === "utc") ?? "exchange",
+  exchangeZone: "UTC",
 });
 
 /** @typedef {typeof store.state} State */

@@ -1,11 +1,12 @@
 /** The account's statement: every movement of cash or shares, with running balances. */
 
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
-import { countText, direction, momentText, toUnits } from "./numbers.js";
+import { countText, direction, toUnits } from "./numbers.js";
 import { messageOf, requestOnce } from "./requests.js";
 import { store } from "./state.js";
 import { useStore } from "./store.js";
 import { Table } from "./table.js";
+import { shownTime, timeCell } from "./times.js";
 
 const PAGE_EVENTS = 200;
 
@@ -32,7 +33,7 @@ function sharesText(shares) {
 function cells({ timestamp, reason, symbol, quantity, price, amount, cashBalance, position, note }) {
   const units = toUnits(amount) ?? 0;
   return [
-    momentText(timestamp),
+    timeCell(timestamp),
     reason[0] + reason.slice(1).toLowerCase().replaceAll("_", " "),
     symbol ?? "",
     quantity ? sharesText(quantity) : "",
@@ -89,7 +90,7 @@ export function Statement() {
   const text = problem ? `The statement is incomplete: ${problem}`
     : !page ? "Loading …"
     : !page.since ? "This exchange counts no cash and no positions."
-    : `The statement reaches back to ${page.since.slice(0, 19).replace("T", " ")}${page.lines.length ? "" : ", and has no lines yet"}.`;
+    : `The statement reaches back to ${shownTime(page.since)}${page.lines.length ? "" : ", and has no lines yet"}.`;
   return html`
     ${page && page.lines.length > 0 && html`
       <${Table} caption="Statement, the newest line first" rows=${page.lines} cells=${cells}

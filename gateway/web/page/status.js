@@ -1,9 +1,10 @@
 /** The state of the exchange: nodes, failovers, latency, halts, gateways and the feed. */
 
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
-import { countText, timeText } from "./numbers.js";
+import { countText } from "./numbers.js";
 import { messageOf, requestOnce } from "./requests.js";
 import { Section, Table } from "./table.js";
+import { namedTime, shownTime } from "./times.js";
 
 const REFRESH_MS = 2_000;
 const HOUR_MS = 3_600_000;
@@ -58,7 +59,7 @@ export function Status() {
   return html`
     <main class="status">
       <h1 class="hidden">State of the exchange</h1>
-      ${problem && html`<p class="problem" role="alert">${problem} The values are of ${timeText(found.timestamp)}.</p>`}
+      ${problem && html`<p class="problem" role="alert">${problem} The values are of ${namedTime(found.timestamp)}.</p>`}
       <dl class="figures">
         ${figures.map(([name, value, more, isBad]) => html`
           <div class=${isBad ? "bad" : ""}><dt>${name}</dt><dd>${value}</dd><dd class="more">${more}</dd></div>
@@ -121,7 +122,7 @@ export function TimeLine({ failovers, now }) {
     </div>
     <${Table} caption="Failovers, the newest first" heads=${["Time", "From", "To"]}
       rows=${[...failovers].reverse()} cells=${(/** @type {any} */ each) => [
-        `${each.timestamp.slice(0, 10)} ${timeText(each.timestamp)}`, `Node ${each.fromNode}`, `Node ${each.toNode}`,
+        shownTime(each.timestamp), `Node ${each.fromNode}`, `Node ${each.toNode}`,
       ]} />
   `;
 }

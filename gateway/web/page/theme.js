@@ -14,6 +14,14 @@ export function showTheme(theme) {
   document.documentElement.dataset.theme = theme;
 }
 
+/**
+ * The present value of a colour of page.css, for a canvas.
+ * @param {string} name
+ */
+export function colour(name) {
+  return getComputedStyle(document.documentElement).getPropertyValue(name).trim();
+}
+
 /** Change to the other one, and return it. */
 export function otherTheme() {
   const theme = savedTheme() === "dark" ? "light" : "dark";

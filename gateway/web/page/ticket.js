@@ -2,18 +2,25 @@
 
 import { html, useLayoutEffect, useRef } from "./vendor/preact-htm.js";
 import { ignoreHeldEnter } from "./dialog.js";
-import { estimatedFee, feeText, hasFees } from "./fees.js";
-import { countText, moneyText, priceText } from "./numbers.js";
-import {
-  TIMES, editTicket, hasConditions, hasPrice, hasStop, mayReduce, priceField, stepPrice, stepQuantity, submitTicket, tradesNow,
-} from "./order-form.js";
-import { TYPES, rests } from "./orders.js";
+import { countText, priceText } from "./numbers.js";
+import { chooseType, editTicket, sizeAsPart, sizeBy, stepPrice, stepQuantity, submitTicket } from "./order-form.js";
+import { capacityOf, priceField, quantityOf } from "./order-size.js";
+import { SELF_TRADES, TIMES, TYPES, fieldsOf, pegsOf, timesOfType } from "./order-terms.js";
 import { EMPTY_TICKET, mayTrade, store } from "./state.js";
 import { useStore } from "./store.js";
+import { Changed, Effect } from "./ticket-effect.js";
+import { today, zoneText } from "./times.js";
 import { typedCount, typedPrice } from "./typed-numbers.js";
 
-const NEW_TYPES = ["LIMIT", "MARKET", "STOP", "STOP_LIMIT"];
 const DOUBLE_TAP_MS = 400;
+const PARTS = [25, 50, 75, 100];
+const CHANGEABLE_TIMES = ["DAY", "GTC"];
+
+/** The summary of the closed conditions names those that are set. @type {[keyof Fields & keyof ReturnType<typeof fieldsOf>, string][]} */
+const CONDITIONS = [
+  ["postOnly", "post only"], ["hidden", "hidden"], ["allOrNone", "all or none"], ["displayQuantity", "iceberg"],
+  ["minQuantity", "minimum"], ["selfTradeAction", "no self-trade"],
+];
 
 /** @typedef {import("./state.js").Ticket} Fields */
 
@@ -36,6 +43,7 @@ export function Ticket() {
   const send = useRef(/** @type {HTMLButtonElement | null} */ (null));
   const { changes, review } = ticket;
   const isBuy = ticket.side === "BUY";
+  const fields = fieldsOf(ticket);
   const price = priceField(store.state);
 
   useLayoutEffect(() => {
@@ -56,17 +64,9 @@ export function Ticket() {
   const onMouseDown = (event) => {
     if (event.target.closest("button[type=button]")) event.preventDefault();
   };
-  /** @param {keyof Fields} field */
-  const sets = (field) => (/** @type {any} */ event) => editTicket({ [field]: event.target.value });
-  /** @param {"postOnly" | "isShort" | "reduceOnly"} field @param {string} text */
-  const check = (field, text) => html`
-    <label key=${field} class="check"><input type="checkbox" checked=${ticket[field]}
-      onChange=${(/** @type {any} */ event) => editTicket({ [field]: event.target.checked })} /> ${text}</label>
-  `;
   /** @param {number | null} typed @param {number | null | undefined} before @param {(value: any) => string} textOf */
   const was = (typed, before, textOf) => (changes && typed !== before ? `was ${textOf(before)}` : "");
-  /** @param {string[]} values @param {Record<string, string>} names */
-  const options = (values, names) => values.map((value) => html`<option key=${value} value=${value}>${names[value] ?? value}</option>`);
+  const times = !changes ? timesOfType(ticket.type) : CHANGEABLE_TIMES.includes(changes.timeInForce) ? CHANGEABLE_TIMES : [changes.timeInForce];
 
   const label = ticket.isSending ? "Sending …"
     : review ? `${changes ? "Change" : "Send"}: ${review.text}`
@@ -89,19 +89,21 @@ export function Ticket() {
           </div>
           <div class="pair">
             <label>Type
-              <select value=${ticket.type} onChange=${sets("type")} disabled=${changes !== null}>
-                ${options(changes ? [ticket.type] : NEW_TYPES, TYPES)}
+              <select value=${ticket.type} onChange=${(/** @type {any} */ event) => chooseType(event.target.value)} disabled=${changes !== null}>
+                ${options(changes ? [ticket.type] : Object.keys(TYPES), TYPES)}
               </select>
             </label>
             <label>Valid
-              <select value=${ticket.timeInForce} onChange=${sets("timeInForce")} disabled=${changes !== null}>
-                ${options(changes ? [ticket.timeInForce] : Object.keys(TIMES), TIMES)}
-              </select>
+              <select value=${ticket.timeInForce} onChange=${sets("timeInForce")} disabled=${times.length === 1}>${options(times, TIMES)}</select>
             </label>
           </div>
-          <${Stepped} id="ticket-quantity" label="Quantity" value=${ticket.quantity} onInput=${sets("quantity")} onStep=${stepQuantity}
-            note=${was(typedCount(ticket.quantity).value, changes?.quantity, countText)} />
-          ${hasPrice(ticket) && html`
+          ${fields.expiry && html`
+            <label key="expiry">Expires, ${zoneText()}
+              <input type="datetime-local" min=${`${today()}T00:00`} max="2199-12-31T23:59" value=${ticket.expiry} onChange=${sets("expiry")} />
+            </label>
+          `}
+          <${Size} key="size" ticket=${ticket} note=${was(typedCount(ticket.quantity).value, changes?.quantity, countText)} />
+          ${fields.price && html`
             <${Stepped} id="ticket-price" label="Price" value=${price} onInput=${sets("price")}
               note=${ticket.price === null ? `follows the ${isBuy ? "bid" : "ask"}` : was(typedPrice(price).value, changes?.price, priceText)}
               onFocus=${() => store.state.ticket.price === null && editTicket({ price })}
@@ -112,28 +114,38 @@ export function Ticket() {
               `)}
             <//>
           `}
-          ${hasStop(ticket) && html`
+          ${fields.stopPrice && html`
             <${Stepped} id="ticket-stop" label="Stop price" value=${ticket.stopPrice} onInput=${sets("stopPrice")}
               note=${was(typedPrice(ticket.stopPrice).value, changes?.stopPrice, priceText)}
               onStep=${(/** @type {number} */ steps) => stepPrice(steps, "stopPrice")} />
           `}
-          ${!isBuy && !changes && check("isShort", "Short sale")}
-          ${mayReduce(ticket) && check("reduceOnly", "Only reduce the position")}
-          ${hasConditions(ticket) && html`
-            <details key="conditions">
-              <summary>Conditions <span class="own-text">${[ticket.postOnly && "post only", ticket.displayQuantity && "partly shown"].filter(Boolean).join(", ")}</span></summary>
-              ${check("postOnly", "Only add to the book (post only)")}
-              <label>Show only <input inputmode="numeric" placeholder="all" value=${ticket.displayQuantity} onInput=${sets("displayQuantity")} /></label>
-            </details>
+          ${fields.trailAmount && html`
+            <${Stepped} id="ticket-trail" label="Distance" value=${ticket.trailAmount} onInput=${sets("trailAmount")}
+              note=${changes ? was(typedPrice(ticket.trailAmount).value, changes.trailAmount, priceText) : isBuy ? "above the lowest trade" : "below the highest trade"}
+              onStep=${(/** @type {number} */ steps) => stepPrice(steps, "trailAmount")} />
           `}
+          ${fields.peg && html`
+            <div key="peg" class="pair peg">
+              <label>Follows
+                <select value=${ticket.peg} onChange=${sets("peg")}>${options(Object.keys(pegsOf(ticket.side)), pegsOf(ticket.side))}</select>
+              </label>
+              ${plainField(ticket, "pegOffset", "Offset", "0.00", "text")}
+              ${plainField(ticket, "pegLimit", "Limit", "none", "decimal")}
+            </div>
+          `}
+          ${fields.isShort && check(ticket, "isShort", "Short sale")}
+          ${fields.reduceOnly && check(ticket, "reduceOnly", "Only reduce the position")}
+          ${!changes && html`<${Conditions} key="conditions" ticket=${ticket} />`}
         </fieldset>
         ${changes ? html`<${Changed} orderId=${changes.orderId} />` : html`<${Effect} />`}
-        <p class="problem" role="alert">${ticket.problem}</p>
-        <button type="submit" id="ticket-send" ref=${send} class=${`send ${review ? "reviewed" : ""}`} onClick=${onClick}
-          disabled=${ticket.isSending || !mayTrade()}>
-          ${mayTrade() ? label : "Your role cannot trade"}
-        </button>
-        <p class="hint">${review ? html`<kbd>Enter</kbd> sends, <kbd>Esc</kbd> goes back` : html`<kbd>Enter</kbd> reviews, then sends`}</p>
+        <div class="finish">
+          <p class="problem" role="alert">${ticket.problem}</p>
+          <button type="submit" id="ticket-send" ref=${send} class=${`send ${review ? "reviewed" : ""}`} onClick=${onClick}
+            disabled=${ticket.isSending || !mayTrade()}>
+            ${mayTrade() ? label : "Your role cannot trade"}
+          </button>
+          <p class="hint">${review ? html`<kbd>Enter</kbd> sends, <kbd>Esc</kbd> goes back` : html`<kbd>Enter</kbd> reviews, then sends`}</p>
+        </div>
       </form>
     </section>
   `;
@@ -158,51 +170,96 @@ function Stepped({ id, label, note, value, onInput, onStep, onFocus, children })
   `;
 }
 
-/** The cost of a new order, and how much of it would trade at once. */
-function Effect() {
-  const { ticket, book, quotes, symbol, portfolio, status, fees } = useStore(store, (state) => state);
-  const isBuy = ticket.side === "BUY";
-  const quantity = typedCount(ticket.quantity).value ?? 0;
-  const limit = hasPrice(ticket) ? typedPrice(priceField(store.state)).value : null;
-  const waitsFor = hasStop(ticket) ? "the stop price"
-    : ticket.timeInForce.startsWith("AT_THE") || quotes[symbol]?.tradingState === "AUCTION" ? "the auction" : "";
-  const mayTradeNow = !waitsFor && (limit !== null || !hasPrice(ticket)) && quotes[symbol]?.tradingState === "TRADING";
-  const possible = tradesNow(isBuy, mayTradeNow ? quantity : 0, limit, book);
-  const isRefused = hasConditions(ticket) && ticket.postOnly && possible.quantity > 0;
-  const now = isRefused || (ticket.timeInForce === "FOK" && possible.quantity < quantity) ? { quantity: 0, value: 0 } : possible;
-  const rest = quantity - now.quantity;
-  const price = hasPrice(ticket) ? limit : hasStop(ticket) ? typedPrice(ticket.stopPrice).value : quotes[symbol]?.last;
-  const held = portfolio?.holdings.find((each) => each.symbol === symbol)?.quantity ?? 0;
-  const fate = waitsFor ? `Waits for ${waitsFor}` : isRefused ? "Would trade, so it is not posted" : rests(ticket) ? "Then waits in the book" : "Not in the book";
-  const later = waitsFor === "the auction" ? "AUCTION" : hasPrice(ticket) && !hasStop(ticket) && rests(ticket) ? "ADDED" : "REMOVED";
-  const fee = fees && hasFees(fees)
-    ? estimatedFee(fees, "REMOVED", now.quantity, now.value) + estimatedFee(fees, later, rest, rest * (price ?? 0)) : null;
+/** @param {keyof Fields} field */
+function sets(field) {
+  return (/** @type {any} */ event) => editTicket({ [field]: event.target.value });
+}
+
+/**
+ * @param {Fields} ticket
+ * @param {keyof Fields} field
+ * @param {string} text
+ */
+function check(ticket, field, text) {
   return html`
-    <dl class="effect">
-      <div><dt>Trades now</dt><dd>${countText(now.quantity)}${now.quantity ? html` <small>at ${priceText(Math.round(now.value / now.quantity))}</small>` : ""}</dd></div>
-      <div><dt>${fate}</dt><dd>${countText(rest)}</dd></div>
-      <div><dt>${isBuy ? "Cost" : "Proceeds"}</dt><dd>${quantity && (price || !rest) ? moneyText(now.value + rest * (price ?? 0)) : "–"}</dd></div>
-      ${fee !== null && html`<div><dt>${fee < 0 ? "Rebate" : "Fee"}, about</dt><dd>${feeText(Math.abs(fee))}</dd></div>`}
-      ${status?.isCounted && portfolio && html`
-        <div><dt>Position now</dt><dd>${countText(held).replace("-", "−")}</dd></div>
-        <div><dt>Buying power</dt><dd>${portfolio.buyingPower === null ? "no limit" : moneyText(portfolio.buyingPower && Math.floor(portfolio.buyingPower / 100) * 100)}</dd></div>
-      `}
-    </dl>
+    <label key=${field} class="check"><input type="checkbox" checked=${ticket[field]}
+      onChange=${(/** @type {any} */ event) => editTicket({ [field]: event.target.checked })} /> ${text}</label>
   `;
 }
 
 /**
- * The present state of the order that the ticket changes. It can trade meanwhile.
- * @param {{orderId: string}} props
+ * A field without buttons. `empty` says what it means without a text.
+ * @param {Fields} ticket
+ * @param {keyof Fields} field
+ * @param {string} text
+ * @param {string} empty
+ * @param {string} [keyboard]
  */
-function Changed({ orderId }) {
-  const open = useStore(store, (state) => state.openOrders);
-  const order = open.rows.find((each) => each.orderId === orderId);
-  if (!order) return html`<p class="problem">This order is no longer open.</p>`;
+function plainField(ticket, field, text, empty, keyboard = "numeric") {
   return html`
-    <dl class="effect">
-      <div><dt>Filled so far</dt><dd>${countText(order.filledQty)} of ${countText(order.quantity)}</dd></div>
-    </dl>
-    <p class="muted">The quantity includes filled shares. Terms that you do not edit stay.</p>
+    <label key=${field}>${text}<input inputmode=${keyboard} autocomplete="off" placeholder=${empty} value=${ticket[field]} onInput=${sets(field)} /></label>
+  `;
+}
+
+/**
+ * @param {string[]} values
+ * @param {Record<string, string>} names
+ */
+function options(values, names) {
+  return values.map((value) => html`<option key=${value} value=${value}>${names[value] ?? value}</option>`);
+}
+
+/**
+ * The size of the order in shares or in money. `note` marks the edit of an order that is changed.
+ * @param {{ticket: Fields, note: string}} props
+ */
+function Size({ ticket, note }) {
+  const { byAmount, changes } = ticket;
+  const shares = useStore(store, quantityOf);
+  const bound = useStore(store, (state) => capacityOf(state)?.of);
+  const inShares = shares === null ? "" : `${countText(shares)} share${shares === 1 ? "" : "s"}`;
+  /** @param {boolean} wanted */
+  const choose = (wanted) => {
+    sizeBy(wanted);
+    focusTicket("quantity");
+  };
+  return html`
+    <div>
+      <${Stepped} id="ticket-quantity" label=${byAmount ? "Amount" : "Quantity"} value=${byAmount ? ticket.amount : ticket.quantity}
+        onInput=${sets(byAmount ? "amount" : "quantity")} onStep=${stepQuantity} note=${byAmount ? inShares : note}>
+        ${!changes && html`<button type="button" class="quiet" onClick=${() => choose(!byAmount)}>${byAmount ? "By shares" : "By amount"}</button>`}
+      <//>
+      ${bound && !changes && html`
+        <div class="parts" role="group" aria-label=${`Part of the ${bound}`}>
+          ${PARTS.map((percent) => html`
+            <button type="button" title=${`${percent} % of the ${bound}`} onClick=${() => sizeAsPart(percent)}>${percent} %</button>
+          `)}
+          <small aria-hidden="true">of ${bound}</small>
+        </div>
+      `}
+    </div>
+  `;
+}
+
+/** @param {{ticket: Fields}} props */
+function Conditions({ ticket }) {
+  const fields = fieldsOf(ticket);
+  const set = CONDITIONS.filter(([field]) => fields[field] && ticket[field]).map(([, text]) => text);
+  return html`
+    <details>
+      <summary>Conditions <span class="own-text">${set.join(", ")}</span></summary>
+      ${fields.postOnly && check(ticket, "postOnly", "Only add to the book (post only)")}
+      ${fields.hidden && check(ticket, "hidden", "Hidden")}
+      ${fields.allOrNone && check(ticket, "allOrNone", "All or none")}
+      <div class="pair">
+        ${fields.displayQuantity && plainField(ticket, "displayQuantity", "Show only (iceberg)", "all")}
+        ${fields.displayRange && plainField(ticket, "displayRange", "Vary it by up to", "0")}
+        ${fields.minQuantity && plainField(ticket, "minQuantity", "Minimum quantity", "none")}
+        <label key="self">Self-trades
+          <select value=${ticket.selfTradeAction} onChange=${sets("selfTradeAction")}>${options(Object.keys(SELF_TRADES), SELF_TRADES)}</select>
+        </label>
+        ${fields.selfTradeGroup && plainField(ticket, "selfTradeGroup", "Group", "")}
+      </div>
+    </details>
   `;
 }

@@ -25,6 +25,15 @@ export function typedPrice(text) {
 }
 
 /**
+ * A distance between prices in 1/10,000. It may be 0 or negative.
+ * @param {string} text
+ * @returns {Typed}
+ */
+export function typedOffset(text) {
+  return read(text, ".", "-0.05");
+}
+
+/**
  * An amount of money in 1/10,000. It may be negative.
  * @param {string} text
  * @returns {Typed}
