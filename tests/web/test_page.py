@@ -201,13 +201,13 @@ def test_a_lost_answer_is_not_reported_as_a_refusal(desk: Desk) -> None:
 def test_hidden_conditions_are_not_sent(desk: Desk) -> None:
     async def conditions() -> None:
         await desk.page.get_by_label("Type").select_option("LIMIT")
-        await desk.page.get_by_text("Conditions").click()
         await desk.page.get_by_label("post only").check()
         await desk.page.get_by_label("Show only").fill("10")
 
     async def run() -> None:
         page = desk.page
         await market_moves(page)
+        await page.get_by_text("Conditions").click()
         await conditions()
         await page.get_by_label("Type").select_option("MARKET")
         await press(page, "Enter")
