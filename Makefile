@@ -170,6 +170,10 @@ fuzz: .sanitized  ## the gateways' core against Python, with the same checks (20
 test-browser: $(VENV)/.browser  ## both pages in Chromium; from then on also part of make test
 	$(PYTEST) tests/web/test_page.py tests/web/test_page_outages.py tests/web/test_page_restore.py tests/web/test_page_scale.py tests/web/test_operations_page.py $(ARGS)
 
+.PHONY: trading-pictures
+trading-pictures: $(VENV)/.browser  ## take docs/images/trading-page*.png again, in the demo's market
+	$(BIN)/python tests/take_trading_pictures.py
+
 check: $(VENV)/.dev  ## ruff, mypy --strict, warnings of cc, the layer rules: seconds
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
