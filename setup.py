@@ -20,7 +20,7 @@ setup(
             sources=sorted(map(str, SOURCE.glob("*.c"))),
             depends=sorted(map(str, SOURCE.glob("*.h"))),
             extra_compile_args=["-std=gnu11", "-O2", "-fvisibility=hidden", "-flto"],
-            extra_link_args=["-flto"],
+            extra_link_args=["-flto=auto"],  # the same code, made on all processors
             optional=not os.environ.get("EXCHANGE_COMPILED"),
         )
     ]
