@@ -41,6 +41,7 @@ from oms.trading.margin_facts import call_metrics, calls_page, margin_rules
 from oms.trading.market_status import day_and_sessions, market_status
 from oms.trading.marks import mark_facts
 from oms.trading.public_facts import adjustments_of, hours, listings_page, named_listings
+from oms.trading.ranking import competition_facts, round_facts, round_for_teams
 from oms.trading.records import opening_is_due
 from oms.trading.renumbering import renumber
 from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION
@@ -68,6 +69,7 @@ class ExchangeService(Service):
         "adjustments": adjustments_of,
         "entry_status": entry_status,
         "firm": firm_facts,
+        "ranking": round_for_teams,
         "trading_day": day_and_sessions,
         "restored_s": attrgetter("restores.restored_s"),
         "configuration": replicated_configuration,
@@ -90,6 +92,8 @@ class ExchangeService(Service):
         "calls": calls_page,
         "margin_rules": margin_rules,
         "marks": mark_facts,
+        "competition": competition_facts,
+        "round": round_facts,
         "open_orders": order_facts.open_orders_page,
         "known_orders": order_facts.known_orders,
         "selected_sessions": order_facts.selected_sessions,

@@ -30,7 +30,7 @@ class UserAccess(ServiceAccess):
             EventKind.USERS_REPORTED,
         }
     )
-    session_queries = frozenset({"entry_status", "firm"})
+    session_queries = frozenset({"entry_status", "firm", "ranking"})
     page_commands = frozenset(k for k, each in DECLARED.items() if Sender.PAGE in each.senders)
 
     def __init__(self, state: ExchangeState) -> None:

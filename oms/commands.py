@@ -138,6 +138,9 @@ class CommandKind(IntEnum):
     PROVOKE = 120
     PROVOKE_ORDER = 121
     ENTER_FILLED_ORDER = 122
+    SET_PASSWORD = 130
+    ADD_TEAMS = 131
+    CHANGE_ROUND = 132
 
 
 CONFIGURATION_COMMANDS: Final = frozenset(
@@ -1243,3 +1246,41 @@ class ChangePassword(NamedTuple):
     name: str
     generation: int
     password: str
+
+
+class SetPassword(NamedTuple):
+    """Operator command: give a user a new password hash, and end all logins. The record of the
+    command leaves the hash out, because it is in a tuple. Answered by UsersReported or
+    CommandRefused."""
+
+    kind: int
+    name: str
+    password: tuple[str]
+
+
+class AddTeams(NamedTuple):
+    """Operator command: add teams to the competition, each with a new account that has `cash` and
+    `shares`, and with a user. `shares` are rows of (symbol, quantity), and `teams` of (name,
+    account, firm, user). The last three fields have one value for each team, as in AddUser.
+    Answered by the events of accounts, users and bookings, or by CommandRefused."""
+
+    kind: int
+    cash: int
+    shares: tuple[tuple[str, int], ...]
+    account_type: int
+    teams: tuple[tuple[str, str, str, str], ...]
+    passwords: tuple[str, ...]
+    key_ids: tuple[str, ...]
+    digests: tuple[bytes, ...]
+
+
+class ChangeRound(NamedTuple):
+    """Operator command: end a round of the competition, keep its ranking, and halt the teams. With
+    `starts_next`, book each team to `cash` and `shares`, and let it trade again. Answered by
+    StatusSet and bookings, or by CommandRefused."""
+
+    kind: int
+    round: int
+    starts_next: bool
+    cash: int
+    shares: tuple[tuple[str, int], ...]

@@ -25,6 +25,7 @@ from oms.commands import (
     QueryUsers,
     RevokeUser,
     RevokeUserKey,
+    SetPassword,
 )
 from oms.events import EventKind, UsersReported
 from oms.events.users import UserRole
@@ -33,6 +34,12 @@ from oms.state.users import User
 _ROLES = (UserRole.TRADER, UserRole.VIEWER, UserRole.RISK, UserRole.OPERATOR)
 ROLES = {role.name.lower(): role for role in _ROLES}
 _PASSWORD_BYTES = 12
+
+_ask_password_option = click.option(
+    "--ask-password",
+    is_flag=True,
+    help="Ask for the password instead of drawing one; its line may come from a pipe.",
+)
 
 
 @cli.group(epilog="Example: exchange users add ann --account ACC1")
@@ -61,24 +68,17 @@ def users() -> None:
     "sees the accounts of a firm, and has its limits and its kill switch. An operator runs the "
     "market on the operations page.",
 )
-@click.option(
-    "--ask-password",
-    is_flag=True,
-    help="Ask for the password instead of drawing one; its line may come from a pipe.",
-)
+@_ask_password_option
 def add(config: Config, name: str, account: str, firm: str, role: str, ask_password: bool) -> None:
     """Make NAME a user, with a password and, for an account or a firm, an API key.
 
     Both are printed once; the exchange keeps only their hashes.
     """
-    password = read_password() if ask_password else secrets.token_urlsafe(_PASSWORD_BYTES)
-    with reraised(ValueError, click.UsageError):
-        hashed = str(hash_password(password))
+    hashed, shown = _new_password(ask_password)
     if (role == "risk") != bool(firm) or (firm and account):
         raise click.UsageError("--role risk needs --firm FIRM1, and neither goes with --account")
     if role == "trader" and not account:
         raise click.UsageError("a trader needs an account: --account ACC1")
-    shown = {} if ask_password else {"password": password}
     credentials = (hashed, "", b"")
     if account or firm:
         key = new_key()
@@ -91,6 +91,13 @@ def add(config: Config, name: str, account: str, firm: str, role: str, ask_passw
     sentence = f"{name} is {role}{of}.{' This is shown once:' if shown else ''}"
     facts = {"name": name, "account": account, "role": role} | ({"firm": firm} if firm else {})
     report(facts | shown, sentence, *_lines(shown))
+
+
+def _new_password(is_asked: bool) -> tuple[str, dict[str, str]]:
+    """The hash of a password that is typed or drawn, and the values to print."""
+    password = read_password() if is_asked else secrets.token_urlsafe(_PASSWORD_BYTES)
+    with reraised(ValueError, click.UsageError):
+        return str(hash_password(password)), {} if is_asked else {"password": password}
 
 
 def _act_with_secrets(config: Config, command: Command, name: str, shown: dict[str, str]) -> None:
@@ -109,10 +116,17 @@ def _lines(shown: dict[str, str]) -> list[str]:
 @config_verb(users, "list", "exchange users list")
 def list_users(config: Config) -> None:
     """Show each user, the account or firm, the role and the ids of the keys."""
+    rows = user_rows(config)
+    shown = [row | {"firm": row.get("firm", ""), "keys": " ".join(row["keys"])} for row in rows]
+    report(rows, Table("users", shown, ["name", "account", "firm", "role", "keys"]))
+
+
+def user_rows(config: Config) -> list[dict[str, Any]]:
+    """All users, including revoked ones."""
     question = QueryUsers(CommandKind.QUERY_USERS, "", secrets.token_hex(8))
     is_done = partial(has_last_users, request_id=question.request_id)
     events = on_nodes(config, partial(admin.submit, is_done=is_done), question)
-    rows: list[dict[str, Any]] = [
+    return [
         {"name": user.name, "account": user.account, "role": UserRole(user.role).name.lower()}
         | {"keys": [key_id for key_id, _ in user.keys]}
         | ({"firm": user.firm} if user.firm else {})
@@ -120,8 +134,20 @@ def list_users(config: Config) -> None:
         if answer.request_id == question.request_id
         for user in starmap(User, answer.users)
     ]
-    shown = [row | {"firm": row.get("firm", ""), "keys": " ".join(row["keys"])} for row in rows]
-    report(rows, Table("users", shown, ["name", "account", "firm", "role", "keys"]))
+
+
+@acting_verb(users, "password", "exchange users password ann")
+@click.argument("name")
+@_ask_password_option
+def set_password(config: Config, name: str, ask_password: bool) -> None:
+    """Give NAME a new password; it is printed once.
+
+    All logins of the user end. API keys and open orders stay.
+    """
+    hashed, shown = _new_password(ask_password)
+    _act_with_secrets(config, SetPassword(CommandKind.SET_PASSWORD, name, (hashed,)), name, shown)
+    sentence = f"{name} has a new password.{' This is shown once:' if shown else ''}"
+    report({"name": name, **shown}, sentence, *_lines(shown))
 
 
 @acting_verb(users, "key", "exchange users key ann")

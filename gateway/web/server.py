@@ -54,6 +54,7 @@ from gateway.web.v1.firm import FirmHandlers
 from gateway.web.v1.logins import login_routes
 from gateway.web.v1.market import MarketHandlers
 from gateway.web.v1.orders import OrderHandlers
+from gateway.web.v1.ranking import RankingHandlers
 from gateway.web.v1.statement import StatementHandlers
 from gateway.web.v1.stream import Stream
 from oms.events.users import TO_WEB_GATEWAYS
@@ -208,6 +209,7 @@ class WebSite:
             *AccountHandlers(self.entry, trading.lookup).routes(),
             *StatementHandlers(trading.lookup, zone).routes(),
             *FeeHandlers(self.entry).routes(),
+            *RankingHandlers(self.entry).routes(),
             *FirmHandlers(self.entry).routes(),
             *MarketHandlers(self._market_data, instruments, zone).routes(),
             *self._stream.routes(),

@@ -104,6 +104,17 @@ def change_password(state: ExchangeState, command: Command) -> list[Event]:
     return _put(state, user._replace(generation=generation, password=password, ended_logins=()))
 
 
+def check_password(state: ExchangeState, command: Command) -> User:
+    """The user of a SetPassword, or RefusedError."""
+    return _active(state, command[1])
+
+
+def set_password(state: ExchangeState, command: Command) -> list[Event]:
+    user, (password,) = check_password(state, command), command[2]
+    generation = state.restores.generation_after(user.generation)
+    return _put(state, user._replace(generation=generation, password=password, ended_logins=()))
+
+
 def query_users(state: ExchangeState, command: Command) -> list[Event]:
     """Many users are listed by a job, which answers the queries of one owner in turn."""
     _, owner, request_id = command

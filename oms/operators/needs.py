@@ -29,6 +29,8 @@ _BY_KIND: Final[dict[int, Needs]] = {
     Kind.TRANSFER_ASSETS: Needs(_SOME),
     Kind.REVERSE_BOOKING: Needs(_SOME),
     Kind.SET_ACCOUNT_TYPES: Needs(_SOME),
+    Kind.ADD_TEAMS: Needs(_SOME),
+    Kind.CHANGE_ROUND: Needs(_ALL),  # all teams count at the same marks
     Kind.SET_FEES: Needs(_SOME),
     Kind.SET_MARGIN_RULES: Needs(_ALL),
     Kind.SET_MARGIN_RATES: Needs(_ALL),

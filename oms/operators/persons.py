@@ -55,23 +55,32 @@ def check_second(state: ExchangeState, number: int, proposal: Proposal) -> None:
 
 
 def check_own_name(state: ExchangeState, command: Command) -> None:
-    """Raise RefusedError for a new user of the page who has the name of another's certificate."""
-    if command[0] == CommandKind.ADD_USER and command[3] == UserRole.OPERATOR:
+    """Raise RefusedError for the password of a user of the page who has the name of another's
+    certificate."""
+    if _has_password_of_operator(state, command):
         name = command[1]
+        deed = "add this user" if command[0] == CommandKind.ADD_USER else "set it"
         if name in state.roles and name != state.operator:
             raise RefusedError(
                 f"{name} is the name of a certificate, and {state.operator} would know the "
-                f"password: {name} must add this user with that certificate"
+                f"password: {name} must {deed} with that certificate"
             )
 
 
 def note_holder(state: ExchangeState, command: Command, author: Proposal) -> None:
-    """Record who has seen the password of a new operator of the page. Without a certificate the
+    """Record who has seen the password of an operator of the page. Without a certificate the
     name of that person is only a claim, and is not recorded."""
-    if command[0] == CommandKind.ADD_USER:
+    if command[0] in (CommandKind.ADD_USER, CommandKind.SET_PASSWORD):
         state.proposals.holders.pop(command[1], None)
-        if command[3] == UserRole.OPERATOR and author.certificate:
+        if _has_password_of_operator(state, command) and author.certificate:
             state.proposals.holders[command[1]] = author.operator
+
+
+def _has_password_of_operator(state: ExchangeState, command: Command) -> bool:
+    if command[0] == CommandKind.SET_PASSWORD:
+        user = state.users.get(command[1])
+        return user is not None and user.role == UserRole.OPERATOR
+    return bool(command[0] == CommandKind.ADD_USER and command[3] == UserRole.OPERATOR)
 
 
 def dismissed_by(state: ExchangeState, command: Command) -> str | None:

@@ -110,7 +110,7 @@ def _additions(state: ExchangeState, command: Command) -> Iterator[str]:
         yield f"session {name} of account {account}"
 
 
-def _check_additions(state: ExchangeState, command: Command) -> None:
+def check_additions(state: ExchangeState, command: Command) -> None:
     """Refuse an entry that the handler would skip, unless the exchange has exactly that entry."""
     _, instruments, accounts, sessions, funds, *_ = *command, ()
     tables = {"instrument": instruments, "account": accounts, "session": sessions}
@@ -184,7 +184,7 @@ COMMANDS: Final = (
         handler=_add,
         text=_additions_text,
         alone=False,
-        check=_check_additions,
+        check=check_additions,
         rows=_additions,
         is_idempotent=True,
     ),

@@ -8,6 +8,7 @@ from oms.commands import Command, CommandKind
 from oms.operators import (
     accounts,
     approvals,
+    competition,
     corporate_actions,
     faults,
     fees,
@@ -25,6 +26,7 @@ from oms.operators.declaration import UNPRINTABLE, OperatorCommand, Sender
 
 _COMMANDS: Final[tuple[OperatorCommand, ...]] = (
     *accounts.COMMANDS,
+    *competition.COMMANDS,
     *corporate_actions.COMMANDS,
     *faults.COMMANDS,
     *fees.COMMANDS,

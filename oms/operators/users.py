@@ -57,6 +57,13 @@ COMMANDS: Final = (
         alone=False,
     ),
     OperatorCommand(
+        kind=CommandKind.SET_PASSWORD,
+        handler=user_commands.set_password,
+        text=lambda name, password: f"users password {name}",
+        alone=False,
+        check=user_commands.check_password,
+    ),
+    OperatorCommand(
         kind=CommandKind.REVOKE_USER,
         handler=user_commands.revoke_user,
         text=lambda name: f"users revoke {name}",

@@ -31,6 +31,7 @@ from oms.state.cancels import Cancels
 from oms.state.closes import Closes
 from oms.state.compact import CompactSession
 from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
+from oms.state.competition import Competition
 from oms.state.expiries import Expiries
 from oms.state.firm_actions import FirmActions
 from oms.state.leaving import Leaving
@@ -110,6 +111,7 @@ class ExchangeState:
     watchlists: Watchlists = field(default_factory=Watchlists)
     users: Users = field(default_factory=Users)
     firm_actions: FirmActions = field(default_factory=FirmActions)
+    competition: Competition = field(default_factory=Competition)
     mark_rules: MarkRules = field(default_factory=MarkRules)
     short_disks: ShortDisks = field(default_factory=ShortDisks)
     ended: set[str] = field(default_factory=set)

@@ -48,6 +48,7 @@ from oms.state.auctions import Auctions
 from oms.state.bookings import Bookings
 from oms.state.cancels import Cancels
 from oms.state.closes import Closes
+from oms.state.competition import Competition
 from oms.state.exchange_state import ExchangeState
 from oms.state.fee_snapshot import fee_values, restore_fees
 from oms.state.firm_actions import FirmActions
@@ -117,6 +118,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "restores": Restores,
     "tasks": Tasks,
     "auctions": Auctions,
+    "competition": Competition,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""

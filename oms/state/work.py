@@ -55,9 +55,16 @@ class JobKind(IntEnum):
     COVER_FEES = 45
     WATCH_LOSSES = 46
     LIST_USERS = 60
+    CHANGE_ROUND = 70
 
 
-OF_A_TASK: Final = (JobKind.APPLY_ACTION, JobKind.RESTATE, JobKind.ASSIGN, JobKind.COVER_FEES)
+OF_A_TASK: Final = (
+    JobKind.APPLY_ACTION,
+    JobKind.RESTATE,
+    JobKind.ASSIGN,
+    JobKind.COVER_FEES,
+    JobKind.CHANGE_ROUND,
+)
 """The jobs that the handler of an operator's command starts, and for which its task waits."""
 
 OF_AN_INSTRUMENT: Final = frozenset(

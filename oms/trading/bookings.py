@@ -23,6 +23,11 @@ _NOT_AT_THE_MARK: Final = (
     BookingReason.BUST_ADJUSTMENT,
 )
 """The shares of all other bookings change the base of the day's result by their value."""
+_CAPITAL: Final = (
+    *(BookingReason.DEPOSIT, BookingReason.WITHDRAWAL, BookingReason.TRANSFER),
+    *(BookingReason.SHARES_IN, BookingReason.SHARES_OUT, BookingReason.REVERSAL),
+)
+"""These bookings are no part of a team's result."""
 
 
 def book(
@@ -88,6 +93,9 @@ def report_booking(
     state.bookings.last_number += 1
     symbol = "" if security is None else security.symbol
     position = account.positions.get(symbol)
+    if reason in _CAPITAL and (team := state.competition.teams.get(account.name)) is not None:
+        worth = 0 if position is None else quantity * position.mark
+        team.capital = clamped(team.capital + amount + worth)
     balances = clamped(account.cash), 0 if position is None else clamped(position.quantity)
     moved = clamped(amount), symbol, clamped(quantity), clamped(cost)
     head = state.bookings.last_number, account.name, int(reason)

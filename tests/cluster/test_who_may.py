@@ -98,6 +98,9 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.SET_SECURITIES: "operator",
     CommandKind.LOCATE_SHARES: "operator",
     CommandKind.SET_FEES: "operator",
+    CommandKind.SET_PASSWORD: "operator",
+    CommandKind.ADD_TEAMS: "operator",
+    CommandKind.CHANGE_ROUND: "operator",
     CommandKind.SET_MARK_RULES: "operator",
     CommandKind.PROVOKE: "operator",
     CommandKind.PROVOKE_ORDER: "gateway",
@@ -148,6 +151,7 @@ MAY_ASK: Final = {
     "market": WITH_A_ROLE | {"node"},
     "entry_status": WITH_A_ROLE | {"node"},
     "firm": WITH_A_ROLE | {"node"},  # without values; with them, only a web gateway
+    "ranking": WITH_A_ROLE | {"node"},  # the same
     "hours": WITH_A_ROLE | {"node"},
     "listings": WITH_A_ROLE | {"node"},
     "named_listings": WITH_A_ROLE | {"node"},
@@ -174,6 +178,8 @@ MAY_ASK: Final = {
     "near_limits": {"operator", "page"},
     "calls": {"operator", "page"},
     "margin_rules": {"operator", "page"},
+    "competition": {"operator", "page"},
+    "round": {"operator", "page"},
     "marks": {"operator", "page"},
     "open_orders": {"operator", "page"},
     "known_orders": {"operator", "page"},

@@ -85,6 +85,8 @@ WAITS = {
     "bust": (Kind.BUST_TRADE, 1, ""),
     "trader": (Kind.ADD_USER, "eve", "SHORT", int(UserRole.TRADER), NO_KEY),
     "operator of the page": (Kind.ADD_USER, "twin", "", int(UserRole.OPERATOR), NO_KEY),
+    "password": (Kind.SET_PASSWORD, "tom", ("hash",)),
+    "team": (Kind.ADD_TEAMS, 1, (), 1, (("Team", "T", "T", "t"),), ("",), ("K3",), (bytes(32),)),
     "key": (Kind.ADD_USER_KEY, "tom", ("K2", bytes(32))),
     "revocation of an operator of the page": (Kind.REVOKE_USER, "olga"),
     "grant": (GRANT, "ann", "operator", ("*",)),

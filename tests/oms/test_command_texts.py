@@ -81,6 +81,12 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.APPROVE_CHANGE: ((7, False), "approvals reject 7"),
     CommandKind.ADD_USER: (("ann", "ACC1", 2, 3), "users add ann"),
     CommandKind.ADD_USER_KEY: (("ann", 2), "users key ann"),
+    CommandKind.SET_PASSWORD: (("ann", 1), "users password ann"),
+    CommandKind.ADD_TEAMS: (
+        (5_0000, 0, 1, 2, 2, 2, 2),
+        "competition teams (2 rows) --cash 5.00 --type cash",
+    ),
+    CommandKind.CHANGE_ROUND: ((3, True, 5_0000, 0), "competition reset --round 3 --cash 5.00"),
     CommandKind.REVOKE_USER: (("ann",), "users revoke ann"),
     CommandKind.REVOKE_USER_KEY: (("K1",), "users revoke --key K1"),
 }

@@ -7,6 +7,7 @@ import { useTicks } from "./market.js";
 import { openMarkets } from "./markets.js";
 import { countText, direction, moneyText, percentText, priceText } from "./numbers.js";
 import { valueChange } from "./portfolio.js";
+import { useIsTeam } from "./ranking.js";
 import { logOut } from "./session.js";
 import { store } from "./state.js";
 import { useStore } from "./store.js";
@@ -20,12 +21,13 @@ export function Header() {
   const view = useStore(store, (state) => state.view);
   const theme = useStore(store, (state) => state.theme);
   const stale = useStore(store, isStale);
+  const isTeam = useIsTeam();
   const colours = theme === "dark" ? "Light colours" : "Dark colours";
   return html`
     <header class=${`top ${stale ? "stale" : ""}`}>
       <h1 class="brand"><img src="icon.svg" alt="Exchange" width="18" height="18" /></h1>
       <nav class=${`views in-${view}`} aria-label="Views">
-        ${[["trading", "Trade"], ["status", "Status"]].map(([name, text]) => html`
+        ${[["trading", "Trade"], ...(isTeam ? [["ranking", "Ranking"]] : []), ["status", "Status"]].map(([name, text]) => html`
           <button type="button" aria-current=${view === name ? "page" : undefined}
             onClick=${() => store.set({ view: name })}>${text}</button>
         `)}

@@ -16,6 +16,7 @@ import { Markets } from "./markets.js";
 import { Banners, Notices } from "./notices.js";
 import { countText } from "./numbers.js";
 import { cancelAll } from "./orders.js";
+import { Ranking } from "./ranking.js";
 import { logIn, refreshStatus, start } from "./session.js";
 import { mayTrade, store } from "./state.js";
 import { Status } from "./status.js";
@@ -58,7 +59,7 @@ function Workspace() {
   return html`
     <${Header} />
     <${Conditions} />
-    ${view === "status" ? html`<${Status} />` : html`
+    ${view === "status" ? html`<${Status} />` : view === "ranking" ? html`<${Ranking} />` : html`
       <main class=${`workspace ${stale ? "stale" : ""}`} data-tab=${tab}>
         <${Markets} />
         <div class="charts">

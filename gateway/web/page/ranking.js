@@ -1,0 +1,110 @@
+/** The ranking of a competition. Only the users of its teams get one. */
+
+import { html, useEffect, useState } from "./vendor/preact-htm.js";
+import { countText, direction, moneyText, toUnits } from "./numbers.js";
+import { messageOf, requestOnce } from "./requests.js";
+import { Table } from "./table.js";
+
+const REFRESH_MS = 3_000;
+
+/**
+ * @typedef {{rank: number, team: string, result: string, returnPercent: string | null, value: string, isOwn: boolean}} Team
+ * @typedef {{round: number | null, rounds: number[], started: string | null, ended: string | null, total: number,
+ *   own: Team | null, teams: Team[]}} Standings
+ */
+
+/** Whether the user belongs to a team. A team's account is one from its start, so one answer is enough. */
+export function useIsTeam() {
+  const [isTeam, setIsTeam] = useState(false);
+  useEffect(() => {
+    let timer = 0;
+    let isWanted = true;
+    const ask = () => requestOnce("GET", "/v1/ranking?limit=1").then(
+      (/** @type {Standings} */ found) => setIsTeam(found.round !== null),
+      () => { if (isWanted) timer = setTimeout(ask, REFRESH_MS); },
+    );
+    void ask();
+    return () => {
+      isWanted = false;
+      clearTimeout(timer);
+    };
+  }, []);
+  return isTeam;
+}
+
+/** @param {string} amount */
+function signed(amount) {
+  const units = toUnits(amount) ?? 0;
+  return html`<span class=${direction(units)}>${moneyText(units, true)}</span>`;
+}
+
+/** @param {Team} team */
+function cells({ rank, team, result, returnPercent, value, isOwn }) {
+  return [
+    countText(rank),
+    isOwn ? html`<strong class="own-team"><bdi>${team}</bdi> (you)</strong>` : html`<bdi>${team}</bdi>`,
+    signed(result),
+    returnPercent === null ? "" : `${returnPercent.replace("-", "−")} %`,
+    moneyText(toUnits(value) ?? 0),
+  ];
+}
+
+/** @param {Standings} standings */
+function summary({ started, ended, own, total }) {
+  const time = `${(ended ?? started ?? "").slice(0, 16).replace("T", " ")} UTC`;
+  const place = own ? `${own.team} has rank ${countText(own.rank)} of ${countText(total)}. ` : "";
+  return `${place}${ended ? `Final as of ${time}.` : `Results since ${time}, without deposits and withdrawals.`}`;
+}
+
+export function Ranking() {
+  const [round, setRound] = useState(0); // 0 follows the latest one
+  const [standings, setStandings] = useState(/** @type {Standings | null} */ (null));
+  const [problem, setProblem] = useState("");
+  useEffect(() => {
+    let timer = 0;
+    let isWanted = true;
+    const load = async () => {
+      try {
+        const found = document.hidden ? null : await requestOnce("GET", `/v1/ranking?round=${round}`);
+        if (isWanted && found) {
+          setStandings(found);
+          setProblem("");
+        }
+      } catch (error) {
+        if (isWanted) setProblem(messageOf(error));
+      }
+      if (isWanted) timer = setTimeout(load, REFRESH_MS);
+    };
+    void load();
+    return () => {
+      isWanted = false;
+      clearTimeout(timer);
+    };
+  }, [round]);
+
+  const rounds = standings?.rounds ?? [];
+  /** @param {Event} event */
+  const choose = (event) => {
+    const chosen = Number(/** @type {HTMLSelectElement} */ (event.target).value);
+    setRound(chosen === rounds.at(-1) ? 0 : chosen);
+  };
+  return html`
+    <main class="ranking">
+      <section class="panel" aria-label="Ranking">
+        <header>
+          <h2>Ranking</h2>
+          <select aria-label="Round" value=${round || standings?.round} onChange=${choose}>
+            ${rounds.map((each) => html`<option value=${each}>Round ${each}</option>`)}
+          </select>
+        </header>
+        <p class="summary">${problem ? `The ranking may be out of date: ${problem}` : standings ? summary(standings) : "Loading …"}</p>
+        <div class="body scrolls" tabindex="0">
+          ${standings && html`
+            <${Table} caption="Teams by their result" rows=${standings.teams} cells=${cells} keyOf=${(/** @type {Team} */ each) => each.team}
+              heads=${["Rank#", "Team", "Result#", "Return#", "~Value#"]} />
+          `}
+        </div>
+      </section>
+    </main>
+  `;
+}

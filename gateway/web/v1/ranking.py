@@ -1,0 +1,128 @@
+"""`/v1/ranking`: the teams of a competition see who leads. See docs/competitions.md.
+
+The nodes hold the ranking, so all gateways give the same one. Hundreds of pages ask for it at once,
+and share one query.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Annotated, Any, Final, NamedTuple
+
+from msgspec import Meta, Struct
+
+from gateway.http.amounts import money_text, time_text
+from gateway.http.endpoint import Call, Route
+from gateway.http.errors import ApiError, Code
+from gateway.web.order_entry import WebOrderEntry
+from oms.accounts.fee_rates import decimal_text
+from oms.events.users import TO_WEB_GATEWAYS
+from oms.state.competition import TEAMS_MAX
+from oms.trading.ranking import Ranked, ranked
+
+_GATHER_S: Final = 0.1
+"""Requests wait so long for others, so a node gets at most ten queries a second for a round."""
+
+
+class RankingQuery(Struct, forbid_unknown_fields=True):
+    """`round` 0 is the latest one. `limit` is the number of teams from the top."""
+
+    round: Annotated[int, Meta(ge=0, le=10**9)] = 0
+    limit: Annotated[int, Meta(ge=1, le=TEAMS_MAX)] = TEAMS_MAX
+
+
+class TeamResult(Struct):
+    """`result` is the change of the account's `value` since the start of the round, without
+    deposits and withdrawals. Teams whose results are equal to the cent have the same `rank`."""
+
+    rank: int
+    team: str
+    result: str
+    returnPercent: str | None
+    value: str
+    isOwn: bool
+
+
+class Ranking(Struct):
+    """Only the users of teams get a ranking. For all others `round` is null and the lists empty.
+    `ended` is null until the ranking is final. `total` counts the teams beyond `limit`, too."""
+
+    round: int | None
+    rounds: list[int]
+    started: str | None
+    ended: str | None
+    total: int
+    own: TeamResult | None
+    teams: list[TeamResult]
+
+
+class _Round(NamedTuple):
+    facts: dict[str, Any]
+    viewers: frozenset[str]
+    rows: list[TeamResult]
+    by_account: dict[str, tuple[int, Ranked]]
+
+
+class RankingHandlers:
+    """The route of the ranking."""
+
+    def __init__(self, entry: WebOrderEntry) -> None:
+        self._entry = entry
+        self._gathering: dict[int, asyncio.Task[_Round | None]] = {}
+
+    def routes(self) -> list[Route]:
+        """The routes of this file."""
+        summary = "Show the ranking of the competition"
+        return [
+            Route("GET", "/v1/ranking", self.ranking, summary, query=RankingQuery, answer=Ranking)
+        ]
+
+    async def ranking(self, call: Call) -> Ranking:
+        """GET /v1/ranking."""
+        query: RankingQuery = call.query
+        account = call.identity.user.account
+        found = await self._round(0)
+        if account not in found.viewers:
+            return Ranking(None, [], None, None, 0, None, [])
+        if query.round not in (0, found.facts["round"]):
+            if query.round in found.facts["rounds"]:
+                found = await self._round(query.round)
+            if found.facts["round"] != query.round:
+                raise ApiError(Code.NOT_FOUND, f"the exchange keeps no round {query.round}")
+        teams, own = found.rows[: query.limit], None
+        if account in found.by_account:
+            place, row = found.by_account[account]
+            own = _result_of(row, is_own=True)
+            if place < len(teams):
+                teams[place] = own
+        facts = found.facts
+        ended = time_text(facts["ended_ns"]) if facts["ended_ns"] else None
+        times = time_text(facts["started_ns"]), ended
+        return Ranking(facts["round"], facts["rounds"], *times, len(found.rows), own, teams)
+
+    async def _round(self, number: int) -> _Round:
+        """A round as the nodes have it after the start of this call."""
+        if number not in self._gathering:
+            self._gathering[number] = asyncio.create_task(self._read(number))
+        found = await asyncio.shield(self._gathering[number])
+        if found is None:
+            detail = "no node of the exchange answers: ask again"
+            raise ApiError(Code.EXCHANGE_AWAY, detail, headers={"Retry-After": "1"})
+        return found
+
+    async def _read(self, number: int) -> _Round | None:
+        await asyncio.sleep(_GATHER_S)
+        del self._gathering[number]
+        try:
+            facts = await self._entry.cluster.query("node", ("ranking", TO_WEB_GATEWAYS, number))
+        except (TimeoutError, ValueError):
+            return None
+        rows = ranked(facts["standings"])
+        by_account = {row.account: (place, row) for place, row in enumerate(rows)}
+        return _Round(facts, frozenset(facts["accounts"]), [*map(_result_of, rows)], by_account)
+
+
+def _result_of(row: Ranked, is_own: bool = False) -> TeamResult:
+    percent = None if row.return_bps is None else decimal_text(row.return_bps, 2, 2)
+    result, value = money_text(row.result), money_text(row.value)
+    return TeamResult(row.rank, row.team, result, percent, value, is_own)

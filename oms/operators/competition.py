@@ -1,0 +1,197 @@
+"""Operator commands for the teams and the rounds of a competition. See docs/competitions.md."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from oms.accounts.limits import AccountType
+from oms.commands import AddReferenceData, AddTeams, AddUser, ChangeRound, Command, CommandKind
+from oms.events import Event
+from oms.events.users import UserRole
+from oms.handlers.account_commands import HIGHEST_TRANSFER, RefusedError, find
+from oms.handlers.reference_commands import add_reference_data
+from oms.handlers.user_commands import add_user
+from oms.operators.accounts import ledger_of, type_text
+from oms.operators.declaration import OperatorCommand
+from oms.operators.reference import check_additions
+from oms.operators.settings import money_text
+from oms.state.competition import TEAMS_MAX, Team
+from oms.state.exchange_state import ExchangeState
+from oms.state.users import USERS_MAX, User, user_problem, web_session
+from oms.trading.ranking import standings_now
+from oms.trading.rounds import book_start, change_round, stop_team
+
+TEAMS_TOGETHER: Final = 25
+"""Teams in one command."""
+STARTING_SYMBOLS_MAX: Final = 20
+LONGEST_TEAM_NAME: Final = 60
+_ORDER_LIMITS: Final = (999_999, 10**15)
+"""Those of an account that exchange.toml gives no limits."""
+
+
+def is_team_name(name: str) -> bool:
+    return 1 <= len(name) <= LONGEST_TEAM_NAME and name.isprintable() and name == name.strip()
+
+
+def start_text(cash: int, shares: Sequence[Sequence[Any]]) -> str:
+    """The cash and the shares with which a team starts a round, for a sentence."""
+    return ", ".join([f"{money_text(cash)} in cash", *(f"{n:,} {symbol}" for symbol, n in shares)])
+
+
+def _check_start(state: ExchangeState, cash: int, shares: Sequence[tuple[str, int]]) -> None:
+    if not 0 <= cash <= HIGHEST_TRANSFER:
+        raise RefusedError(f"the starting cash is not between 0 and {money_text(HIGHEST_TRANSFER)}")
+    if len(shares) > STARTING_SYMBOLS_MAX or len(dict(shares)) < len(shares):
+        raise RefusedError(f"name at most {STARTING_SYMBOLS_MAX} instruments, and each one once")
+    for symbol, quantity in shares:
+        security = find("instrument", symbol, ledger_of(state).securities)
+        if not 0 < quantity * security.mark <= HIGHEST_TRANSFER:
+            most = money_text(HIGHEST_TRANSFER)
+            raise RefusedError(f"the starting shares of {symbol} are none, or worth above {most}")
+
+
+def _accounts_of(asked: AddTeams) -> Command:
+    accounts = tuple((account, firm, *_ORDER_LIMITS) for _, account, firm, _ in asked.teams)
+    funds = tuple((account, asked.account_type, asked.cash) for account, *_ in accounts)
+    return (*AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), accounts, ()), funds)
+
+
+def _users_of(asked: AddTeams) -> Iterator[AddUser]:
+    credentials = zip(asked.passwords, asked.key_ids, asked.digests, strict=True)
+    for (_, account, _, user), own in zip(asked.teams, credentials, strict=True):
+        yield AddUser(CommandKind.ADD_USER, user, account, int(UserRole.TRADER), own)
+
+
+def _check_teams(state: ExchangeState, command: Command) -> None:
+    """Refuse all that the handlers of accounts and users would, so no team is added in part."""
+    asked, competition = AddTeams(*command), state.competition
+    ledger_of(state)
+    count = len(asked.teams)
+    if not 1 <= count <= TEAMS_TOGETHER or any(len(each) != count for each in asked[-3:]):
+        raise RefusedError(f"a command adds 1 to {TEAMS_TOGETHER} teams, each with its credentials")
+    if len(competition.teams) + count > TEAMS_MAX or len(state.users) + count > USERS_MAX:
+        raise RefusedError(f"an exchange has at most {TEAMS_MAX:,} teams and {USERS_MAX:,} users")
+    if asked.account_type not in (AccountType.CASH, AccountType.MARGIN):
+        raise RefusedError("a team has a cash account or a margin account")
+    _check_start(state, asked.cash, asked.shares)
+    if competition.round and (asked.cash, asked.shares) != (competition.cash, competition.shares):
+        raise RefusedError(
+            f"the other teams start with {start_text(competition.cash, competition.shares)}: "
+            "`exchange competition reset` changes that for all"
+        )
+    names = {team.name.casefold() for team in competition.teams.values()}
+    for name, account, _, _ in asked.teams:
+        if not is_team_name(name):
+            raise RefusedError(f"a team's name has 1 to {LONGEST_TEAM_NAME} printable characters")
+        if name.casefold() in names:
+            raise RefusedError(f"there is a team {name} already")
+        if account in state.accounts or web_session(account) in state.sessions:
+            raise RefusedError(f"there is an account {account} already, and a team needs a new one")
+        names.add(name.casefold())
+    check_additions(state, _accounts_of(asked))
+    _check_users(state, asked)
+
+
+def _check_users(state: ExchangeState, asked: AddTeams) -> None:
+    if len({row[3].casefold() for row in asked.teams}) < len(asked.teams):
+        raise RefusedError("two teams have the same user")
+    for _, name, account, role, (password, key_id, digest) in _users_of(asked):
+        if problem := user_problem(User(name, account, role, 0, password, ((key_id, digest),))):
+            raise RefusedError(problem)
+        if state.users.get(name) is not None:
+            raise RefusedError(f"there is or was a user {name}, and a team needs a new one")
+        if problem := state.users.problem_of_name(name):
+            raise RefusedError(problem)
+        if state.users.owner_of(key_id) is not None or asked.key_ids.count(key_id) > 1:
+            raise RefusedError(f"key {key_id} exists already: ids of keys are unique")
+
+
+def _add_teams(state: ExchangeState, command: Command) -> list[Event]:
+    _check_teams(state, command)
+    asked, competition, ledger = AddTeams(*command), state.competition, ledger_of(state)
+    if not competition.round:
+        competition.round, competition.started_ns = 1, state.last_time_ns
+        competition.cash, competition.shares = asked.cash, asked.shares
+    events = add_reference_data(state, _accounts_of(asked))
+    for (name, account, _, user), new_user in zip(asked.teams, _users_of(asked), strict=True):
+        competition.teams[account] = Team(name, user, 0)
+        events += add_user(state, new_user)
+        events += book_start(state, ledger, account, competition.round, STARTING_SYMBOLS_MAX)[0]
+        if competition.has_ended:
+            events += stop_team(state, ledger, account)
+    return events
+
+
+def _teams_text(
+    cash: int, shares: Any, account_type: int, teams: Sequence[Any] | int, *credentials: Any
+) -> str:
+    count = teams if isinstance(teams, int) else len(teams)
+    rows = f"{count:,} {'row' if count == 1 else 'rows'}"
+    return f"competition teams ({rows}) --cash {money_text(cash)} --type {type_text(account_type)}"
+
+
+def _team_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    asked = AddTeams(*command)
+    yield f"each team starts with {start_text(asked.cash, asked.shares)}"
+    for name, account, firm, user in asked.teams:
+        yield f"team {name}: account {account} of firm {firm}, user {user}"
+
+
+def _check_round(state: ExchangeState, command: Command) -> None:
+    asked, competition = ChangeRound(*command), state.competition
+    if not competition.round:
+        raise RefusedError("there is no competition: `exchange competition teams` starts one")
+    if asked.round != competition.round:
+        raise RefusedError(f"the competition is in round {competition.round}, not {asked.round}")
+    if asked.starts_next:
+        _check_start(state, asked.cash, asked.shares)
+    elif competition.has_ended:
+        raise RefusedError(
+            f"round {asked.round} has ended already: `exchange competition reset` starts the next"
+        )
+
+
+def _change_round(state: ExchangeState, command: Command) -> list[Event]:
+    _check_round(state, command)
+    asked, competition = ChangeRound(*command), state.competition
+    if not competition.has_ended:
+        competition.end_round(state.last_time_ns, standings_now(state))
+    if asked.starts_next:
+        competition.cash, competition.shares = asked.cash, asked.shares
+    return change_round(state, bool(asked.starts_next))
+
+
+def _round_text(number: int, starts_next: bool, cash: int, shares: Any) -> str:
+    if starts_next:
+        return f"competition reset --round {number} --cash {money_text(cash)}"
+    return f"competition end --round {number}"
+
+
+def _round_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    asked = ChangeRound(*command)
+    if asked.starts_next:
+        start = start_text(asked.cash, asked.shares)
+        yield f"each team starts round {asked.round + 1} with {start}"
+
+
+COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.ADD_TEAMS,
+        handler=_add_teams,
+        text=_teams_text,
+        alone=False,
+        check=_check_teams,
+        rows=_team_rows,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.CHANGE_ROUND,
+        handler=_change_round,
+        text=_round_text,
+        alone=False,
+        check=_check_round,
+        rows=_round_rows,
+        is_idempotent=True,
+    ),
+)

@@ -1,0 +1,199 @@
+"""A competition on a running exchange: the verbs, the file of keys, the route and the page."""
+
+from __future__ import annotations
+
+import asyncio
+import csv
+import io
+import json
+import shlex
+import stat
+
+import pytest
+from click.testing import CliRunner
+from web_lab import Key, web_lab
+
+from exchange.cli import cli
+from exchange.commands import competition
+from exchange.commands.options import ExitWith
+from exchange.config.keys import ConfigError
+from exchange.teams import account_for, read_teams
+from harness.local import wait_for
+
+TEAMS = "Team Name;Members\nBulls;a, b\n=SUM(1);c\nBären <b>;d\nacc1;e\n"
+
+
+def test_accounts_are_named_after_their_teams():
+    taken = {"ACC1"}
+    teams = (
+        "Bären & Co",
+        "Baren-Co",
+        "acc 1",
+        "株式",
+        "7up",
+        "The long name I",
+        "The long name II",
+    )
+    assert [account_for(team, taken) for team in teams] == [
+        *("BARENCO", "BARENCO2", "ACC12", "TEAM", "TEAM7UP", "THELONGNAMEI", "THELONGNAME2"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("team\nBulls\nbulls", "line 3.team: 'bulls' appears twice"),
+        ("team,account\nBulls,T1\nBears,t1", "line 3.account: 't1' appears twice"),
+        ("team,account\nBulls,=1", "'=1' is not 1..12 letters"),
+        ("team,account\n,T1", "line 2.team: is missing"),
+        ("team\n" + "\n".join(map(str, range(2_001))), "has 2,001 teams; at most 2,000"),
+    ],
+    ids=["team", "account", "formula", "missing", "too many"],
+)
+def test_a_wrong_list_of_teams_is_refused(tmp_path, text, said):
+    (tmp_path / "teams.csv").write_text(text)
+    with pytest.raises(ConfigError, match=said):
+        read_teams(tmp_path / "teams.csv", (), print)
+
+
+class Organizer:
+    """Types verbs in this process. `keys` are the lines of the file of credentials, by account."""
+
+    def __init__(self, lab, folder):
+        self.lab, self.path = lab, folder / "keys.csv"
+        (folder / "teams.csv").write_text(TEAMS)
+        self.teams = f"competition teams {folder / 'teams.csv'} --keys {self.path}"
+
+    async def text(self, line):
+        words = [*shlex.split(line), "--config", str(self.lab.exchange.config.source)]
+        result = await asyncio.to_thread(CliRunner().invoke, cli, words)
+        if result.exception is not None:
+            raise result.exception
+        return result.stdout
+
+    async def __call__(self, line):
+        return json.loads(await self.text(f"{line} --json"))
+
+    @property
+    def keys(self):
+        rows = csv.DictReader(io.StringIO(self.path.read_text("utf-8-sig")))
+        return {
+            row["account"]: Key(
+                name=row["user"],
+                password=row["password"],
+                key_id=row["key_id"],
+                secret=row["secret"],
+            )
+            for row in rows
+        }
+
+    async def ranking(self, key, query=""):
+        async def answer():
+            reply = await self.lab.ask(key, "GET", f"/v1/ranking{query}")
+            return reply.body if reply.status == 200 else None
+
+        return await wait_for(answer, "the ranking is answered", 30)
+
+    async def trade(self, buyer, seller, quantity, price):
+        for key, side in ((seller, "SELL"), (buyer, "BUY")):
+            await self.ranking(key)
+            order = {"symbol": "AAPL", "side": side, "quantity": quantity, "price": price}
+            reply = await self.lab.ask(key, "POST", "/v1/orders", order)
+            assert reply.status == 201, reply.body
+
+
+@pytest.mark.processes
+async def test_teams_join_trade_and_start_again(tmp_path, monkeypatch):
+    async with web_lab(tmp_path / "x") as lab:
+        organizer, member = Organizer(lab, tmp_path), await lab.add_user("ann", "ACC1")
+        nothing = await organizer.ranking(member)
+        assert (nothing["round"], nothing["teams"]) == (None, [])
+
+        # The first run ends after two teams, and the second one uses the secrets of the first.
+        act, calls = competition.act, []
+
+        def interrupted(*values):
+            calls.append(values)
+            if len(calls) == 2:
+                raise ExitWith(3, "no node answers")
+            return act(*values)
+
+        monkeypatch.setattr(competition, "TEAMS_TOGETHER", 2)
+        monkeypatch.setattr(competition, "act", interrupted)
+        with pytest.raises(ExitWith, match="no node answers"):
+            await organizer(f"{organizer.teams} --cash 10,000 --shares AAPL=50")
+        written = organizer.path.read_bytes()
+        assert [(await organizer(organizer.teams))["added"] for _ in range(2)] == [2, 0]
+        assert organizer.path.read_bytes() == written
+        assert stat.S_IMODE(organizer.path.stat().st_mode) == 0o600
+        assert b"\n'=SUM(1),SUM1,sum1," in written
+        with pytest.raises(ExitWith, match=r"start with 10,000.00 in cash, 50 AAPL"):
+            await organizer(f"{organizer.teams} --cash 5")
+        with pytest.raises(ConfigError, match="is not a file of credentials"):
+            await organizer(f"{organizer.teams} --keys {tmp_path / 'teams.csv'}")
+        assert "scrypt" not in await organizer.text("audit list --json")
+
+        keys = organizer.keys
+        await organizer("accounts deposit ACC12 5000")
+        await organizer.trade(keys["BULLS"], keys["SUM1"], 1, "105.00")
+        seen = await organizer.ranking(keys["ACC12"], "?limit=2")
+        assert [(row["rank"], row["team"], row["result"]) for row in seen["teams"]] == [
+            *((1, "=SUM(1)", "5.00"), (2, "acc1", "0.00")),
+        ]
+        assert (seen["total"], seen["own"], seen["own"]["value"]) == (
+            4,
+            seen["teams"][1],
+            "20000.00",
+        )
+        assert await organizer.ranking(member) == nothing
+        assert (await organizer.text("accounts ranking --csv")).splitlines()[1::3] == [
+            "1,'=SUM(1),SUM1,5.00,0.03,15005.00,15000.00",
+            "4,Bulls,BULLS,-5.00,-0.03,14995.00,15000.00",
+        ]
+
+        final = await organizer("competition end")
+        await organizer("kill-switch --account SUM1")
+        assert (await organizer("competition reset"))["teams"] == final["teams"]
+        assert [row["name"] for row in await organizer("kill-switch --list")] == ["SUM1"]
+        await organizer.trade(keys["BULLS"], keys["ACC12"], 1, "100.00")
+        assert {row["value"] for row in (await organizer("accounts ranking"))["teams"]} == {
+            15_000_0000
+        }
+        earlier = await organizer.ranking(keys["BULLS"], "?round=1")
+        assert (earlier["rounds"], earlier["own"]["result"]) == ([1, 2], "-5.00")
+        assert (await lab.ask(keys["BULLS"], "GET", "/v1/ranking?round=3")).status == 404
+
+        changed = await organizer("users password bulls")
+
+        async def status_of(password):
+            login = {"user": "bulls", "password": password}
+            async with lab.http.post(lab.url("/v1/login"), json=login) as reply:
+                return reply.status
+
+        await organizer.ranking(keys["BULLS"])  # the key stays, and the gateway has had its time
+        assert await status_of(changed["password"]) == 200
+        assert await status_of(keys["BULLS"].password) == 401
+
+
+@pytest.mark.processes
+async def test_the_page_shows_a_team_its_rank(tmp_path):
+    browser = pytest.importorskip("browser_lab")
+    async with web_lab(tmp_path / "x") as lab:
+        organizer = Organizer(lab, tmp_path)
+        await organizer(f"{organizer.teams} --cash 10000 --shares AAPL=50")
+        bulls, other = organizer.keys["BULLS"], organizer.keys["SUM1"]
+        await organizer.trade(bulls, other, 2, "95.00")
+        async with browser.opened(lab.url("/")) as page:
+            await browser.log_in(page, bulls.name, bulls.password)
+            await page.get_by_role("button", name="Ranking").click()
+            rows = page.locator(".ranking tbody tr")
+            await browser.expect(rows).to_contain_text(
+                ["Bulls (you)", "acc1", "Bären <b>", "=SUM(1)"]
+            )
+            await browser.expect(rows.first).to_contain_text("+10.00")
+            await organizer("competition reset --yes")
+            await browser.expect(rows.first).to_contain_text("acc1")
+            await page.get_by_label("Round").select_option("1")
+            await browser.expect(page.locator(".summary")).to_contain_text(
+                "rank 1 of 4. Final as of"
+            )
