@@ -27,10 +27,12 @@ def foreign_packages() -> list[str]:
     found = []
     for name in PACKAGES:
         spec = find_spec(name)
-        origin = Path(spec.origin) if spec is not None and spec.origin else None
-        if origin is None:
+        # A plain folder of that name has no origin, and does not hide our modules.
+        own = Path(__file__).parents[1] / name / "__init__.py"
+        origin = Path(spec.origin) if spec is not None and spec.origin else own
+        if not origin.is_file():
             found.append(f"the package {name!r} is missing, as after the removal of another one")
-        elif origin.is_file() and _MARK not in origin.read_bytes():
+        elif _MARK not in origin.read_bytes():
             found.append(f"{name!r} is not this program's package, but {origin}{_owner(name)}")
     return found
 

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tomllib
 from decimal import Decimal
+from importlib.machinery import ModuleSpec
 from pathlib import Path
 
 import pytest
@@ -266,6 +267,11 @@ def test_a_start_names_a_foreign_package_and_does_not_run_it(tmp_path, foreign):
     )
     assert done.returncode == 2
     assert f"is not this program's package, but {tmp_path / foreign}" in done.stderr
+
+
+def test_a_plain_folder_with_one_of_the_names_is_no_foreign_package(monkeypatch):
+    monkeypatch.setattr(installation, "find_spec", lambda name: ModuleSpec(name, None))
+    assert installation.foreign_packages() == []
 
 
 def test_every_installed_package_is_checked():
