@@ -85,23 +85,25 @@ class UserDirectory:
         return bool(self._awaited)
 
     def on_batch(self, batch: EventBatch) -> None:
-        """Take the users from a batch, and ignore all other events."""
+        """Take the users from a batch, and ignore all other events. Listeners are called once:
+        a gateway introduces itself to the leader again for each call with a new account."""
+        changed: list[User] = []
         for _, event in batch.events:
             if event[0] == _USERS_REPORTED:
                 users = (User(*row) for row in UsersReported(*event).users)
-                self._put([user for user in users if user.owner == self.owner])
+                changed += self._put([user for user in users if user.owner == self.owner])
                 if has_last_users([event], self._awaited):
                     self._awaited = ""
+        for listener in self.on_change if changed else ():
+            listener(changed)
         while self._unanswered and self._unanswered[0][0] <= batch.answered:
             self._unanswered.popleft()[1].set()
 
-    def _put(self, users: list[User]) -> None:
+    def _put(self, users: list[User]) -> list[User]:
         changed = [user for user in users if user != self.users.get(user.name)]
         for user in changed:
             self.users.put(user)
-        if changed:
-            for listener in self.on_change:
-                listener(changed)
+        return changed
 
     # --- changes that users make themselves ---
 
