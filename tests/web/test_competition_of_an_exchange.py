@@ -192,7 +192,7 @@ async def test_the_page_shows_a_team_its_rank(tmp_path):
             )
             await browser.expect(rows.first).to_contain_text("+10.00")
             await organizer("competition reset --yes")
-            await browser.expect(rows.first).to_contain_text("acc1")
+            await browser.expect(rows.first).to_contain_text("=SUM(1)")
             await page.get_by_label("Round").select_option("1")
             await browser.expect(page.locator(".summary")).to_contain_text(
                 "rank 1 of 4. Final as of"
