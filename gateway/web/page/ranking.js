@@ -4,6 +4,7 @@ import { html, useEffect, useState } from "./vendor/preact-htm.js";
 import { countText, direction, moneyText, toUnits } from "./numbers.js";
 import { messageOf, requestOnce } from "./requests.js";
 import { Table } from "./table.js";
+import { namedTime } from "./times.js";
 
 const REFRESH_MS = 3_000;
 
@@ -51,7 +52,7 @@ function cells({ rank, team, result, returnPercent, value, isOwn }) {
 
 /** @param {Standings} standings */
 function summary({ started, ended, own, total }) {
-  const time = `${(ended ?? started ?? "").slice(0, 16).replace("T", " ")} UTC`;
+  const time = namedTime(ended ?? started ?? "");
   const place = own ? `${own.team} has rank ${countText(own.rank)} of ${countText(total)}. ` : "";
   return `${place}${ended ? `Final as of ${time}.` : `Results since ${time}, without deposits and withdrawals.`}`;
 }
