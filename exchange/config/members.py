@@ -5,7 +5,7 @@ The gateways declare the clients that trade, in their settings.py.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Annotated
 
@@ -52,7 +52,7 @@ class InstrumentSection:
     none."""
     index_weight: Annotated[int, Meta(ge=0, le=1_000_000_000, examples=[1])] = 0
     """Weight in the index that the circuit breakers watch; 0: not in the index."""
-    name: Annotated[str, LABEL] = ""
+    name: Annotated[str, LABEL] = field(default="", compare=False)
     """Name of the company, for the trading page and the lists of the web gateway. The log does not
     hold it: a web gateway reads it when it starts."""
 
