@@ -39,7 +39,7 @@ async def trade(page: Any) -> None:
     await enter("NVDA", "BUY", 200, type="MARKET")
     await enter("NVDA", "SELL", 200, type="TRAILING_STOP", trailAmount="2.50", timeInForce="GTC")
     await enter("MSFT", "BUY", 100, type="PEGGED", peg="PRIMARY", pegOffset="-0.50")
-    candles = (await page.evaluate(ASK, ["/v1/history/AAPL?limit=70", None]))["candles"]
+    candles = (await page.evaluate(ASK, ["/v1/history/AAPL?limit=30", None]))["candles"]
     quote = await page.evaluate(ASK, ["/v1/quotes/AAPL", None])
     low = min(float(quote["bid"]) - 0.08, *(float(each["low"]) for each in candles))
     high = max(float(quote["ask"]) + 0.08, *(float(each["high"]) for each in candles))

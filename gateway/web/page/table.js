@@ -18,7 +18,9 @@ export function useVisibleRows(count) {
     const list = /** @type {HTMLElement} */ (ref.current);
     const frame = /** @type {HTMLElement} */ (list.closest(".scrolls"));
     const measure = () => setView((known) => {
-      const rowPx = list.querySelector(":scope > :not(.spacer)")?.getBoundingClientRect().height || known.rowPx;
+      const measuredPx = list.querySelector(":scope > :not(.spacer)")?.getBoundingClientRect().height || known.rowPx;
+      // Far down a long list the browser's heights vary by a fraction of a pixel.
+      const rowPx = Math.abs(measuredPx - known.rowPx) < 0.1 ? known.rowPx : measuredPx;
       const abovePx = frame.getBoundingClientRect().top - list.getBoundingClientRect().top;
       const top = Math.max(0, Math.floor(abovePx / rowPx) - SPARE_ROWS);
       const shown = frame.clientHeight && Math.ceil(frame.clientHeight / rowPx) + 2 * SPARE_ROWS;
