@@ -9,6 +9,7 @@ exit_unless_whole()  # before an import finds a foreign package
 
 import asyncio
 import errno
+import io
 import os
 import sys
 import traceback
@@ -27,6 +28,8 @@ __all__ = ["cli", "main"]
 
 def main() -> None:
     """Run the command line and exit with the verb's code."""
+    if isinstance(sys.stdout, io.TextIOWrapper):  # names from files may not fit the locale
+        sys.stdout.reconfigure(errors="backslashreplace")
     try:
         code = cli.main(prog_name="exchange", standalone_mode=False)
     except click.exceptions.Exit as error:

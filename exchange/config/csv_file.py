@@ -97,7 +97,7 @@ def read_csv_members(
         found = _header_of(text, known, identity, chosen)
         if found is None:
             delimiter, header = ",", _Row(0, [identity])
-            rows = [] if chosen else _bare_list(text, known[identity], identity)
+            rows = [] if chosen else _bare_list(text, known, identity)
             if not rows:
                 raise HeaderError(
                     f"has no column {identity!r}; its columns may be {', '.join(known)}. Add a "
@@ -109,6 +109,8 @@ def read_csv_members(
             rows = [
                 row for row in _rows(text, delimiter) if row.line > header.line and _has_data(row)
             ]
+            if len(header.cells) == 1 and header.line > 1:  # it may be a name in a bare list
+                warn(f"{path.name}: line {header.line} is the header, and those above are skipped")
         where = f"{path.name}, line {header.line}"
         places = places_of_keys(header.cells, [row.cells for row in rows], known, chosen, option)
     except csv.Error as error:
@@ -168,7 +170,7 @@ def _has_data(row: _Row) -> bool:
     return bool(filled) and not row.cells[0].startswith(_FENCE) and not is_rule
 
 
-def _bare_list(text: str, key: Key, identity: str) -> list[_Row]:
+def _bare_list(text: str, known: Mapping[str, Key], identity: str) -> list[_Row]:
     """The names of a file without a header: one on each line, or symbols on a single line. Returns
     none for a file that may be anything else."""
     rows = [row for row in _rows(text, ",") if _has_data(row)]
@@ -179,7 +181,8 @@ def _bare_list(text: str, key: Key, identity: str) -> list[_Row]:
     first, *others = (row.cells[0] for row in rows[:2])
     # An unknown heading above symbols or accounts differs from them by its small letters.
     is_heading = identity != "team" and not first.isupper() and all(map(str.isupper, others))
-    return [] if is_heading or not _is_valid(key, first) else rows
+    is_heading |= not first.isupper() and spelled(first) in known
+    return [] if is_heading or not _is_valid(known[identity], first) else rows
 
 
 def _is_valid(key: Key, cell: str) -> bool:
@@ -308,7 +311,7 @@ def _check_for_total(members: list[Member], identity: str) -> None:
     """Refuse a last line of sums, which would become an account with everybody's cash. A name in
     capitals may be a real one, and counts as a sum only if one of its numbers is."""
     *others, (place, last) = members
-    name = last.get(identity, "")
+    name = last.get(identity) or last.get("account", "")
     if not others or name.casefold().rstrip(":") not in _TOTALS:
         return
 

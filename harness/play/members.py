@@ -7,11 +7,14 @@ import contextlib
 import csv
 import ssl
 from collections.abc import Collection, Iterable
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 
 from cluster.server.tls import reason
+from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config
+from exchange.config.keys import LABEL, ConfigError
 from exchange.config.text_file import read_text_file
 from exchange.http_client import CONNECT_ERRORS, get_json
 from exchange.new_folder import PASSWORDS
@@ -38,6 +41,13 @@ class Wishes(NamedTuple):
     taker: str = ""
     passwords: Path | None = None
     certificate: Path | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _PasswordRow:
+    protocol: Annotated[str, LABEL] = ""
+    name: Annotated[str, LABEL] = ""
+    password: Annotated[str, LABEL] = ""
 
 
 class _Candidate(NamedTuple):
@@ -177,7 +187,13 @@ def _read_passwords(config: Config, wishes: Wishes) -> dict[str, str]:
     if not path or not (wishes.passwords or path.exists()):
         return {}
     rows = csv.reader(read_text_file(path, _PASSWORDS_EXAMPLE).splitlines())
-    return {row[1]: row[2] for row in rows if len(row) == 3 and row[0].lower() == wishes.entry}
+    found = {row[1]: row[2] for row in rows if len(row) == 3 and row[0].lower() == wishes.entry}
+    if not found:  # a spreadsheet may have saved it with other delimiters or columns
+        with contextlib.suppress(ConfigError):  # the logon reports a missing password
+            lines = [line for _, line in read_csv_members(path, _PasswordRow, "password")]
+            own = (line for line in lines if line.get("protocol", "").lower() == wishes.entry)
+            found = {line.get("name", ""): line.get("password", "") for line in own}
+    return found
 
 
 def gateway_tls(config: Config, entry: str, certificate: Path | None) -> ssl.SSLContext | None:

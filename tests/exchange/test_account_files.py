@@ -45,6 +45,7 @@ def test_a_position_has_the_shares_and_the_cost_of_its_line(
     [
         (f"{HEADER}ACC1,AAPL,100,", "line 2.price: is missing"),
         ("account,symbol,price\nACC1,AAPL,10", "line 2.quantity: is missing"),
+        (f"{HEADER}ACC1,AAPL,1,10\nTotal,,1,10", "looks like a line of sums"),
         (HEADER, "has a header but no rows"),
         (f"{HEADER}ACC1,AAPL,1.5,10", "is not a whole number"),
         (f"{HEADER}ACC1,AAPL,999999999999,999", "the shares cost more than"),

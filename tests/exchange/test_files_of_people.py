@@ -25,6 +25,7 @@ from exchange.config.risk import ledger_command, margin_commands
 from exchange.config.text_file import first_line
 from exchange.config.warnings import exchange_warnings
 from exchange.new_folder import write_exchange_folder
+from harness.play.members import Wishes, _read_passwords
 
 CLIENTS = {
     "fix_sessions": [{"comp_id": "C", "account": "A"}],
@@ -245,6 +246,14 @@ def test_a_list_of_an_index_gives_sectors(tmp_path):
 def test_a_password_is_the_first_line_in_any_encoding(encoding, end):
     start, line_feed, _ = f"open sesame{end}".encode(encoding).partition(b"\n")
     assert first_line(start + line_feed) == "open sesame"
+
+
+@pytest.mark.parametrize(
+    "text", ["FIX,C1,007\nOUCH,O1,x", "Desk;Name;Protocol;Password\nA;C1;FIX;007\nB;O1;OUCH;x"]
+)
+def test_a_play_finds_its_passwords_however_they_are_saved(tmp_path, text):
+    (tmp_path / "p.csv").write_text(text)
+    assert _read_passwords(parse({}), Wishes("fix", passwords=tmp_path / "p.csv")) == {"C1": "007"}
 
 
 def test_a_password_from_a_file_of_windows_is_hashed():

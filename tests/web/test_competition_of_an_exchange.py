@@ -45,10 +45,11 @@ def test_accounts_are_named_after_their_teams():
         ("team\nBulls\nbulls", "line 3.team: 'bulls' appears twice"),
         ("team,account\nBulls,T1\nBears,t1", "line 3.account: 't1' appears twice"),
         ("team,account\nBulls,=1", "'=1' is not 1..12 letters"),
+        ("account\nT1\nT2", "has no column 'team'"),
         ("team,account\n,T1", "line 2.team: is missing"),
         ("team\n" + "\n".join(map(str, range(2_001))), "has 2,001 teams; at most 2,000"),
     ],
-    ids=["team", "account", "formula", "missing", "too many"],
+    ids=["team", "account", "formula", "no column", "missing", "too many"],
 )
 def test_a_wrong_list_of_teams_is_refused(tmp_path, text, said):
     (tmp_path / "teams.csv").write_text(text)
@@ -197,3 +198,5 @@ async def test_the_page_shows_a_team_its_rank(tmp_path):
             await browser.expect(page.locator(".summary")).to_contain_text(
                 "rank 1 of 4. Final as of"
             )
+            await page.set_viewport_size({"width": 390, "height": 800})
+            assert await browser.overflowing(page) == []
