@@ -264,7 +264,8 @@ class _Run:
                 hub.set_delay(f"message {number} of the feed is missing")
             elif min(self._silent_s(), now_s - self._polled_s) > self._silent_after_s:
                 hub.set_delay("the feed is silent and the exchange does not answer")
-            elif self._cluster.is_level:  # the lines alone may be those of a restored exchange
+            # The lines and the gap may be those of a restored exchange.
+            elif self._cluster.is_level and moved_s == now_s:
                 hub.set_delay("")
             await asyncio.sleep(POLL_S)
 

@@ -215,6 +215,21 @@ async def test_a_silent_exchange_is_reported_and_so_is_its_return(tmp_path):
         await client.hears("35=B|148=Market data is current again")
 
 
+async def test_a_delay_does_not_end_at_a_missing_message(tmp_path, monkeypatch):
+    monkeypatch.setattr(follower, "GAP_S", 60)
+    async with a_gateway(tmp_path) as gateway:
+        lab, client = gateway.lab, await gateway.subscribe()
+        run = gateway.acceptor.application._run
+        lab.cluster.is_level, lab.cluster.wrong_answer = False, "no answer"
+        run.hub.set_delay("a test")
+        run.receiver.announce(lab.position + 1)
+        lab.cluster.is_level, asked = True, len(lab.cluster.asked)
+        await until(lambda: len(lab.cluster.asked) > asked + 10, "the gateway has polled again")
+        assert run.hub.delay
+        lab.publish(10)
+        await client.hears("35=B|148=Market data is current again")
+
+
 @pytest.mark.parametrize("cause", ["deleted", "restored", "inconsistent"])
 async def test_a_feed_that_cannot_continue_ends_all_sessions(tmp_path, cause):
     async with a_gateway(tmp_path) as gateway:
