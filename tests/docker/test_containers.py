@@ -23,6 +23,7 @@ from exchange.http_client import get_json, is_ready, leader_of, node_statuses
 from exchange.journals import read_journals
 from exchange.new_folder import SAMPLE_PRICES
 from harness.deadlines import scaled
+from harness.fix_subscriber import FixSubscriber, subscription
 from harness.local import LocalExchangeError, wait_for
 from harness.report import settle
 from harness.trading.ledger import first_answer_after
@@ -227,6 +228,19 @@ def test_every_container_becomes_healthy(containers: Containers) -> None:
         return {containers.health(service) for service in SERVICES} == {"healthy"}
 
     asyncio.run(wait_for(all_healthy, "every container is healthy", 60.0, poll_s=0.5))
+
+
+def test_the_host_subscribes_to_market_data_over_fix(containers: Containers) -> None:
+    async def subscribe() -> None:
+        await wait_for(lambda: is_ready(Address("127.0.0.1", 9204)), "the gateway is ready", 60.0)
+        client = FixSubscriber("MD1")
+        await client.log_on(Address("127.0.0.1", 9003))
+        client.send(subscription("a", ["AAPL"]))
+        await client.hears("35=W|262=a|55=AAPL")
+        client.close()
+        assert client.problems == []
+
+    asyncio.run(subscribe())
 
 
 def test_trading_goes_on_while_the_leader_is_killed_paused_and_cut_off(
