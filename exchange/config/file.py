@@ -207,6 +207,8 @@ LISTS: dict[str, tuple[type[Any], str]] = {
 """Arrays of tables, and the key that identifies each member."""
 CSV_LISTS = {"instruments": "instrument_columns", "accounts": "account_columns"}
 """The lists that may name a CSV file instead, and the keys that choose its columns."""
+SAMPLE_CLIENTS = ("fix_sessions", "ouch_users")
+"""The lists that have sample members unless the file has tables for them, or `NAME = []`."""
 LISTENER_KEYS: Final = ("certificate", "key", "client_authority")
 """The keys that follow each prefix of LISTENERS, in the order of the fields of ListenerTls."""
 _TOP_LEVEL: Final = (*keys_of(Config), *TABLES, *LISTS)
@@ -366,7 +368,7 @@ def _read_list(
     section, identity = LISTS[name]
     items = document[name]
     example = f'{identity} = "..."'
-    if items and isinstance(items, list):
+    if isinstance(items, list) and (items or name in SAMPLE_CLIENTS):
         tables = [(f"{name}[{position}]", item) for position, item in enumerate(items, 1)]
     elif items and isinstance(items, str) and "\0" not in items and name in CSV_LISTS:
         key = CSV_LISTS[name]
@@ -429,11 +431,14 @@ def _check_clients(config: Config) -> None:
     """Each client has a unique name, and its account, gateway and copied sessions exist."""
     accounts, sessions = config.by_name("accounts"), config.sessions
     named: dict[str, str] = {}
-    for clients in ("fix_sessions", "ouch_users"):
+    for clients in SAMPLE_CLIENTS:
         for name, client in config.by_name(clients).items():
             where = f"{clients}.{name}"
             if client.account not in accounts:
                 problem = f"{client.account!r} is not one of [[accounts]]"
+                if getattr(config, clients) is getattr(Config(), clients):
+                    problem += f"; {name} is a sample, because the file has no [[{clients}]]"
+                    raise ConfigError(clients, problem, f"{clients} = [] above the first table")
                 raise ConfigError(f"{where}.account", problem, min(accounts))
             # User names are compared without regard to case.
             if (first := named.setdefault(name.upper(), where)) != where:
@@ -506,12 +511,13 @@ def _check_reference_data(config: Config) -> None:
     """The state machine of a new cluster asserts that its first command is valid, and a log cannot
     be corrected, so invalid reference data is refused here."""
     per_gateway = Counter(session.gateway for session in config.fix_sessions)
+    busiest = max(per_gateway.values(), default=0)
     copied = {name for each in config.drop_copy_sessions for name in config.copied_by(each)}
     another = "a second exchange for the rest"
     for name, count, scope, most, remedy in (
         ("instruments", len(config.instruments), "", HIGHEST_STOCK_LOCATE, another),
         ("accounts", len(config.accounts), "", ACCOUNTS_MAX, "an account for each member"),
-        ("fix_sessions", max(per_gateway.values()), " of one gateway", MAX_OWNERS, "gateway = 2"),
+        ("fix_sessions", busiest, " of one gateway", MAX_OWNERS, "gateway = 2"),
         ("ouch_users", len(config.ouch_users), "", MAX_OWNERS, another),
         ("drop_copy_sessions", len(copied), " sessions to copy", MAX_OWNERS, '["CLIENT1"]'),
     ):

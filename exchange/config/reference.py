@@ -10,7 +10,7 @@ import tomllib
 from typing import Any, Final
 
 from exchange.config import keys
-from exchange.config.file import CSV_LISTS, LISTS, TABLES, Config
+from exchange.config.file import CSV_LISTS, LISTS, SAMPLE_CLIENTS, TABLES, Config
 from exchange.config.keys import Key, Kind, keys_of
 
 _HEADER: Final = """\
@@ -49,6 +49,9 @@ def part_on(name: str, seen: dict[str, str] | None = None) -> str:
         if name in CSV_LISTS:
             note += " They can also be in a CSV file with these keys as columns: "
             note += f'`{name} = "{name}.csv"` above the first table.'
+        if name in SAMPLE_CLIENTS:
+            note += " A file without them has the nine sample clients, unless it says "
+            note += f"`{name} = []` above the first table."
         paragraphs.append(_wrapped(note))
     known, texts = keys_of(section), _texts(section)
     entries: list[str] = []

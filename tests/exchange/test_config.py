@@ -76,6 +76,8 @@ MISTAKES = [
     ("[marketdata]\nfeed_session = 'much too long'", ["feed_session", "1..10 ASCII letters"]),
     ('instruments = "\\u0000"', ["instruments", "not a list of tables", "instruments.csv"]),
     ("instruments = []", ["instruments", "not a list of tables"]),
+    ("[[accounts]]\naccount = 'A'", ["CLIENT1 is a sample", "fix_sessions = []"]),
+    ("fix_sessions = []\n[[accounts]]\naccount = 'A'", ["OUCH1 is a sample", "ouch_users = []"]),
     ("[[instruments]]\nlot_size = 1", ["instruments[1].symbol", "is missing"]),
     ("[[instruments]]\nsymbol = 'TOOLONGNAME'", ["instruments[1].symbol", "1..8"]),
     ("[[instruments]]\nsymbol = 'A'\ntick_size = 0.01", ["instruments[1].tick_size", "as text"]),
@@ -153,6 +155,11 @@ def test_every_key_is_on_the_page_with_a_default_that_is_read_again(table: str) 
     text = "".join(f"{name}{default}\n" for name, default in written if default)
     if table not in LISTS:
         assert parse_text(f"[{table}]\n{text}" if table else text) == Config()
+
+
+def test_an_exchange_may_have_no_fix_sessions_and_no_ouch_users() -> None:
+    assert parse_text("fix_sessions = []").sessions.keys() == {f"OUCH{n}" for n in range(1, 10)}
+    assert parse_text("fix_sessions = []\nouch_users = []").sessions == {}
 
 
 def test_the_addresses_of_the_contract_are_the_defaults() -> None:
