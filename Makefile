@@ -48,7 +48,7 @@ LOCK := uv pip compile --quiet --no-config --universal --python-version 3.11 --g
   --custom-compile-command "make lock"
 
 .DEFAULT_GOAL := help
-.PHONY: help install compiled .compiler .project .dependencies wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-backups test-money fuzz test-browser check bench bench-report bench-smoke bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
+.PHONY: help install compiled .compiler .project .dependencies wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-backups test-guides test-money fuzz test-browser check bench bench-report bench-smoke bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
 
 help:  ## list the targets
 	@awk -F':[^#]*## +' '/^[a-z-]+:[^#]*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -79,6 +79,10 @@ $(VENV)/.test: $(SOURCES) | $(BIN)/python
 
 $(VENV)/.dev: $(SOURCES) | $(BIN)/python
 	$(INSTALL) '.[test,dev]'
+	@touch $(VENV)/.runtime $(VENV)/.test $@
+
+$(VENV)/.guides: $(SOURCES) | $(BIN)/python
+	$(INSTALL) '.[test,guides]'
 	@touch $(VENV)/.runtime $(VENV)/.test $@
 
 $(VENV)/.browser: $(SOURCES) | $(BIN)/python
@@ -159,6 +163,9 @@ test-views: $(VENV)/.test  ## every view against the nodes, for longer (ROUNDS=2
 
 test-backups: $(VENV)/.test  ## backups under load, and every view of each (BACKUPS=20, SEED=1)
 	VIEWS_BACKUPS=$(BACKUPS) VIEWS_SEED=$(SEED) $(PYTEST) -s tests/views/test_restored_views.py $(ARGS)
+
+test-guides: $(VENV)/.guides  ## the commands of the guides, also the installation with pipx and uv
+	GUIDES_INSTALL=1 $(PYTEST) tests/guides $(ARGS)
 
 test-money: $(VENV)/.test  ## the search for free money: 100 seeds of 5,000 commands (SEED=1)
 	PYTHONPATH=. $(BIN)/python tests/money/free_money.py $(or $(ARGS),$(SEED) 100)

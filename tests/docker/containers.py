@@ -40,32 +40,32 @@ class Containers:
     """One run of docker-compose.yml under a project name of its own."""
 
     def __init__(self, project: str) -> None:
-        self._compose = [*compose_command(), "-p", project]
+        self.compose = [*compose_command(), "-p", project]
         self._project = project
 
     def up(self) -> None:
         """Build the image and start every service."""
-        run(*self._compose, "build", timeout_s=600.0)
-        run(*self._compose, "up", "-d", timeout_s=120.0)
+        run(*self.compose, "build", timeout_s=600.0)
+        run(*self.compose, "up", "-d", timeout_s=120.0)
 
     def start_traders(self) -> None:
         """Add the profile `traders`. All later commands include it."""
-        self._compose += ["--profile", "traders"]
-        run(*self._compose, "up", "-d", timeout_s=120.0)
+        self.compose += ["--profile", "traders"]
+        run(*self.compose, "up", "-d", timeout_s=120.0)
 
     def down(self) -> None:
         """Remove containers, network and volumes."""
-        run(*self._compose, "down", "-v", "--remove-orphans", timeout_s=120.0)
+        run(*self.compose, "--profile", "traders", "down", "-v", "--remove-orphans", timeout_s=120.0)
 
     def logs(self) -> str:
         """What every container wrote."""
-        return run(*self._compose, "logs", "--no-color", "--tail", "30")
+        return run(*self.compose, "logs", "--no-color", "--tail", "30")
 
     def container(self, service: str) -> str:
         """Id of a service's container, running or not."""
-        found = run(*self._compose, "ps", "-q", service).split()
+        found = run(*self.compose, "ps", "-q", service).split()
         if not found:
-            found = run(*self._compose, "ps", "-a", "-q", service).split()
+            found = run(*self.compose, "ps", "-a", "-q", service).split()
         return found[0]
 
     @property
@@ -104,7 +104,7 @@ class Containers:
 
     def stop(self, *services: str) -> None:
         """SIGTERM, and wait."""
-        run(*self._compose, "stop", *services, timeout_s=120.0)
+        run(*self.compose, "stop", *services, timeout_s=120.0)
 
     def copy_data(self, service: str, target: Path) -> None:
         """Copy what is below /data in a (stopped) container."""

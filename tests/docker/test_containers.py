@@ -8,13 +8,14 @@ import socket
 import time
 from bisect import bisect_left
 from collections.abc import Iterator
-from contextlib import aclosing
+from contextlib import aclosing, closing
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import pytest
 from containers import NODES, Containers, CutOff, Killed, Paused, engine_is_there, run
+from guide_reader import GUIDES, ROOT, Reader
 
 from cluster import admin
 from cluster.admin import Unreachable
@@ -273,3 +274,13 @@ def test_trading_goes_on_while_the_leader_is_killed_paused_and_cut_off(
 
 def test_the_image_shows_its_help() -> None:
     assert "Exit codes" in run("docker", "run", "--rm", "replicated-exchange", "--help")
+
+
+def test_the_guide(containers: Containers, request: pytest.FixtureRequest) -> None:
+    """It comes last, because it adds traders and removes the containers."""
+    reader = Reader(ROOT, rewrites=request.config.getoption("--rewrite"), timeout_s=300.0)
+    compose = " ".join(containers.compose)
+    # Without -T, docker-compose 1.29 demands a terminal.
+    reader.replacements = {"docker compose exec": f"{compose} exec -T", "docker compose": compose}
+    with closing(reader):
+        reader.follow(GUIDES / "containers.md")

@@ -1,0 +1,96 @@
+"""The commands of the guides print what the guides show."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from guide_reader import GUIDES, ROOT, Reader, Terminal
+
+from harness.machines import NoMachines, machines
+
+pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("guides")]
+
+
+@pytest.fixture
+def network():
+    """Namespaces in which the default ports are free. This thread is in one of them."""
+    with contextlib.ExitStack() as stack:
+        try:
+            made = stack.enter_context(machines())
+        except NoMachines as error:
+            pytest.skip(f"{error}; `unshare --map-root-user make test-guides` needs no root")
+        yield made
+
+
+@pytest.fixture
+def reader(network, tmp_path, request):
+    """A reader in a folder that has the parts of a checkout which the guides use."""
+    (tmp_path / "examples").symlink_to(ROOT / "examples")
+    (tmp_path / ".venv").symlink_to(sys.prefix)
+    with contextlib.closing(
+        Reader(tmp_path, rewrites=request.config.getoption("--rewrite"))
+    ) as one:
+        yield one
+
+
+def test_first_trade_and_the_guides_that_continue_it(reader):
+    for name in ("first-trade.md", "backup.md", "bot.md", "backtest.md"):
+        reader.follow(GUIDES / name)
+
+
+def test_fix_engine(reader):
+    reader.follow(GUIDES / "fix-engine.md")
+
+
+def test_own_market(reader):
+    reader.follow(GUIDES / "own-market.md")
+
+
+SCP = """#!/bin/sh
+# Takes the place of scp: the home folder of each machine is beside this file's folder.
+exec cp -p $(echo "$@" | sed "s|\\([0-9.]*\\):|$(dirname "$0")/../\\1/|")
+"""
+
+
+def test_three_machines(network, reader, monkeypatch):
+    """Each terminal is named after a machine, and has that machine's network and own folder."""
+    scp = reader.folder / "bin" / "scp"
+    scp.parent.mkdir()
+    scp.write_text(SCP)
+    scp.chmod(0o755)
+    reader.environment["PATH"] = f"{scp.parent}:{reader.environment['PATH']}"
+    homes = {machine: Path(reader.folder, network.host(machine)) for machine in network.nodes}
+    for home in homes.values():
+        home.mkdir()
+
+    def open_terminal(name):
+        return Terminal(homes[int(name)], reader.environment, network.line(int(name), []))
+
+    monkeypatch.setattr(reader, "open_terminal", open_terminal)
+    reader.follow(GUIDES / "three-machines.md")
+
+
+@pytest.mark.skipif("GUIDES_INSTALL" not in os.environ, reason="takes minutes: make test-guides")
+def test_installation(tmp_path, request):
+    """pipx and uv install the last commit, into folders of this test."""
+    checkout, commands = tmp_path / "exchange", tmp_path / "bin"
+    subprocess.run(["git", "clone", "--quiet", ROOT, checkout], check=True)
+    commands.mkdir()
+    for tool in ("pipx", "uv"):
+        (commands / tool).symlink_to(Path(sys.executable).with_name(tool))
+    reader = Reader(checkout, rewrites=request.config.getoption("--rewrite"), timeout_s=600)
+    reader.environment |= {
+        "PATH": f"{commands}:{os.defpath}",
+        "PIPX_HOME": str(tmp_path / "pipx"),
+        "PIPX_MAN_DIR": str(tmp_path / "man"),
+        "PIPX_BIN_DIR": str(commands),
+        "UV_TOOL_DIR": str(tmp_path / "uv"),
+        "UV_TOOL_BIN_DIR": str(commands),
+    }
+    with contextlib.closing(reader):
+        reader.follow(GUIDES / "install.md")
