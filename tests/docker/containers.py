@@ -55,7 +55,9 @@ class Containers:
 
     def down(self) -> None:
         """Remove containers, network and volumes."""
-        run(*self.compose, "--profile", "traders", "down", "-v", "--remove-orphans", timeout_s=120.0)
+        run(
+            *self.compose, "--profile", "traders", "down", "-v", "--remove-orphans", timeout_s=120.0
+        )
 
     def logs(self) -> str:
         """What every container wrote."""
