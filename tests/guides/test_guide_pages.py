@@ -78,3 +78,10 @@ def test_a_test_follows_each_guide(page):
     tests = [*ROOT.glob("tests/guides/test_*.py"), *ROOT.glob("tests/docker/test_*.py")]
     assert steps_of(page)
     assert any(re.search(f'"{page.name}"', test.read_text()) for test in tests)
+
+
+def test_the_example_of_the_state_machine_prints_what_its_page_shows(capsys):
+    page = (ROOT / "docs" / "state-machine.md").read_text()
+    program, shown = re.findall(r"^```\w*\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)[:2]
+    exec(program, {})  # noqa: S102
+    assert capsys.readouterr().out == shown
