@@ -23,7 +23,7 @@ def network():
         try:
             made = stack.enter_context(machines())
         except NoMachines as error:
-            pytest.skip(f"{error}; `unshare --map-root-user make test-guides` needs no root")
+            pytest.skip(f"{error}; tests/guides/README.md has a way without root")
         yield made
 
 
