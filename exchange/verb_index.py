@@ -52,6 +52,7 @@ _SYNONYMS: Final = {
     "fills executions": ("trades",),
     "book quotes depth prices feed": ("tape", "market status"),
     "bots agents simulator simulation": ("traders", "backtest"),
+    "scenario scenarios": ("traders", "backtest"),
     "leaderboard": ("accounts ranking",),
     "keys apikey api-key login": ("users add", "users key"),
     "limits": ("risk show", "risk set"),
@@ -61,6 +62,8 @@ _SYNONYMS: Final = {
     "web ui page": ("gateway web", "operations"),
     "ls": ("instruments list", "accounts list", "users list"),
 }
+_COMMON: Final = ("add", "list", "set", "show", "start")
+"""In another group these verbs mean something else."""
 _MOST_HINTS: Final = 4
 _Value = TypeVar("_Value")
 
@@ -95,7 +98,7 @@ def hint(root: click.Group, path: Sequence[str], typed: str) -> str:
     found = (
         _named(inside, word, f"{word}s", word.removesuffix("s"))
         or [verb for verb in synonyms if verb in verbs]
-        or _named(verbs, word)
+        or (_named(verbs, word) if not path or word not in _COMMON else [])
         or _named(inside, *difflib.get_close_matches(word, map(_last, inside), cutoff=0.7))
     )
     if not found:

@@ -127,6 +127,8 @@ def read_csv_members(
         raise ConfigError(str(path), "has a header but no rows", example)
     members = _members(path.name, rows, places, known, delimiter, warn)
     _check_for_total(members, identity)
+    if again := [row.line for row in rows if row.cells == header.cells]:
+        warn(f"{path.name}: line {again[0]} equals the header and counts as a row; remove a copy")
     for sentence in (*_column_notes(header.cells, places, rows), *tests, *left_out):
         warn(f"{path.name}: {sentence}")
     return members

@@ -61,7 +61,10 @@ def one_run(result: Result) -> list[str | Table]:
         title = f"the last {FILLS_SHOWN} of {len(result.fills):,} fills; --fills FILE writes all"
     return [
         Table.of_values(f"{clock(result.start)[:8]} to {clock(result.end)[:8]}", values),
-        *(f"rejected {count:,} times, first: {text}" for text, count in result.rejections.items()),
+        *(
+            f"{count:,} rejected, the first because: {text}"
+            for text, count in result.rejections.items()
+        ),
         "",
         Table("instruments", holdings),
         "",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from inspect import iscoroutinefunction
 from math import gcd
 from pathlib import Path
 from typing import Final
@@ -100,6 +101,11 @@ def backtest(
 def _check(strategy: Strategy, settings: Settings) -> None:
     if not isinstance(strategy, Strategy) or hasattr(strategy, "_desk"):
         raise ValueError("each backtest needs a new instance of a Strategy, such as MyStrategy()")
+    for name in dir(Strategy):
+        if name.startswith("on_") and iscoroutinefunction(getattr(strategy, name)):
+            raise ValueError(
+                f"{name} is async, and a backtest has no event loop: write `def {name}`"
+            )
     ranges = (
         ("depth", strategy.depth, 0, MOST_LEVELS),
         (
@@ -141,6 +147,11 @@ def _simulated(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, 
     market = _market(instruments, settings, START_NS)
     populate(market.floor, settings.seed, settings.pace, scenario)
     duration_ns = round((settings.minutes or _DEFAULT_MINUTES) * 60 * SECOND_NS)
+    if scenario and scenario[0].at_ns >= duration_ns:
+        first = f"{scenario[0].at_ns // SECOND_NS:,} s"
+        raise ValueError(
+            f"the scenario's first event is at {first}, after the end: give more minutes"
+        )
     return market, None, market.floor.now_ns, START_NS + duration_ns
 
 

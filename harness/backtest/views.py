@@ -118,7 +118,9 @@ def whole_shares(name: str, quantity: float) -> int:
     except (TypeError, ValueError):
         is_valid = False
     if isinstance(quantity, bool) or not is_valid:
-        raise ValueError(f"{name} is {quantity!r}: give a whole number of shares above 0")
+        raise ValueError(
+            f"{name} is {quantity!r}: give a whole number of shares above 0 and below 2**32"
+        )
     return int(quantity)
 
 

@@ -173,6 +173,8 @@ def register(cli: click.Group) -> None:
             with _users_code(f"{file} cannot be loaded"):
                 module = loading.run_file(file)
             strategy = loading.with_parameters(loading.strategy_class(module, class_name), values)
+            for name in loading.unknown_events(strategy):
+                say(f"warning: {name} is no event, so only a timer such as `every` can call it")
             if runs > 1:
                 seeds = range(settings.seed, settings.seed + runs)
                 rows = [display.run_row(_run(strategy, replace(settings, seed=n))) for n in seeds]

@@ -226,7 +226,14 @@ def set_limits(state: ExchangeState, command: Command) -> list[Event]:
 
 def set_status(state: ExchangeState, command: Command) -> list[Event]:
     _, scope, name, symbol, status = command
-    return put_status(state, checked_party(state, scope, name, symbol, status), int(status))
+    party, competition = checked_party(state, scope, name, symbol, status), state.competition
+    is_team = scope == Scope.ACCOUNT and not symbol and name in competition.teams
+    if is_team and competition.has_ended and status != Status.HALTED:
+        raise RefusedError(
+            f"round {competition.round} has ended, so {name} stays halted: change its status after "
+            "`exchange competition reset`"
+        )
+    return put_status(state, party, int(status))
 
 
 def checked_party(state: ExchangeState, scope: int, name: str, symbol: str, status: int) -> Party:

@@ -217,6 +217,15 @@ def test_result_strategy_and_ledger_agree_after_random_orders(seed, monkeypatch)
     assert sum(each.profit for each in result.holdings) == pytest.approx(result.profit)
 
 
+def test_an_async_event_is_refused():
+    class Awaiting(Strategy):
+        async def on_quote(self, quote):
+            pass
+
+    with pytest.raises(ValueError, match="write `def on_quote`"):
+        backtest(Awaiting())
+
+
 def test_a_text_plot_has_the_range_of_each_column():
     assert text_plot("t", [0, 0, 3, 1], 2, 0) == ["t", f"{3:12} ┤ ██", f"{0:12} ┤▄█▀"]
 
@@ -253,7 +262,7 @@ def test_parameters_seeds_and_prints_beside_json(tmp_path):
     path.write_text(
         "from harness.backtest import Strategy\n"
         "class Base(Strategy):\n    size = 1\n"
-        "class Mine(Base):\n"
+        "class Mine(Base):\n    on_tick = print\n"
         "    def on_start(self):\n"
         "        print('hello')\n"
         "        self.after(5, lambda: self.buy('T', self.size, 'market'))\n"
@@ -261,6 +270,7 @@ def test_parameters_seeds_and_prints_beside_json(tmp_path):
     words = "--symbols", "T=17.50", "--minutes", "0.5", "--set", "size=7", "--json"
     done = CliRunner().invoke(cli, ["backtest", str(path), *words, "--runs", "3"])
     facts = json.loads(done.stdout)
+    assert "warning: on_tick is no event" in done.stderr
     assert [(one["seed"], one["shares"]) for one in facts["runs"]] == [(1, 7), (2, 7), (3, 7)]
     assert facts["parameters"] == {"depth": 0, "size": 7}
     assert len({one["profit"] for one in facts["runs"]}) > 1
@@ -280,7 +290,7 @@ def test_a_failure_shows_only_the_lines_of_the_user(tmp_path):
     assert done.returncode == 1
     assert [line for line in lines if "File" in line] == [f'  File "{path}", line 4, in on_start']
     assert lines[-2:] == [
-        "ValueError: quantity is 0: give a whole number of shares above 0",
+        "ValueError: quantity is 0: give a whole number of shares above 0 and below 2**32",
         "exchange: the strategy has failed at 09:30:00.001",
     ]
 
@@ -297,6 +307,7 @@ def test_a_failure_shows_only_the_lines_of_the_user(tmp_path):
         ("--symbols AAPL=187,25", "write a list as AAPL=187.25,MSFT"),
         ("--from 10:00", "needs recorded flow"),
         ("--scenario nothing", "there is no such file"),
+        ("--scenario crash --minutes 0.1", "after the end: give more minutes"),
         ("--plot plot.gif", "must end in .png, .svg, .pdf"),
         (f"--fills {EXAMPLE}", "would overwrite"),
         ("--fills missing/fills.csv", "a folder that you can write to"),

@@ -45,6 +45,7 @@ def test_the_help_starts_with_the_verbs_of_the_first_hour():
         ("symbols", "`exchange instruments list` or `exchange instruments add`?"),
         ("down", "Press Ctrl-C where `exchange up` runs"),
         ("xyzzy", "`exchange --help` lists the commands."),
+        ("competition start", "`exchange competition --help` lists the commands."),
         ("fees xyzzy", "`exchange fees --help` lists the commands."),
         ("help hlat", "No such command 'hlat'."),
     ],

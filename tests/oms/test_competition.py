@@ -6,6 +6,7 @@ from __future__ import annotations
 import pytest
 from firm_lab import BUY, SECOND_NS, SELL, Firms, of_kind, refusal
 
+from oms.accounts.limits import Scope, Status
 from oms.accounts.statement import Statement
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind
@@ -187,6 +188,15 @@ def test_an_ended_round_stops_all_teams_and_a_kill_switch_outlasts_the_reset(con
     assert [contest.may_trade(f"web-T{n}") for n in (1, 2, 3, 4)] == [False, False, True, True]
     assert contest.holds("T4") == (7_000 * UNIT, ())
     assert "in round 2, not 1" in refusal(contest.do(Kind.CHANGE_ROUND, 1, True, *START))
+
+
+@pytest.mark.parametrize("status", [Status.ACTIVE, Status.REDUCING])
+def test_no_operator_lets_a_team_trade_between_two_rounds(contest, status):
+    command = Kind.SET_STATUS, int(Scope.ACCOUNT), "T1", "", int(status)
+    contest.do(Kind.CHANGE_ROUND, 1, False, *START)
+    assert "T1 stays halted" in refusal(contest.do(*command))
+    contest.reset()
+    assert not of_kind(contest.do(*command), "COMMAND_REFUSED")
 
 
 def test_only_the_last_rounds_are_kept(contest, monkeypatch):
