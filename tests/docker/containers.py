@@ -65,10 +65,9 @@ class Containers:
 
     def container(self, service: str) -> str:
         """Id of a service's container, running or not."""
-        found = run(*self.compose, "ps", "-q", service).split()
-        if not found:
-            found = run(*self.compose, "ps", "-a", "-q", service).split()
-        return found[0]
+        labels = f"project={self._project}", f"service={service}"
+        filters = [f"--filter=label=com.docker.compose.{label}" for label in labels]
+        return run("docker", "ps", "--all", "--quiet", *filters).split()[0]
 
     @property
     def network(self) -> str:
