@@ -181,6 +181,10 @@ test-browser: $(VENV)/.browser  ## both pages in Chromium; from then on also par
 trading-pictures: $(VENV)/.browser  ## take docs/images/trading-page*.png again, in the demo's market
 	$(BIN)/python tests/take_trading_pictures.py
 
+.PHONY: operations-picture
+operations-picture: $(VENV)/.browser  ## take the manual's picture of the operations page: 5 minutes
+	$(BIN)/python tests/take_operations_picture.py
+
 check: $(VENV)/.dev  ## ruff, mypy --strict, warnings of cc, the layer rules: seconds
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .

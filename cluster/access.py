@@ -28,7 +28,7 @@ tuples, because a request may be unhashable."""
 _FOR_ROLES: Final = ("commits", "cpu", "mark")
 """Queries for nodes and for every role, like those of the service. All others change something or
 reveal operators' actions, and need the operator role."""
-_FOR_THE_PAGE: Final = ("audit",)
+_FOR_THE_PAGE: Final = ("audit", "timings")
 """Queries that the operations page may ask, too, like the service's queries for operators."""
 
 
@@ -43,8 +43,8 @@ class Role(StrEnum):
     """A web gateway. It checks the logins of users with an account, enters orders for their web
     sessions, and receives the events of their accounts."""
     PAGE = "page"
-    """An operations page. It checks the logins of users without an account, and gives a few kinds
-    of commands in their names."""
+    """An operations page. It checks the logins of users without an account, reads the events of
+    orders and trades, and gives a few kinds of commands in the users' names."""
     OPERATOR = "operator"
     """Runs the market and the cluster, and receives all events except credentials."""
     NOBODY = "nobody"
@@ -121,6 +121,12 @@ def check_introduction(
             f"{refusal} events of session {owner}: exchange access grant {client_id} --role "
             f"{grant.role}, with --session for each of its sessions, allows it"
         )
+
+
+def is_search_of_page(grant: Grant, kinds: Iterable[int] | None, access: ServiceAccess) -> bool:
+    """Whether a reader is an operations page that names only the kinds which it may read of all
+    sessions."""
+    return grant.role == Role.PAGE and kinds is not None and access.page_kinds.issuperset(kinds)
 
 
 def _may_receive(role: str, named: frozenset[str], owner: str, access: ServiceAccess) -> bool:

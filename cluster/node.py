@@ -340,6 +340,7 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
     "status": lambda node: node.status(),
     "grants": lambda node: [(name, *grant) for name, grant in node.core.grants.items()],
     "audit": lambda node: node.core.replica.audit(),
+    "timings": lambda node: {name: each.counted[1] for name, each in node.core.timings.items()},
     "commits": lambda node: list(node.core.recent_commits),
     "cpu": lambda node: list(node.core.recent_cpu),
 }

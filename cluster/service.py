@@ -59,6 +59,8 @@ class ServiceAccess:
     """The kinds of events with owner "" that only operators and their page receive."""
     page_commands: ClassVar[frozenset[int]] = frozenset()
     """The kinds of operator commands that the page may give."""
+    page_kinds: ClassVar[frozenset[int]] = frozenset()
+    """The kinds of events that the page may read of all sessions, as a reader."""
     session_queries: ClassVar[frozenset[str]] = frozenset()
     """Those of Service.queries whose first value is a session. They need the right to its
     events."""

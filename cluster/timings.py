@@ -88,6 +88,11 @@ class Timings:
         return Histogram(buckets, until[-1], self.total_s)
 
 
+def percentile_us(counts: Sequence[int], percent: int) -> float:
+    """Return a percentile of the values that `counts` has, as in Timings.counted."""
+    return _percentile_us(list(accumulate(counts)), percent)
+
+
 def _percentile_us(until: list[int], percent: int) -> float:
     """Return the edge below which `percent` of the values lie; `until` has cumulative counts."""
     if not until[-1]:

@@ -10,7 +10,7 @@ from cluster import admin
 from cluster.errors import ClientRefused, Unreachable
 from cluster.reader import EventReader, Position
 from cluster.settings import Address
-from gateway.days import DAY_EVENTS, Today, find_day_starts, find_today
+from gateway.days import DAY_EVENTS, start_of_two_days
 from oms.events import Event
 from oms.state.replicated_configuration import ReplicatedConfiguration
 
@@ -41,9 +41,7 @@ async def read_events(
     try:
         end = (await days.extent()).end
         if two_days:
-            today = await _today(days)
-            start = (await find_day_starts(days, today)).get(today.day - 1)
-            after = None if start is None else Position(number=start - 1)
+            after = await _start_of_two_days(days)
         async for batch in reader(kinds=kinds).batches(after, end):
             for event_seq, event in batch.events:
                 on_event(event_seq, event)
@@ -51,8 +49,8 @@ async def read_events(
         raise Unreachable(f"the cluster refuses this tool: {error}") from error
 
 
-async def _today(reader: EventReader) -> Today:
+async def _start_of_two_days(reader: EventReader) -> Position | None:
     try:
-        return await find_today(reader)
+        return await start_of_two_days(reader)
     except ValueError as error:  # the certificate has no role
         raise Unreachable(f"the cluster refuses this tool: {error}") from error

@@ -27,6 +27,7 @@ from oms.trading.account_facts import (
     accounts_page,
     balances_of,
     deliveries_page,
+    found_accounts,
     instruments_page,
     near_limits,
     positions_page,
@@ -77,6 +78,7 @@ class ExchangeService(Service):
     operator_queries = {
         "accounts": accounts_page,
         "account": account_facts,
+        "found_accounts": found_accounts,
         "balances": balances_of,
         "deliveries": deliveries_page,
         "instruments": instruments_page,

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from cluster.access import Role
 from cluster.service import Event, ServiceAccess
+from gateway.records import trade_history
+from gateway.records.rows import STEPS
 from oms.events import EventKind, UsersReported
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.operators.declaration import Sender
@@ -30,6 +32,7 @@ class UserAccess(ServiceAccess):
             EventKind.USERS_REPORTED,
         }
     )
+    page_kinds = frozenset({*STEPS, *trade_history.KINDS})
     session_queries = frozenset({"entry_status", "firm", "ranking"})
     page_commands = frozenset(k for k, each in DECLARED.items() if Sender.PAGE in each.senders)
 

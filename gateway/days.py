@@ -65,6 +65,14 @@ async def find_day_starts(reader: EventReader, today: Today) -> dict[int, int]:
     return starts
 
 
+async def start_of_two_days(reader: EventReader) -> Position | None:
+    """Return the position before the previous trading day; None if that is before the oldest event
+    that the nodes keep. Raises as EventReader.ask."""
+    today = await find_today(reader)
+    start = (await find_day_starts(reader, today)).get(today.day - 1)
+    return None if start is None else Position(number=start - 1)
+
+
 async def _starts_between(reader: EventReader, before: int, last: int) -> list[int]:
     return [
         event_seq

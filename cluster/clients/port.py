@@ -25,6 +25,7 @@ from cluster.access import (
     check_query,
     check_submission,
     grant_of,
+    is_search_of_page,
     names_in,
 )
 from cluster.clients.event_stream import EventStream, Subscriptions, past_events
@@ -509,6 +510,10 @@ class ClientConnection(TcpConnection):
         """Raise Denied unless this connection may read these events under this name."""
         public = self._host.service.public_categories
         is_public = request.categories is not None and public.issuperset(request.categories)
+        if self.names is not None and self._port.has_roles:
+            grant = grant_of(self._host.grants, self.names, request.name)
+            if is_search_of_page(grant, request.kinds, self._host.service.access):
+                return
         self._check_sessions(request.name, () if is_public else request.owners)
 
     def _is_admitted(self, request: Hello | Read) -> bool:

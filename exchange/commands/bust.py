@@ -14,27 +14,12 @@ from exchange.commands.options import Failed, acting_verb, cli
 from exchange.config.file import Config
 from exchange.node_queries import read_events
 from exchange.output import LONGEST_LIST, first_lines, report
-from gateway.records.trade_history import KINDS, TradeHistory
+from gateway.records.trade_history import KINDS, WHY_NOT, TradeHistory
 from oms.commands import BustTrade, Command, CommandKind
 from oms.events import BookingReason, BustRefusal, BustRefused, EventKind, TradeBusted
 from oms.events.table import decode
 from oms.operators.settings import money_text
 from oms.price import format_price
-
-_WHY_NOT: dict[int, str] = {
-    BustRefusal.UNKNOWN_TRADE: (
-        "is unknown: it does not exist or is older than the previous trading day"
-    ),
-    BustRefusal.BUSTED_ALREADY: "is already busted",
-    BustRefusal.RIGHTS_EXERCISED: (
-        "cannot be busted: the buyer has since exercised rights to which it has led. Settle it "
-        "with `exchange accounts transfer`"
-    ),
-    BustRefusal.FRACTION_UNKNOWN: (
-        "cannot be busted: a split by an earlier release has made a fraction of its shares, and "
-        "kept no record of the cash. Settle it with `exchange accounts transfer`"
-    ),
-}
 
 
 def _match_numbers(text: str) -> range:
@@ -46,7 +31,7 @@ def _match_numbers(text: str) -> range:
             return found
     raise click.BadParameter(
         f"{text!r} is not a match number, such as 4711, or a range, such as 4711-4720: FIX has it "
-        "in TrdMatchID(880), OUCH and ITCH in Match Number"
+        "in TrdMatchID(880), OUCH and ITCH in Match Number. `exchange trades` lists them"
     )
 
 
@@ -69,9 +54,9 @@ def bust(config: Config, trades: tuple[range, ...]) -> None:
         (each.match_number, each.refusal) for each in events if isinstance(each, BustRefused)
     ]
     refused += [(number, BustRefusal.UNKNOWN_TRADE) for number in unknown]
-    causes = [f"trade {number} {_WHY_NOT[why]}" for number, why in refused[:LONGEST_LIST]]
+    causes = [f"trade {number} {WHY_NOT[why]}" for number, why in refused[:LONGEST_LIST]]
     if not busted:
-        none = f"none of these trades can be busted: each {_WHY_NOT[BustRefusal.UNKNOWN_TRADE]}"
+        none = f"none of these trades can be busted: each {WHY_NOT[BustRefusal.UNKNOWN_TRADE]}"
         raise Failed("; ".join(causes) or none)
     rows = [
         {name: getattr(trade, name) for name in ("match_number", "symbol", "quantity")}

@@ -24,7 +24,7 @@ from exchange.outage import OUTAGE_S, CallsAfterOutage
 from exchange.trading_day import TradingDays
 from gateway.fix.session_layer.schedule import SessionSchedule
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.operations.settings import OperationsSettings
+from gateway.operations.settings import OperationsSettings, Watched
 from gateway.ouch.settings import OuchGatewaySettings
 from gateway.web.settings import WebGatewaySettings
 from marketdata.settings import FeedSettings, LineSettings, MarketDataSettings
@@ -263,11 +263,22 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
 def operations_settings(config: Config, number: int) -> OperationsSettings:
     """Settings of one operations page. Raises ConfigError for one that is not configured."""
     process = config.process(kinds.OPERATIONS, number)
-    others = (kinds.NODE, kinds.MARKET_DATA, kinds.OPERATIONS)
+    watched = (
+        Watched(
+            name=each.name,
+            title=each.kind.title,
+            task=each.kind.task,
+            http=each.http,
+            takes_orders=each.kind.takes_orders,
+            has_sessions=each.kind.takes_orders or bool(each.kind.clients),
+        )
+        for each in config.processes()
+        if each.kind not in (kinds.NODE, kinds.OPERATIONS)
+    )
     return OperationsSettings(
         bind=config.bind("operations", number),
         nodes=node_addresses(config),
-        gateways={each.name: each.http for each in config.processes() if each.kind not in others},
+        processes=tuple(watched),
         marketdata=config.addresses.marketdata_http,
         token_key=config.data_dir / "operations-logins.key",
         http_names=http_names(config),

@@ -258,10 +258,15 @@ class Actions:
             raise ApiError(Code.NOT_FOUND, detail)
 
     async def give(
-        self, call: Call, command: Command, done: Callable[[list[Event]], str]
+        self,
+        call: Call,
+        command: Command,
+        done: Callable[[list[Event]], str],
+        check: Callable[[list[Event]], None] = lambda events: None,
     ) -> Outcome:
         """Give a command in the name of the caller, with the reason in the request. `done` makes
-        the sentence for a command that is carried out. Raises ApiError for a refusal."""
+        the sentence for a command that is carried out. Raises ApiError for a refusal; `check` sees
+        the events first, and may raise a more specific one."""
         operator, reason = call.identity.user.name, call.body.reason.strip()
         try:
             events = await admin.submit_operator_command(
@@ -276,11 +281,12 @@ class Actions:
         except admin.Unreachable as error:
             raise ApiError(Code.EXCHANGE_AWAY, f"nothing was done: {error}") from error
         except admin.NoQuorum as error:
-            detail = f"{error}. The command may still take effect: look at what operators did"
+            detail = f"{error}. The command may still take effect: look at the audit trail"
             raise ApiError(Code.EXCHANGE_AWAY, detail) from error
         finally:
             self._overview.on_command()
         events = answer_to(command, operator, reason, events)
+        check(events)
         result = result_of(events)
         if result.problem:
             raise ApiError(Code.COMMAND_REFUSED, result.problem)

@@ -1,4 +1,4 @@
-"""Accounts, positions, limits, statuses and instruments over HTTP, to be read only.
+"""Accounts, sessions, positions, limits, statuses and instruments over HTTP, to be read only.
 
 The answers have the keys and units of `--json` of the verbs. Long lists come in pages: `first` is
 the number of rows to skip, and `total` in the answer says how many there are.
@@ -6,6 +6,7 @@ the number of rows to skip, and `total` in the answer says how many there are.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct
@@ -24,22 +25,34 @@ class PageQuery(Struct, forbid_unknown_fields=True):
     first: Annotated[int, Meta(ge=0, le=1_000_000_000)] = 0
 
 
+class AccountsQuery(PageQuery):
+    """With `find`, pages have 100 accounts, of those whose name or firm contains it."""
+
+    find: Annotated[str, Meta(max_length=64)] | None = None
+
+
 class Facts:
     """The routes that read what the leader has."""
 
-    def __init__(self, cluster: Questions) -> None:
+    def __init__(
+        self, cluster: Questions, connections: Callable[[str], Awaitable[list[Any]]]
+    ) -> None:
+        """`connections` gives the rows that the gateways have for a session."""
+        self._connections = connections
         self._cluster = cluster
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
         account = "/v1/accounts/{name}"
         return [
-            Route("GET", "/v1/accounts", self._accounts, "List accounts", query=PageQuery),
+            Route("GET", "/v1/accounts", self._accounts, "List accounts", query=AccountsQuery),
             Route("GET", account, self._account, "Show an account"),
             Route(
                 "GET", f"{account}/positions", self._positions, "List positions", query=PageQuery
             ),
             Route("GET", f"{account}/limits", self._account_limits, "Show an account's limits"),
+            Route("GET", f"{account}/sessions", self._account_sessions, "List its sessions"),
+            Route("GET", "/v1/sessions/{name}", self._session, "Show a session"),
             Route("GET", "/v1/firms/{name}/limits", self._firm_limits, "Show a firm's limits"),
             Route("GET", "/v1/statuses", self._statuses, "List who is stopped"),
             Route(
@@ -51,7 +64,20 @@ class Facts:
         ]
 
     async def _accounts(self, call: Call) -> Any:
+        if call.query.find is not None:
+            return await self._ask("found_accounts", call.query.find, call.query.first)
         return await self._ask("accounts", call.query.first)
+
+    async def _account_sessions(self, call: Call) -> Any:
+        await self._account(call)
+        return await self._ask("account_sessions", _name(call))
+
+    async def _session(self, call: Call) -> Any:
+        name = _name(call)
+        found, rows = await self._ask("session", name), await self._connections(name)
+        if found is None and not rows:
+            raise _unknown(Scope.SESSION, call)
+        return (found or {"session": name}) | {"connections": rows}
 
     async def _account(self, call: Call) -> Any:
         found = await self._ask("account", _name(call))
@@ -115,4 +141,5 @@ def _name(call: Call) -> str:
 
 def _unknown(scope: Scope, call: Call) -> ApiError:
     what = f"{scope.name.lower()} {_name(call)}"
-    return ApiError(Code.NOT_FOUND, f"there is no {what}: GET /v1/accounts lists all")
+    listed = "/v1/names" if scope is Scope.SESSION else "/v1/accounts"
+    return ApiError(Code.NOT_FOUND, f"there is no {what}: GET {listed} lists all")

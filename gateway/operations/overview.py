@@ -10,7 +10,9 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -21,6 +23,8 @@ from cluster.settings import Address
 from gateway.http.amounts import money_text, time_text
 from gateway.http.errors import ApiError, Code
 from gateway.operations.described import described, outcome_text
+from gateway.operations.health import count_instruments, leader_of, overall_state
+from gateway.operations.settings import Watched
 from gateway.web.page.status import Failovers, Questions, feed_lines, latency_by_stage, now
 from oms.accounts.limits import IN_MONEY
 
@@ -31,6 +35,8 @@ _CLOSE_ENTRIES: Final = 100
 """A follower that is so few log entries behind is as good as the leader."""
 _AFTER_COMMAND_S: Final = 2.0
 _BYTES_MAX: Final = 32 << 20
+_PROBLEM_BYTES: Final = 500
+_AUDIT_TEXTS: Final = ("time", "operator", "action", "details", "reason", "outcomeText")
 _PAUSE: Final = 10
 ROWS_SHOWN: Final = 200
 """Of sessions, instruments and limits. Those that matter come first."""
@@ -82,13 +88,12 @@ class Overview:
         self,
         cluster: Questions,
         node_ids: Sequence[int],
-        gateways: Mapping[str, Address],
+        processes: Sequence[Watched],
         marketdata: Address,
     ) -> None:
         self._cluster = cluster
         self._node_ids = sorted(node_ids)
-        self._gateways = gateways
-        self._marketdata = marketdata
+        self._processes = processes
         self._failovers = Failovers(cluster)
         self.watch = self._failovers.watch
         self._http: aiohttp.ClientSession | None = None
@@ -99,14 +104,18 @@ class Overview:
         self._statuses = _Part(2.0, lambda: self._ask("statuses"))
         self._proposals = _Part(2.0, lambda: self._ask("proposals"))
         self._calls = _Part(2.0, lambda: self._ask("calls", 0))
-        self._audit = _Part(2.0, lambda: self._ask("audit"))
+        self._audit = _Part(2.0, self._ask_audit)
         self._limits = _Part(10.0, self._ask_limits, is_long=True)
         self._accounts = _Part(30.0, self._ask_accounts, is_long=True)
         self._feed = _Part(2.0, lambda: self._get(marketdata, "/status"))
         self._sessions = {
-            name: _Part(2.0, lambda address=address: self._get(address, "/sessions"))  # type: ignore[misc]
-            for name, address in gateways.items()
+            each.name: _Part(2.0, partial(self._get, each.http, "/sessions"), is_long=True)
+            for each in processes
+            if each.has_sessions
         }
+        self._problems = [_Part(1.0, partial(self._ask_problem, each.http)) for each in processes]
+        self._actions: dict[str, dict[str, Any]] = {}
+        """The rows of the audit list by their source, because few of them change."""
 
     async def start(self) -> None:
         """Be ready to ask."""
@@ -148,10 +157,28 @@ class Overview:
             "symbol": (await self.symbols() or [])[:NAMES_MAX],
         }
 
-    async def read(self, find: str = "", session: str = "") -> dict[str, Any]:
+    async def node(self, node_id: int) -> dict[str, Any] | None:
+        """The whole status of a node; None if it does not answer."""
+        found: dict[str, Any] | None = (await self._nodes.read() or {}).get(node_id)
+        return found
+
+    async def connections(self, session: str) -> list[dict[str, Any]]:
+        """The rows that the gateways have for a session, each with the name of its gateway."""
+        answers = await asyncio.gather(*(part.read() for part in self._sessions.values()))
+        return [
+            {"gateway": gateway, **row}
+            for gateway, rows in zip(self._sessions, answers, strict=True)
+            for row in rows or ()
+            if _name(row) == session
+        ]
+
+    async def read(self, find: str = "", session: str = "", action: str = "") -> dict[str, Any]:
         """Everything; of the instruments those whose symbol starts with `find`, and of the sessions
-        those whose name or account starts with `session`."""
-        nodes = await self._nodes.read() or {}
+        and the actions of operators those that have each word of `session` and of `action`."""
+        nodes, *problems = await asyncio.gather(
+            *(part.read() for part in (self._nodes, *self._problems))
+        )
+        nodes = nodes or {}
         market, statuses, proposals, audit, limits, calls, feed, *sessions = await asyncio.gather(
             *(
                 part.read()
@@ -162,23 +189,27 @@ class Overview:
                 )
             )
         )
-        leader = _leader_of(nodes)
-        by_gateway = dict(zip(self._gateways, sessions, strict=True))
-        return {
+        leader = leader_of(nodes)
+        by_gateway = dict(zip(self._sessions, sessions, strict=True))
+        actions = [] if audit is None else _with_words(audit, action, _AUDIT_TEXTS)
+        found = {
             "timestamp": now(),
             "nodes": [_node(node_id, nodes.get(node_id), leader) for node_id in self._node_ids],
             "failovers": list(self._failovers.rows),
             "latency": latency_by_stage(leader),
             "feed": None if feed is None else feed_lines(feed),
             "gateways": [_gateway(name, rows) for name, rows in by_gateway.items()],
+            "processes": list(map(_process, self._processes, problems)),
             "sessions": _sessions(by_gateway, session.upper()),
-            "market": None if market is None else _market(market, find.upper()),
+            "market": None if market is None else _market(market, find.upper(), statuses),
             "stopped": statuses,
             "changes": None if proposals is None else _changes(proposals),
             "limits": limits,
-            "audit": None if audit is None else [_action(Action(*each)) for each in _newest(audit)],
+            "audit": None if audit is None else actions[:ACTIONS_SHOWN],
+            "auditCount": {"total": len(audit or ()), "found": len(actions)},
             "calls": None if calls is None else _calls(calls),
         }
+        return found | {"state": overall_state(found)}
 
     # --- questions ---
 
@@ -214,6 +245,19 @@ class Overview:
             "node", (question, *values), timeout_s=_TIMEOUT_S, node_id=node_id
         )
 
+    async def _ask_audit(self) -> list[dict[str, Any]]:
+        """The newest action comes first."""
+        actions = [(repr(each), each) for each in reversed(await self._ask("audit"))]
+        known = self._actions
+        self._actions = {key: known.get(key) or _action(Action(*each)) for key, each in actions}
+        return [self._actions[key] for key, _ in actions]
+
+    async def _ask_problem(self, address: Address) -> str:
+        """Why a process is not ready; "" if it is."""
+        async with self._request(address, "/readyz") as response:
+            text = (await response.content.read(_PROBLEM_BYTES)).decode(errors="replace")
+            return "" if response.status == 200 else text.strip() or f"status {response.status}"
+
     async def _ask_accounts(self) -> list[dict[str, Any]]:
         found: list[dict[str, Any]] = []
         while True:
@@ -234,13 +278,14 @@ class Overview:
                 found.sort(key=lambda one: -int(one["used_bps"]))
                 return {"isCounted": facts["is_counted"], "near": [_near(one) for one in found]}
 
-    async def _get(self, address: Address, path: str) -> Any:
-        """JSON of another process."""
+    def _request(self, address: Address, path: str) -> AbstractAsyncContextManager[Any]:
         assert self._http is not None, "start() comes first"
         host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
-        async with self._http.get(
-            f"http://{host}:{address.port}{path}", allow_redirects=False
-        ) as response:
+        return self._http.get(f"http://{host}:{address.port}{path}", allow_redirects=False)
+
+    async def _get(self, address: Address, path: str) -> Any:
+        """JSON of another process."""
+        async with self._request(address, path) as response:
             body = await response.content.read(_BYTES_MAX)
             if response.status != 200:
                 raise ValueError(f"status {response.status}")
@@ -263,20 +308,38 @@ def _calls(facts: dict[str, Any]) -> dict[str, Any]:
     return {"total": facts["total"], "rows": rows}
 
 
-def _leader_of(nodes: Mapping[int, dict[str, Any]]) -> dict[str, Any] | None:
-    leaders = [status for status in nodes.values() if status["role"] == "leader"]
-    return max(leaders, key=lambda status: int(status["term"]), default=None)
+def _with_words(rows: list[dict[str, Any]], text: str, keys: Sequence[str]) -> list[dict[str, Any]]:
+    """The rows that have each word of a text under one of these keys, in any case."""
+    words = text.upper().split()
+    if not words:
+        return rows
+    texts = ((row, " ".join(str(row[key] or "") for key in keys).upper()) for row in rows)
+    return [row for row, whole in texts if all(word in whole for word in words)]
+
+
+def _process(process: Watched, problem: str | None) -> dict[str, Any]:
+    """`problem` is None for a process that does not answer."""
+    return {
+        "name": process.name,
+        "title": process.title,
+        "task": process.task,
+        "takesOrders": process.takes_orders,
+        "answers": problem is not None,
+        "problem": "no answer" if problem is None else problem or None,
+    }
 
 
 def _node(node_id: int, status: Any, leader: Any) -> dict[str, Any]:
+    disk = {"isShortOfDisk": leader is not None and node_id in leader["short_disks"]}
     if status is None:
-        return {"node": node_id, "role": None, "isReady": False, "warnings": []}
+        return {"node": node_id, "role": None, "isReady": False, "warnings": [], **disk}
     offsets = {} if leader is None else leader["clock_offset_ms"]
     is_leader = leader is not None and node_id == leader["node_id"]
     return {
         "node": node_id,
         "role": status["role"],
-        "isReady": leader is not None and bool(status["may_vote"] and status["ready"] >= is_leader),
+        "isReady": leader is not None and _is_ready(status, leader),
+        **disk,
         "term": status["term"],
         "logIndex": status["last_log_index"],
         "lagEntries": max(0, (leader or status)["last_log_index"] - status["last_log_index"]),
@@ -285,6 +348,12 @@ def _node(node_id: int, status: Any, leader: Any) -> dict[str, Any]:
         "uptimeS": int(status["uptime_s"]),
         "warnings": [*status["warnings"], *filter(None, [status["disk_warning"]])],
     }
+
+
+def _is_ready(status: Any, leader: Any) -> bool:
+    if status is leader:
+        return bool(status["ready"])
+    return bool(status["may_vote"] and status["leader_id"] == leader["node_id"])
 
 
 def _gateway(name: str, rows: Any) -> dict[str, Any]:
@@ -304,7 +373,7 @@ def _sessions(by_gateway: Mapping[str, Any], find: str) -> dict[str, Any]:
         {
             "gateway": gateway,
             "session": _name(row),
-            "account": row.get("account", ""),
+            "account": row.get("account") or "",
             "state": row.get("state") or "ready",
             "peer": row.get("peer"),
             "unanswered": row.get("unanswered") or row.get("backlog") or 0,
@@ -312,16 +381,12 @@ def _sessions(by_gateway: Mapping[str, Any], find: str) -> dict[str, Any]:
         for gateway, found in by_gateway.items()
         for row in found or ()
     ]
-    fitting = [
-        row
-        for row in rows
-        if row["session"].upper().startswith(find) or row["account"].upper().startswith(find)
-    ]
+    fitting = _with_words(rows, find, ("session", "account", "gateway", "state", "peer"))
     fitting.sort(key=lambda row: (row["session"].upper() != find, row["peer"] is None))
     return {"total": len(rows), "found": len(fitting), "rows": fitting[:ROWS_SHOWN]}
 
 
-def _market(market: Any, find: str) -> dict[str, Any]:
+def _market(market: Any, find: str, stopped: Any) -> dict[str, Any]:
     """The instrument named `find` comes first, then those that do not trade."""
     rows = market["instruments"]
     states: dict[str, int] = {}
@@ -334,6 +399,7 @@ def _market(market: Any, find: str) -> dict[str, Any]:
         "total": len(rows),
         "found": len(found),
         "states": states,
+        **count_instruments(rows, stopped),
         "phase": market["phase"],
         "nextPhase": next_phase and {"time": _time(next_phase[0]), "phase": next_phase[1]},
         "rows": [
@@ -378,10 +444,6 @@ def _near(one: dict[str, Any]) -> dict[str, Any]:
         "most": money_text(most) if is_money else str(most),
         "usedPercent": one["used_bps"] / 100,
     }
-
-
-def _newest(audit: Sequence[Any]) -> Sequence[Any]:
-    return list(reversed(audit[-ACTIONS_SHOWN:]))
 
 
 def _action(action: Action) -> dict[str, Any]:

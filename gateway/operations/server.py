@@ -1,7 +1,7 @@
 """The process of the operations page: a page, its login, what it shows and what it can do.
 
-It holds nothing but the users, who come from the events of the exchange. It can be stopped and
-started at any time, and runs for some minutes without a leader (gateway/cut_off.py).
+It holds the users, who come from the events of the exchange, and the history of its charts. It can
+be stopped and started at any time, and runs for some minutes without a leader (gateway/cut_off.py).
 """
 
 from __future__ import annotations
@@ -12,13 +12,15 @@ import logging
 import ssl
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Annotated, Any, Final, Literal
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
 from cluster.codec import Refusal
+from cluster.reader import EventReader
 from cluster.server.admission.password_checks import CheckThreads, PasswordChecks
 from cluster.server.admission.tls import client_listener
 from cluster.server.failures import handle_failures, report_failure
@@ -43,14 +45,19 @@ from gateway.http.site import Site
 from gateway.http.tokens import Tokens, read_or_make_key
 from gateway.http.user_directory import UserDirectory
 from gateway.operations.actions import Actions
+from gateway.operations.busts import Busts
 from gateway.operations.facts import Facts
+from gateway.operations.lookup import Lookup
 from gateway.operations.overview import Overview
+from gateway.operations.sampler import OF_THE_EXCHANGE, Sampler, figures_of
 from gateway.operations.settings import OperationsSettings
 from gateway.web.page import PAGE
 from oms.events.users import TO_OPERATIONS_PAGES, UserRole
 
 COOKIE: Final = "exchange_operations"
 _HANDSHAKE_S: Final = 10.0
+_NODES_S: Final = 3.0
+"""How long a search waits while no node serves it."""
 _TICK_S: Final = 0.1
 _REQUESTS_PER_MINUTE: Final = 6_000
 _BURST: Final = 300
@@ -59,14 +66,23 @@ _READS: Final = ("GET", "HEAD")
 _PAGES: Final = {"/": Path(__file__).parent / "page", "/web/page/": PAGE}
 
 logger = logging.getLogger(__name__)
+_Words = Annotated[str, Meta(max_length=200)]
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class OverviewQuery(Struct, forbid_unknown_fields=True):
-    """The start of the symbols, and of the sessions or their accounts, that are listed."""
+    """The start of the symbols that are listed, and words of the sessions and of the actions."""
 
-    find: str = ""
-    session: str = ""
+    find: _Words = ""
+    session: _Words = ""
+    action: _Words = ""
+
+
+class HistoryQuery(Struct, forbid_unknown_fields=True):
+    """The figures of one node, or with 0 those of the exchange."""
+
+    range: Literal["5m", "1h", "24h"] = "5m"
+    node: Annotated[int, Meta(ge=0, le=1_000)] = 0
 
 
 class Person(Struct):
@@ -105,8 +121,12 @@ class OperationsSite:
         )
         self._users.attach(self._cluster)
         self._overview = Overview(
-            self._cluster, [*settings.nodes], settings.gateways, settings.marketdata
+            self._cluster, [*settings.nodes], settings.processes, settings.marketdata
         )
+        self._readers = partial(
+            EventReader, settings.client_id, settings.nodes, tls=tls, patience_s=_NODES_S
+        )
+        self._sampler = Sampler(self._cluster, [*settings.nodes], self._readers)
         self._threads = CheckThreads()
         self._tasks: list[asyncio.Task[None]] = []
         self._stopped: asyncio.Future[None] | None = None
@@ -135,8 +155,8 @@ class OperationsSite:
         await self._http.set_up()
         await self._overview.start()
         await self._listener.start(self._settings.bind)
-        works = (self._connect(), self._overview.watch(), self._on_time(authentication))
-        for work in works:
+        watching = (self._overview.watch(), self._sampler.run())
+        for work in (self._connect(), *watching, self._on_time(authentication)):
             task = asyncio.create_task(work)
             task.add_done_callback(report_failure)
             self._tasks.append(task)
@@ -218,14 +238,20 @@ class OperationsSite:
         return application
 
     def _routes(self) -> list[Route]:
+        actions = Actions(self._settings.nodes, self._tls, self._overview)
+        lookup = Lookup(self._readers)
         return [
             Route(
                 *("GET", "/v1/overview", self._show_overview, "Show the state of the exchange"),
                 query=OverviewQuery,
             ),
             Route("GET", "/v1/names", self._show_names, "List whom an action can be for"),
-            *Facts(self._cluster).routes(),
-            *Actions(self._settings.nodes, self._tls, self._overview).routes(),
+            Route("GET", "/v1/history", self._show_history, "Show figures", query=HistoryQuery),
+            Route("GET", "/v1/nodes/{number}", self._show_node, "Show the status of a node"),
+            *Facts(self._cluster, self._overview.connections).routes(),
+            *lookup.routes(),
+            *actions.routes(),
+            *Busts(actions, lookup, self._readers).routes(),
         ]
 
     @web.middleware
@@ -244,8 +270,27 @@ class OperationsSite:
         return await handler(request)
 
     async def _show_overview(self, call: Call) -> dict[str, Any]:
-        found = await self._overview.read(call.query.find, call.query.session)
+        found = await self._overview.read(call.query.find, call.query.session, call.query.action)
         return found | {"user": call.identity.user.name}
+
+    async def _show_history(self, call: Call) -> dict[str, Any]:
+        node_id = call.query.node and self._node_id(str(call.query.node))
+        names = figures_of(node_id) if node_id else OF_THE_EXCHANGE
+        return self._sampler.history.read(call.query.range, names)
+
+    async def _show_node(self, call: Call) -> dict[str, Any]:
+        node_id = self._node_id(call.path("number"))
+        status = await self._overview.node(node_id)
+        if status is None:
+            raise ApiError(Code.EXCHANGE_AWAY, f"node {node_id} does not answer: see its log")
+        return status
+
+    def _node_id(self, text: str) -> int:
+        known = list(map(str, self._settings.nodes))
+        if text not in known:
+            detail = f"there is no node {text[:20]}: the nodes are {', '.join(known)}"
+            raise ApiError(Code.NOT_FOUND, detail)
+        return int(text)
 
     async def _show_names(self, _: Call) -> dict[str, list[str]]:
         return await self._overview.names()

@@ -11,6 +11,19 @@ from gateway.settings import CUT_OFF_AFTER_S
 
 
 @dataclass(frozen=True, kw_only=True)
+class Watched:
+    """A process other than a node or a page. The fields are those of the table of processes."""
+
+    name: str
+    title: str
+    task: str
+    http: Address
+    """Answers /readyz, and /sessions if the process has sessions."""
+    takes_orders: bool
+    has_sessions: bool
+
+
+@dataclass(frozen=True, kw_only=True)
 class OperationsSettings:
     """One operations page."""
 
@@ -18,8 +31,7 @@ class OperationsSettings:
     """Where operators connect."""
     nodes: dict[int, Address]
     """Client protocol addresses of all nodes."""
-    gateways: dict[str, Address]
-    """HTTP of each gateway by the name of its process."""
+    processes: tuple[Watched, ...]
     marketdata: Address
     """HTTP of the market-data process."""
     token_key: Path

@@ -14,6 +14,7 @@ from typing import Final
 from oms.commands import BustTrades, Command, CommandKind, EarlierTrade, ExecutedSide
 from oms.events import (
     AuctionExecuted,
+    BustRefusal,
     Event,
     EventKind,
     Liquidity,
@@ -37,6 +38,22 @@ KINDS: Final = frozenset({
     EventKind.SYSTEM_EVENT,
 })  # fmt: skip
 """The kinds of the events that a TradeHistory needs."""
+
+WHY_NOT: Final[dict[int, str]] = {
+    BustRefusal.UNKNOWN_TRADE: (
+        "is unknown: it does not exist or is older than the previous trading day"
+    ),
+    BustRefusal.BUSTED_ALREADY: "is already busted",
+    BustRefusal.RIGHTS_EXERCISED: (
+        "cannot be busted: the buyer has since exercised rights to which it has led. Settle it "
+        "with `exchange accounts transfer`"
+    ),
+    BustRefusal.FRACTION_UNKNOWN: (
+        "cannot be busted: a split by an earlier release has made a fraction of its shares, and "
+        "kept no record of the cash. Settle it with `exchange accounts transfer`"
+    ),
+}
+"""By BustRefusal: the end of a sentence that starts with the trade."""
 
 _PERIODS: Final = 4
 _IN_AUCTIONS: Final = (Liquidity.AUCTION, Liquidity.OPENING_AUCTION, Liquidity.CLOSING_AUCTION)

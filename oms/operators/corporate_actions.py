@@ -11,7 +11,7 @@ from oms.commands import Command, CommandKind, ExecutedSide
 from oms.events import OrderExecuted
 from oms.handlers import bust_commands, corporate_actions, rights_commands
 from oms.handlers.account_commands import RefusedError
-from oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand
+from oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand, Sender
 from oms.operators.settings import price_text
 from oms.state.exchange_state import ExchangeState
 from oms.trading.action_checks import doubts_about, no_holders, problem_of_form, problem_of_terms
@@ -152,6 +152,7 @@ COMMANDS: Final = (
         handler=bust_commands.bust_trade,
         text=lambda match_number, reason: f"bust {match_number}",
         alone=False,
+        senders=Sender.VERBS | Sender.PAGE,
         survey=bust_commands.survey_prices,
         check=_check_bust,
         rows=_remembered_sides,
@@ -162,6 +163,7 @@ COMMANDS: Final = (
         handler=bust_commands.bust_trades,
         text=_busts_text,
         alone=False,
+        senders=Sender.VERBS | Sender.PAGE,
         survey=bust_commands.survey_prices,
         check=_check_bust,
         rows=_busted_sides,

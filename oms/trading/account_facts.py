@@ -29,6 +29,8 @@ from oms.trading.account_checks import available_cash
 from oms.trading.margin_facts import payout_facts
 
 ACCOUNTS_PER_PAGE: Final = 500
+FOUND_PER_PAGE: Final = 100
+_NAMES_PER_STEP: Final = 1_000
 INSTRUMENTS_PER_PAGE: Final = 500
 POSITIONS_PER_PAGE: Final = 1_000
 DELIVERIES_PER_PAGE: Final = 2_500
@@ -43,6 +45,23 @@ def accounts_page(state: ExchangeState, first: int) -> dict[str, Any]:
     accounts = islice(state.accounts.values(), first, first + ACCOUNTS_PER_PAGE)
     rows = [account_row(state, account) for account in accounts]
     return {"is_counted": state.ledger is not None, "total": len(state.accounts), "accounts": rows}
+
+
+@Stepwise
+def found_accounts(state: ExchangeState, text: str, first: int) -> Steps[dict[str, Any]]:
+    """A page of the accounts whose name or firm contains a text, in any case. The account with
+    exactly this name comes first. `found` is the number of all that fit."""
+    wanted = text.upper()
+
+    def fits(each: Account) -> Account | None:
+        return each if wanted in each.account.upper() or wanted in each.firm.upper() else None
+
+    found = [*filter(None, (yield from mapped(fits, state.accounts.values(), _NAMES_PER_STEP)))]
+    if (exact := state.accounts.get(text) or state.accounts.get(wanted)) is not None:
+        found = [exact, *(each for each in found if each is not exact)]
+    rows = yield from mapped(partial(account_row, state), found[first : first + FOUND_PER_PAGE], 20)
+    counts = {"total": len(state.accounts), "found": len(found)}
+    return {"is_counted": state.ledger is not None, **counts, "accounts": rows}
 
 
 def account_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:

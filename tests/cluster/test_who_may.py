@@ -188,6 +188,8 @@ MAY_ASK: Final = {
     "session": {"operator", "page"},
     "account_sessions": {"operator", "page"},
     "grants": {"operator"},
+    "found_accounts": {"operator", "page"},
+    "timings": {"operator", "page"},
     "audit": {"operator", "page"},
     "transfer": {"operator"},
     "snapshot": {"operator"},
@@ -321,7 +323,7 @@ def test_the_page_submits_its_actions_and_no_other() -> None:
     assert given == {
         *(CommandKind.SET_TRADING_STATE, CommandKind.RESUME_TRADING, CommandKind.SET_STATUS),
         *(CommandKind.APPROVE_CHANGE, CommandKind.ADJUST_CASH, CommandKind.SET_LIMITS),
-        CommandKind.SET_STATUS_AS_FIRM,
+        *(CommandKind.SET_STATUS_AS_FIRM, CommandKind.BUST_TRADE, CommandKind.BUST_TRADES),
     }
     assert not submits("page", [command(kind, "") for kind in MAY_SUBMIT])
 

@@ -120,6 +120,31 @@ def test_the_page_gives_only_its_own_commands_and_only_for_its_operators(
     lab.run(run())
 
 
+def test_the_page_reads_the_events_of_orders_and_no_others(lab: OperationsLab) -> None:
+    async def read(name: str, kinds: Any) -> None:
+        nodes = node_addresses(lab.web.exchange.config)
+        reader = EventReader(name, nodes, kinds=kinds, tls=certificate(lab, name), patience_s=20)
+        async for _ in reader.batches(None, (await reader.extent()).end):
+            pass
+
+    async def run() -> None:
+        for path in ("/v1/trades", "/v1/orders", "/v1/orders/history?name=A", "/v1/history"):
+            assert (await lab.ask("vera", "GET", path)).status == 200, path
+        refused = await lab.ask("olga", "POST", "/v1/busts", {"match": 99, "reason": "wrong"})
+        assert "trade 99 is unknown" in refused.body["detail"]
+        orders = [EventKind.ORDER_ACCEPTED]
+        await read("operations", orders)
+        for name, kinds in (
+            ("operations", None),
+            ("operations", [*orders, EventKind.ACCOUNT_BOOKED]),
+            ("web-1", orders),
+        ):
+            with pytest.raises(ClientRefused, match="may not receive"):
+                await read(name, kinds)
+
+    lab.run(run())
+
+
 def test_a_web_gateway_trades_for_web_sessions_and_reads_accounts_with_users(lab) -> None:
     async def run() -> None:
         await lab.web.verb("access", "grant", "web-9", "--role", "web", "--certificate")

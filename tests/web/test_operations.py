@@ -13,9 +13,10 @@ from operations_lab import OperationsLab
 from exchange.cli import cli
 from gateway.http.errors import Code
 from harness.local import wait_for
-from oms.commands import BustTrade, CommandKind
+from oms.commands import BustTrade, CommandKind, EndDay
 
 HALT = {"action": "halt", "symbol": "AAPL", "reason": "news"}
+BUST = {"match": 999, "reason": "wrong"}
 LIMITS = {"scope": "account", "name": "ACC2", "reason": "new member"}
 KILL = {"scope": "firm", "name": "FIRM1", "status": "halted", "reason": "runaway"}
 
@@ -160,7 +161,7 @@ def test_limits_change_one_by_one(lab: OperationsLab) -> None:
 def test_a_viewer_looks_and_does_nothing(lab: OperationsLab) -> None:
     async def run() -> None:
         before = await lab.web.verb("audit", "list")
-        for path, body in (("/v1/market", HALT), ("/v1/status", KILL)):
+        for path, body in (("/v1/market", HALT), ("/v1/status", KILL), ("/v1/busts", BUST)):
             refused = await lab.ask("vera", "POST", path, body)
             assert (refused.status, refused.body["code"]) == (403, Code.NOT_ALLOWED)
             assert "needs the role operator" in refused.body["detail"]
@@ -212,6 +213,9 @@ def test_other_sites_and_forms_change_nothing(lab: OperationsLab) -> None:
         ("/v1/limits", LIMITS | {"maxGrossValue": "a lot"}, 422, "a lot"),
         ("/v1/limits", LIMITS, 422, "no limit"),
         ("/v1/limits", LIMITS | {"name": "NONE", "maxOrders": 1}, 404, "NONE"),
+        ("/v1/busts", BUST, 422, "trade 999 is unknown"),
+        ("/v1/busts", BUST | {"match": 1}, 422, "trade 1 is already busted"),
+        ("/v1/busts", BUST | {"match": 0}, 422, "match"),
         ("/v1/nothing", {}, 404, "/v1/nothing"),
     ],
 )
@@ -221,6 +225,27 @@ def test_bad_input_is_answered_with_what_is_allowed(
     refused = lab.run(lab.ask("olga", "POST", path, body))
     assert (refused.status, refused.body["status"]) == (status, status), refused.body
     assert said in refused.body["detail"]
+
+
+@pytest.mark.parametrize(
+    ("path", "status", "said"),
+    [
+        ("/v1/orders?account=NONE", 404, "no account NONE"),
+        ("/v1/orders?after=x", 404, "`next`"),
+        ("/v1/orders/history", 422, "id=4711"),
+        ("/v1/trades?since=noon", 422, "noon"),
+        ("/v1/sessions/NONE", 404, "no session NONE"),
+        ("/v1/nodes/9", 404, "1, 2, 3"),
+        ("/v1/history?node=9", 404, "1, 2, 3"),
+        ("/v1/history?range=1y", 422, "1y"),
+    ],
+)
+def test_a_bad_question_is_answered_with_its_cause(
+    lab: OperationsLab, path: str, status: int, said: str
+) -> None:
+    refused = lab.run(lab.ask("vera", "GET", path))
+    assert (refused.status, said in refused.body["detail"]) == (status, True), refused.body
+    assert lab.run(lab.ask("", "GET", path)).status == 401
 
 
 def test_the_death_of_a_leader_is_shown_and_actions_go_on(lab: OperationsLab) -> None:
@@ -241,6 +266,9 @@ def test_the_death_of_a_leader_is_shown_and_actions_go_on(lab: OperationsLab) ->
         await wait_for(is_told, "the page shows the new leader", 10.0, poll_s=0.1)
         states = {row["symbol"]: row["state"] for row in (await lab.overview())["market"]["rows"]}
         assert states["MSFT"] == "HALTED"
+        state = (await lab.overview())["state"]
+        assert state["level"] != "ok"
+        assert f"Node {old} does not answer" in [each["title"] for each in state["reasons"]]
         await exchange.restart(f"node-{old}")
 
     lab.run(run())
@@ -254,6 +282,24 @@ def test_a_revoked_operator_is_out_at_once(lab: OperationsLab) -> None:
         assert (await lab.ask("oskar", "GET", "/v1/me")).status == 200
         await lab.web.verb("users", "revoke", "oskar")
         assert (await lab.ask("oskar", "POST", "/v1/market", HALT)).status == 401
+
+    lab.run(run())
+
+
+def test_a_trade_that_the_state_has_forgotten_is_busted_from_the_events(lab: OperationsLab) -> None:
+    async def run() -> None:
+        web, order = lab.web, {"symbol": "NVDA", "quantity": 7, "price": "100.00"}
+        for name, account, side in (("bo", "ACC5", "BUY"), ("si", "ACC6", "SELL")):
+            user = await web.add_user(name, account)
+            await web.ask(user, "POST", "/v1/orders", order | {"side": side})
+        await web.act(EndDay(CommandKind.END_DAY))
+        await lab.ask("olga", "POST", "/v1/market", {"action": "open", "reason": "a new day"})
+        [trade] = (await lab.ask("olga", "GET", "/v1/trades?symbol=NVDA")).body["trades"]
+        number = trade["match_number"]
+        done = await lab.ask("olga", "POST", "/v1/busts", BUST | {"match": number})
+        assert done.body["text"].startswith(f"trade {number} is busted: 7 NVDA at 100.00")
+        outcomes = [each["outcome"] for each in (await lab.overview())["audit"][:2]]
+        assert outcomes == ["carried out", "refused"]
 
     lab.run(run())
 

@@ -2,12 +2,38 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
+from typing import Any
 
 from browser_lab import change_password, expect, log_in, moving_market, opened, overflowing
 from operations_lab import OperationsLab
 
 from harness.local import wait_for
+
+
+async def show(page: Any, view: str) -> None:
+    await page.get_by_role("navigation").get_by_role("link", name=view).click()
+
+
+async def trade(lab: OperationsLab, name: str, quantity: int) -> dict[str, Any]:
+    """ACC3 buys INTC from ACC4 with an order of this name, which keeps 10 open shares."""
+    web = lab.web
+    buyer, seller = [await web.add_user(f"{name}-{each}", each) for each in ("ACC3", "ACC4")]
+    order = {"symbol": "INTC", "side": "BUY", "quantity": quantity + 10, "price": f"99.{quantity}"}
+    await web.ask(buyer, "POST", "/v1/orders", order | {"clientOrderId": name})
+    await web.ask(seller, "POST", "/v1/orders", order | {"side": "SELL", "quantity": quantity})
+    return (await lab.ask("olga", "GET", "/v1/trades?symbol=INTC")).body["trades"][0]
+
+
+async def confirm_bust(page: Any, number: int) -> None:
+    dialog = page.get_by_role("dialog")
+    await page.get_by_role("button", name=f"Bust trade {number}").click()
+    await expect(dialog).to_contain_text("Buyer: ACC3")
+    await dialog.get_by_label("Reason").fill("clearly erroneous")
+    await expect(dialog.get_by_role("button", name="Bust")).to_be_disabled()
+    await dialog.get_by_label("Type BUST to confirm").fill("bust")
+    await page.keyboard.press("Enter")
 
 
 def test_an_operator_halts_an_instrument_and_stops_a_firm(lab: OperationsLab) -> None:
@@ -20,6 +46,15 @@ def test_an_operator_halts_an_instrument_and_stops_a_firm(lab: OperationsLab) ->
             dialog = page.get_by_role("dialog")
             audit = page.get_by_role("region", name="What operators did")
 
+            chart = page.get_by_role("region", name="Orders per second")
+            await expect(chart.get_by_role("listitem").first).to_have_text(re.compile(r"New [1-9]"))
+            await chart.get_by_role("slider").press("Home")
+            await expect(chart).to_contain_text("not measured")
+            await page.get_by_role("button", name="1 hour").click()
+            await expect(page.locator(".ranges")).to_contain_text("in steps of 20 s")
+            assert page.url.endswith("#/?range=1h")
+
+            await show(page, "Instruments")
             volume = page.get_by_role("row").filter(has_text="AAPL").locator("td").nth(4)
             await expect(volume).not_to_have_text(await volume.text_content())
             await page.get_by_role("button", name="Halt AAPL").click()
@@ -29,6 +64,10 @@ def test_an_operator_halts_an_instrument_and_stops_a_firm(lab: OperationsLab) ->
             await page.keyboard.press("Enter")
             await expect(page.get_by_role("button", name="Resume AAPL")).to_be_visible()
             await expect(dialog).to_have_count(0)
+            await expect(page).to_have_title("! Needs attention · Instruments · Operations")
+            await show(page, "Overview")
+            state = page.get_by_role("region", name="Overall state")
+            await expect(state).to_contain_text("1 instrument is halted")
             newest = audit.get_by_role("row").nth(1)
             await expect(newest).to_contain_text("olga")
             await expect(newest).to_contain_text("market halt AAPL<b>news</b>")
@@ -51,6 +90,11 @@ def test_an_operator_halts_an_instrument_and_stops_a_firm(lab: OperationsLab) ->
             await expect(reinstate).to_have_count(0)
             await expect(newest).to_contain_text(f"kill-switch --firm {firm} --status active")
 
+            await show(page, "Audit trail")
+            await page.get_by_label("Find an action").fill("OLGA runaway")
+            await expect(audit).to_contain_text(re.compile(r"1 of \d+ actions fit"))
+            await expect(newest).to_contain_text("--status halted")
+            await show(page, "Instruments")
             assert await overflowing(page) == []
             await page.set_viewport_size({"width": 390, "height": 844})
             assert await overflowing(page) == []
@@ -61,13 +105,79 @@ def test_an_operator_halts_an_instrument_and_stops_a_firm(lab: OperationsLab) ->
     lab.run(run())
 
 
+def test_an_order_is_found_and_its_trade_is_busted(lab: OperationsLab) -> None:
+    async def run() -> None:
+        made = await trade(lab, "first", 20)
+        number, order_id = made["match_number"], made["buy_order_id"]
+        async with opened(f"{lab.url}/#/accounts/ACC3") as page:
+            await log_in(page, "olga", lab.passwords["olga"])
+
+            def region(name: str) -> Any:
+                return page.get_by_role("region", name=name, exact=True)
+
+            await expect(region("Positions")).to_contain_text("INTC20")
+            await expect(page.locator("main > .view > :first-child")).to_contain_text("ACC3")
+            await region("Sessions").get_by_role("link", name="web-ACC3").click()
+            await expect(region("At the nodes")).to_contain_text("Open orders1")
+            await expect(region("Open orders")).to_contain_text("first")
+
+            await page.get_by_label("Find an order").fill("first")
+            await page.keyboard.press("Enter")
+            history = region(f"History of order {order_id}")
+            await history.get_by_role("link", name=f"trade {number}").click()
+            await confirm_bust(page, number)
+            await expect(page.locator(".notices")).to_contain_text("is busted: 20 INTC at 99.20")
+            await expect(region("Trades").get_by_role("row").nth(1)).to_contain_text("busted")
+            await page.go_back()
+            await expect(history.get_by_role("row").last).to_contain_text("busted")
+
+            await show(page, "Orders")
+            await page.get_by_label("Account", exact=True).fill("NOBODY")
+            await page.keyboard.press("Enter")
+            await expect(region("Open orders")).to_contain_text("There is no account NOBODY")
+            await show(page, "Accounts")
+            await page.get_by_label("Find an account").fill("c4")
+            await expect(region("Accounts")).to_contain_text("1 of 9 accounts fit")
+            await show(page, "Node 2")
+            await expect(region("Storage")).to_contain_text("Journal")
+            await expect(region("Sync of the disk").get_by_role("slider")).to_be_visible()
+
+            await page.set_viewport_size({"width": 390, "height": 844})
+            for view in ("trades", "accounts/ACC3"):
+                await page.goto(f"{lab.url}/#/{view}")
+                await expect(region("Trades")).to_contain_text("INTC")
+                assert await overflowing(page) == []
+
+    lab.run(run())
+
+
+def test_old_values_are_never_shown_as_a_good_state(lab: OperationsLab) -> None:
+    async def run() -> None:
+        await lab.ask("olga", "POST", "/v1/market", {"action": "resume", "reason": "all is well"})
+        async with opened(lab.url) as page:
+            await log_in(page, "vera", lab.passwords["vera"])
+            await expect(page).to_have_title("✓ Trading · Operations")
+            held: asyncio.Queue[Any] = asyncio.Queue()
+            await page.route("**/v1/overview", held.put)
+            request = await held.get()
+            await page.evaluate("const now = Date.now; Date.now = () => now() + 60_000; 0")
+            await expect(page).to_have_title("? State unknown · Operations")
+            await expect(page.locator(".ok")).to_have_count(0)
+            await expect(page.locator(".banners")).to_contain_text("This page is out of service")
+            await request.continue_()
+            await page.unroute("**/v1/overview")
+            await expect(page).to_have_title("✓ Trading · Operations")
+
+    lab.run(run())
+
+
 def test_amounts_are_sent_as_the_dialog_has_understood_them(lab: OperationsLab) -> None:
     async def cash() -> int:
         return int((await lab.ask("olga", "GET", "/v1/accounts/ACC1")).body["cash"])
 
     async def run() -> None:
         before = await cash()
-        async with opened(lab.url) as page:
+        async with opened(f"{lab.url}/#/accounts") as page:
             await log_in(page, "olga", lab.passwords["olga"])
             dialog, notices = page.get_by_role("dialog"), page.locator(".notices")
             await page.get_by_role("button", name="Deposit").click()
@@ -102,7 +212,7 @@ def test_a_new_password_keeps_the_login_and_an_ended_login_shows_the_form(
     lab: OperationsLab,
 ) -> None:
     async def run() -> None:
-        async with opened(lab.url) as page:
+        async with opened(f"{lab.url}/#/instruments") as page:
             await log_in(page, "otto", lab.passwords["otto"])
             await page.get_by_role("button", name="change password").click()
             await change_password(page, lab.passwords["otto"], "correct horse")
@@ -126,6 +236,7 @@ def test_the_second_operator_reads_all_of_a_change_before_the_approval(lab: Oper
         file.write_text(
             "account,symbol,quantity,price\n" + "ACC1,INTC,1,5\n" * 600 + "ACC2,INTC,9,5"
         )
+        number = (await trade(lab, "second", 30))["match_number"]
         await lab.web.verb("approvals", "require", "2")  # from now on; so this is the last test
         await lab.web.verb("accounts", "import-positions", str(file))
         async with opened(lab.url) as page:
@@ -145,12 +256,20 @@ def test_the_second_operator_reads_all_of_a_change_before_the_approval(lab: Oper
             newest = page.get_by_role("region", name="What operators did").get_by_role("row").nth(1)
             await expect(newest).to_contain_text("approved by olga")
 
+            await show(page, "Instruments")
             await page.get_by_role("button", name="Open all").click()
             await dialog.get_by_label("Reason").fill("all is well")
             await dialog.get_by_label("Type OPEN to confirm").fill("open")
             await page.keyboard.press("Enter")
             await expect(notices).to_contain_text("change 5 has not taken effect")
+            await show(page, "Trades")
+            await confirm_bust(page, number)
+            await expect(notices).to_contain_text("change 6 has not taken effect")
+            await show(page, "Overview")
             await expect(waiting).to_contain_text("market open")
+            await page.get_by_role("button", name="Approve change 6").click()
+            await expect(dialog).to_contain_text("ACC3")
+            await page.keyboard.press("Escape")
             assert await overflowing(page) == []
             await page.set_viewport_size({"width": 390, "height": 844})
             assert await overflowing(page) == []

@@ -4,21 +4,22 @@ import { html, useEffect, useState } from "../../web/page/vendor/preact-htm.js";
 import { Dialog } from "../../web/page/dialog.js";
 import { findNames } from "../../web/page/find.js";
 import { notify } from "../../web/page/notices.js";
-import { countText, exactText, priceText } from "../../web/page/numbers.js";
+import { countText, exactText, momentText, priceText } from "../../web/page/numbers.js";
 import { Refusal, messageOf, requestOnce } from "../../web/page/requests.js";
 import { useStore } from "../../web/page/store.js";
 import { typedAmount, typedCount } from "../../web/page/typed-numbers.js";
-import { refresh, store } from "./state.js";
+import { reload, store } from "./state.js";
 
 const SUGGESTIONS = 30;
 const LINES_WITHOUT_COUNT = 5;
+const BUST_MS = 150_000; // an older trade is looked up in the events of two days
 
 /**
  * @typedef {{name: string, label: string, options?: string[][], hint?: string, isOptional?: boolean, number?: "amount" | "count",
  *   names?: (values: Record<string, string>) => string,
  *   onlyWith?: (values: Record<string, string>) => boolean}} Field names: which of /v1/names can be chosen
  * @typedef {{title: string, text: string, button: string, path: string, word?: string,
- *   fields?: Field[], first?: Record<string, string>, detailsAt?: string,
+ *   fields?: Field[], first?: Record<string, string>, detailsAt?: string, lines?: string[], answerMs?: number,
  *   body: (values: Record<string, string>) => object}} Action detailsAt: the path of a change that is shown whole before it is answered
  */
 
@@ -141,6 +142,27 @@ export function answerChange({ number, change, operator, reason }, isApproved) {
   };
 }
 
+/**
+ * @param {any} trade a row of /v1/trades
+ * @returns {Action}
+ */
+export function bust(trade) {
+  return {
+    title: `Bust trade ${trade.match_number}`,
+    text: "The trade becomes void, and this cannot be undone. Both accounts get back their cash, shares and fees. Their orders do not regain the quantity.",
+    lines: [
+      `${countText(trade.quantity)} ${trade.symbol} at ${priceText(trade.price)}, traded at ${momentText(trade.time_ns / 1e6)} UTC`,
+      `Buyer: ${trade.buy_account}, order ${trade.buy_order_id}`,
+      `Seller: ${trade.sell_account}, order ${trade.sell_order_id}`,
+    ],
+    button: "Bust",
+    path: "/v1/busts",
+    word: "BUST",
+    answerMs: BUST_MS,
+    body: () => ({ match: trade.match_number }),
+  };
+}
+
 /** @param {Action} action */
 export function ask(action) {
   store.set({ action });
@@ -182,7 +204,7 @@ function ActionForm({ action }) {
   const [problem, setProblem] = useState("");
   const [waits, setWaits] = useState(false);
   const [names, setNames] = useState(/** @type {Record<string, string[]>} */ ({}));
-  const [details, setDetails] = useState(/** @type {string[] | null} */ (action.detailsAt ? null : []));
+  const [details, setDetails] = useState(/** @type {string[] | null} */ (action.detailsAt ? null : action.lines ?? []));
   useEffect(() => {
     if (action.detailsAt) requestOnce("GET", action.detailsAt).then((found) => setDetails(found.details), (error) => setProblem(messageOf(error)));
     if (action.fields) requestOnce("GET", "/v1/names").then(setNames, () => null); // they can be typed as well
@@ -201,17 +223,17 @@ function ActionForm({ action }) {
     setProblem("");
     try {
       const body = action.body(Object.fromEntries(fields.map((field) => [field.name, field.sent])));
-      const found = await requestOnce("POST", action.path, { ...body, reason: values.reason });
+      const found = await requestOnce("POST", action.path, { ...body, reason: values.reason }, action.answerMs);
       notify(found.change ? "plain" : "good", found.text);
       close();
     } catch (error) {
       const isInDoubt = error instanceof Refusal && error.isInDoubt;
-      const text = messageOf(error) + (isInDoubt ? " The action may have taken effect: check “What operators did”." : "");
+      const text = messageOf(error) + (isInDoubt ? " The action may have taken effect: check the audit trail." : "");
       if (store.state.action === action) setProblem(text);
       else notify("bad", `${action.title}: ${text}`); // the dialog is closed already
       setWaits(false);
     }
-    void refresh();
+    reload();
   };
 
   return html`

@@ -4,10 +4,31 @@ import { LOGIN_ENDED, endLogin } from "../../web/page/login.js";
 import { abandonRequests, isLoggedOut, messageOf, requestOnce, whenLoggedOut } from "../../web/page/requests.js";
 import { Store } from "../../web/page/store.js";
 import { savedTheme, showTheme } from "../../web/page/theme.js";
+import { addressOf, presentPlace, queryText } from "./address.js";
 
 const REFRESH_MS = 1_000;
 const ANSWER_MS = 8_000;
+const FRESH_MS = 6_000;
 const TYPING_MS = 150;
+export const FIND_LENGTH = 64;
+
+/** The overall states. Each has a sign, so that no colour stands alone. */
+export const LEVELS = {
+  ok: { sign: "✓", name: "Trading" },
+  closed: { sign: "○", name: "Not open" },
+  degraded: { sign: "!", name: "Needs attention" },
+  down: { sign: "✕", name: "No trading" },
+  unknown: { sign: "?", name: "State unknown" },
+};
+
+/** The views by the start of their addresses. */
+export const VIEWS = {
+  "": "Overview", instruments: "Instruments", accounts: "Accounts", sessions: "Sessions",
+  orders: "Orders", trades: "Trades", audit: "Audit trail", nodes: "Nodes",
+};
+
+/** The parameter of /v1/overview that the search field of a view fills. */
+const SEARCHED = { instruments: "find", sessions: "session", audit: "action" };
 
 /** @typedef {{user: string, role: string}} Person */
 
@@ -17,9 +38,6 @@ const OF_A_LOGIN = {
   overview: null,
   /** Why the overview is old. */
   problem: "",
-  /** The lists show instruments and sessions whose names start with these texts. */
-  find: "",
-  session: "",
   /** The action that the dialog asks about. @type {import("./actions.js").Action | null} */
   action: null,
 };
@@ -31,13 +49,20 @@ export const store = new Store({
   /** Why the login form appears. */
   loginReason: "",
   theme: savedTheme(),
+  place: presentPlace(),
+  /** Counts the calls of `reload`. */
+  loads: 0,
 });
 
 let timer = 0;
 let questions = 0;
+let answeredMs = 0;
 
 export async function start() {
   showTheme(store.state.theme);
+  addEventListener("hashchange", followAddress);
+  document.addEventListener("visibilitychange", checkAge);
+  setInterval(checkAge, REFRESH_MS);
   whenLoggedOut(() => leave(store.state.user ? LOGIN_ENDED : ""));
   try {
     enter(await requestOnce("GET", "/v1/me"));
@@ -64,6 +89,7 @@ export async function logOut() {
 /** @param {Person} user */
 function enter(user) {
   store.set({ user });
+  showTitle();
   void refresh();
 }
 
@@ -71,33 +97,79 @@ function enter(user) {
 function leave(loginReason) {
   abandonRequests();
   store.set({ ...OF_A_LOGIN, user: null, loginReason });
+  showTitle();
 }
 
 /** Read the state of the exchange now, and again after a while. */
 export async function refresh() {
   clearTimeout(timer);
-  const { user, find, session } = store.state;
+  const { user, place } = store.state;
   if (!user) return;
   const question = ++questions;
   try {
-    const query = new URLSearchParams({ find: find.trim(), session: session.trim() });
-    const overview = await requestOnce("GET", `/v1/overview?${query}`, undefined, ANSWER_MS);
+    const key = /** @type {Record<string, string>} */ (SEARCHED)[place.view];
+    const query = key && !place.name ? queryText({ [key]: place.query.find?.trim().slice(0, FIND_LENGTH) }) : "";
+    const overview = await requestOnce("GET", `/v1/overview${query}`, undefined, ANSWER_MS);
     if (question !== questions) return;
     // All tabs of a browser share the cookie, and this one would act under another name.
     if (overview.user !== user.user) return leave(`${overview.user} has logged in to this browser. Log in again.`);
+    answeredMs = Date.now();
     store.set({ overview, problem: "" });
   } catch (error) {
     if (question !== questions || isLoggedOut(error)) return;
     store.set({ problem: messageOf(error) });
   }
+  showTitle();
   clearTimeout(timer);
-  timer = setTimeout(refresh, document.hidden ? 10 * REFRESH_MS : REFRESH_MS);
+  timer = setTimeout(refresh, REFRESH_MS * (document.hidden ? 2 : 1));
 }
 
-/** @param {{find?: string, session?: string}} texts */
-export function search(texts) {
-  store.set(texts);
-  questions++; // the answer under way is for other texts
+/** Values also grow old while a request is under way, and while the computer sleeps. */
+function checkAge() {
+  const { overview, problem } = store.state;
+  if (!overview || problem || Date.now() - answeredMs < FRESH_MS) return;
+  store.set({ problem: "The server does not answer." });
+  showTitle();
+}
+
+/**
+ * The overall state. It is never that of old values.
+ * @param {{overview: any, problem: string}} state
+ * @returns {keyof typeof LEVELS}
+ */
+export function levelOf({ overview, problem }) {
+  return problem || !overview ? "unknown" : overview.state.level;
+}
+
+/** Not done by a component, because a tab in the background draws nothing. */
+function showTitle() {
+  const { user, place } = store.state;
+  const { sign, name } = LEVELS[levelOf(store.state)];
+  const list = Object.hasOwn(VIEWS, place.view) ? VIEWS[/** @type {keyof typeof VIEWS} */ (place.view)] : "";
+  const view = place.name ? `${list.replace(/s$/, "")} ${place.name}` : list;
+  document.title = user ? [`${sign} ${name}`, place.view && view, "Operations"].filter(Boolean).join(" · ") : "Operations";
+}
+
+function followAddress() {
+  store.set({ place: presentPlace() });
+  showTitle();
+  questions++; // the answer under way is for another place
   clearTimeout(timer);
   timer = setTimeout(refresh, TYPING_MS);
+}
+
+/**
+ * Change values in the address of the present view, without a new entry in the browser's history.
+ * @param {Record<string, string>} values
+ */
+export function adjust(values) {
+  const { view, name, query } = store.state.place;
+  history.replaceState(null, "", addressOf(view, name, { ...query, ...values }));
+  followAddress();
+}
+
+/** Read all that is shown again: an action has changed something, or the user asks for it. */
+export function reload() {
+  store.set({ loads: store.state.loads + 1 });
+  void refresh();
 }

@@ -1,0 +1,156 @@
+"""The overall state of the exchange, and its reasons. Pure.
+
+The state is `ok` only if every fact that trading needs is known and good.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from enum import StrEnum
+from typing import Any, Final, NamedTuple
+
+_NAMES_SHOWN: Final = 5
+_COLLECTING: Final = {"PRE_OPEN", "OPENING_AUCTION", "CLOSING_AUCTION", "AUCTION_CALL"}
+_STOPPED: Final = {"HALTED", "EMERGENCY_CLOSED"}
+
+
+class Level(StrEnum):
+    """The worst comes first."""
+
+    DOWN = "down"
+    """Members cannot trade, because of a fault or an operator."""
+    UNKNOWN = "unknown"
+    DEGRADED = "degraded"
+    """Something needs attention, and keeps at most some members from trading."""
+    CLOSED = "closed"
+    """Nothing trades continuously, as the schedule or an operator has planned."""
+    OK = "ok"
+
+
+class Reason(NamedTuple):
+    """`is_urgent`: every view shows it in a banner. `view` is the address of its details."""
+
+    level: Level
+    title: str
+    text: str
+    view: str = ""
+    is_urgent: bool = True
+
+
+def leader_of(nodes: Mapping[int, dict[str, Any]]) -> dict[str, Any] | None:
+    """The status of the node that reports itself leader in the highest term."""
+    leaders = [status for status in nodes.values() if status["role"] == "leader"]
+    return max(leaders, key=lambda status: int(status["term"]), default=None)
+
+
+def overall_state(overview: Mapping[str, Any]) -> dict[str, Any]:
+    """The level of the worst reason, and all reasons, from the other parts of /v1/overview."""
+    found = [*_of_nodes(overview), *_of_market(overview), *_of_processes(overview)]
+    found.sort(key=lambda reason: list(Level).index(reason.level))
+    reasons = [
+        {"level": level, "title": title, "text": text, "view": view, "isUrgent": is_urgent}
+        for level, title, text, view, is_urgent in found
+    ]
+    return {"level": found[0].level if found else Level.OK, "reasons": reasons}
+
+
+def _of_nodes(overview: Mapping[str, Any]) -> Iterator[Reason]:
+    nodes = overview["nodes"]
+    answering, needed = sum(bool(node["role"]) for node in nodes), len(nodes) // 2 + 1
+    if not any(node["role"] == "leader" and node["isReady"] for node in nodes):
+        text = f"{answering} of {len(nodes)} nodes answer, and {needed} are needed."
+        text = f"No order, cancel or action is accepted. {text}"
+        yield Reason(Level.DOWN, "The exchange has no leader", text)
+        return
+    ready = sum(node["isReady"] for node in nodes)
+    spare = f"{ready} of {len(nodes)} nodes are ready, and {needed} are needed."
+    if ready < needed:
+        yield Reason(Level.UNKNOWN, "The leader may have no majority", spare)
+    for node in nodes:
+        name, view = f"Node {node['node']}", f"nodes/{node['node']}"
+        if node.get("isShortOfDisk"):
+            text = f"{name} needs more room. New orders are rejected; cancels are accepted."
+            yield Reason(Level.DOWN, f"The disk of node {node['node']} is nearly full", text, view)
+        elif not node["isReady"]:
+            title = f"{name} {'is not ready' if node['role'] else 'does not answer'}"
+            yield Reason(Level.DEGRADED, title, spare, view, is_urgent=False)
+        elif node["warnings"]:
+            text = "; ".join(node["warnings"])
+            yield Reason(Level.DEGRADED, f"{name} has a warning", f"{text}.", view, is_urgent=False)
+
+
+def _of_market(overview: Mapping[str, Any]) -> Iterator[Reason]:
+    market, stopped = overview["market"], overview["stopped"]
+    if market is None or stopped is None:
+        text = "No node has reported the instruments and the kill switches."
+        yield Reason(Level.UNKNOWN, "The state of the market is unknown", text, is_urgent=False)
+        return
+    whole = [each for each in stopped if not each["symbol"]]
+    if everybody := next((each for each in whole if each["scope"] == "everybody"), None):
+        text = f"All members have the status {_words(everybody['status'])}."
+        yield Reason(Level.DOWN, "The kill switch is on for everybody", text)
+    elif whole:
+        names = _some([*dict.fromkeys(f"{each['scope']} {each['name']}" for each in whole)])
+        text = f"A kill switch or a limit restricts {names}."
+        yield Reason(Level.DEGRADED, "Members are stopped", text, is_urgent=False)
+    states, halted = market["states"], market["halted"]
+    if not market["tradable"]:
+        listed = ", ".join(f"{count:,} {_words(state)}" for state, count in states.items())
+        text = f"States: {listed}." if states else "None is listed."
+        if states.get("TRADING"):
+            text += " Those in the state trading are restricted for everybody."
+        elif _COLLECTING & states.keys():
+            text += " Orders are collected for an auction."
+        if following := market["nextPhase"]:
+            moment = f"{following['time'][11:19]} UTC"
+            text += f" Next in the schedule: {_words(following['phase'])} at {moment}."
+        is_planned = not halted or halted < market["total"] - market["ended"]
+        level = Level.CLOSED if is_planned else Level.DOWN
+        yield Reason(level, "No instrument is trading", text, "instruments")
+        if not is_planned:
+            return
+    if halted:
+        title = f"{halted:,} instrument{'s are' if halted > 1 else ' is'} halted"
+        text = f"{market['tradable']:,} of {market['total']:,} instruments trade."
+        yield Reason(Level.DEGRADED, title, text, "instruments", is_urgent=False)
+
+
+def _of_processes(overview: Mapping[str, Any]) -> Iterator[Reason]:
+    processes, feed = overview["processes"], overview["feed"]
+    gateways = [each for each in processes if each["takesOrders"]]
+    if failed := [each for each in gateways if each["problem"]]:
+        count = f"{len(failed)} gateway{'s' * (len(failed) > 1)}"
+        is_silent = not any(each["answers"] for each in failed)
+        title = f"No answer from {count}" if is_silent else f"No service at {count}"
+        text = f"Members may be unable to trade at {_some([each['name'] for each in failed])}."
+        yield Reason(Level.DOWN if failed == gateways else Level.DEGRADED, title, text)
+    for each in processes:
+        if each["problem"] and not each["takesOrders"]:
+            title = each["title"][0].upper() + each["title"][1:]
+            title += " is not ready" if each["answers"] else " does not answer"
+            text = f"Process {each['name']} ({each['task']}): {each['problem']}."
+            yield Reason(Level.DEGRADED, title, text, is_urgent=not each["answers"])
+    if feed is not None and feed["missing"]:
+        text = "The market-data process waits for messages that both lines have lost."
+        yield Reason(Level.DEGRADED, "The feed has a gap", text, is_urgent=False)
+
+
+def count_instruments(rows: Any, stopped: Any) -> dict[str, int]:
+    """How many instruments trade, are halted or restricted for everybody, and have ended."""
+    barred = {each["symbol"] for each in stopped or () if each["scope"] == "everybody"}
+    listed = [row for row in rows if not row["has_ended"]]
+    free = [row["trading_state"] for row in listed if row["symbol"] not in barred]
+    return {
+        "tradable": free.count("TRADING"),
+        "halted": len(listed) - sum(state not in _STOPPED for state in free),
+        "ended": len(rows) - len(listed),
+    }
+
+
+def _some(names: list[str]) -> str:
+    more = len(names) - _NAMES_SHOWN
+    return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more:,} more" if more > 0 else "")
+
+
+def _words(name: str) -> str:
+    return name.lower().replace("_", " ")

@@ -1,0 +1,169 @@
+"""Measures the exchange every two seconds, for the history.
+
+Orders, trades and rejections are counted in the events, whose numbers continue through a change of
+the leader. Durations are the differences of each node's own counters, which a restart resets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.reader import Position
+from gateway.operations.health import leader_of
+from gateway.operations.history import SAMPLE_S, History, Measurement
+from gateway.records.log_search import Readers
+from gateway.web.page.status import Questions
+from oms.events import EventKind
+
+EVENTS_READ_MAX: Final = 10_000
+"""Of one interval. This bounds the cost for a follower; beyond it, the counts are estimates."""
+_LONGEST_S: Final = 5 * SAMPLE_S
+"""A longer interval would hide what has happened in it, and becomes a gap."""
+_NODE_TIMEOUT_S: Final = 1.0
+_READ_TIMEOUT_S: Final = 3.0
+_COUNTED: Final[dict[int, tuple[str, float]]] = {
+    EventKind.ORDER_ACCEPTED: ("orders", 1),
+    EventKind.ORDER_REPLACED: ("replaces", 1),
+    EventKind.ORDER_CANCELED: ("cancels", 1),
+    EventKind.ORDER_EXECUTED: ("trades", 0.5),
+    EventKind.ORDER_REJECTED: ("rejectedOrders", 1),
+    EventKind.CANCEL_REJECTED: ("rejectedChanges", 1),
+}
+"""The figure of each kind of event, and its weight: a trade has an event for each side."""
+_OF_A_NODE: Final = ("fsync", "commands", "lag", "journal")
+
+OF_THE_EXCHANGE: Final = (*(name for name, _ in _COUNTED.values()), "commit", "apply", "lag")
+
+
+class Reading(NamedTuple):
+    """The answers of the nodes at one time. Each is a status with the node's `timings`."""
+
+    time_s: float
+    nodes: Mapping[int, dict[str, Any]]
+
+
+def figures_of(node_id: int) -> list[str]:
+    """The names of the figures of one node."""
+    return [f"{name}.{node_id}" for name in _OF_A_NODE]
+
+
+def between(before: Reading, now: Reading) -> Measurement:
+    """What the nodes have measured in an interval. One that has restarted in it has only levels."""
+    if not 0 < now.time_s - before.time_s <= _LONGEST_S:
+        return Measurement(now.time_s, now.time_s)
+    durations: dict[str, Counter[int]] = {}
+    commands: dict[str, float] = {}
+    levels: dict[str, float] = {}
+    leader = leader_of(now.nodes)
+    commits: Counter[int] = Counter()
+    for node_id, status in now.nodes.items():
+        levels[f"journal.{node_id}"] = status["journal_bytes"]
+        if leader is not None:
+            lag = max(0, leader["commit_index"] - status["applied_index"])
+            levels[f"lag.{node_id}"], levels["lag"] = lag, max(lag, levels.get("lag", 0))
+        earlier = before.nodes.get(node_id)
+        if earlier is None or _has_restarted(earlier, status, now.time_s - before.time_s):
+            continue
+        added = {
+            stage: _added(earlier["timings"][stage], counts)
+            for stage, counts in status["timings"].items()
+        }
+        durations[f"fsync.{node_id}"] = added["fsync"]
+        commands[f"commands.{node_id}"] = status["executed_commands"] - earlier["executed_commands"]
+        commits.update(added["replicate"])  # an interval may have had two leaders
+        if status is leader:
+            durations |= {"commit": commits, "apply": added["apply"]}
+    return Measurement(before.time_s, now.time_s, commands, durations, levels)
+
+
+def _has_restarted(earlier: Any, status: Any, seconds: float) -> bool:
+    has_lost_count = status["executed_commands"] < earlier["executed_commands"]
+    return bool(has_lost_count or status["uptime_s"] < max(earlier["uptime_s"], seconds))
+
+
+def _added(earlier: Sequence[int], counts: Sequence[int]) -> Counter[int]:
+    pairs = enumerate(zip(earlier, counts, strict=True))
+    return Counter({place: count - old for place, (old, count) in pairs if count > old})
+
+
+class Sampler:
+    """Fills a history. `run` lasts as long as the process."""
+
+    def __init__(self, cluster: Questions, node_ids: Sequence[int], readers: Readers) -> None:
+        self.history = History()
+        self._cluster = cluster
+        self._node_ids = node_ids
+        self._events = readers(kinds=_COUNTED)
+        self._leader: tuple[int, int] | None = None
+        """The node and the term of the last leader."""
+        self._started_s: dict[int, float] = {}
+
+    async def run(self) -> None:
+        """Measure at each multiple of SAMPLE_S, until canceled."""
+        before = Reading(0.0, {})
+        while True:
+            await asyncio.sleep(SAMPLE_S - time.time() % SAMPLE_S)
+            time_s = time.time()
+            answers = await asyncio.gather(*map(self._ask, self._node_ids))
+            now = Reading(time_s, {each["node_id"]: each for each in answers if each})
+            await self.take(before, now)
+            before = now
+
+    async def take(self, before: Reading, now: Reading) -> None:
+        """Add the interval between two readings. Without a leader at both ends its events are not
+        counted, because the nodes that answer may not be those that trade."""
+        self._mark(now)
+        measured = between(before, now)
+        first, last = leader_of(before.nodes), leader_of(now.nodes)
+        if first and last and measured.start_s < measured.end_s:
+            events = last["event_seq"] - first["event_seq"]
+            counts = await self._count(last["event_seq"], events) if events >= 0 else {}
+            is_estimate = bool(counts) and events > EVENTS_READ_MAX
+            measured = measured._replace(
+                counts={**measured.counts, **counts}, is_estimate=is_estimate
+            )
+        self.history.add(measured)
+
+    def _mark(self, now: Reading) -> None:
+        for node_id, status in now.nodes.items():
+            started_s = now.time_s - status["uptime_s"]
+            if started_s - self._started_s.get(node_id, started_s) > SAMPLE_S + _NODE_TIMEOUT_S:
+                self.history.mark(started_s, f"Node {node_id} has restarted")
+            self._started_s[node_id] = started_s
+        if (leading := leader_of(now.nodes)) is not None:
+            leader = leading["node_id"], leading["term"]
+            if self._leader not in (None, leader):
+                self.history.mark(now.time_s, f"Node {leader[0]} leads in term {leader[1]}")
+            self._leader = leader
+
+    async def _ask(self, node_id: int) -> dict[str, Any] | None:
+        try:
+            status, timings = [
+                await self._cluster.query(
+                    "node", (what,), timeout_s=_NODE_TIMEOUT_S, node_id=node_id
+                )
+                for what in ("status", "timings")
+            ]
+        except (OSError, ValueError):
+            return None
+        return {**status, "timings": timings}
+
+    async def _count(self, last: int, events: int) -> dict[str, float]:
+        """The counts among so many events up to number `last`; none if they cannot be read."""
+        read = min(events, EVENTS_READ_MAX)
+        counts = {name: 0.0 for name, _ in _COUNTED.values()}
+        ends = Position(number=last - read), Position(number=last)
+        try:
+            async with asyncio.timeout(_READ_TIMEOUT_S):
+                async for batch in self._events.batches(*ends):
+                    for _, event in batch.events:
+                        name, weight = _COUNTED[event[0]]
+                        counts[name] += weight * events / read
+        except (TimeoutError, ClientRefused, NoQuorum, Unreachable):
+            return {}
+        return counts
