@@ -27,7 +27,7 @@ from exchange.config.process_table import PROCESSES
 from exchange.data_files import unknown_files
 from gateway.fix.session_layer.store import SessionStore
 from harness.deadlines import scaled
-from harness.local import new_local_exchange, wait_for
+from harness.local import WITH_FIX_MARKET_DATA, new_local_exchange, wait_for
 from protocols.fix import parse_message
 
 SEED = int(os.environ.get("VIEWS_SEED", "1"))
@@ -35,7 +35,7 @@ BACKUPS = int(os.environ.get("VIEWS_BACKUPS", "2"))
 """Every second one is encrypted. The nodes lose their old events before the second, and then
 before every eighth."""
 TRADING_S = 0.5
-OPERATIONS_PAGE = {"addresses.operations": '["127.0.0.1:8090"]'}
+OTHER_PROCESSES = WITH_FIX_MARKET_DATA | {"addresses.operations": '["127.0.0.1:8090"]'}
 
 
 class Copy(World):
@@ -159,7 +159,7 @@ async def check_copy(original, folder, backup, facts):
 async def play(folder, seed):
     unknown = set()
     async with AsyncExitStack() as clients:
-        async with a_world(folder, seed, OPERATIONS_PAGE) as world, AsyncExitStack() as stack:
+        async with a_world(folder, seed, OTHER_PROCESSES) as world, AsyncExitStack() as stack:
             data = world.config.data_dir
             assert {process.kind for process in world.config.processes()} == set(PROCESSES)
             stack.callback(asyncio.create_task(watch_files(data, unknown)).cancel)
