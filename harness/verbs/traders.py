@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import secrets
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -128,7 +129,8 @@ def register(cli: click.Group) -> None:
                 f"the traders are running already, as pid {running['pid']}: stop them first"
             )
         set_up.wait_for_exchange(config, wait_s)
-        held = set_up.held_by(config)
+        deadline_s = time.monotonic() + wait_s
+        held = set_up.patiently(lambda: set_up.held_by(config), deadline_s)
         if remove:
             removed = set_up.remove_traders(config, held)
             done = f"removed {listed(removed)} and their orders; the accounts stay"
@@ -146,7 +148,10 @@ def register(cli: click.Group) -> None:
             with processes.pid_file(config, NAME):
                 with processes.writing_to(path := config.data_dir / "log" / f"{NAME}.log"):
                     log.set_up(path, config.log_level, to_stderr=False)
-                password = set_up.add_traders(config, held, add_accounts, note)
+                password = set_up.patiently(
+                    lambda: set_up.add_traders(config, set_up.held_by(config), add_accounts, note),
+                    deadline_s,
+                )
                 note(f"seed {plan.seed}, pace {plan.pace:g}")
                 access = Access(gateways, password, tls, config.addresses.marketdata_http)
                 trading = run.trade(

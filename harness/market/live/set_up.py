@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable
-from typing import Final
+from typing import Final, TypeVar
 
 from cluster import admin
 from cluster.access import EVERYBODY, Role
@@ -37,6 +37,7 @@ from oms.state.users import web_session
 CASH: Final = 100_000_000 * 10_000
 """Of each account, in 1/10,000."""
 _AGAIN_S: Final = 0.5
+_Result = TypeVar("_Result")
 _USERS: Final = tuple(each.session for each in SESSIONS)
 
 
@@ -47,6 +48,18 @@ def wait_for_exchange(config: Config, wait_s: int) -> None:
     while time.monotonic() < deadline_s:
         if any(asyncio.run(is_ready(each.http)) for each in config.processes(OUCH)):
             return
+        time.sleep(_AGAIN_S)
+
+
+def patiently(step: Callable[[], _Result], deadline_s: float) -> _Result:
+    """Repeat a step while the nodes have no leader, until a time of time.monotonic(). An exchange
+    that starts on a busy machine may elect several times."""
+    while True:
+        try:
+            return step()
+        except (admin.NoQuorum, admin.Unreachable):
+            if time.monotonic() >= deadline_s:
+                raise
         time.sleep(_AGAIN_S)
 
 
