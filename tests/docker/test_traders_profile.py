@@ -12,7 +12,7 @@ from traders_lab import books_trade, open_orders
 from cluster.settings import Address
 from exchange.http_client import leader_of, node_statuses
 from exchange.new_folder import SAMPLE_PRICES
-from harness.local import LocalExchangeError
+from harness.local import LocalExchangeError, wait_for
 
 pytestmark = [
     pytest.mark.docker,
@@ -23,18 +23,25 @@ BOOKS = Address("127.0.0.1", 8081)
 NODE_HTTP = {number: Address("127.0.0.1", 7200 + number) for number in (1, 2, 3)}
 
 
+async def leader() -> int | None:
+    return leader_of(await node_statuses(NODE_HTTP))
+
+
+async def books_are_empty() -> bool:
+    return await open_orders(BOOKS) == 0
+
+
 async def story(containers: Containers) -> None:
     containers.start_traders()
     await books_trade(BOOKS, SAMPLE_PRICES, timeout_s=120.0)
-    Killed.break_it(containers, f"node{leader_of(await node_statuses(NODE_HTTP))}")
+    Killed.break_it(containers, f"node{await wait_for(leader, 'a node leads', 60.0, poll_s=0.2)}")
     await books_trade(BOOKS, SAMPLE_PRICES, timeout_s=120.0)
     Killed.break_it(containers, "traders")
     assert await open_orders(BOOKS) > 0
     Killed.repair(containers, "traders")
     await books_trade(BOOKS, SAMPLE_PRICES, timeout_s=120.0)
     containers.stop("traders")
-    await asyncio.sleep(1.0)
-    assert await open_orders(BOOKS) == 0
+    await wait_for(books_are_empty, "the traders' orders are canceled", 30.0, poll_s=0.2)
 
 
 def test_the_traders_make_a_market_through_a_leader_kill_and_their_own() -> None:
