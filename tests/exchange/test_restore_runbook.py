@@ -233,7 +233,8 @@ async def restore_and_rescue(venue, folder):
         assert any("was restored" in (each.get(148) or "") for each in client2.told) is has_news
 
     # Only the folder of the FIX gateway is restored, while the exchange runs.
-    await venue.types("backup", folder / "second")
+    # A backup takes a snapshot. Node 3 must have none, because it later rebuilds its events.
+    await venue.types("backup", folder / "second", "--node", 1)
     client2 = await venue.fix("CLIENT2", absent)
     await ask_for_orders(client2)
     absent = await numbers_at_logout(client2)
