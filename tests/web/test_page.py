@@ -12,6 +12,7 @@ import pytest
 from browser_lab import change_password, expect, log_in, market_moves, overflowing, press
 from page_lab import Desk, a_desk
 
+from harness.local import wait_for
 from oms.commands import CommandKind
 
 BUY = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "timeInForce": "DAY"}
@@ -378,6 +379,12 @@ def test_an_order_that_is_dragged_in_the_chart_is_reviewed_first(desk: Desk) -> 
             await desk.enter(desk.bob, "SELL", 1, price, symbol="WIDE")
             await desk.enter(desk.bob, "BUY", 1, price, symbol="WIDE")
         order = await desk.enter(desk.ann, "BUY", 300, "31.00", symbol="WIDE", displayQuantity=100)
+
+        async def has_its_candle() -> bool:
+            history = str((await desk.lab.ask(desk.ann, "GET", "/v1/history/WIDE")).body)
+            return "34.00" in history and "31.00" in history
+
+        await wait_for(has_its_candle, "market data has the trades", 30)
         await desk.rows.get_by_role("button", name="WIDE", exact=True).click()
         await label.hover()
         box = await label.bounding_box()
