@@ -2,7 +2,7 @@
 
 A trade at or above its stop price triggers a buy stop; a trade at or below it triggers a sell stop.
 A trailing stop price follows trades in the other direction at the distance `trail_amount` and never
-moves back.
+moves back. The distance may be a percentage of the best trade.
 
 One trade can move many stop prices, and a sweep makes many trades. Trailing orders with the same
 best trade therefore share a `Trail`, so that one assignment moves them all. Trails that reach the
@@ -22,6 +22,15 @@ from sortedcontainers import SortedList
 
 from matching.types import Side
 
+WHOLE_TRAIL: Final = 1_000_000
+"""100 percent, in the `trail_amount` of an order that trails by a percentage."""
+
+
+def trail_distance(best_price: int, trail_amount: int, by_percent: bool) -> int:
+    """The distance of a stop price from the best trade. A percentage is rounded up, so that a trade
+    triggers the order only if it is the whole percentage away."""
+    return -(-best_price * trail_amount // WHOLE_TRAIL) if by_percent else trail_amount
+
 
 @dataclass(slots=True, eq=False)
 class Trail:
@@ -30,26 +39,34 @@ class Trail:
 
     sign: int
     key: int
+    by_percent: bool = False
     orders: SortedList[tuple[int, int]] = field(default_factory=SortedList)
 
     def stop_price(self, trail_amount: int) -> int:
-        return self.sign * (self.key + trail_amount)
+        distance = trail_distance(abs(self.key), trail_amount, self.by_percent)
+        return self.sign * (self.key + distance)
 
     def first(self) -> tuple[int, int]:
         """(key of the stop price, reference number) of the order that is triggered first."""
         trail_amount, number = self.orders[0]
-        return self.key + trail_amount, number
+        return self.sign * self.stop_price(trail_amount), number
 
 
 class StopOrder(Protocol):
     """The fields that a stop order needs here. `level` is set while it waits. If `trail` is set, it
-    determines `stop_price`."""
+    determines `stop_price`. Otherwise `best_price` is the best trade of an order that trails by a
+    percentage, which its rounded stop price does not reveal."""
 
     order_reference_number: int
     side: int
     level: object | None
     stop_price: int
+    best_price: int
     trail: Any
+
+    @property
+    def trails_by_percent(self) -> bool:
+        """Whether `trail_amount` is a part of WHOLE_TRAIL."""
 
     @property
     def trail_amount(self) -> int:
@@ -66,7 +83,8 @@ class _StopSide(Generic[O]):
     whose keys do not exceed its own, smallest first.
 
     `next_stops` holds (key of the stop price, reference number) for each fixed stop and for the
-    first order of each trail. `trails` is sorted by key, without duplicates.
+    first order of each trail. `trails` has those by amount, then those by percent, each list
+    sorted by key and without duplicates.
     """
 
     __slots__ = ("next_stops", "orders", "sign", "trails")
@@ -75,7 +93,7 @@ class _StopSide(Generic[O]):
         self.sign = sign
         self.orders: dict[int, O] = {}
         self.next_stops: SortedList[tuple[int, int]] = SortedList()
-        self.trails: list[Trail] = []
+        self.trails: tuple[list[Trail], list[Trail]] = [], []
 
     def add(self, order: O) -> None:
         number = order.order_reference_number
@@ -86,11 +104,13 @@ class _StopSide(Generic[O]):
         if not trail_amount:
             self.next_stops.add((key, number))
             return
-        key -= trail_amount
-        place = bisect_left(self.trails, key, key=_key_of)
-        if place == len(self.trails) or self.trails[place].key != key:
-            self.trails.insert(place, Trail(self.sign, key))
-        trail = self.trails[place]
+        by_percent = order.trails_by_percent
+        key = self.sign * order.best_price if by_percent else key - trail_amount
+        trails = self.trails[by_percent]
+        place = bisect_left(trails, key, key=_key_of)
+        if place == len(trails) or trails[place].key != key:
+            trails.insert(place, Trail(self.sign, key, by_percent))
+        trail = trails[place]
         if trail.orders:
             self.next_stops.remove(trail.first())
         trail.orders.add((trail_amount, number))
@@ -107,12 +127,15 @@ class _StopSide(Generic[O]):
         stop_price = order.stop_price
         order.trail = None
         order.stop_price = stop_price
+        if trail.by_percent:
+            order.best_price = abs(trail.key)
         self.next_stops.remove(trail.first())
         trail.orders.remove((order.trail_amount, number))
         if trail.orders:
             self.next_stops.add(trail.first())
         else:
-            del self.trails[bisect_left(self.trails, trail.key, key=_key_of)]
+            trails = self.trails[trail.by_percent]
+            del trails[bisect_left(trails, trail.key, key=_key_of)]
 
     def take_triggered(self, price: int) -> Iterator[O]:
         key = self.sign * price
@@ -124,11 +147,14 @@ class _StopSide(Generic[O]):
     def follow(self, price: int) -> None:
         """Move the trails whose best trade is worse than this price."""
         key = self.sign * price
-        if not self.trails or self.trails[-1].key <= key:
-            return
+        for trails in self.trails:
+            if trails and trails[-1].key > key:
+                self._move(trails, key)
+
+    def _move(self, trails: list[Trail], key: int) -> None:
         moved: list[Trail] = []
-        while self.trails and self.trails[-1].key >= key:
-            moved.append(self.trails.pop())
+        while trails and trails[-1].key >= key:
+            moved.append(trails.pop())
             self.next_stops.remove(moved[-1].first())
         # Merge into the largest trail, so that an order changes trails O(log n) times.
         largest = max(moved, key=lambda trail: len(trail.orders))
@@ -138,12 +164,12 @@ class _StopSide(Generic[O]):
                 for _, number in trail.orders:
                     self.orders[number].trail = largest
         largest.key = key
-        self.trails.append(largest)
+        trails.append(largest)
         self.next_stops.add(largest.first())
 
     def quiet_keys(self) -> tuple[int, int]:
         """The lowest and the highest key of a trade that triggers and moves no order."""
-        lowest = self.trails[-1].key if self.trails else -_BEYOND_ALL_PRICES
+        lowest = max((each[-1].key for each in self.trails if each), default=-_BEYOND_ALL_PRICES)
         return lowest, self.next_stops[0][0] - 1 if self.next_stops else _BEYOND_ALL_PRICES
 
     def in_order(self) -> list[O]:
@@ -152,13 +178,14 @@ class _StopSide(Generic[O]):
         return [self.orders[number] for _, number in stops]
 
     def check_invariants(self) -> None:
-        keys = [trail.key for trail in self.trails]
-        assert keys == sorted(set(keys)), f"trails out of order: {keys}"
-        trailing = {n: trail for trail in self.trails for _, n in trail.orders}
+        for trails in self.trails:
+            keys = [trail.key for trail in trails]
+            assert keys == sorted(set(keys)), f"trails out of order: {keys}"
+        trailing = {n: trail for trail in chain(*self.trails) for _, n in trail.orders}
         for number, order in self.orders.items():
             assert order.trail is trailing.get(number), f"stop order {number} has another trail"
             assert (order.trail is not None) == (order.trail_amount > 0)
-        first = [trail.first() for trail in self.trails]
+        first = [trail.first() for trail in chain(*self.trails)]
         fixed = [
             (self.sign * order.stop_price, number)
             for number, order in self.orders.items()

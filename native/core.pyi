@@ -276,6 +276,15 @@ def fix_reports(
 def fix_stored_frames(records: bytes, count: int, /) -> bytes | None:
     """The first `count` messages in records of a FIX store; None if they are not intact."""
 
+def leaf_hashes(
+    salt_key: bytes, first_event_seq: int, time_ns: int, packed: bytes, blank_kinds: bytes, /
+) -> bytes | None:
+    """The leaf hashes of a msgpack array of events. `blank_kinds` has a flag for each kind. None
+    for anything else, and on a processor without SHA instructions."""
+
+def tile_root(tile: bytes, /) -> bytes | None:
+    """The root over 256 hashes; None as above."""
+
 class OuchOrders:
     """The part of a dict from names to tails that gateway.ouch.outbound.Outbound uses."""
 

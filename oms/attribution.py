@@ -5,6 +5,7 @@ machine therefore copies a few bytes and keeps nothing. A memo starts with a let
 
     F   the fields of FIX_TAGS in a NewOrderSingle, as they were sent
     O   an OUCH Enter Order from Time in Force on
+    S   the source of a web order (oms/sources.py)
 """
 
 from __future__ import annotations
@@ -16,11 +17,12 @@ LONGEST_FIX_MEMO: Final = 1_024
 
 _CAPACITY, _RULE_80A, _RESTRICTIONS = 528, 47, 529
 _PARTY_ID, _SOURCE, _ROLE, _SUB_ID, _SUB_ID_TYPE = 448, 447, 452, 523, 803
+_ORIGINATION, _ATTRIBUTE_TYPE, _ATTRIBUTE_VALUE = 1724, 2594, 2595
 _ROLES_OF_FIX42: Final = {76: 1, 109: 3, 439: 4, 440: 83}
 """The PartyRole(452) of ExecBroker, ClientID, ClearingFirm and ClearingAccount."""
 FIX_TAGS: Final = frozenset(
     (_CAPACITY, _RULE_80A, _RESTRICTIONS, _PARTY_ID, _SOURCE, _ROLE, _SUB_ID, _SUB_ID_TYPE)
-) | frozenset(_ROLES_OF_FIX42)
+) | frozenset((*_ROLES_OF_FIX42, _ORIGINATION, _ATTRIBUTE_TYPE, _ATTRIBUTE_VALUE))
 
 _OUCH_CAPACITY_AT: Final = 3
 _OF_OUCH: Final = {"A": "agency", "P": "principal", "R": "riskless_principal", "O": "other"}
@@ -39,11 +41,15 @@ class OrderParty(NamedTuple):
 
 
 class Attribution(NamedTuple):
-    """`capacity` is "" if the client has stated none. `restrictions` is OrderRestrictions(529)."""
+    """`capacity` is "" if the client has stated none. `restrictions` is OrderRestrictions(529),
+    `origination` is OrderOrigination(1724) or 0, and `attributes` are the OrderAttributeType(2594)
+    of the entries whose value is not N."""
 
     capacity: str = ""
     restrictions: str = ""
     parties: tuple[OrderParty, ...] = ()
+    origination: int = 0
+    attributes: tuple[int, ...] = ()
 
 
 def attribution_of(memo: bytes) -> Attribution:
@@ -53,6 +59,8 @@ def attribution_of(memo: bytes) -> Attribution:
         return Attribution(_OF_OUCH.get(code, ""))
     capacity = restrictions = ""
     parties: list[OrderParty] = []
+    origination, attributes = 0, list[int]()
+    last_tag = 0
     for field in memo[1:].decode("latin-1").split("\x01") if memo[:1] == FIX_MEMO else ():
         text, _, value = field.partition("=")
         tag = _number(text)
@@ -62,11 +70,19 @@ def attribution_of(memo: bytes) -> Attribution:
             capacity = _OF_BOTH.get(value, f"rule80a_{value}")
         elif tag == _RESTRICTIONS:
             restrictions = value
+        elif tag == _ORIGINATION:
+            origination = _number(value[:9])
+        elif tag == _ATTRIBUTE_TYPE:
+            attributes.append(_number(value[:9]))
+        elif tag == _ATTRIBUTE_VALUE:
+            if value == "N" and last_tag == _ATTRIBUTE_TYPE:
+                attributes.pop()
         elif tag == _PARTY_ID or tag in _ROLES_OF_FIX42:
             parties.append(OrderParty(value, role=_ROLES_OF_FIX42.get(tag, 0)))
         elif parties:
             parties[-1] = _with_field(parties[-1], tag, value)
-    return Attribution(capacity, restrictions, tuple(parties))
+        last_tag = tag
+    return Attribution(capacity, restrictions, tuple(parties), origination, tuple(attributes))
 
 
 def _with_field(party: OrderParty, tag: int, value: str) -> OrderParty:

@@ -118,10 +118,17 @@ class CommandKind(IntEnum):
     END_LOGIN = 65
     CHANGE_PASSWORD = 66
     SET_SHORT_DISKS = 70
+    REOPEN_MARKET = 248
+    START_AUDIT_TREE = 71
     GRANT_ROLE = 105
+    CHANGE_NODES = 106
     CHANGE_WATCHLIST = 75
     QUERY_WATCHLISTS = 76
     SET_MARK_RULES = 80
+    SET_IDENTIFIERS = 175
+    ADD_INDEX = 230
+    CHANGE_INDEX = 231
+    REMOVE_INDEX = 232
     TRANSFER_ASSETS = 95
     REVERSE_BOOKING = 96
     BLOCK_PAYOUTS = 97
@@ -141,12 +148,44 @@ class CommandKind(IntEnum):
     SET_PASSWORD = 130
     ADD_TEAMS = 131
     CHANGE_ROUND = 132
+    SETTLE = 140
+    SET_CLEARING_RULES = 141
+    SET_CLEARING_MEMBER = 142
+    ANNOUNCE_DIVIDEND = 143
+    LEND_SHARES = 144
+    BUY_IN = 145
+    COLLECT_PENALTIES = 146
+    NOTE_CLEARING = 147
+    STATE_FAILS = 148
+    NOTE_SURVEILLANCE = 149
+    ALLOCATE_SHARES = 150
+    SET_FACTOR = 133
+    USE_CODE = 134
+    RESET_FACTOR = 135
+    LINK_USER = 136
+    SET_RATE_CLASS = 137
+    SET_KYC_STATES = 170
+    SET_KYC_RULES = 171
+    REPORT_KYC = 172
+    NOTE_ERASURE = 173
+    SET_ACCESS_RULES = 200
+    RELEASE_ORDERS = 201
+    ENTER_LINKED_ORDERS = 180
+    ENTER_NOTIONAL_ORDER = 181
+    SET_ROUTING = 210
+    RESOLVE_CHILD = 211
+    REPORT_VENUE = 212
+    FILL_CHILD = 213
+    END_CHILD = 214
 
 
 CONFIGURATION_COMMANDS: Final = frozenset(
     {
         *(CommandKind.LOAD_REFERENCE_DATA, CommandKind.SET_PROTECTION, CommandKind.SET_APPROVALS),
         *(CommandKind.ADD_REFERENCE_DATA, CommandKind.REMOVE_SESSIONS, CommandKind.MOVE_ACCOUNT),
+        CommandKind.SET_KYC_RULES,
+        CommandKind.SET_ACCESS_RULES,
+        CommandKind.SET_ROUTING,
     }
 )
 """The commands that change the contents of oms.state.replicated_configuration."""
@@ -167,6 +206,55 @@ class EnterOrder(NamedTuple):
     time_in_force: int
     quantity: int
     price: int
+
+
+class Leg(NamedTuple):
+    """One order of EnterLinkedOrders, with the fields of an EnterOrder."""
+
+    cl_ord_id: str
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    terms: tuple[int, ...]
+    memo: bytes
+
+
+class EnterLinkedOrders(NamedTuple):
+    """Enter all orders of a bracket, an OCO or an OTO, or none. `legs` are Leg tuples in the order
+    that oms.links.OrderClass gives. Uses up all their names. Answered by an OrderAccepted for each
+    and the resulting events, or by an OrderRejected for each. `is_late` is as in ChangeOrder."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    list_id: str
+    order_class: int
+    legs: tuple[tuple[str, str, str, int, int, int, int, int, tuple[int, ...], bytes], ...]
+    is_late: int
+
+
+class EnterNotionalOrder(NamedTuple):
+    """Enter an order for the round lots that the amount `notional` pays: at its limit, or else at
+    its stop price, or else at the displayed prices. Answered as EnterOrder. `is_late` is as in
+    ChangeOrder."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    cl_ord_id: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    notional: int
+    price: int
+    terms: tuple[int, ...] | None
+    memo: bytes
+    is_late: int
 
 
 class ReplaceOrder(NamedTuple):
@@ -273,7 +361,7 @@ class ClosePosition(NamedTuple):
 
     `side` 0 is the side that reduces the position. With `quantity` 0 the order is for `percent` of
     the position, in billionths of a percent, rounded down to round lots. `is_late` is as in
-    ChangeOrder.
+    ChangeOrder. May end with a memo, as EnterOrder does.
     """
 
     kind: int
@@ -487,7 +575,8 @@ class MassCancel(NamedTuple):
 
 
 class OpenSession(NamedTuple):
-    """A client has logged on. `reset` restarts message numbers at 1 (FIX 141=Y)."""
+    """A client has logged on. `reset` restarts message numbers at 1 (FIX 141=Y). May end with the
+    client's address, which SessionOpened repeats."""
 
     kind: int
     session: str
@@ -796,6 +885,45 @@ class ReverseBooking(NamedTuple):
     force: bool
 
 
+class SetKycStates(NamedTuple):
+    """Operator command: set the KYC states of accounts. `rows` are (account, KycState). A stricter
+    state cancels the open orders. Answered by a KycStateSet for each, or by CommandRefused."""
+
+    kind: int
+    rows: tuple[tuple[str, int], ...]
+
+
+class SetKycRules(NamedTuple):
+    """Operator command: whether new accounts start as SUBMITTED, and whether ReportKyc has an
+    effect. None leaves a value unchanged. Answered by KycRulesSet."""
+
+    kind: int
+    is_required: bool | None
+    has_provider: bool | None
+
+
+class NoteErasure(NamedTuple):
+    """Operator command: record in the audit list that the personal data of an account is being
+    erased. It changes no state. Refused for an account that is neither closed nor rejected."""
+
+    kind: int
+    account: str
+
+
+class ReportKyc(NamedTuple):
+    """A web gateway has checked the signature of a provider's webhook. `session` is
+    TO_WEB_GATEWAYS, and `time_ns` the time of the provider's result. Answered by
+    KycReportAnswered, and by KycStateSet unless it is refused."""
+
+    kind: int
+    session: str
+    report_id: str
+    delivery_id: str
+    account: str
+    kyc_state: int
+    time_ns: int
+
+
 class BlockPayouts(NamedTuple):
     """Operator command: refuse all withdrawals, deliveries and transfers out of an account, or
     allow them again. Answered by PayoutsBlocked or CommandRefused."""
@@ -804,6 +932,24 @@ class BlockPayouts(NamedTuple):
     account: str
     is_blocked: bool
     note: str
+
+
+class StartAuditTree(NamedTuple):
+    """The leader's command: a Merkle tree starts at this event, and its leaves are salted with this
+    key. `number` counts these commands from 1 on. It has no answer."""
+
+    kind: int
+    number: int
+    first_event_seq: int
+    salt_key: bytes
+
+
+class ReopenMarket(NamedTuple):
+    """The first command after the loss of a site: no instrument trades before an auction call of
+    `call_ns` has ended. With 0 they are halted until an operator resumes them."""
+
+    kind: int
+    call_ns: int
 
 
 class SetShortDisks(NamedTuple):
@@ -947,6 +1093,68 @@ class SetMarkRules(NamedTuple):
 
     kind: int
     min_value: int
+
+
+class SetAccessRules(NamedTuple):
+    """Operator command: rows of (symbol, delay_ms, batch_ms), of which at least one time is 0. None
+    leaves a time as it is. Answered by an AccessRuleSet for each row, or by CommandRefused."""
+
+    kind: int
+    rules: tuple[tuple[str, int | None, int | None], ...]
+
+
+class ReleaseOrders(NamedTuple):
+    """Leader command: give their turns to the waiting orders whose release time has come.
+    `random_number` is new in each command, and decides the sequence of the firms in a batch. With
+    `is_new_leader`, all waiting orders first get one more delay."""
+
+    kind: int
+    random_number: bytes
+    is_new_leader: bool
+
+
+class SetIdentifiers(NamedTuple):
+    """Operator command: set reference data of oms/identifiers.py from a date on, which is YYYYMMDD.
+    `rows` are (scope, name, field, value). Answered by IdentifiersSet or CommandRefused."""
+
+    kind: int
+    date: int
+    rows: tuple[tuple[str, str, str, str], ...]
+
+
+class AddIndex(NamedTuple):
+    """Operator command: start an index at `level`, in 1/10,000. `weighting` is a Weighting, and
+    `members` are (symbol, shares, free float in bps). An index by price has 0 for both numbers; a
+    free float of 0 means all shares. Answered by IndexSet or CommandRefused."""
+
+    kind: int
+    name: str
+    title: str
+    weighting: int
+    is_total_return: bool
+    level: int
+    members: tuple[tuple[str, int, int], ...]
+
+
+class ChangeIndex(NamedTuple):
+    """Operator command: add or change `members` as in AddIndex, and remove others: those of
+    `removed`, or with `replaces_members` all. A number of 0, and a title of None, stay as they are.
+    Answered by IndexSet or CommandRefused."""
+
+    kind: int
+    name: str
+    title: str | None
+    level: int
+    members: tuple[tuple[str, int, int], ...]
+    removed: tuple[str, ...]
+    replaces_members: bool
+
+
+class RemoveIndex(NamedTuple):
+    """Operator command: end an index. Answered by IndexSet or CommandRefused."""
+
+    kind: int
+    name: str
 
 
 class Provoke(NamedTuple):
@@ -1175,6 +1383,20 @@ class GrantRole(NamedTuple):
     sessions: tuple[str, ...]
 
 
+class ChangeNodes(NamedTuple):
+    """Operator command: add and remove nodes, or with neither, end the change under way. `serial`
+    is that of the membership which the operator has seen. Answered by NodesChangeStarted or
+    CommandRefused."""
+
+    kind: int
+    serial: int
+    added: tuple[tuple[int, str, int, int, int, str], ...]
+    """(id, host, port for nodes, port for clients, HTTP port, site)."""
+    removed: tuple[int, ...]
+    vote: bool
+    """Whether the added nodes become voters."""
+
+
 class AddUser(NamedTuple):
     """Operator command: add a web user who trades for an account or views it (UserRole). The
     account's web session is created with its first user. A revoked user can be added again.
@@ -1258,6 +1480,62 @@ class SetPassword(NamedTuple):
     password: tuple[str]
 
 
+class SetFactor(NamedTuple):
+    """Give a user a second factor or new recovery codes, and end all logins. `secret` is encrypted,
+    and "" removes the factor. `step` is that of the code which confirmed it, and `digests` are
+    those of the recovery codes. Answered as UseCode is."""
+
+    kind: int
+    session: str
+    name: str
+    generation: int
+    attempt_id: str
+    step: int
+    secret: str
+    digests: tuple[bytes, ...]
+
+
+class UseCode(NamedTuple):
+    """Use up the code of a time step and all earlier ones, or the recovery code whose digest is
+    `key`. Answered by UsersReported with `attempt_id` as its `request_id`, or by nothing if the
+    code is used already or `generation` is not the user's."""
+
+    kind: int
+    session: str
+    name: str
+    generation: int
+    attempt_id: str
+    step: int
+    key: bytes
+
+
+class ResetFactor(NamedTuple):
+    """Operator command: remove the second factor of a user, and end all logins. Answered by
+    UsersReported or CommandRefused."""
+
+    kind: int
+    name: str
+
+
+class LinkUser(NamedTuple):
+    """Operator command: let a subject of an OpenID provider log in as a user, who loses the
+    password and all logins. SetPassword undoes it. Answered by UsersReported or CommandRefused."""
+
+    kind: int
+    name: str
+    issuer: str
+    subject: str
+
+
+class SetRateClass(NamedTuple):
+    """Operator command: name the class whose rate limit the web gateways apply to a user; "" is
+    the class of the user's role. Answered by UsersReported or CommandRefused."""
+
+    kind: int
+    name: str
+    rate_class: str
+
+
 class AddTeams(NamedTuple):
     """Operator command: add teams to the competition, each with a new account that has `cash` and
     `shares`, and with a user. `shares` are rows of (symbol, quantity), and `teams` of (name,
@@ -1284,3 +1562,206 @@ class ChangeRound(NamedTuple):
     starts_next: bool
     cash: int
     shares: tuple[tuple[str, int], ...]
+
+
+# --- clearing; dates are YYYYMMDD, and a command with a `reference` is booked only once -----------
+
+
+class Settle(NamedTuple):
+    """Operator or leader command: settle all that is due on `date` or earlier; 0 is the next date
+    on which something is due. Answered by SettlementOrdered or CommandRefused."""
+
+    kind: int
+    date: int
+
+
+class SetClearingRules(NamedTuple):
+    """Operator command: change rules of settlement; None and () leave one as it is. `cycles` are
+    rows of (symbol, first trade date or 0 for now, days), and `penalty_rates` of (symbol,
+    millionths a day); the symbol "" stands for all others. Answered by an event for each rule, or
+    by CommandRefused."""
+
+    kind: int
+    cycles: tuple[tuple[str, int, int], ...] = ()
+    holidays: tuple[int, ...] = ()
+    no_holidays: tuple[int, ...] = ()
+    weekend: tuple[int, ...] | None = None
+    penalty_rates: tuple[tuple[str, int], ...] = ()
+    settled_cash: bool | None = None
+    automatic: bool | None = None
+    restrict_fails: bool | None = None
+
+
+class SetClearingMember(NamedTuple):
+    """Operator command: set an account's terms of settlement; None leaves one as it is. Answered by
+    an event for each that changes, or by CommandRefused."""
+
+    kind: int
+    account: str
+    credit: int | None
+    is_market_maker: bool | None
+    allocates: bool | None
+
+
+class AnnounceDividend(NamedTuple):
+    """Operator command: set the dates of an instrument's next dividend. Answered by
+    DividendAnnounced or CommandRefused."""
+
+    kind: int
+    symbol: str
+    record_date: int
+    payment_date: int
+
+
+class LendShares(NamedTuple):
+    """Operator command: lend or return settled shares. Answered by SharesLent or CommandRefused."""
+
+    kind: int
+    lender: str
+    borrower: str
+    symbol: str
+    quantity: int
+    reference: str
+
+
+class BuyIn(NamedTuple):
+    """Operator command: book shares that were bought for an account that fails to deliver them.
+    Answered by SharesBoughtIn or CommandRefused."""
+
+    kind: int
+    account: str
+    symbol: str
+    quantity: int
+    price: int
+    reference: str
+
+
+class CollectPenalties(NamedTuple):
+    """Operator command: turn accrued penalties into cash. `amounts` are rows of (account, amount),
+    below 0 for an account that pays. Answered by a PenaltyCollected each, or by CommandRefused."""
+
+    kind: int
+    amounts: tuple[tuple[str, int], ...]
+    reference: str
+
+
+class NoteClearing(NamedTuple):
+    """Operator command: record a note on a reconciliation, and with an `amount` the transfer that
+    closes a break. The record of the command leaves the text out, because it is in a tuple.
+    Answered by ClearingNoted or CommandRefused."""
+
+    kind: int
+    subject: str
+    text: tuple[str]
+    account: str = ""
+    asset: str = ""
+    amount: int = 0
+    reference: str = ""
+
+
+class NoteSurveillance(NamedTuple):
+    """Operator command: record a decision for surveillance, which reads it from the log. `topic` is
+    one of oms.operators.surveillance.TOPICS. Answered by SurveillanceNoted or CommandRefused."""
+
+    kind: int
+    topic: str
+    subject: str
+    text: str
+
+
+class StateFails(NamedTuple):
+    """The post-trade process states the failed deliveries that its ledger has after event
+    `event_seq`, of the accounts from `first_account` to before `end_account` ("": the end). `fails`
+    are rows of (account, symbol, open value, shares that it lacks, close-out date). `session` is
+    OF_THE_LEDGER. Answered by FailsStated if something changes."""
+
+    kind: int
+    session: str
+    event_seq: int
+    first_account: str
+    end_account: str
+    fails: tuple[tuple[str, str, int, int, int], ...]
+
+
+class AllocateShares(NamedTuple):
+    """Move the executed shares of finished orders to accounts of the firm, at their average price.
+    `orders` are rows of (order_id, or 0 and a ClOrdID), and `shares` of (account, quantity).
+    `replaces` is an earlier `alloc_id` or ""; without `shares` that allocation is canceled. The
+    fields from `symbol` on are compared with the orders unless they are 0 or "", and `avg_price`
+    may differ by `tolerance`. Answered by AllocationAnswered."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    alloc_id: str
+    replaces: str
+    orders: tuple[tuple[int, str], ...]
+    shares: tuple[tuple[str, int], ...]
+    symbol: str = ""
+    side: int = 0
+    quantity: int = 0
+    avg_price: int = 0
+    tolerance: int = 0
+    trade_date: int = 0
+
+
+class SetRouting(NamedTuple):
+    """Operator command: replace the settings of routing. `venues` are rows of a name and the Rate
+    of the venue's fee; without any, routing is off. `protects` forbids trades at a worse price than
+    a venue's. A child is overdue after `answer_ms`. Answered by RoutingSet or CommandRefused."""
+
+    kind: int
+    protects: bool
+    answer_ms: int
+    venues: tuple[tuple[str, int, int], ...]
+
+
+class ResolveChild(NamedTuple):
+    """Operator command: end an overdue child, of which its venue has filled `filled_qty` shares in
+    all. Those that are not yet booked have traded at `price`. Answered as EndChild, or by
+    CommandRefused."""
+
+    kind: int
+    child_id: int
+    filled_qty: int
+    price: int
+
+
+class ReportVenue(NamedTuple):
+    """The router's sign of life for a venue, with the best prices that have changed: rows of
+    (symbol, bid, its shares, offer, its shares). Without `is_up`, all its prices are void.
+    `session` is OF_THE_ROUTER. It has no answer."""
+
+    kind: int
+    session: str
+    venue: str
+    is_up: bool
+    latency_us: int
+    quotes: tuple[tuple[str, int, int, int, int], ...]
+
+
+class FillChild(NamedTuple):
+    """A venue has reported a fill. Answered by OrderExecutedAway and the resulting events, or by
+    VenueReportRefused. Ignored if the child already has a fill with this `exec_id`."""
+
+    kind: int
+    session: str
+    venue: str
+    child_id: int
+    exec_id: str
+    quantity: int
+    price: int
+
+
+class EndChild(NamedTuple):
+    """A venue has ended a child with `cum_qty` filled shares. The child stays open until fills of
+    so many shares have come, unless `cum_value`, their value, gives the price of the missing ones.
+    Answered by ChildEnded and the order's turn, or by VenueReportRefused. Ignored for a child that
+    is not open."""
+
+    kind: int
+    session: str
+    venue: str
+    child_id: int
+    cum_qty: int
+    cum_value: int

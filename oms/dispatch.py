@@ -3,7 +3,8 @@
 Commands run in the order of the log, with two exceptions that keep one client's large work from
 delaying the others. A command for a busy instrument waits in that instrument's line. A session that
 has caused much work in an entry whose budget is used up waits for the next entry. See
-docs/state-machine.md, "Long work".
+docs/state-machine.md, "Long work". A command that would change a delayed order waits in the same
+way, in a line of that order.
 """
 
 from __future__ import annotations
@@ -16,7 +17,10 @@ from oms import commands as c
 from oms.commands import HIGHEST_CHANNEL, Command, CommandKind
 from oms.events import Event, EventKind
 from oms.handlers.account_commands import RefusedError
+from oms.handlers.allocations import symbol_of_allocation
 from oms.handlers.early_cancels import cancel_early, cancels_an_open_order
+from oms.handlers.fair_commands import awaited_line, release_orders, release_until
+from oms.handlers.linked_orders import symbol_of_list
 from oms.operators.declaration import Handler
 from oms.state import waiting, work
 from oms.state.exchange_state import ExchangeState
@@ -65,6 +69,8 @@ _OF_SESSIONS: Final[dict[int, _SymbolOf]] = {
     int(kind): symbol_of
     for kind, symbol_of in {
         CommandKind.ENTER_ORDER: _in_field(c.EnterOrder),
+        CommandKind.ENTER_LINKED_ORDERS: symbol_of_list,
+        CommandKind.ENTER_NOTIONAL_ORDER: _in_field(c.EnterNotionalOrder),
         CommandKind.REPLACE_ORDER: _in_field(c.ReplaceOrder),
         CommandKind.CANCEL_ORDER: _in_field(c.CancelOrder),
         CommandKind.CANCEL_ORDERS: _in_field(c.CancelOrders),
@@ -79,6 +85,7 @@ _OF_SESSIONS: Final[dict[int, _SymbolOf]] = {
         CommandKind.QUERY_BOOK: _in_field(c.QueryBook),
         CommandKind.PROVOKE_ORDER: _by_name,
         CommandKind.ENTER_FILLED_ORDER: _in_field(c.EnterFilledOrder),
+        CommandKind.ALLOCATE_SHARES: symbol_of_allocation,
         **dict.fromkeys(
             (
                 CommandKind.ENTER_LATE_ORDER,
@@ -121,12 +128,14 @@ class Dispatcher:
         self._state = state
         self._handlers = {int(kind): each for kind, each in handlers.items()}
         self._handlers[_CONTINUE_WORK] = self._continue_work
+        self._handlers[int(CommandKind.RELEASE_ORDERS)] = self._release_orders
 
     def dispatch(self, command: Command) -> list[Event]:
         """Carry out or queue a command of the log, and return the events."""
         state = self._state
         is_of_session = command[0] in _OF_SESSIONS
-        if state.work.busy or state.waiting.count or state.waiting.paused:
+        has_queues = state.work.busy or state.waiting.count or state.waiting.paused
+        if has_queues or state.fair_access.waiting:
             if is_of_session and (events := self._queue_if_needed(command)) is not None:
                 return events
             if command[0] == _GATEWAY_LOST:
@@ -188,11 +197,12 @@ class Dispatcher:
         if is_busy and symbol not in state.waiting.lines:
             state.work.prefer(JobKind.CHANGE_INSTRUMENT, symbol)  # thousands may await their phase
         has_line = is_busy or symbol in state.waiting.lines
-        if not (has_line or session.waits):
+        of_order = awaited_line(state, session, command)
+        if not (has_line or of_order or session.waits):
             return None
-        if not has_line and cancels_an_open_order(session, command):
+        if not (has_line or of_order) and cancels_an_open_order(session, command):
             return self._run(command)
-        events = self._queue(session, symbol if has_line else "", command)
+        events = self._queue(session, symbol if has_line else of_order, command)
         if not has_line:
             events += self._cancel_early(session, command)
         # Each newcomer lets one command go ahead, or a line could grow faster than it is served.
@@ -238,11 +248,15 @@ class Dispatcher:
         return listing is not None and listing.is_busy
 
     def _busy_symbol(self, name: str, waiter: Waiter) -> str:
-        symbol, command = waiter.symbol, waiter.command
-        if command and not self._is_busy(
-            symbol
-        ):  # its order may have come into being since it was queued
-            symbol = self._symbol_for(self._state.sessions[name], command)
+        """The line that blocks a command: a busy instrument, or a delayed order."""
+        state, symbol, command = self._state, waiter.symbol, waiter.command
+        if state.fair_access.holds_line(name, symbol):
+            return symbol
+        if command and not self._is_busy(symbol):
+            # Its order may have come into being since it was queued.
+            if of_order := awaited_line(state, state.sessions[name], command):
+                return of_order
+            symbol = self._symbol_for(state.sessions[name], command)
         return symbol if self._is_busy(symbol) else ""
 
     def _serve(self, most: int) -> list[Event]:
@@ -269,11 +283,23 @@ class Dispatcher:
         count = state.waiting.count
         events = self._serve(1)
         if state.waiting.count >= count:
+            if not (state.work.busy or state.waiting.paused):
+                events += release_until(state, 2**64, b"")
             for _, symbol in state.work.of_instruments():
                 events += finish_instrument(state, symbol)
             for name in state.waiting.end_pauses(-1):
                 state.sessions[name].waits = state.waiting.has(name)
         return events
+
+    def _release_orders(self, state: ExchangeState, command: Command) -> list[Event]:
+        """The commands that have waited for the released orders follow at once."""
+        events = release_orders(state, command)
+        return events + self._serve(_COMMANDS_TOGETHER) if events else events
+
+    def has_work(self) -> bool:
+        """Whether a waiting command needs ContinueWork. One behind a delayed order does not."""
+        access, queues = self._state.fair_access, self._state.waiting.queues
+        return any(not access.holds_line(name, queue[0].symbol) for name, queue in queues.items())
 
     def _continue_work(self, state: ExchangeState, command: Command) -> list[Event]:
         """The mass cancels, the commands that wait, and the jobs each take their share."""

@@ -21,16 +21,23 @@ from oms.events import Event
 from oms.handlers import (
     account_commands,
     account_orders,
+    allocations,
+    audit_commands,
     disk_commands,
     fee_commands,
     firm_commands,
+    kyc_commands,
+    linked_orders,
+    login_commands,
     market_commands,
+    notional_orders,
     numbered_commands,
     numbered_replaces,
     order_commands,
     provoked_orders,
     query_commands,
     replace_commands,
+    router_commands,
     session_commands,
     user_commands,
     watchlist_commands,
@@ -40,6 +47,7 @@ from oms.operators.declaration import Handler
 from oms.operators.table import DECLARED
 from oms.operators.turns import in_turn
 from oms.state import sessions, work
+from oms.state.clearing import UNNUMBERED
 from oms.state.exchange_state import ExchangeState
 from oms.state.invariants import check_invariants
 from oms.state.parts import Part
@@ -47,8 +55,10 @@ from oms.state.sessions import Session
 from oms.state.snapshot import hash_state, restore_parts, snapshot_parts
 from oms.state.trading_state import Listing
 from oms.trading.blocks import watch_limits
+from oms.trading.fails import state_fails
 from oms.trading.records import state_opening
 from oms.trading.special_trading import SpecialTrading
+from oms.version import SHARED_RULES_VERSION
 
 
 def _of_risk_user(handler: Handler) -> Handler:
@@ -57,6 +67,8 @@ def _of_risk_user(handler: Handler) -> Handler:
 
 HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.ENTER_ORDER: order_commands.enter_order,
+    CommandKind.ENTER_LINKED_ORDERS: linked_orders.enter_linked_orders,
+    CommandKind.ENTER_NOTIONAL_ORDER: notional_orders.enter_notional_order,
     CommandKind.REPLACE_ORDER: replace_commands.replace_order,
     CommandKind.CANCEL_ORDER: order_commands.cancel_order,
     CommandKind.CANCEL_ORDERS: order_commands.cancel_orders,
@@ -73,7 +85,9 @@ HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.OPEN_SESSION: session_commands.open_session,
     CommandKind.CLOSE_SESSION: session_commands.close_session,
     CommandKind.GATEWAY_LOST: session_commands.gateway_lost,
+    CommandKind.REOPEN_MARKET: market_commands.reopen_market,
     CommandKind.SET_SHORT_DISKS: disk_commands.set_short_disks,
+    CommandKind.START_AUDIT_TREE: audit_commands.start_audit_tree,
     CommandKind.SET_ORDER_ENTRY: numbered_commands.set_order_entry,
     CommandKind.QUERY_NUMBERS: numbered_commands.query_numbers,
     CommandKind.QUERY_ORDER: query_commands.query_order,
@@ -100,10 +114,18 @@ HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.QUERY_USERS: user_commands.query_users,
     CommandKind.END_LOGIN: user_commands.end_login,
     CommandKind.CHANGE_PASSWORD: user_commands.change_password,
+    CommandKind.SET_FACTOR: login_commands.set_factor,
+    CommandKind.USE_CODE: login_commands.use_code,
+    CommandKind.ALLOCATE_SHARES: allocations.allocate_shares,
+    CommandKind.STATE_FAILS: state_fails,
+    CommandKind.REPORT_KYC: kyc_commands.report_kyc,
+    CommandKind.REPORT_VENUE: router_commands.report_venue,
+    CommandKind.FILL_CHILD: router_commands.fill_child,
+    CommandKind.END_CHILD: router_commands.end_child,
     **dict.fromkeys(DECLARED, in_turn),
 }
 """The handler of each command kind: it changes the state and returns the events. The commands of
-operators are declared in oms/operators, and the dispatcher handles ContinueWork."""
+operators are declared in oms/operators. The dispatcher handles ContinueWork and ReleaseOrders."""
 
 
 class ExchangeStateMachine:
@@ -152,7 +174,8 @@ class ExchangeStateMachine:
         the rest."""
         state = self.state
         self._set_time(now_ns)
-        if state.store is None or state.rules.version != native.core.RULES_VERSION:
+        version = state.rules.version
+        if state.store is None or not SHARED_RULES_VERSION <= version <= native.core.RULES_VERSION:
             unpacked = unpack(commands)
             self.python_commands += len(unpacked)
             events.extend(self._carry_out(unpacked, first_event_seq))
@@ -199,10 +222,13 @@ class ExchangeStateMachine:
         state = self.state
         dispatch = self._dispatcher.dispatch
         events: list[Event] = []
-        match_numbers = state.match_numbers
+        match_numbers, clearing = state.match_numbers, state.clearing
         traded = match_numbers.last
         for command in commands:
             made = dispatch(command)
+            if clearing.progress.unconfirmed_seq == UNNUMBERED:
+                run_seq = first_event_seq + len(events)
+                clearing.progress = clearing.progress._replace(unconfirmed_seq=run_seq)
             if match_numbers.last != traded:
                 traded = match_numbers.last
                 state.trades.remember(first_event_seq + len(events), made, traded)
@@ -213,8 +239,9 @@ class ExchangeStateMachine:
     def continuation(self) -> Command | None:
         """Return the command that continues mass cancels and other long work, if there is any."""
         state = self.state
-        is_pending = state.cancels.waiting or state.work.waiting or state.waiting.count
-        return ContinueWork(CommandKind.CONTINUE_WORK) if is_pending else None
+        is_pending = state.cancels.waiting or state.work.waiting
+        has_commands = state.waiting.count and self._dispatcher.has_work()
+        return ContinueWork(CommandKind.CONTINUE_WORK) if is_pending or has_commands else None
 
     @property
     def last_time_ns(self) -> int:

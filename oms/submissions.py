@@ -21,7 +21,10 @@ _OF_THE_LEADER: Final = (
     CommandKind.LOAD_REFERENCE_DATA,
     CommandKind.GATEWAY_LOST,
     CommandKind.SET_SHORT_DISKS,
+    CommandKind.REOPEN_MARKET,
+    CommandKind.START_AUDIT_TREE,
     CommandKind.CONTINUE_WORK,
+    CommandKind.RELEASE_ORDERS,
     CommandKind.SCHEDULE_TRADING_DAY,
     CommandKind.STATE_OPENING,
 )
@@ -50,6 +53,8 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.ENTER_ORDER: (("terms", _TERMS | None, None), _MEMO),
     CommandKind.REPLACE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID),
     CommandKind.CANCEL_ORDER: (_ORDER_ID,),
+    CommandKind.CLOSE_POSITION: (_MEMO,),
+    CommandKind.OPEN_SESSION: (("address", Annotated[str, _LONGEST], ""),),
     CommandKind.ENTER_LATE_ORDER: (("terms", _TERMS | None, None), _MEMO),
     CommandKind.ENTER_FILLED_ORDER: (("terms", _TERMS | None, None), _MEMO),
     CommandKind.REPLACE_BY_LATE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID),
@@ -69,9 +74,23 @@ _SIDE_FIELDS: Final[list[Any]] = [
 _SIDE: Final = msgspec.defstruct(
     "ExecutedSide", _SIDE_FIELDS, array_like=True, forbid_unknown_fields=True, gc=False
 )
+_LEG: Final = GenericAlias(
+    tuple, (_NAME, _NAME, _NAME, int, int, int, int, int, _TERMS, Annotated[bytes, _LONGEST])
+)
+_LEGS: Final[Any] = GenericAlias(tuple, (_LEG, ...))
+LONGEST_NOTE: Final = 60_000
+QUOTES_TOGETHER: Final = 200
 _BOUNDED_FIELDS: Final[dict[tuple[int, str], Any]] = {
     (CommandKind.BUST_TRADES, "sides"): GenericAlias(tuple, (_SIDE, ...)),
+    (CommandKind.NOTE_CLEARING, "text"): tuple[
+        Annotated[str, msgspec.Meta(max_length=LONGEST_NOTE)]
+    ],
+    (CommandKind.REPORT_VENUE, "quotes"): Annotated[
+        tuple[tuple[_NAME, int, int, int, int], ...], msgspec.Meta(max_length=QUOTES_TOGETHER)
+    ],
     (CommandKind.CHANGE_ORDER, "terms"): Annotated[tuple[int | None, ...], _MOST_TERMS],
+    (CommandKind.ENTER_LINKED_ORDERS, "legs"): Annotated[_LEGS, msgspec.Meta(max_length=3)],
+    (CommandKind.ENTER_NOTIONAL_ORDER, "terms"): _TERMS | None,
     (CommandKind.QUERY_ACCOUNT_ORDERS, "order_ids"): Annotated[tuple[int, ...], _LONGEST],
 }
 

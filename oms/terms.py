@@ -18,6 +18,9 @@ class Instruction(IntFlag):
     HIDDEN = 1  # not displayed
     POST_ONLY = 2  # rejected if it would trade at once
     ALL_OR_NONE = 4  # rests until it can trade in full; not displayed
+    ROUTABLE = 32  # may take better prices at other venues
+    INTERMARKET_SWEEP = 64  # its sender has taken the better prices of other venues
+    TRAIL_PERCENT = 256  # `trail_amount` is in 1/10,000 of a percent of the best trade
 
 
 class Terms(NamedTuple):

@@ -10,6 +10,9 @@ different events or a different state hash. Each log entry names the rules under
 proposed and is applied under them. Otherwise nodes could report different results for one log."""
 OLDEST_RULES_VERSION: Final = 3
 """Entries of this and all later versions are applied as by the release that wrote them."""
+SHARED_RULES_VERSION: Final = 5
+"""The oldest version under which this program runs in one cluster with an earlier release, until
+`exchange upgrade --finish`. docs/upgrades.md says what a release must keep for that."""
 
 
 class Rules:
@@ -44,6 +47,8 @@ class Rules:
         says how many it omits."""
         self.replace_may_omit_time_in_force = since_5
         """A ReplaceOrder with SAME_TIME_IN_FORCE keeps the order's time in force."""
+        self.routes_orders = since_5
+        """An order may be routable, or an intermarket sweep."""
 
         # Accounts
         self.describes_accounts = since_5
@@ -90,6 +95,8 @@ class Rules:
         """An account that breaks the rule of its type gets a call."""
         self.revalues_in_pieces = since_5
         """Revaluations, also the day's last, continue in later entries."""
+        self.follows_settlement = since_5
+        """The state keeps the settlement dates of the last days, and the day's first order."""
 
         # Numbered orders
         self.numbered_orders_end_with_the_day = since_4
@@ -129,6 +136,8 @@ class Rules:
         # Users
         self.separates_users = version >= 5
         """The hashes of a user go only to the kind of process at which the user logs in."""
+        self.reports_revocations = since_5
+        """Readers learn that a user with an account is revoked, and can erase its data."""
 
         # The state
         self.hashes_the_snapshot = since_5

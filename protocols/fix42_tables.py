@@ -1,8 +1,8 @@
 """FIX.4.2: the layouts and enumerations of the messages that we support.
 
 The notation is that of protocols/fix_tables.py. Layouts are complete but for underlyings, which no
-share has. The one addition are the self-trade tags (2362, 2964, 7928, 8000) that orders may carry
-in any version.
+share has. The additions are the self-trade tags (2362, 2964, 7928, 8000) that orders may carry in
+any version, and ContingencyType(1385) of a list.
 Source: FIX 4.2 with errata of 2001-05-01.
 """
 
@@ -39,6 +39,11 @@ _TERMS: Final = """109 76 1 63 64 18 110 111 38 152 44 99 15 376 377 59 168 432 
     120 58 354 355 193 192 77 210 211 388 389 439 440"""
 _ORDER: Final = f"""11! 21! 55! {_INSTRUMENT} 54! 60! 40! {_TERMS}
     78(79 80) 100 386(336) 114 121 203 204 {SELF_TRADE} {SELF_TRADE_ALIASES}"""
+LIST: Final = "66! 390 391 414 394! 415 433 69 1385 68!"
+"""NewOrderList before its orders. ContingencyType(1385) is of FIX 5.0 SP2."""
+_LISTED_ORDER: Final = f"""11! 67! 160 109 76 1 78(79 80) 63 64 21 18 110 111 100 386(336) 81 55!
+    {_INSTRUMENT} 140 54! 114 60 38 152 40 44 99 15 376 377 23 117 59 168 432 126 427 12 13 47 121
+    120 {TEXT} 193 192 77 203 204 210 211 388 389 439 440 {SELF_TRADE} {SELF_TRADE_ALIASES}"""
 _MD_TERMS: Final = """15 271 272 273 274 275 336 276 277 282 283 284 286 59 432 126 110
     18 287 37 299 288 289 346 290"""
 _MD_ENTRY: Final = f"269! 270! {_MD_TERMS} {TEXT}"
@@ -48,6 +53,7 @@ MD_UPDATE: Final = "279! 285 269 278 280 55"
 _MESSAGES: Final[dict[str, str]] = {
     **SESSION_MESSAGES,
     "D": f"{_ORDER} 81 140 23 117",
+    "E": f"{LIST} 73!({_LISTED_ORDER})",
     "F": f"41! 37 11! 66 1 109 76 55! {_INSTRUMENT} 54! 60! 38 152 376 377 {TEXT}",
     "G": f"37 41! 66 {_ORDER}",
     "H": f"37 11! 109 1 76 55! {_INSTRUMENT} 54!",
@@ -65,6 +71,10 @@ _MESSAGES: Final[dict[str, str]] = {
     "f": f"324 55! {_INSTRUMENT} 15 336 325 326 291 292 327 328 329 330 331 332 333 31 60 334",
     "g": "335! 336 338 339 263!",
     "h": f"335 336! 338 339 325 340! 341 342 343 344 345 387 {TEXT}",
+    "J": f"""70! 71! 72 196 197 73(11 37 198 66 105) 124(32 17 31 29) 54! 55! {_INSTRUMENT} 53! 30
+        336 6! 15 74 75! 60 63 64 381 118 77 {TEXT} 157 158 78(79 366 80! 81 92 208 209 161 360 361
+        76 109 12 13 153 154 119 120 155 156 159 160 136(137 138 139))""",
+    "P": f"109 76 70! 75! 60 87! 88 {TEXT}",
     "j": BUSINESS_MESSAGE_REJECT,
     "B": f"42 61 148! 358 359 {ROUTING} 146(46 {_INSTRUMENT}) {LINES_OF_TEXT} 149 95 96",
 }
@@ -82,8 +92,11 @@ ENUMERATIONS: Final[dict[int, str]] = {
     59: "0 1 2 3 4 5 6",
     61: "0 1 2",
     63: "0 1 2 3 4 5 6 7 8 9",
+    71: "0 1 2 3 4 5",
     77: "O C",
     81: "0 1 2 3 4 5 6",
+    87: "0 1 2 3",
+    88: "0 1 2 3 4 5 6 7",
     98: "0 1 2 3 4 5 6",
     102: "0 1 2 3",
     103: "0 1 2 3 4 5 6 7 8",
@@ -126,9 +139,10 @@ _FIELDS: Final = {
     # Fields that later versions renamed or retyped.
     "STRING": "22 IDSource, 23 IOIid",
     "CHAR": """63 SettlmntTyp, 77 OpenClose, 286 OpenCloseSettleFlag, 291 FinancialStatus,
-        292 CorporateAction""",
+        292 CorporateAction, 139 MiscFeeType""",
     "NUMINGROUP": "33 LinesOfText",
-    "QTY": "32 LastShares, 80 AllocShares",
+    "INT": "74 AvgPrxPrecision",
+    "QTY": "32 LastShares, 53 Shares, 80 AllocShares",
     "PRICEOFFSET": "211 PegDifference, 389 DiscretionOffset",
     "LOCALMKTDATE": "64 FutSettDate, 193 FutSettDate2",
 }

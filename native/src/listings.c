@@ -39,7 +39,7 @@ bool read_market(const Book *book, Market *market)
         market->with_minimum[false] = best_of_side(FIELD(pool, OrderPool, _asks), &fits);
     }
     return NUMBER(listing, Listing, trading_state) == TRADING &&
-           !HAS_ITEMS(listing, Listing, leaving) &&
+           FIELD(listing, Listing, access) == Py_None && !HAS_ITEMS(listing, Listing, leaving) &&
            !IS_TRUE(FIELD(books, InstrumentBooks, groups), SelfTradeGroups, is_known) && fits &&
            is_uncrossed(market);
 }
@@ -98,6 +98,16 @@ bool passes_checks(const SessionOrders *session, const Book *book, uint64_t side
            is_on_grid(price, NUMBER(listing, Listing, tick_size)) &&
            is_on_grid(quantity, lot_size) && highest_price * quantity <= checked->most_value &&
            fits;
+}
+
+bool is_within_away_prices(const Market *market, bool is_buy, uint32_t limit)
+{
+    if (market->is_plain)
+        return true;
+    bool fits = true;
+    PyObject *listing = market->book->object;
+    wide away = is_buy ? NUMBER(listing, Listing, away_ask) : NUMBER(listing, Listing, away_bid);
+    return fits && (away == 0 || (is_buy ? limit <= away : limit >= away));
 }
 
 QuietPrices quiet_prices_of(const Market *market)

@@ -45,6 +45,9 @@ typedef struct {
     wide most_value;
 } Checked;
 
+/* False: oms.trading.routing.protected_limit may be tighter than this limit. */
+bool is_within_away_prices(const Market *market, bool is_buy, uint32_t limit);
+
 /* Whether a limit or a market order passes oms.trading.risk.CHECKS, apart from its time in force,
  * and no restriction of short sales bars it. */
 bool passes_checks(const SessionOrders *session, const Book *book, uint64_t side,

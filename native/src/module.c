@@ -31,6 +31,8 @@ static PyModuleDef definition = {
             {"frame_blocks", frame_blocks, METH_VARARGS, NULL},
             {"split_blocks", split_blocks, METH_VARARGS, NULL},
             {"split_packets", split_packets, METH_VARARGS, NULL},
+            {"leaf_hashes", leaf_hashes, METH_VARARGS, NULL},
+            {"tile_root", tile_root, METH_O, NULL},
             {0},
         },
 };

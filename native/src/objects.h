@@ -53,7 +53,8 @@
     X(ExchangeState, waiting) X(ExchangeState, work) X(Waiting, count) X(Waiting, lines)           \
     X(Waiting, paused) X(Work, busy)                                                               \
     X(ExchangeState, mark_rules) X(Listing, kept_price) X(MarkRules, min_value)                    \
-    X(Position, sold_short)                                                                        \
+    X(Position, sold_short) X(Listing, access)                                                     \
+    X(Listing, away_ask) X(Listing, away_bid) X(Listing, routed)                                   \
     X(MatchNumbers, last)                                                                          \
     X(Meter, control) X(Meter, down) X(Meter, most) X(Meter, up) X(Meter, used)                    \
     X(Order, _next) X(Order, _prev) X(Order, account) X(Order, cl_ord_id) X(Order, cum_qty)        \

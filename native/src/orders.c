@@ -196,6 +196,7 @@ static Outcome enter(Run *run, const Command *command)
         !takes_orders(session, book) ||
         !passes_checks(session, book, command->side, command->order_type, command->quantity,
                        command->price, &checked) ||
+        !is_within_away_prices(&run->market, command->side == BUY, checked.limit) ||
         (command->has_terms && !terms_pass(terms, command->price && may_rest(time_in_force),
                                            command->quantity, checked.lot_size)) ||
         !is_new(run, session, command))
@@ -364,6 +365,7 @@ static Outcome replace(Run *run, const Command *command, uint32_t slot)
     Checked checked;
     if (!passes_checks(session, book, order->side, LIMIT, command->quantity, command->price,
                        &checked) ||
+        !is_within_away_prices(&run->market, order->side == BUY, checked.limit) ||
         cum_value_at(store, slot) + (wide)leaves_qty * checked.highest_price > checked.most_value ||
         (has_terms && !terms_pass(&terms, true, leaves_qty, checked.lot_size)))
         return LEFT_TO_PYTHON;

@@ -213,7 +213,9 @@ Outcome settle_special(Run *run)
     if (run->market.protection)
         return settle_protection(run) ? DONE : RAISED;
     bool is_plain =
-        book->sets[SPECIAL_SET].count == 0 && NUMBER(book->object, Listing, short_sale_days) == 0;
+        book->sets[SPECIAL_SET].count == 0 && NUMBER(book->object, Listing, short_sale_days) == 0 &&
+        NUMBER(book->object, Listing, away_bid) == 0 &&
+        NUMBER(book->object, Listing, away_ask) == 0 && !HAS_ITEMS(book->object, Listing, routed);
     SET_OBJECT(book->object, Listing, is_plain, is_plain ? Py_True : Py_False);
     return DONE;
 }

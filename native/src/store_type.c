@@ -584,7 +584,7 @@ OF_POOL(group_sizes, 0)
             const Record *record = record_at(store, slot);
             if (record->flags & MATERIALIZED) {
                 PyObject *order = materialized_order(store, record);
-                PyObject *group = Py_IS_TYPE(order, layout.SpecialOrder)
+                PyObject *group = PyObject_TypeCheck(order, layout.SpecialOrder)
                                       ? FIELD(order, SpecialOrder, self_trade_group)
                                       : Py_None;
                 if (group != Py_None)

@@ -84,7 +84,8 @@ static bool display_passes(const Terms *terms, uint64_t leaves_qty, uint32_t lot
 bool terms_pass(const Terms *terms, bool can_rest, uint64_t leaves_qty, uint32_t lot_size)
 {
     int action = terms->self_trade_action;
-    return (can_rest || !(terms->instructions || terms->display_qty)) &&
+    return !(terms->instructions & ~(HIDDEN | POST_ONLY)) &&
+           (can_rest || !(terms->instructions || terms->display_qty)) &&
            display_passes(terms, leaves_qty, lot_size) &&
            (terms->self_trade_group ? action >= CANCEL_NEWEST && action <= DECREMENT : !action);
 }

@@ -61,6 +61,11 @@ def _rows(history: bytearray) -> list[tuple[int, ...]]:
     return list(zip(*[iter(numbers)] * _FIELDS, strict=True))
 
 
+def trades_after(history: bytearray, match_number: int) -> list[tuple[int, int]]:
+    """The signed shares and value of the later trades that a history still has."""
+    return [(row[1], row[2]) for row in _rows(history) if row[0] > match_number]
+
+
 def forget_changes(history: bytearray, last_match_number: int) -> None:
     """Drop the rows before the first trade that has a higher number. O(rows dropped)."""
     while history and int.from_bytes(history[:8], "little") <= last_match_number:

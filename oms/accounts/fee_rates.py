@@ -18,6 +18,8 @@ ONE: Final = 10_000
 """The price 1.00. Executions below it may have rates of their own."""
 HIGHEST_PER_SHARE: Final = MILLION
 HIGHEST_PER_VALUE: Final = MILLION // 20
+ACCOUNTS_TOGETHER: Final = 1_000
+"""Most accounts in one SetFees."""
 MOST_TIERS: Final = 32
 TIER_NAME: Final = re.compile("[a-z][a-z0-9_-]{0,15}")
 

@@ -20,6 +20,7 @@ from oms.events import (
     ExecutionBusted,
     Occasion,
     OrderExecuted,
+    OrderExecutedAway,
 )
 
 CASH: Final = ""
@@ -40,11 +41,12 @@ REASONS: Final = (
 )
 
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
+_AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
 _BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 BOOKINGS: Final = (int(EventKind.ACCOUNT_BOOKED), int(EventKind.BOOKING_REPORTED))
 BALANCES: Final = (int(EventKind.BALANCES_STATED), int(EventKind.BALANCES_REPORTED))
 _ACCOUNT_AT: Final = {
-    **dict.fromkeys((_EXECUTED, _BUSTED), OrderExecuted._fields.index("account")),
+    **dict.fromkeys((_EXECUTED, _AWAY, _BUSTED), OrderExecuted._fields.index("account")),
     **dict.fromkeys(BOOKINGS, AccountBooked._fields.index("account")),
     **dict.fromkeys(BALANCES, BalancesStated._fields.index("account")),
 }
@@ -55,7 +57,7 @@ KINDS: Final = frozenset(_ACCOUNT_AT)
 class Movement(NamedTuple):
     """A change of an account: `amount` is added to its cash, and `quantity` to its position.
     `reference` is the match number of a trade, or as in AccountBooked. The `note` of a trade is its
-    order's name."""
+    order's name, and the venue of a fill elsewhere."""
 
     reason: str
     amount: int
@@ -84,6 +86,11 @@ class Line(NamedTuple):
     position: int
 
 
+def trade_note(order_name: str, venue: str) -> str:
+    """The note of an execution. `venue` is "" for a trade of this exchange."""
+    return f"{order_name} at {venue}" if venue else order_name
+
+
 def movements(event: Event) -> list[Movement]:
     """The changes that an execution, a bust or a booking makes to its account. A fee is a movement
     of its own. Other events make none."""
@@ -93,6 +100,10 @@ def movements(event: Event) -> list[Movement]:
         reason = BookingReason(booked.reason).name.lower()
         moved = booked.amount, booked.symbol, booked.quantity, 0
         return [Movement(reason, *moved, booked.number, booked.reference, booked.note)]
+    if kind == _AWAY:
+        fill = OrderExecutedAway(*event)
+        fields = fill._asdict() | {"cl_ord_id": trade_note(fill.cl_ord_id, fill.venue)}
+        kind, event = _EXECUTED, tuple(fields.get(name, ()) for name in OrderExecuted._fields)
     if kind not in (_EXECUTED, _BUSTED):
         return []
     side = OrderExecuted(*event) if kind == _EXECUTED else ExecutionBusted(*event)

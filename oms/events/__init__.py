@@ -11,6 +11,7 @@ event, at fixed positions (ORDER_FIELDS). `memo` repeats the memo of the request
 oms.terms.Terms with the current stop price; plain orders omit it. Accepts, replaces and query
 answers always carry the terms. Other events carry them, except under rules 3, if the order has a
 stop price or an expire time, which FIX requires in every report. A `fee` of 0 is omitted, too.
+All events of a linked order have its terms, and end with `link`, an oms.links.Link.
 
 events/codes.py has the enumerations that events carry. events/table.py lists all events with their
 categories, and events/schema.py gives them a form in JSON.
@@ -41,6 +42,23 @@ from oms.events.bookings import BookingReported as BookingReported
 from oms.events.bookings import PayoutsBlocked as PayoutsBlocked
 from oms.events.bookings import SessionsDefined as SessionsDefined
 from oms.events.bookings import StatementEnded as StatementEnded
+from oms.events.clearing import AllocationAnswered as AllocationAnswered
+from oms.events.clearing import AllocatorSet as AllocatorSet
+from oms.events.clearing import ClearingNoted as ClearingNoted
+from oms.events.clearing import ClearingSwitchesSet as ClearingSwitchesSet
+from oms.events.clearing import DividendAnnounced as DividendAnnounced
+from oms.events.clearing import FailsStated as FailsStated
+from oms.events.clearing import MarketMakerSet as MarketMakerSet
+from oms.events.clearing import PenaltyCollected as PenaltyCollected
+from oms.events.clearing import PenaltyRateSet as PenaltyRateSet
+from oms.events.clearing import SettlementCreditSet as SettlementCreditSet
+from oms.events.clearing import SettlementCycleSet as SettlementCycleSet
+from oms.events.clearing import SettlementHolidaysSet as SettlementHolidaysSet
+from oms.events.clearing import SettlementOrdered as SettlementOrdered
+from oms.events.clearing import SettlementWeekendSet as SettlementWeekendSet
+from oms.events.clearing import SharesAllocated as SharesAllocated
+from oms.events.clearing import SharesBoughtIn as SharesBoughtIn
+from oms.events.clearing import SharesLent as SharesLent
 from oms.events.codes import BookingReason as BookingReason
 from oms.events.codes import BustRefusal as BustRefusal
 from oms.events.codes import CancelReason as CancelReason
@@ -55,6 +73,7 @@ from oms.events.codes import TradingState as TradingState
 from oms.events.corporate_actions import CorporateActionApplied as CorporateActionApplied
 from oms.events.corporate_actions import RightsExercised as RightsExercised
 from oms.events.disks import ShortDisksSet as ShortDisksSet
+from oms.events.fair_access import AccessRuleSet as AccessRuleSet
 from oms.events.faults import FaultOrdered as FaultOrdered
 from oms.events.faults import OrderProvoked as OrderProvoked
 from oms.events.fees import FeeRatesSet as FeeRatesSet
@@ -63,6 +82,11 @@ from oms.events.fees import FeeTiersSet as FeeTiersSet
 from oms.events.firms import AccountMoved as AccountMoved
 from oms.events.firms import FirmRequestAnswered as FirmRequestAnswered
 from oms.events.firms import SessionRemoved as SessionRemoved
+from oms.events.identifiers import IdentifiersSet as IdentifiersSet
+from oms.events.indices import IndexSet as IndexSet
+from oms.events.kyc import KycReportAnswered as KycReportAnswered
+from oms.events.kyc import KycRulesSet as KycRulesSet
+from oms.events.kyc import KycStateSet as KycStateSet
 from oms.events.margin import AccountCalled as AccountCalled
 from oms.events.margin import CallEnded as CallEnded
 from oms.events.margin import LiquidationOrdered as LiquidationOrdered
@@ -71,7 +95,13 @@ from oms.events.margin import MarginRulesSet as MarginRulesSet
 from oms.events.marks import MarkRulesSet as MarkRulesSet
 from oms.events.restores import ExchangeRestored as ExchangeRestored
 from oms.events.restores import SessionRestored as SessionRestored
+from oms.events.routing import ChildEnded as ChildEnded
+from oms.events.routing import ChildRecalled as ChildRecalled
+from oms.events.routing import OrderRouted as OrderRouted
+from oms.events.routing import RoutingSet as RoutingSet
+from oms.events.routing import VenueReportRefused as VenueReportRefused
 from oms.events.tasks import TaskProgressed as TaskProgressed
+from oms.events.users import UserRevoked as UserRevoked
 from oms.events.users import UsersReported as UsersReported
 from oms.events.waiting import SessionContinues as SessionContinues
 from oms.events.waiting import SessionWaits as SessionWaits
@@ -122,6 +152,10 @@ class EventKind(IntEnum):
     INSTRUMENT_DAY_ENDED = 37
     ORDER_TRIGGERED = 40
     ORDER_RESTATED = 41
+    ORDER_DELAYED = 236
+    ORDER_RELEASED = 237
+    ACCESS_RULE_SET = 238
+    ORDER_ACTIVATED = 180
     TRADING_DAY_STARTED = 50
     TRADING_DAY_ENDED = 51
     PRICE_BAND_SET = 60
@@ -150,9 +184,13 @@ class EventKind(IntEnum):
     CHANGE_ENDED = 130
     ROLE_GRANTED = 131
     OPENING_HELD = 132
+    NODES_CHANGE_STARTED = 133
     USERS_REPORTED = 90
+    USER_REVOKED = 185
     WATCHLISTS_REPORTED = 95
     MARK_RULES_SET = 100
+    IDENTIFIERS_SET = 225
+    INDEX_SET = 230
     SHORT_DISKS_SET = 158
     SESSION_WAITS = 140
     SESSION_CONTINUES = 141
@@ -172,6 +210,9 @@ class EventKind(IntEnum):
     ACCOUNTS_DEFINED = 120
     SESSIONS_DEFINED = 121
     PAYOUTS_BLOCKED = 122
+    KYC_STATE_SET = 175
+    KYC_RULES_SET = 176
+    KYC_REPORT_ANSWERED = 177
     SESSION_REMOVED = 135
     ACCOUNT_MOVED = 136
     TASK_PROGRESSED = 150
@@ -180,6 +221,31 @@ class EventKind(IntEnum):
     SESSION_RESTORED = 156
     FAULT_ORDERED = 170
     ORDER_PROVOKED = 171
+    SETTLEMENT_ORDERED = 190
+    SETTLEMENT_CYCLE_SET = 191
+    SETTLEMENT_HOLIDAYS_SET = 192
+    SETTLEMENT_WEEKEND_SET = 193
+    PENALTY_RATE_SET = 194
+    SETTLEMENT_CREDIT_SET = 195
+    MARKET_MAKER_SET = 196
+    DIVIDEND_ANNOUNCED = 197
+    SHARES_LENT = 198
+    SHARES_BOUGHT_IN = 199
+    PENALTY_COLLECTED = 200
+    SHARES_ALLOCATED = 201
+    CLEARING_NOTED = 202
+    ALLOCATION_ANSWERED = 203
+    CLEARING_SWITCHES_SET = 204
+    FAILS_STATED = 205
+    ALLOCATOR_SET = 206
+    ROUTING_SET = 210
+    ORDER_ROUTED = 211
+    CHILD_RECALLED = 212
+    CHILD_ENDED = 213
+    VENUE_REPORT_REFUSED = 214
+    ORDER_EXECUTED_AWAY = 215
+    CANCEL_PENDING = 216
+    SURVEILLANCE_NOTED = 249
 
 
 # --- one order, to its session --------------------------------------------------------------------
@@ -234,6 +300,7 @@ class OrderAccepted(OrderFields):
 
     memo: bytes = b""
     terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 @_named_tuple
@@ -247,6 +314,35 @@ class OrderExecuted(OrderFields):
     liquidity: int
     terms: tuple[Any, ...] = ()
     fee: int = 0
+    link: tuple[Any, ...] = ()
+
+
+@_named_tuple
+class OrderExecutedAway(OrderFields):
+    """A fill of a child at another venue. It starts with the fields of OrderExecuted, but has no
+    other side, and its `match_number` is 0. `fee` is the venue's. `exec_id` is the venue's ExecID,
+    or "status" or "operator" for shares that an answer to a query or an operator has stated."""
+
+    last_qty: int
+    last_price: int
+    match_number: int
+    liquidity: int
+    terms: tuple[Any, ...]
+    fee: int
+    venue: str
+    child_id: int
+    exec_id: str
+
+
+@_named_tuple
+class CancelPending(OrderFields):
+    """The order trades no more here, and is canceled when its children at other venues have ended.
+    `request` is the ClOrdID of a cancel request, or "". If the children fill the order, the request
+    gets a CancelRejected."""
+
+    request: str
+    reason: int
+    terms: tuple[Any, ...]
 
 
 @_named_tuple
@@ -263,6 +359,7 @@ class ExecutionBusted(OrderFields):
     days_before: int = 0
     terms: tuple[Any, ...] = ()
     fee: int = 0
+    link: tuple[Any, ...] = ()
 
 
 @_named_tuple
@@ -280,6 +377,7 @@ class OrderCanceled(OrderFields):
     reason: int
     prevented: tuple[int, ...] = ()
     terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 @_named_tuple
@@ -289,6 +387,7 @@ class OrderReplaced(OrderFields):
     orig_cl_ord_id: str
     memo: bytes = b""
     terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 @_named_tuple
@@ -302,16 +401,18 @@ class OrderRejected(OrderFields):
     limit: int | str
     memo: bytes = b""
     terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 @_named_tuple
 class OrderReduced(OrderFields):
     """The order was reduced by `canceled_qty` and keeps its priority. `prevented` is present after
-    self-trade prevention (see OrderCanceled)."""
+    self-trade prevention (see OrderCanceled). An exit is also reduced with the rest of its list."""
 
     canceled_qty: int
     prevented: tuple[int, ...] = ()
     terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 @_named_tuple
@@ -321,6 +422,7 @@ class OrderModified(OrderFields):
 
     canceled_qty: int
     terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 class CancelRejected(NamedTuple):
@@ -346,6 +448,16 @@ class OrderTriggered(OrderFields):
     """A trade triggered a stop order, which is now a market or limit order."""
 
     terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+@_named_tuple
+class OrderActivated(OrderFields):
+    """The entry of a bracket or an OTO is filled, so this exit is no longer held. It now trades or
+    waits like a newly arrived order, under a new order reference number."""
+
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 @_named_tuple
@@ -355,18 +467,47 @@ class OrderRestated(OrderFields):
 
     shown_qty: int
     terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+@_named_tuple
+class OrderDelayed(OrderFields):
+    """The order could trade now, and waits under the instrument's rule of fair access until
+    `release_ns` or a little later. It is open, but not in the book."""
+
+    release_ns: int
+    is_batched: bool
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+@_named_tuple
+class OrderReleased(OrderFields):
+    """The wait that started at `arrived_ns` and was due to end at `release_ns` is over. The order
+    has its turn now, under a new order reference number. `is_marketable` says whether its price
+    still reaches an order of the other side."""
+
+    arrived_ns: int
+    release_ns: int
+    firm: str
+    is_marketable: bool
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 # --- a session ------------------------------------------------------------------------------------
 
 
 class SessionOpened(NamedTuple):
-    """`last_msg_seq_num` is the highest message number of this session that became a command."""
+    """`last_msg_seq_num` is the highest message number of this session that became a command.
+    `address` is the client's host:port. It and `gateway_id` are the source of the session's orders
+    until the next SessionOpened."""
 
     kind: int
     owner: str
     gateway_id: str
     last_msg_seq_num: int
+    address: str = ""
 
 
 class SessionClosed(NamedTuple):
@@ -473,6 +614,7 @@ class OrderStatusReported(OrderFields):
     """Answer to QueryOrder. order_id 0 and ord_status REJECTED for an unknown order."""
 
     terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 @_named_tuple
@@ -488,6 +630,7 @@ class OrderListed(OrderFields):
     total: int
     remaining: int
     terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 class NumbersReported(NamedTuple):
@@ -573,6 +716,7 @@ class AccountReported(NamedTuple):
 
     `buying_power` is the value that `available` buys at the rate `initial_bps`. `call` is (), or
     the fields of AccountCalled from `reason` on. Rules 4 leave out all from `maintenance` on.
+    `unsettled` is the part of the cash that has not settled, or -1 if the exchange lets it leave.
 
     `positions` are rows of (symbol, quantity, cost, paid, mark, shares of open buy orders, of open
     sell orders, traded today). `remaining` more follow in later events.
@@ -601,6 +745,7 @@ class AccountReported(NamedTuple):
     initial_bps: int = 0
     withdrawable: int = 0
     call: tuple[int, ...] = ()
+    unsettled: int = -1
 
 
 class AccountDescribed(NamedTuple):
@@ -754,6 +899,17 @@ class RoleGranted(NamedTuple):
     name: str
     role: str
     sessions: tuple[str, ...]
+
+
+class NodesChangeStarted(NamedTuple):
+    """The cluster starts to add and remove these nodes; with neither, it ends the change under way.
+    A row of `added` is (id, host, port for nodes, port for clients, HTTP port, site)."""
+
+    kind: int
+    owner: str
+    added: tuple[tuple[int, str, int, int, int, str], ...]
+    removed: tuple[int, ...]
+    vote: bool
 
 
 class OpeningHeld(NamedTuple):
@@ -989,6 +1145,19 @@ class InstrumentDayEnded(NamedTuple):
     last_price: int
 
 
+class SurveillanceNoted(NamedTuple):
+    """A decision for surveillance. With the `topic` "close", `subject` is an alert and `text` the
+    reason. With "parameter" they are its name and value, with "related" a group and its accounts,
+    and with "omnibus" an account and "yes" or "no"."""
+
+    kind: int
+    owner: str
+    topic: str
+    subject: str
+    text: str
+    operator: str
+
+
 class OperatorActed(NamedTuple):
     """An operator submitted a command, whose events follow. In `command`, each table, such as the
     sessions of a role, is replaced by its length. `certificate` is the name in the sender's
@@ -1011,6 +1180,9 @@ _REPORTS_WITH_LASTING_TERMS: Final[dict[EventKind, Any]] = {
     EventKind.ORDER_MODIFIED: OrderModified,
     EventKind.ORDER_TRIGGERED: OrderTriggered,
     EventKind.ORDER_RESTATED: OrderRestated,
+    EventKind.ORDER_DELAYED: OrderDelayed,
+    EventKind.ORDER_RELEASED: OrderReleased,
+    EventKind.ORDER_ACTIVATED: OrderActivated,
     EventKind.ORDER_REJECTED: OrderRejected,
 }
 BEFORE_TERMS: Final[dict[int, tuple[Any, ...]]] = {

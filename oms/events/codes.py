@@ -57,6 +57,10 @@ class CancelReason(IntEnum):
     BUYING_POWER = 35  # cash or margin does not cover the price at which the order would now trade
     RISK_LIMIT = 36  # at the price at which the order would now trade, it exceeds a limit in money
     FEES_RAISED = 40  # a purchase whose new fees the cash does not cover
+    TRADING_STOPPED = 46  # continuous trading ended while the order waited for its release
+    TOO_MANY_WAITING = 47  # its firm has too many waiting orders, or its account too many pegged
+    LINKED = 55  # another order of its list has been filled, triggered or canceled
+    TRADE_THROUGH = 50  # it would have traded through, or crossed, a price of another venue
 
 
 class RejectReason(IntEnum):
@@ -81,7 +85,7 @@ class RejectReason(IntEnum):
     TOO_LATE = 17  # found: ord_status of an order that is filled or canceled
     ORDER_MISMATCH = 18  # found: the request's value; limit: the order's value
     UNKNOWN_SESSION = 20  # found: session
-    INVALID_DISPLAY = 21  # found: display; only gateways use 21 to 28
+    INVALID_DISPLAY = 21  # found: display; gateways also use 21 to 28
     INVALID_MAX_FLOOR = 22  # found: e.g. "max_floor 7"
     INVALID_PEG = 23  # found: price type
     INTERMARKET_SWEEP_NOT_ALLOWED = 24  # found: e.g. "intermarket sweep 'Y'"
@@ -99,7 +103,10 @@ class RejectReason(IntEnum):
     EMERGENCY_CLOSED = 44  # found: trading state
     TOO_MANY_OF_A_KIND = 45  # found: the account's count in the instrument; limit: the maximum
     EXCHANGE_WAS_AWAY = 46  # the request waited too long during an outage
+    ORDER_IS_ROUTED = 110  # found: its shares at other venues
     DISK_NEARLY_FULL = 95  # a node is short of room for the log
+    INVALID_LINK = 100  # found: a sentence with the rule that the linked orders break
+    NOTIONAL_TOO_SMALL = 101  # found: the amount; limit: the price of one lot
     # Account limits. found: e.g. "ACC1 in AAPL: 900 held and open, 200 more"; limit: the maximum.
     BUYING_POWER = 50
     POSITION_LIMIT = 51
@@ -119,6 +126,7 @@ class RejectReason(IntEnum):
     NO_POSITION = 65  # ClosePosition; found: e.g. "ACC1 in AAPL"
     CLOSES_TOO_MUCH = 66  # ClosePosition; found: the facts; limit: the shares that can be closed
     TOO_MANY_MASS_CANCELS = 67  # found: the session's unanswered ones; limit: the maximum
+    ACCOUNT_NOT_ACTIVE = 68  # found: the account; limit: the name of its KycState, never a review
 
 
 class CancelRejectedResponseTo(IntEnum):
@@ -158,6 +166,10 @@ class BookingReason(IntEnum):
     EXPIRY = 16  # rights or shares end without a payment
     RIGHTS_ISSUE = 17
     RIGHTS_ASSIGNMENT = 18  # a short position in rights delivers for an exercise
+    BUY_IN = 19  # shares that were bought for a failed delivery
+    PENALTY = 20  # for a failed delivery, or for waiting for one
+    ALLOCATION = 21  # trades that move to another account of the firm
+    CORRECTION = 22  # the transfer that closes a break of a reconciliation
 
 
 class Occasion(IntEnum):

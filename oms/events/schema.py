@@ -9,6 +9,8 @@ from typing import Any, Final, get_args, get_origin, get_type_hints
 from oms.attribution import attribution_of
 from oms.events import Event, EventKind
 from oms.events.table import EVENT_TYPES, Category, EventType, decode
+from oms.links import Link
+from oms.sources import Source, source_of
 from oms.terms import Terms
 
 _PLAIN_TYPES: Final[dict[Any, dict[str, Any]]] = {
@@ -23,6 +25,12 @@ _TERMS: Final = {
     "description": "The terms of the order that are not 0.",
     "properties": dict.fromkeys(Terms._fields, _PLAIN_TYPES[int]),
 }
+_LINK: Final = {
+    "type": "object",
+    "description": "The place of the order in its bracket, OCO or OTO. Other orders have none.",
+    "properties": {name: _PLAIN_TYPES[hint] for name, hint in get_type_hints(Link).items()},
+}
+_OBJECTS: Final = {"terms": _TERMS, "link": _LINK}
 _ATTRIBUTED: Final = (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REJECTED)
 _PARTY: Final = {
     "id": _PLAIN_TYPES[str],
@@ -34,6 +42,9 @@ _ATTRIBUTION: Final = {
     "capacity": _PLAIN_TYPES[str],
     "restrictions": _PLAIN_TYPES[str],
     "parties": {"type": "array", "items": {"type": "object", "properties": _PARTY}},
+    "origination": _PLAIN_TYPES[int],
+    "attributes": {"type": "array", "items": _PLAIN_TYPES[int]},
+    "source": {"type": "object", "properties": dict.fromkeys(Source._fields, _PLAIN_TYPES[str])},
 }
 """The fields that are made of the memo of a new order. Empty ones are left out."""
 
@@ -48,11 +59,15 @@ def as_json(event: Event) -> dict[str, Any]:
     if "terms" in fields:
         terms = zip(Terms._fields, fields["terms"], strict=False)
         fields["terms"] = {name: value for name, value in terms if value}
+    if "terms" in fields and (link := fields.pop("link", ())):
+        fields["link"] = Link(*link)._asdict()
     if row.kind in _ATTRIBUTED:
         found = attribution_of(fields["memo"])
         parties = [_plain_fields(party._asdict()) for party in found.parties]
         stated = found._asdict() | {"parties": parties}
         fields |= {name: value for name, value in stated.items() if value}
+        if (source := source_of(fields["memo"])) is not None:
+            fields["source"] = source._asdict()
     return {"type": row.name} | _plain_fields(fields)
 
 
@@ -91,7 +106,7 @@ def schema_of(row: EventType) -> dict[str, Any]:
     """The schema of one type of event."""
     hints = get_type_hints(row.tuple_class)
     properties = {"type": {"const": row.name}} | {
-        name: _TERMS if name == "terms" else _schema_of_type(hints[name])
+        name: _OBJECTS.get(name) or _schema_of_type(hints[name])
         for name in row.tuple_class._fields[1:]
     }
     return {
@@ -99,7 +114,7 @@ def schema_of(row: EventType) -> dict[str, Any]:
         "x-category": str(row.category),
         "type": "object",
         "properties": properties | (_ATTRIBUTION if row.kind in _ATTRIBUTED else {}),
-        "required": list(properties),
+        "required": [name for name in properties if name != "link"],
     }
 
 

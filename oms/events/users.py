@@ -24,12 +24,15 @@ class UserRole(IntEnum):
     RISK = 4
     """Sees the accounts of a firm, sets the firm's own limits and uses its kill switch. Has no
     account, and logs in at the web gateways."""
+    COMPLIANCE = 5
+    """Sees what a viewer of the operations page sees, and is the only role that sees and closes
+    alerts there. Has no account, and cannot run the market."""
 
 
 class UsersReported(NamedTuple):
-    """The current state of users: one user changed by a command (`request_id` is ""), or part of
-    the answer to QueryUsers, with at most `remaining` users in later events. The last part has 0,
-    and may come in a later log entry.
+    """The current state of users: one user changed by a command (`request_id` is that of the
+    command, or ""), or part of the answer to QueryUsers, with at most `remaining` users in later
+    events. The last part has 0, and may come in a later log entry.
 
     `users` are rows of oms.state.users.User. If `owner` is "", their hashes are empty.
     """
@@ -39,3 +42,12 @@ class UsersReported(NamedTuple):
     request_id: str
     remaining: int
     users: tuple[tuple[Any, ...], ...]
+
+
+class UserRevoked(NamedTuple):
+    """A user of this account is revoked. A later user of the same name is another person."""
+
+    kind: int
+    owner: str
+    name: str
+    account: str

@@ -136,7 +136,7 @@ def add_to_ledger(
     state: ExchangeState, accounts: Iterable[Account], funds: Iterable[Any]
 ) -> list[Event]:
     """`funds` are rows of (account, AccountType, cash). Invalid values are ignored."""
-    ledger = _ledger(state)
+    ledger = ledger_of(state)
     events: list[Event] = []
     known = {name: (kind, cash) for name, kind, cash in funds}
     for name, firm, _, _ in accounts:
@@ -150,7 +150,7 @@ def add_to_ledger(
 
 def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
     _, rows = command
-    ledger = _ledger(state)
+    ledger = ledger_of(state)
     for name, account_type in rows:
         find("account", name, ledger.accounts)
         if account_type not in tuple(AccountType):
@@ -209,7 +209,7 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
 
 def set_limits(state: ExchangeState, command: Command) -> list[Event]:
     _, setter, scope, name, values = command
-    ledger = _ledger(state)
+    ledger = ledger_of(state)
     if setter not in tuple(Setter) or len(values) not in LIMIT_COUNTS:
         raise RefusedError("the limits come from a program of another release")
     if problems := limit_problems(scope, values):
@@ -257,7 +257,7 @@ def checked_party(state: ExchangeState, scope: int, name: str, symbol: str, stat
 
 def set_securities(state: ExchangeState, command: Command) -> list[Event]:
     _, rows = command
-    ledger = _ledger(state)
+    ledger = ledger_of(state)
     for symbol, sector, rate_bps, volume, _ in rows:
         find("instrument", symbol, ledger.securities)
         if not 0 <= rate_bps <= _HIGHEST_RATE_BPS or not 0 <= volume <= HIGHEST_VALUE:
@@ -298,18 +298,23 @@ def protect_quotes(state: ExchangeState, command: Command) -> list[Event]:
     return []
 
 
-def _ledger(state: ExchangeState) -> Ledger:
+def refuse_if(problem: str) -> None:
+    if problem:
+        raise RefusedError(problem)
+
+
+def ledger_of(state: ExchangeState) -> Ledger:
     if state.ledger is None:
         raise RefusedError(NOT_COUNTED)
     return state.ledger
 
 
 def _account(state: ExchangeState, name: str) -> AccountState:
-    return find("account", name, _ledger(state).accounts)
+    return find("account", name, ledger_of(state).accounts)
 
 
 def _security(state: ExchangeState, symbol: str) -> Security:
-    return find("instrument", symbol, _ledger(state).securities)
+    return find("instrument", symbol, ledger_of(state).securities)
 
 
 def query_account(state: ExchangeState, command: Command) -> list[Event]:
@@ -319,6 +324,7 @@ def query_account(state: ExchangeState, command: Command) -> list[Event]:
         return []
     account = session.account
     status, _ = state.statuses.strictest(account.firm, account.account, owner, "")
+    status = max(status, int(state.kyc.of(account.account).status))
     head = (int(EventKind.ACCOUNT_REPORTED), owner, request_id, account.account, account.firm)
     if state.ledger is None:
         house = int(AccountType.HOUSE)

@@ -9,14 +9,17 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final, TypeVar
 
+from matching.stop_orders import trail_distance
 from matching.types import BUY, MARKET, SELL, WAITING, TimeInForce
 from oms.commands import (
     WHOLE_POSITION,
+    AllocateShares,
     CancelOrderById,
     ChangeOrder,
     ClosePosition,
     Command,
     CommandKind,
+    EnterNotionalOrder,
     EnterOrder,
     QueryAccountOrders,
 )
@@ -34,28 +37,38 @@ from oms.handlers.replace_commands import refusal_of_replace, replace_open_order
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder, limit_of, terms_of
 from oms.state.sessions import Session
-from oms.terms import Terms, change_terms, said_in
+from oms.terms import Instruction, Terms, change_terms, said_in
 from oms.trading import reports
 from oms.trading.account_checks import refusal_of_session
 from oms.trading.cancels import cancel_open_order
 from oms.trading.risk import Refusal
+from oms.trading.routing import refusal_while_routed
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.turn_rules import only_reduces
 
+_BY_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
 _NO_NAME: Final = "NONE"
 """OrigClOrdID in the refusal for an unknown order, as FIX has it."""
 
-Named = TypeVar("Named", CancelOrderById, ChangeOrder, ClosePosition, QueryAccountOrders)
+Named = TypeVar(
+    "Named",
+    AllocateShares,
+    CancelOrderById,
+    ChangeOrder,
+    ClosePosition,
+    EnterNotionalOrder,
+    QueryAccountOrders,
+)
 
 
-def _named(command_class: type[Named], command: Command) -> Named:
+def with_names(command_class: type[Named], command: Command) -> Named:
     if len(command) != len(command_class._fields):
         raise ValueError(f"wrong number of values to unpack: {command!r}")
     return command_class(*command)
 
 
 def cancel_order_by_id(state: ExchangeState, command: Command) -> list[Event]:
-    asked = _named(CancelOrderById, command)
+    asked = with_names(CancelOrderById, command)
     order = _find(state, asked)
     if not isinstance(order, Order):
         return [_refused(state, asked, CancelRejectedResponseTo.CANCEL, order)]
@@ -63,7 +76,7 @@ def cancel_order_by_id(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def change_order(state: ExchangeState, command: Command) -> list[Event]:
-    asked = _named(ChangeOrder, command)
+    asked = with_names(ChangeOrder, command)
     order = _find(state, asked)
     result = _change(state, order, asked) if isinstance(order, Order) else order
     if isinstance(result, list):
@@ -74,6 +87,8 @@ def change_order(state: ExchangeState, command: Command) -> list[Event]:
 def _change(state: ExchangeState, order: Order, asked: ChangeOrder) -> list[Event] | Refusal:
     if asked.is_late:
         return RejectReason.EXCHANGE_WAS_AWAY, "", ""
+    if refusal := refusal_while_routed(state, order):
+        return refusal
     quantity = order.quantity if asked.quantity is None else asked.quantity
     price = limit_of(order) if asked.price is None else asked.price
     tif = order.time_in_force if asked.time_in_force is None else asked.time_in_force
@@ -87,6 +102,8 @@ def _change(state: ExchangeState, order: Order, asked: ChangeOrder) -> list[Even
     if terms is not None and bool(terms.trail_amount) != bool(terms_of(order).trail_amount):
         reason = f"trail_amount {terms.trail_amount}"  # it would make another type of order
         return RejectReason.INVALID_STOP_PRICE, reason, ""
+    if terms is not None and (terms.instructions ^ terms_of(order).instructions) & _BY_PERCENT:
+        return RejectReason.INVALID_STOP_PRICE, f"other_unit {terms.trail_amount}", ""
     session = state.sessions[order.owner]
     if not session.takes_orders:
         reduces = kind is None and only_reduces(order, quantity, price, terms)
@@ -115,6 +132,9 @@ def _refusal_of_trail(
 ) -> Refusal | None:
     """A new trail amount must not trigger the order at a stop price that nobody has named."""
     last, stop = state.listings[order.symbol].last_price, terms.stop_price
+    if isinstance(order, SpecialOrder) and order.trails_by_percent:
+        distance = trail_distance(order.best_trade, terms.trail_amount, by_percent=True)
+        stop = order.best_trade + (distance if order.side == BUY else -distance)
     is_reached = last > 0 and (last >= stop if order.side == BUY else last <= stop)
     if is_reached and "stop_price" not in said_in(asked.terms):
         return RejectReason.INVALID_STOP_PRICE, f"reached {stop}", last
@@ -129,6 +149,8 @@ def _terms_after(state: ExchangeState, order: Order, asked: ChangeOrder) -> Term
         terms = terms._replace(expire_time_ns=0)
     if terms == now:
         return None
+    if now.instructions & _BY_PERCENT:
+        return terms._replace(stop_price=said.get("stop_price", 0))  # see `start_trailing`
     if now.trail_amount and "stop_price" not in said:
         # The new distance counts from the best trade so far. That trade may lie between two ticks.
         sign, tick_size = 1 if order.side == BUY else -1, state.listings[order.symbol].tick_size
@@ -169,7 +191,8 @@ def _refused(
 
 
 def close_position(state: ExchangeState, command: Command) -> list[Event]:
-    asked = _named(ClosePosition, command)
+    has_memo = len(command) > len(ClosePosition._fields)
+    asked = with_names(ClosePosition, command[:-1] if has_memo else command)
     session, listing = state.sessions.get(asked.session), state.listings.get(asked.symbol)
     position = None
     if session is not None and session.guard is not None:
@@ -182,7 +205,9 @@ def close_position(state: ExchangeState, command: Command) -> list[Event]:
         if asked.percent < WHOLE_POSITION:
             quantity -= quantity % listing.lot_size
     head = int(CommandKind.ENTER_ORDER), asked.session, asked.msg_seq_num, "", asked.cl_ord_id
-    order = EnterOrder(*head, asked.symbol, side, MARKET, asked.time_in_force, quantity, 0)
+    order: Command = EnterOrder(*head, asked.symbol, side, MARKET, asked.time_in_force, quantity, 0)
+    if has_memo:
+        order += (None, command[-1])
     if asked.is_late:
         return enter_late_order(state, order)
     if session is None or listing is None:
@@ -199,7 +224,7 @@ def close_position(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_account_orders(state: ExchangeState, command: Command) -> list[Event]:
-    asked = _named(QueryAccountOrders, command)
+    asked = with_names(QueryAccountOrders, command)
     session = state.session_that_asks(asked.session, asked.msg_seq_num)
     if session is None:
         return []

@@ -52,8 +52,7 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
     _take_off_statistics(state, listing, sides[0])
     (counted,) = _surveyed(state) or _count(state, [_nothing_of(listing.symbol)])
     _correct_prices(state, listing, counted.prices)
-    correct_past_prices(state, sides[:1])
-    return events
+    return events + correct_past_prices(state, sides[:1])
 
 
 def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
@@ -91,8 +90,7 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
             _correct_prices(state, listing, kept.prices)
         elif all(0 <= price <= HIGHEST_PRICE for price in given.prices[1:]):
             _correct_prices(state, listing, day)
-    correct_past_prices(state, busted, earlier)
-    return events
+    return events + correct_past_prices(state, busted, earlier)
 
 
 def survey_prices(

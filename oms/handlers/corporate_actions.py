@@ -3,6 +3,7 @@ parameters. See docs/corporate-actions.md."""
 
 from __future__ import annotations
 
+from functools import partial
 from math import gcd
 
 from oms.accounts.entitlements import (
@@ -36,6 +37,7 @@ from oms.trading.action_checks import (
 from oms.trading.action_survey import Holders, count_holders
 from oms.trading.action_sweep import apply_to_accounts
 from oms.trading.cancels import cancel_for_everybody
+from oms.trading.indices import follow_action
 from oms.trading.price_changes import change_prices
 
 
@@ -102,10 +104,13 @@ def apply_action(state: ExchangeState, command: Command) -> list[Event]:
     state.recent_actions.applied.append(action)
     _record_adjustments(state, terms, prices)
     _adjust_rights(state.recent_actions.rights, terms, prices)
+    last_price = listing.auction_reference
+    changed = partial(price_after, listing, terms, prices.into)
     if not terms.ends_instrument:
-        change_prices(state, listing, lambda price: price_after(listing, terms, prices.into, price))
+        change_prices(state, listing, changed)
+    of_indices = follow_action(state, terms, last_price, changed)
     totals = holders.positions, clamped(holders.paid)
-    return _reports(terms, prices, totals) + apply_to_accounts(state, action)
+    return _reports(terms, prices, totals) + of_indices + apply_to_accounts(state, action)
 
 
 def _reports(terms: ActionTerms, prices: ActionPrices, totals: tuple[int, int]) -> list[Event]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from oms.accounts.fee_rates import MOST_TIERS, STANDARD, Schedule, row_problem
+from oms.accounts.fee_rates import ACCOUNTS_TOGETHER, MOST_TIERS, STANDARD, Schedule, row_problem
 from oms.accounts.fees import Fees
 from oms.accounts.limits import clamped
 from oms.commands import Command
@@ -13,8 +13,6 @@ from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
 from oms.state.exchange_state import ExchangeState
 from oms.trading.fee_changes import changes_of, put_in_force
 
-ACCOUNTS_TOGETHER: Final = 1_000
-"""Most accounts in one SetFees."""
 _MOST_RATES: Final = MOST_TIERS * 18
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from oms.accounts.ledger import Ledger, Security
+from oms.accounts.ledger import Security
 from oms.accounts.margin import HIGHEST_RATE_BPS, MarginRules, rule_problems
 from oms.commands import Command
 from oms.events import Event, EventKind
-from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
+from oms.handlers.account_commands import RefusedError, find, ledger_of
 from oms.state.exchange_state import ExchangeState
 from oms.trading.restatement import restate_positions
 
@@ -17,7 +17,7 @@ def checked_rules(state: ExchangeState, command: Command) -> MarginRules:
     """The rules after a SetMarginRules, or RefusedError."""
     _, initial_bps, short_bps, minimum, low, equity, liquidates, deadline_s, collar = command
     said = initial_bps, short_bps, minimum, low, equity, liquidates, deadline_s, collar
-    rules = MarginRules(*_filled(said, _ledger(state).margin_rules))
+    rules = MarginRules(*_filled(said, ledger_of(state).margin_rules))
     if problems := rule_problems(rules):
         raise RefusedError("; ".join(problems))
     return rules
@@ -25,7 +25,7 @@ def checked_rules(state: ExchangeState, command: Command) -> MarginRules:
 
 def set_margin_rules(state: ExchangeState, command: Command) -> list[Event]:
     rules = checked_rules(state, command)
-    ledger = _ledger(state)
+    ledger = ledger_of(state)
     ledger.margin_rules = rules
     for security in ledger.securities.values():
         security.rules = rules
@@ -37,7 +37,7 @@ def set_margin_rules(state: ExchangeState, command: Command) -> list[Event]:
 def checked_rates(state: ExchangeState, command: Command) -> list[tuple[Security, int, int]]:
     """The instruments of a SetMarginRates with their new rates, or RefusedError."""
     _, rows = command
-    securities = _ledger(state).securities
+    securities = ledger_of(state).securities
     changes = []
     for symbol, *said in rows:
         security = find("instrument", symbol, securities)
@@ -53,18 +53,12 @@ def set_margin_rates(state: ExchangeState, command: Command) -> list[Event]:
     events: list[Event] = []
     for security, initial_bps, short_bps in checked_rates(state, command):
         security.initial_bps, security.short_bps = initial_bps, short_bps
-        _ledger(state).change_terms(security, security.sector)
+        ledger_of(state).change_terms(security, security.sector)
         events.append(
             (int(EventKind.MARGIN_RATES_SET), "", security.symbol, initial_bps, short_bps)
         )
     restate_positions(state)
     return events
-
-
-def _ledger(state: ExchangeState) -> Ledger:
-    if state.ledger is None:
-        raise RefusedError(NOT_COUNTED)
-    return state.ledger
 
 
 def _filled(said: Iterable[int | None], present: Iterable[int]) -> list[int]:

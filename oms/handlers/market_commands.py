@@ -19,6 +19,7 @@ from oms.state.work import JobKind
 from oms.trading.auctions import INDICATION_INTERVAL_NS
 from oms.trading.blocks import unfreeze, unfreeze_is_due
 from oms.trading.cancels import cancel_for_everybody, expire_in_parts
+from oms.trading.indices import follow_delisting
 from oms.trading.liquidation import liquidate, liquidation_is_due
 from oms.trading.market_changes import day_end, put
 from oms.trading.restatement import restate_positions
@@ -193,6 +194,8 @@ def _set_state(turn: Turn, symbol: str, trading_state: int, reason: str) -> Stag
         status = state.statuses.of(Party(int(Scope.EVERYBODY), "", symbol))
         state.set_ended(symbol, status == Status.HALTED)
         restate_positions(state)
+        if symbol in state.ended:
+            turn.events += follow_delisting(state, symbol)
         reason = ""
     listings = state.listings_of(symbol)
     holds = trading_state in NO_ENTRY
@@ -245,6 +248,12 @@ def _report_emergency(turn: Turn, symbol: str, reason: str, done: int) -> Stages
 def _cancel_in_emergency(turn: Turn, symbol: str) -> Stages:
     turn.events += cancel_for_everybody(turn.state, CancelReason.EMERGENCY_CLOSED, symbol)
     return ()
+
+
+def reopen_market(state: ExchangeState, command: Command) -> list[Event]:
+    """It has a list of its own, because it must not wait for an operator's earlier change."""
+    _, call_ns = command
+    return submit(state, JobKind.INTERRUPT, (stage(StageKind.INTERRUPT_ALL, call_ns),))
 
 
 def resume_trading(state: ExchangeState, command: Command) -> list[Event]:

@@ -275,7 +275,10 @@ def may_take_side(order: Order, side: int) -> bool:
 
 
 def _take_off(state: ExchangeState, order: Order, quantity: int, kind: EventKind) -> list[Event]:
-    """Reduce the total of a live order in place. `kind` is that of the first event."""
+    """Reduce the total of a live order in place. `kind` is that of the first event. A total
+    below the shares that are executed or at other venues cancels the order."""
+    if quantity < order.cum_qty + state.routing.out_qty(order.order_id):
+        return cancel_open_order(state, order, USER)
     trading = SpecialTrading(state, state.listings[order.symbol])
     canceled_qty = order.quantity - quantity
     unshown_qty = trading.reduce(order, quantity)
@@ -284,6 +287,7 @@ def _take_off(state: ExchangeState, order: Order, quantity: int, kind: EventKind
         trading.events.append(
             reports.book_reduced(order, trading.listing.stock_locate, unshown_qty)
         )
+    trading.follow(order)
     return trading.settle()
 
 

@@ -31,7 +31,8 @@ from oms.state.order_state import Order, SpecialOrder, terms_of
 from oms.terms import KEPT, Change, Instruction, Terms, change_terms, said_in
 from oms.trading.account_checks import refusal_of_session
 from oms.trading.cancels import cancel_open_order
-from oms.trading.risk import Refusal, is_special_kind
+from oms.trading.risk import is_special_kind
+from oms.trading.routing import refusal_while_routed
 from oms.trading.special_trading import OrderKind
 from oms.trading.turn_rules import only_reduces
 
@@ -73,11 +74,11 @@ def replace_numbered_order(state: ExchangeState, command: Command) -> list[Event
     if order is None or number <= session.last_numbers.get(channel, 0):
         return []
     cl_ord_id = number_name(channel, number)
-    refused: Refusal | None = None
+    refused = refusal_while_routed(state, order) if state.routing.parents else None
     kind: OrderKind | None = None
     terms: Terms | None = None
     ends_because = 0
-    if not session.takes_orders:
+    if refused is None and not session.takes_orders:
         more = quantity - order.quantity
         refused = refusal_of_session(state, session, order.symbol, order.side, more)
         is_disk = refused is not None and refused[0] == RejectReason.DISK_NEARLY_FULL

@@ -41,6 +41,7 @@ from oms.trading.risk import (
     is_special_kind,
     refusal_of_worst_value,
 )
+from oms.trading.routing import refusal_of_routing
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.terms_checks import refusal_of_arrival, refusal_of_terms
 from oms.trading.turn_rules import residual_reason
@@ -63,24 +64,24 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
     )
     session = state.sessions.get(owner)
     if session is None:
-        return _rejected(state, command, (RejectReason.UNKNOWN_SESSION, owner, ""))
+        return rejected(state, command, (RejectReason.UNKNOWN_SESSION, owner, ""))
     if seq_num > session.last_msg_seq_num:  # noqa: PLR1730  calling max is slower
         session.last_msg_seq_num = seq_num
     # Checked first: a client must not mistake a duplicate's rejection for that of its live order.
     shard = session.names.use(cl_ord_id)
     if shard is None:
-        return _duplicate_rejected(state, session, command, cl_ord_id)
+        return duplicate_rejected(state, session, command, cl_ord_id)
     if not session.takes_orders:
         refusal = refusal_of_session(state, session, symbol, side, quantity)
         if refusal is not None:
-            return _rejected(state, command, refusal)
+            return rejected(state, command, refusal)
     account = session.account
     if said_account and said_account != account.account:
         unknown = RejectReason.UNKNOWN_ACCOUNT, said_account, account.account
-        return _rejected(state, command, unknown)
+        return rejected(state, command, unknown)
     listing = state.listings.get(symbol)
     if listing is None:
-        return _rejected(state, command, (RejectReason.UNKNOWN_SYMBOL, symbol, ""))
+        return rejected(state, command, (RejectReason.UNKNOWN_SYMBOL, symbol, ""))
     number = state.last_order_reference_number + 1
     owner, symbol = session.name, listing.symbol  # orders share these strings
     order = Order(
@@ -96,7 +97,7 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
             order = make_special(order, () if terms is None else terms, account.firm)
         refusal = refusal_of_entry(state, order, listing, session)
     if refusal is not None:
-        return _rejected(state, command, refusal)
+        return rejected(state, command, refusal)
     state.last_order_reference_number = number
     shard[cl_ord_id] = order
     if has_terms:
@@ -122,28 +123,36 @@ def refuse_order(state: ExchangeState, command: Command, refusal: Refusal) -> li
     _, owner, msg_seq_num, _, cl_ord_id, _, _, _, _, _, _ = plain
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
-        return _rejected(state, command, (RejectReason.UNKNOWN_SESSION, owner, ""))
+        return rejected(state, command, (RejectReason.UNKNOWN_SESSION, owner, ""))
     if session.names.use(cl_ord_id) is None:
-        return _duplicate_rejected(state, session, command, cl_ord_id)
-    return _rejected(state, command, refusal)
+        return duplicate_rejected(state, session, command, cl_ord_id)
+    return rejected(state, command, refusal)
 
 
 def refusal_of_entry(
     state: ExchangeState, order: Order, listing: Listing, session: Session
 ) -> Refusal | None:
     """Run all checks on a new order that is not plain or has failed the fast checks."""
-    account, guard, now_ns = session.account, session.guard, state.last_time_ns
+    refusal = refusal_of_order(state, order, listing, session)
+    if refusal is None and session.guard is not None:
+        return refusal_of_entry_by_account(state, session.guard, order, listing)
+    return refusal
+
+
+def refusal_of_order(
+    state: ExchangeState, order: Order, listing: Listing, session: Session
+) -> Refusal | None:
+    """The checks of a new order before those of its account."""
+    account, now_ns = session.account, state.last_time_ns
     refusal = first_refusal(checks_for(CHECKS, state, order), order, listing, account)
     refusal = refusal or refusal_of_worst_value(order, listing, account, state.rules)
     if isinstance(order, SpecialOrder):
         refusal = refusal or refusal_of_terms(order, listing, now_ns)
-    refusal = refusal or refusal_of_arrival(order, listing, now_ns, state.rules)
-    if refusal is None and guard is not None:
-        return refusal_of_entry_by_account(state, guard, order, listing)
-    return refusal
+        refusal = refusal or refusal_of_routing(state, order)
+    return refusal or refusal_of_arrival(order, listing, now_ns, state.rules)
 
 
-def _duplicate_rejected(
+def duplicate_rejected(
     state: ExchangeState, session: Session, command: Command, cl_ord_id: str
 ) -> list[Event]:
     """OrderRejected with the state of the original order, if the session still remembers it. A
@@ -152,12 +161,12 @@ def _duplicate_rejected(
     refusal = RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
     original = session.names.target(cl_ord_id)
     if not isinstance(original, Order):
-        return _rejected(state, command, refusal)
+        return rejected(state, command, refusal)
     event = reports.order_event(EventKind.ORDER_REJECTED, original, *reports.reason_fields(refusal))
     return [reports.with_lasting_terms(event, original, state.rules)]
 
 
-def _rejected(state: ExchangeState, command: Command, refusal: Refusal) -> list[Event]:
+def rejected(state: ExchangeState, command: Command, refusal: Refusal) -> list[Event]:
     """OrderRejected for an EnterOrder, with the command's memo and terms."""
     (_, owner, _, account, cl_ord_id, *asked), terms, memo = _with_optional_fields(command)
     event = reports.without_order(EventKind.ORDER_REJECTED, owner, cl_ord_id, account, *asked)

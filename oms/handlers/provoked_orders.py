@@ -114,6 +114,11 @@ def _trading_listing(state: ExchangeState, symbol: str) -> Listing:
         raise RefusedError("the exchange has no test counterparty: `exchange provoke fill` adds it")
     if listing is None or listing.trading_state != TRADING:
         raise RefusedError(f"{symbol} is not in continuous trading: see `exchange market status`")
+    if listing.access is not None:
+        raise RefusedError(
+            f"{symbol} delays orders that could trade, so no fill can be promised: use an "
+            "instrument that `exchange fair-access show` does not list"
+        )
     _check_free(listing)
     return listing
 

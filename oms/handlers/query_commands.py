@@ -16,7 +16,7 @@ from matching.types import BUY, SELL
 from oms.commands import Command
 from oms.events import Event, EventKind, TradingState
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, SpecialOrder
+from oms.state.order_state import Order
 from oms.state.sessions import VISITS_PER_UNIT
 from oms.trading import reports
 from oms.trading.work import spend
@@ -86,7 +86,7 @@ def charge(state: ExchangeState, units: int) -> None:
 
 
 def _described(kind: EventKind, order: Order, *more: Any) -> Event:
-    terms = (tuple(order.current_terms()),) if isinstance(order, SpecialOrder) else ()
+    terms = reports.terms_and_link(order)
     return reports.order_event(kind, order, *more, *terms)
 
 

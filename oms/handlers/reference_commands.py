@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from oms.commands import Command
 from oms.events import Event
 from oms.handlers.account_commands import RefusedError, add_to_ledger, find
+from oms.handlers.kyc_commands import submit_new_accounts
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument, account_problems, instrument_problems
 from oms.state.sessions import Session
@@ -20,12 +21,16 @@ def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:
     after the end of a day, because the next day announces all."""
     _, instruments, accounts, sessions, funds = command if len(command) > 4 else (*command, ())
     returning = _returning_sessions(state, sessions)
+    for symbol, *_ in instruments:
+        if symbol in state.indices.by_name:
+            raise RefusedError(f"{symbol} is an index: give the instrument another symbol")
     added = []
     for account in map(Account._make, accounts):
         if account.account not in state.accounts and not account_problems(account):
             state.add_account(account)
             added.append(account)
     opened = [] if state.ledger is None else add_to_ledger(state, added, funds)
+    opened += submit_new_accounts(state, (account.account for account in added))
     for session in returning:
         session.is_removed = False
     state.choose_warned_sessions(returning)

@@ -16,11 +16,19 @@ from oms.handlers.order_commands import (
     report_executions,
 )
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, SpecialOrder, limit_of, make_special, terms_of
+from oms.state.order_state import (
+    LinkedOrder,
+    Order,
+    SpecialOrder,
+    limit_of,
+    make_special,
+    terms_of,
+)
 from oms.terms import NO_TERMS, Terms, as_terms
 from oms.trading import reports
 from oms.trading.account_checks import refusal_of_replace_by_account, refusal_of_session
 from oms.trading.cancels import cancel_open_order
+from oms.trading.links import refusal_of_change
 from oms.trading.odd_lots import checks_for
 from oms.trading.risk import (
     CHECKS,
@@ -32,6 +40,7 @@ from oms.trading.risk import (
     is_special_kind,
     refusal_of_worst_value,
 )
+from oms.trading.routing import refusal_of_routing, refusal_while_routed
 from oms.trading.special_trading import OrderKind, SpecialTrading
 from oms.trading.terms_checks import refusal_of_arrival, refusal_of_small_display, refusal_of_terms
 from oms.trading.turn_rules import only_reduces
@@ -59,8 +68,8 @@ def replace_order(state: ExchangeState, command: Command) -> list[Event]:
             fields = as_terms(fields)._replace(expire_time_ns=terms_of(order).expire_time_ns)
     terms = None if fields is None else terms_that_change(order, as_terms(fields))
     session = state.sessions[owner]
-    refusal = None
-    if not session.takes_orders:
+    refusal = refusal_while_routed(state, order) if state.routing.parents else None
+    if refusal is None and not session.takes_orders:
         more, reduces = quantity - order.quantity, only_reduces(order, quantity, price, terms)
         refusal = refusal_of_session(state, session, order.symbol, order.side, more, reduces)
     if refusal is None and (
@@ -128,6 +137,8 @@ def refusal_of_replace(
     changed = Order(0, "", "", order.account, order.symbol, side, order_type, tif, quantity, price)
     if has_terms or (not passes and is_special_kind(order_type, tif)):
         changed = make_special(changed, terms or terms_of(order), account.firm)
+        if terms is None and changed.trails_by_percent:  # its stop price is not the client's
+            changed.terms = changed.terms._replace(stop_price=0)
         changed.is_triggered = isinstance(order, SpecialOrder) and order.is_triggered
     changed.cum_qty, changed.cum_value = order.cum_qty, order.cum_value
     changed.leaves_qty = max(0, quantity - order.cum_qty)
@@ -143,6 +154,9 @@ def refusal_of_replace(
             refusal = refusal or refusal_of_worst_value(changed, listing, account, state.rules)
         if (terms is not None or changes_kind) and isinstance(changed, SpecialOrder):
             refusal = refusal or refusal_of_terms(changed, listing, now_ns)
+            refusal = refusal or refusal_of_routing(state, changed)
+    if refusal is None and isinstance(order, LinkedOrder):
+        refusal = refusal_of_change(state, order, changed)
     if refusal is not None or (reduces and kind is None):
         return refusal
     if not passes:

@@ -12,7 +12,9 @@ from oms.trading.cancels import answer_now, start_cancel
 def open_session(state: ExchangeState, command: Command) -> list[Event]:
     """A gateway that opens an open session takes it over; the event notifies the previous gateway.
     SessionClosed comes first if the cancels of the previous close are still pending."""
-    _, owner, gateway_id, cancel_on_disconnect, reset = command
+    _, owner, gateway_id, cancel_on_disconnect, reset = command[:5]
+    if len(command) > 6:
+        raise ValueError(f"too many values to unpack: {command!r}")
     session = state.sessions.get(owner)
     if session is None or session.is_removed:
         reason = int(RejectReason.UNKNOWN_SESSION)
@@ -24,7 +26,8 @@ def open_session(state: ExchangeState, command: Command) -> list[Event]:
     session.decide_whether_it_takes_orders()
     if reset:
         session.last_msg_seq_num = 0
-    events.append((int(EventKind.SESSION_OPENED), owner, gateway_id, session.last_msg_seq_num))
+    opened = int(EventKind.SESSION_OPENED), owner, gateway_id, session.last_msg_seq_num
+    events.append((*opened, *command[5:]))
     return events
 
 

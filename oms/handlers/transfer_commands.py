@@ -10,11 +10,11 @@ from __future__ import annotations
 from typing import Final
 
 from oms.accounts.cost import share
-from oms.accounts.ledger import AccountState, Ledger
+from oms.accounts.ledger import AccountState
 from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import Command, TransferAssets
 from oms.events import BookingReason, Event, EventKind
-from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
+from oms.handlers.account_commands import RefusedError, find, ledger_of, refuse_if
 from oms.price import format_amount
 from oms.state import bookings
 from oms.state.bookings import Reversible
@@ -34,42 +34,31 @@ def note_problem(note: str) -> str:
     return ""
 
 
-def _refuse(problem: str) -> None:
-    if problem:
-        raise RefusedError(problem)
-
-
-def _ledger(state: ExchangeState) -> Ledger:
-    if state.ledger is None:
-        raise RefusedError(NOT_COUNTED)
-    return state.ledger
-
-
 def _check_room(account: AccountState, amount: int) -> None:
     if abs(account.cash + amount) > HIGHEST_VALUE:
         raise RefusedError(f"{account.name} cannot count {format_amount(amount)} more")
 
 
 def check_transfer(state: ExchangeState, command: Command) -> None:
-    asked, ledger = TransferAssets(*command), _ledger(state)
+    asked, ledger = TransferAssets(*command), ledger_of(state)
     source, target = (find("account", name, ledger.accounts) for name in asked[1:3])
     if source is target:
         raise RefusedError(f"{source.name} is both source and target: name two accounts")
-    _refuse(note_problem(asked.note))
+    refuse_if(note_problem(asked.note))
     if asked.amount > 0 and not (asked.symbol or asked.quantity):
-        _refuse(refusal_of_cash_out(state, source, asked.amount))
+        refuse_if(refusal_of_cash_out(state, source, asked.amount))
         _check_room(target, asked.amount)
     elif asked.quantity > 0 and not asked.amount:
         find("instrument", asked.symbol, ledger.securities)
-        _refuse(refusal_by_block(state, source.name))
-        _refuse(refusal_of_removal(state, source, asked.symbol, asked.quantity))
+        refuse_if(refusal_by_block(state, source.name))
+        refuse_if(refusal_of_removal(state, source, asked.symbol, asked.quantity))
     else:
         raise RefusedError("a transfer moves an amount above 0, or else at least one share")
 
 
 def transfer_assets(state: ExchangeState, command: Command) -> list[Event]:
     """Shares take their average cost with them, so neither account realizes a result."""
-    asked, ledger = TransferAssets(*command), _ledger(state)
+    asked, ledger = TransferAssets(*command), ledger_of(state)
     first = state.bookings.last_number + 1
     security, cost = ledger.securities.get(asked.symbol), 0
     if security is not None:
@@ -113,7 +102,7 @@ def halves_of(state: ExchangeState, number: int) -> list[Reversible]:
 
 def check_reversal(state: ExchangeState, command: Command) -> None:
     _, number, force = command
-    ledger = _ledger(state)
+    ledger = ledger_of(state)
     for half in halves_of(state, number):
         account = ledger.accounts[half.account]
         _check_room(account, -half.amount)
@@ -146,7 +135,7 @@ def _refusal_of_return(state: ExchangeState, account: AccountState, half: Revers
 
 def reverse_booking(state: ExchangeState, command: Command) -> list[Event]:
     _, number, _ = command
-    ledger, events = _ledger(state), []
+    ledger, events = ledger_of(state), []
     for half in halves_of(state, number):
         account, note = ledger.accounts[half.account], f"of booking {half.number}"
         state.bookings.remember(half._replace(reversed_by=state.bookings.last_number + 1))
@@ -169,8 +158,8 @@ def reverse_booking(state: ExchangeState, command: Command) -> list[Event]:
 
 def check_block(state: ExchangeState, command: Command) -> None:
     _, name, is_blocked, note = command
-    find("account", name, _ledger(state).accounts)
-    _refuse(note_problem(note))
+    find("account", name, ledger_of(state).accounts)
+    refuse_if(note_problem(note))
     if not is_blocked and name not in state.bookings.blocks:
         raise RefusedError(f"payouts of {name} are not blocked")
 

@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Any, Final
 
 from oms.commands import Command
+from oms.credentials import WITHHELD
 from oms.events import Event, EventKind
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.handlers.account_commands import RefusedError, no_such
@@ -57,7 +58,7 @@ def add_user(state: ExchangeState, command: Command) -> list[Event]:
     generation = state.restores.generation_after(0 if before is None else before.generation)
     keys = ((key_id, digest),) if key_id else ()
     user = User(name, account, role, generation, password, keys, firm=firm)
-    events = _put(state, _checked(state, user))
+    events = put_user(state, _checked(state, user))
     if account and session is None:
         state.guard_session(state.add_session(session_name, account))
         events += define_sessions(state, [session_name])
@@ -66,16 +67,19 @@ def add_user(state: ExchangeState, command: Command) -> list[Event]:
 
 def add_user_key(state: ExchangeState, command: Command) -> list[Event]:
     _, name, key = command
-    user = _active(state, name)
-    return _put(state, _checked(state, user._replace(keys=(*user.keys, tuple(key)))))
+    user = active_user(state, name)
+    return put_user(state, _checked(state, user._replace(keys=(*user.keys, tuple(key)))))
 
 
 def revoke_user(state: ExchangeState, command: Command) -> list[Event]:
     _, name = command
-    user = _active(state, name)
+    user = active_user(state, name)
     generation = state.restores.generation_after(user.generation)
     nobody = User(name, user.account, int(UserRole.NOBODY), generation, "", ())
-    return _put(state, nobody._replace(firm=user.firm))
+    events = put_user(state, nobody._replace(firm=user.firm))
+    if user.account and state.rules.reports_revocations:
+        events.append((int(EventKind.USER_REVOKED), "", name, user.account))
+    return events
 
 
 def revoke_user_key(state: ExchangeState, command: Command) -> list[Event]:
@@ -83,36 +87,34 @@ def revoke_user_key(state: ExchangeState, command: Command) -> list[Event]:
     user = state.users.owner_of(key_id)
     if user is None:
         raise RefusedError(f"there is no key {key_id}: `exchange users list` shows those there are")
-    return _put(state, user._replace(keys=tuple(key for key in user.keys if key[0] != key_id)))
+    return put_user(state, user._replace(keys=tuple(key for key in user.keys if key[0] != key_id)))
 
 
 def end_login(state: ExchangeState, command: Command) -> list[Event]:
     _, owner, name, generation, login = command
-    user = _logged_in(state, owner, name, generation)
+    user = logged_in_user(state, owner, name, generation)
     if user is None or user.has_ended(login):
         return []
     ended = sorted((*user.ended_logins, login))[-ENDED_LOGINS_MAX:]
-    return _put(state, user._replace(ended_logins=tuple(ended)))
+    return put_user(state, user._replace(ended_logins=tuple(ended)))
 
 
 def change_password(state: ExchangeState, command: Command) -> list[Event]:
     _, owner, name, generation, password = command
-    user = _logged_in(state, owner, name, generation)
+    user = logged_in_user(state, owner, name, generation)
     if user is None:
         return []
-    generation = state.restores.generation_after(generation)
-    return _put(state, user._replace(generation=generation, password=password, ended_logins=()))
+    return put_user(state, with_logins_ended(state, user._replace(password=password)))
 
 
-def check_password(state: ExchangeState, command: Command) -> User:
-    """The user of a SetPassword, or RefusedError."""
-    return _active(state, command[1])
+def check_user(state: ExchangeState, command: Command) -> User:
+    """The user of a SetPassword or an AddUserKey, or RefusedError."""
+    return active_user(state, command[1])
 
 
 def set_password(state: ExchangeState, command: Command) -> list[Event]:
-    user, (password,) = check_password(state, command), command[2]
-    generation = state.restores.generation_after(user.generation)
-    return _put(state, user._replace(generation=generation, password=password, ended_logins=()))
+    user, (password,) = check_user(state, command), command[2]
+    return put_user(state, with_logins_ended(state, user._replace(password=password, subject=())))
 
 
 def query_users(state: ExchangeState, command: Command) -> list[Event]:
@@ -158,10 +160,17 @@ def _rows(owner: str, users: Iterable[User]) -> list[tuple[Any, ...]]:
 
 def _without_hashes(user: User) -> User:
     keys = tuple((key_id, b"") for key_id, _ in user.keys)
-    return user._replace(password="", keys=keys, ended_logins=())
+    user = user._replace(secret=user.secret and WITHHELD, recovery=(b"",) * len(user.recovery))
+    return user._replace(password="", keys=keys, ended_logins=(), last_step=0)
 
 
-def _logged_in(state: ExchangeState, owner: str, name: str, generation: int) -> User | None:
+def with_logins_ended(state: ExchangeState, user: User) -> User:
+    """The user in its next generation."""
+    generation = state.restores.generation_after(user.generation)
+    return user._replace(generation=generation, ended_logins=())
+
+
+def logged_in_user(state: ExchangeState, owner: str, name: str, generation: int) -> User | None:
     """The user, if it logs in at the sender's kind of process and still has this generation."""
     user = state.users.get(name)
     if user is None or user.role == UserRole.NOBODY:
@@ -169,7 +178,8 @@ def _logged_in(state: ExchangeState, owner: str, name: str, generation: int) -> 
     return user if (user.owner, user.generation) == (owner, generation) else None
 
 
-def _active(state: ExchangeState, name: str) -> User:
+def active_user(state: ExchangeState, name: str) -> User:
+    """The user of this name. Raises RefusedError if it is unknown or revoked."""
     user = state.users.get(name)
     if user is None or user.role == UserRole.NOBODY:
         raise RefusedError(f"there is no user {name}: `exchange users list` shows those there are")
@@ -185,7 +195,8 @@ def _checked(state: ExchangeState, user: User) -> User:
     return user
 
 
-def _put(state: ExchangeState, user: User) -> list[Event]:
+def put_user(state: ExchangeState, user: User, request_id: str = "") -> list[Event]:
+    """Store a user, and report it."""
     state.users.put(user)
     owner = user.owner if state.rules.separates_users else TO_WEB_GATEWAYS
-    return [(_USERS_REPORTED, owner, "", 0, (user.row(),))]
+    return [(_USERS_REPORTED, owner, request_id, 0, (user.row(),))]

@@ -10,6 +10,7 @@ from oms.accounts.limits import HIGHEST_VALUE, AccountType
 from oms.commands import Command, CommandKind
 from oms.handlers import account_commands
 from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
+from oms.operators.clearing import is_correction_of
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
 from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
 from oms.operators.settings import (
@@ -112,6 +113,7 @@ COMMANDS: Final = (
         alone=False,
         senders=Sender.VERBS | Sender.PAGE,
         check=account_commands.check_payment,
+        overtakes=lambda done, waiting: is_correction_of(waiting, [(done[1], "")]),
     ),
     OperatorCommand(
         kind=CommandKind.ADJUST_POSITIONS,
@@ -119,6 +121,9 @@ COMMANDS: Final = (
         text=lambda rows: table_text("accounts import-positions", rows, _position_text),
         alone=False,
         rows=lambda state, command: (_position_text(*row) for row in command[1]),
+        overtakes=lambda done, waiting: is_correction_of(
+            waiting, ((name, symbol) for name, symbol, *_ in done[1])
+        ),
     ),
     OperatorCommand(
         kind=CommandKind.LOCATE_SHARES,

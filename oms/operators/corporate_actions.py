@@ -12,6 +12,7 @@ from oms.events import OrderExecuted
 from oms.handlers import bust_commands, corporate_actions, rights_commands
 from oms.handlers.account_commands import RefusedError
 from oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand, Sender
+from oms.operators.indices import counts_shares_of
 from oms.operators.settings import price_text
 from oms.state.exchange_state import ExchangeState
 from oms.trading.action_checks import doubts_about, no_holders, problem_of_form, problem_of_terms
@@ -44,7 +45,8 @@ def _conversion_text(symbol: str, into: str, new: int, old: int, cash: int, keep
 
 
 def _busts_text(sides: Sequence[Any] | int, *_: Any) -> str:
-    return f"bust {(sides if isinstance(sides, int) else len(sides)) // 2} trades"
+    count = (sides if isinstance(sides, int) else len(sides)) // 2
+    return f"bust {count} trade{'' if count == 1 else 's'}"
 
 
 def _action_rows(state: ExchangeState, command: Command) -> Iterator[str]:
@@ -109,6 +111,14 @@ def _check_bust(state: ExchangeState, command: Command) -> None:
         )
 
 
+def _outdates_shares(done: Command, waiting: Command) -> bool:
+    """A split changes the shares of its instrument, and a merger those of the buyer."""
+    terms, _ = corporate_actions.terms_in(done)
+    if terms.action == ActionKind.MERGER:
+        return counts_shares_of(waiting, terms.into)
+    return terms.action == ActionKind.SPLIT and counts_shares_of(waiting, terms.symbol)
+
+
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.APPLY_CORPORATE_ACTION,
@@ -118,6 +128,7 @@ COMMANDS: Final = (
         text=_action_text,
         alone=False,
         rows=_action_rows,
+        overtakes=_outdates_shares,
         keeps_closed=lambda command: (command[1],),
     ),
     OperatorCommand(
@@ -135,6 +146,7 @@ COMMANDS: Final = (
         text=lambda symbol, new, old: f"market split {symbol} {new} {old}",
         alone=False,
         rows=_action_rows,
+        overtakes=_outdates_shares,
         keeps_closed=lambda command: (command[1],),
     ),
     OperatorCommand(
@@ -145,6 +157,7 @@ COMMANDS: Final = (
         text=_conversion_text,
         alone=False,
         rows=_action_rows,
+        overtakes=_outdates_shares,
         keeps_closed=lambda command: (command[1],),
     ),
     OperatorCommand(

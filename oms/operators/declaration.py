@@ -34,6 +34,8 @@ class Sender(Flag):
     VERBS = auto()
     PAGE = auto()
     """The operations page, in the name of one of its users."""
+    COMPLIANCE = auto()
+    """The same page, in the name of a compliance officer."""
     LEADER = auto()
     """The leader, on its schedule. Its command names no operator and never waits."""
 

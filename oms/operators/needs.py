@@ -32,6 +32,11 @@ _BY_KIND: Final[dict[int, Needs]] = {
     Kind.ADD_TEAMS: Needs(_SOME),
     Kind.CHANGE_ROUND: Needs(_ALL),  # all teams count at the same marks
     Kind.SET_FEES: Needs(_SOME),
+    Kind.SETTLE: Needs(_SOME),  # a day that ends or starts gives its trades their dates first
+    Kind.SET_CLEARING_RULES: Needs(_SOME),
+    Kind.BUY_IN: Needs(_SOME),
+    Kind.COLLECT_PENALTIES: Needs(_SOME),
+    Kind.NOTE_CLEARING: Needs(_SOME),
     Kind.SET_MARGIN_RULES: Needs(_ALL),
     Kind.SET_MARGIN_RATES: Needs(_ALL),
     Kind.SET_SECURITIES: Needs(_ALL),
@@ -55,7 +60,7 @@ def needs_of(state: ExchangeState, command: Command) -> Needs:
             return Needs(_ALL, tuple(dict.fromkeys(side[_SYMBOL_OF_SIDE] for side in command[1])))
         case Kind.ADJUST_CASH:  # a deposit may end a call, and fits in anywhere
             return Needs(_NONE if command[2] > 0 else _SOME)
-        case Kind.CHANGE_INSTRUMENTS:
+        case Kind.CHANGE_INSTRUMENTS | Kind.SET_ACCESS_RULES:
             return Needs(_NONE, tuple(row[0] for row in command[1]))
         case Kind.SET_TRADING_STATE | Kind.RESUME_TRADING:
             delists = command[-1] == DELISTING_REASON

@@ -139,9 +139,11 @@ def _known(what: str, name: str, state: ExchangeState) -> str:
 
 def busts_among(state: ExchangeState, *match_numbers: int) -> dict[str, Any]:
     """Which of these trades are busted. The state knows that only for the trades behind match
-    number `too_old`, which are those that can still be busted."""
-    busted = [number for number in match_numbers if number in state.trades.busted]
-    return {"busted": busted, "too_old": state.trades.last_numbers[0]}
+    number `too_old`, which are those that can still be busted. From `oldest_remembered` on, a
+    bust needs only the number."""
+    trades = state.trades
+    busted = [number for number in match_numbers if number in trades.busted]
+    return {"busted": busted, "too_old": trades.last_numbers[0], "oldest_remembered": trades.oldest}
 
 
 def session_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:

@@ -21,6 +21,7 @@ from oms.events import (
     OpeningHeld,
     OperatorActed,
     TaskProgressed,
+    TradeBusted,
 )
 from oms.events.tasks import TaskStage
 from oms.trading.consequences import breach_in, move_lines
@@ -134,7 +135,7 @@ def result_of(events: Iterable[Event]) -> Result:
     outcome, problem, change, proposed_by = Outcome.CARRIED_OUT, "", 0, ""
     notes: list[str] = []
     not_busted: list[BustRefused] = []
-    is_any_busted = False
+    busted: list[int] = []
     events = list(events)
     for event in events:
         match event[0]:
@@ -157,12 +158,14 @@ def result_of(events: Iterable[Event]) -> Result:
             case EventKind.BUST_REFUSED:
                 not_busted.append(BustRefused(*event))
             case EventKind.TRADE_BUSTED:
-                is_any_busted = True
+                busted.append(TradeBusted(*event).match_number)
     if not_busted:
-        outcome = Outcome.IN_PART if is_any_busted else Outcome.REFUSED
+        outcome = Outcome.IN_PART if busted else Outcome.REFUSED
         problem = _not_busted_text(not_busted)
     if outcome == Outcome.CARRIED_OUT:
         notes[:0] = _consequences(events, is_approval=change > 0)
+    if busted:
+        notes.append(_busted_text(busted))
     return Result(outcome, problem, change, proposed_by, tuple(notes))
 
 
@@ -195,6 +198,11 @@ def _overtaken_text(ended: ChangeEnded) -> str:
         f"change {ended.number} of {ended.proposed_by} no longer waits, because this command has "
         "overtaken it"
     )
+
+
+def _busted_text(numbers: list[int]) -> str:
+    more = f" and {len(numbers) - _BUSTS_NAMED:,} more" if len(numbers) > _BUSTS_NAMED else ""
+    return f"busted: {', '.join(f'trade {each}' for each in numbers[:_BUSTS_NAMED])}{more}"
 
 
 def _not_busted_text(refused: list[BustRefused]) -> str:

@@ -7,11 +7,16 @@ user has seen. That user therefore counts as the same person as that operator.
 
 from __future__ import annotations
 
+from typing import Final
+
 from oms.commands import Command, CommandKind
-from oms.events.users import UserRole
 from oms.handlers.account_commands import RefusedError
 from oms.state.exchange_state import ExchangeState
 from oms.state.proposals import OPERATOR_ROLE, Proposal
+from oms.state.users import STAFF_ROLES
+
+_NEW_LOGINS: Final = (CommandKind.SET_PASSWORD, CommandKind.LINK_USER)
+"""The operator who chooses a provider's subject for a user could choose his or her own."""
 
 
 def author(state: ExchangeState) -> Proposal:
@@ -70,17 +75,17 @@ def check_own_name(state: ExchangeState, command: Command) -> None:
 def note_holder(state: ExchangeState, command: Command, author: Proposal) -> None:
     """Record who has seen the password of an operator of the page. Without a certificate the
     name of that person is only a claim, and is not recorded."""
-    if command[0] in (CommandKind.ADD_USER, CommandKind.SET_PASSWORD):
+    if command[0] in (CommandKind.ADD_USER, *_NEW_LOGINS):
         state.proposals.holders.pop(command[1], None)
         if _has_password_of_operator(state, command) and author.certificate:
             state.proposals.holders[command[1]] = author.operator
 
 
 def _has_password_of_operator(state: ExchangeState, command: Command) -> bool:
-    if command[0] == CommandKind.SET_PASSWORD:
+    if command[0] in _NEW_LOGINS:
         user = state.users.get(command[1])
-        return user is not None and user.role == UserRole.OPERATOR
-    return bool(command[0] == CommandKind.ADD_USER and command[3] == UserRole.OPERATOR)
+        return user is not None and user.role in STAFF_ROLES
+    return bool(command[0] == CommandKind.ADD_USER and command[3] in STAFF_ROLES)
 
 
 def dismissed_by(state: ExchangeState, command: Command) -> str | None:
@@ -89,7 +94,7 @@ def dismissed_by(state: ExchangeState, command: Command) -> str | None:
     if command[0] == CommandKind.GRANT_ROLE and command[2] not in (None, OPERATOR_ROLE):
         return str(command[1])
     user = state.users.get(command[1]) if command[0] == CommandKind.REVOKE_USER else None
-    return user.name if user is not None and user.role == UserRole.OPERATOR else None
+    return user.name if user is not None and user.role in STAFF_ROLES else None
 
 
 def proposals_revoked_by(state: ExchangeState, command: Command) -> set[int]:

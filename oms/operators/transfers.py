@@ -7,6 +7,7 @@ from typing import Final
 
 from oms.commands import Command, CommandKind
 from oms.handlers import transfer_commands
+from oms.operators.clearing import is_correction_of
 from oms.operators.declaration import OperatorCommand
 from oms.operators.settings import money_text, price_text
 from oms.state.exchange_state import ExchangeState
@@ -42,6 +43,9 @@ COMMANDS: Final = (
         text=_transfer_text,
         alone=False,
         check=transfer_commands.check_transfer,
+        overtakes=lambda done, waiting: is_correction_of(
+            waiting, ((account, done[4]) for account in done[1:3])
+        ),
     ),
     OperatorCommand(
         kind=CommandKind.REVERSE_BOOKING,

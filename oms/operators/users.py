@@ -6,18 +6,26 @@ from typing import Any, Final
 
 from oms.commands import Command, CommandKind
 from oms.events.users import UserRole
-from oms.handlers import user_commands
+from oms.handlers import login_commands, user_commands
 from oms.handlers.account_commands import RefusedError
-from oms.operators.declaration import OperatorCommand
+from oms.operators.declaration import OperatorCommand, Sender
 from oms.state.exchange_state import ExchangeState
+from oms.state.users import STAFF_ROLES
 
 _ROLES: Final = {int(each): each.name.lower() for each in UserRole}
+_OF_ONE_PERSON: Final = frozenset(
+    {
+        *(CommandKind.ADD_USER_KEY, CommandKind.SET_PASSWORD, CommandKind.RESET_FACTOR),
+        *(CommandKind.LINK_USER, CommandKind.SET_RATE_CLASS),
+    }
+)
+"""The proposals that end with their user, because a later user of that name is another person."""
 
 
 def _user_text(name: str, account: str, role: int, credentials: Any = (), firm: str = "") -> str:
     if firm:
         return f"users add {name} --role risk --firm {firm}"
-    return f"users add {name}" + (" --role operator" if role == UserRole.OPERATOR else "")
+    return f"users add {name}" + (f" --role {_ROLES[role]}" if role in STAFF_ROLES else "")
 
 
 def _user_rows(state: ExchangeState, command: Command) -> list[str]:
@@ -36,9 +44,10 @@ def _check_user(state: ExchangeState, command: Command) -> None:
 
 
 def _controls_nobody(state: ExchangeState, command: Command) -> bool:
-    """One operator may revoke a user of a member or a viewer, but no other operator."""
+    """One operator may revoke a user of a member or a viewer, but no other operator and no
+    compliance officer."""
     user = state.users.get(command[1])
-    return user is None or user.role != UserRole.OPERATOR
+    return user is None or user.role not in STAFF_ROLES
 
 
 COMMANDS: Final = (
@@ -55,19 +64,49 @@ COMMANDS: Final = (
         handler=user_commands.add_user_key,
         text=lambda name, key: f"users key {name}",
         alone=False,
+        check=user_commands.check_user,
     ),
     OperatorCommand(
         kind=CommandKind.SET_PASSWORD,
         handler=user_commands.set_password,
         text=lambda name, password: f"users password {name}",
         alone=False,
-        check=user_commands.check_password,
+        check=user_commands.check_user,
+    ),
+    OperatorCommand(
+        kind=CommandKind.RESET_FACTOR,
+        handler=login_commands.reset_factor,
+        text=lambda name: f"users reset-factor {name}",
+        alone=False,
+        senders=Sender.VERBS | Sender.PAGE,
+        check=login_commands.check_reset,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.LINK_USER,
+        handler=login_commands.link_user,
+        text=lambda name, issuer, subject: f"users link {name} {subject} --issuer {issuer}",
+        alone=False,
+        check=login_commands.check_link,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SET_RATE_CLASS,
+        handler=login_commands.set_rate_class,
+        text=lambda name, rate_class: f"users class {name} {rate_class or '--of-role'}",
+        alone=False,
+        check=login_commands.check_rate_class,
+        overtakes=lambda command, waiting: waiting[:2] == command[:2],
+        is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.REVOKE_USER,
         handler=user_commands.revoke_user,
         text=lambda name: f"users revoke {name}",
         alone=_controls_nobody,
+        overtakes=lambda command, waiting: (
+            waiting[0] in _OF_ONE_PERSON and waiting[1] == command[1]
+        ),
         is_idempotent=True,
     ),
     OperatorCommand(

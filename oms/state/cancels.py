@@ -33,6 +33,8 @@ WAITING_MAX = 1_000
 SIDES_OF: Final = {0: (), BUY: (BUY,), SELL: SALES}
 """Maps the side in a request (0: all) to `Cancel.sides`."""
 
+_OF_MEMBERS: Final = (int(CancelReason.MASS_CANCEL), int(CancelReason.SESSION_CLOSED))
+
 
 class Cancel(NamedTuple):
     """The remainder of one mass cancel: the matching open orders up to order_id `through`, the last
@@ -83,6 +85,11 @@ class Cancel(NamedTuple):
         """The fields; those since rules 5 only if one of them is in use."""
         of_rules_4 = self._fields.index("has_lane")
         return tuple(self) if any(self[of_rules_4:]) else self[:of_rules_4]
+
+    @property
+    def is_early(self) -> bool:
+        """Whether it goes ahead of a member's request that waits (oms.handlers.early_cancels)."""
+        return not self.answer and self.reason in _OF_MEMBERS
 
     def fits(self, order: Order) -> bool:
         return (

@@ -26,14 +26,20 @@ from oms.accounts.sums import DAY_LOSS, EVERY_ACCOUNT, GROSS_VALUE, NET_VALUE, D
 from oms.events import CancelReason
 from oms.state.adjustments import Adjustments
 from oms.state.auctions import Auctions
+from oms.state.audit_trees import AuditTrees
 from oms.state.bookings import Bookings
 from oms.state.cancels import Cancels
+from oms.state.clearing import Clearing
 from oms.state.closes import Closes
 from oms.state.compact import CompactSession
 from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
 from oms.state.competition import Competition
 from oms.state.expiries import Expiries
+from oms.state.fair_access import FairAccess
 from oms.state.firm_actions import FirmActions
+from oms.state.identifiers import Identifiers
+from oms.state.indices import Indices
+from oms.state.kyc import Kyc
 from oms.state.leaving import Leaving
 from oms.state.mark_rules import MarkRules
 from oms.state.names import NAMES_FREED, Names
@@ -45,6 +51,7 @@ from oms.state.protection_rules import NO_PROTECTION, ProtectionRules
 from oms.state.recent_actions import RecentActions
 from oms.state.reference_data import Account, Instrument
 from oms.state.restores import Restores
+from oms.state.routing import Routing
 from oms.state.sessions import Session
 from oms.state.short_disks import ShortDisks
 from oms.state.spellings import Spellings
@@ -112,7 +119,11 @@ class ExchangeState:
     users: Users = field(default_factory=Users)
     firm_actions: FirmActions = field(default_factory=FirmActions)
     competition: Competition = field(default_factory=Competition)
+    fair_access: FairAccess = field(default_factory=FairAccess)
     mark_rules: MarkRules = field(default_factory=MarkRules)
+    identifiers: Identifiers = field(default_factory=Identifiers)
+    indices: Indices = field(default_factory=Indices)
+    audit_trees: AuditTrees = field(default_factory=AuditTrees)
     short_disks: ShortDisks = field(default_factory=ShortDisks)
     ended: set[str] = field(default_factory=set)
     """The symbols that are delisted, merged or expired. All are halted for everybody."""
@@ -120,6 +131,9 @@ class ExchangeState:
     restores: Restores = field(default_factory=Restores)
     tasks: Tasks = field(default_factory=Tasks)
     auctions: Auctions = field(default_factory=Auctions)
+    clearing: Clearing = field(default_factory=Clearing)
+    kyc: Kyc = field(default_factory=Kyc)
+    routing: Routing = field(default_factory=Routing)
 
     # Not replicated:
     rules: Rules = CURRENT_RULES  # those under which the current commands were proposed
@@ -131,6 +145,7 @@ class ExchangeState:
     operator: str = ""  # the submitter of the current command
     certificate: str = ""  # the names in the certificate with which it came
     reason: str = ""  # the operator's reason for it
+    nodes_serial: int = 0  # of the cluster's membership when it came
     findings: Findings = ()  # of its survey (oms.operators.turns)
     roles: Mapping[str, tuple[str, tuple[str, ...]]] = field(default_factory=dict)
     """(role, sessions) by the name of a certificate. The cluster replicates them."""
@@ -265,8 +280,16 @@ class ExchangeState:
     def note_status(self, session: Session) -> None:
         """Record the statuses that apply to a session."""
         account = session.account
-        session.statuses = self.statuses.applying_to(account.firm, account.account, session.name)
+        statuses = self.statuses.applying_to(account.firm, account.account, session.name)
+        statuses += self.kyc.restrictions(account.account)
+        session.statuses = statuses + self.clearing.late_symbols(account.account)
         session.decide_whether_it_takes_orders()
+
+    def note_fails_and_kyc(self) -> None:
+        """Record in the sessions the fails and KYC states of their accounts, after a restore."""
+        for account in (*self.clearing.fails, *self.kyc.records):
+            for name in self.sessions_of.get(account, ()):
+                self.note_status(self.sessions[name])
 
     def note_short_disks(self) -> None:
         """Record in each session whether a disk is nearly full. O(sessions)."""
@@ -346,6 +369,30 @@ class ExchangeState:
         for _, symbol in self.work.of_instruments():
             for listing in self.listings_of(symbol):
                 listing.busy_jobs += 1
+
+    def note_fair_access(self) -> None:
+        """Give the listings their rules of access, after a restore."""
+        for symbol, access in self.fair_access.instruments.items():
+            self.listings[symbol].access = access
+            self.listings[symbol].decide_whether_it_is_plain()
+        for listing in self.listings.values():
+            tickets = listing.access.tickets if listing.access else {}
+            assert tickets.keys() == listing.delayed.keys(), f"{listing.symbol} has wrong tickets"
+
+    def note_away_prices(self, listing: Listing) -> None:
+        """Record in a listing the protected prices of other venues, after one has changed."""
+        prices = self.routing.protected_prices(listing.symbol)
+        if prices != (listing.away_bid, listing.away_ask):
+            listing.away_bid, listing.away_ask = prices
+            listing.decide_whether_it_is_plain()
+
+    def note_routing(self) -> None:
+        """Record the protected prices, and which orders no longer expire, after a restore."""
+        for listing in self.listings.values() if self.routing.venues else ():
+            self.note_away_prices(listing)
+            for order in listing.routed.values():
+                if self.routing.is_canceling(order.order_id):
+                    self.expiries.discard(order)
 
     def note_leaving(self) -> None:
         """Record in each listing which orders are being canceled because their owner is halted."""

@@ -9,9 +9,10 @@ from typing import Final
 from matching.types import LASTING, OrderType, Side
 from oms.accounts.ledger import Ledger, Position
 from oms.events import OrdStatus
+from oms.links import LinkRole
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import NAMES_NO_ORDER
-from oms.state.order_state import Order, SpecialOrder, limit_of
+from oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of
 from oms.state.sessions import Session
 from oms.state.trading_state import Listing
 
@@ -36,8 +37,10 @@ def check_invariants(state: ExchangeState) -> None:
         for session in state.sessions.values()
         for order in session.open_orders.values()
         if isinstance(order, SpecialOrder) and order.terms.expire_time_ns
+        if not state.routing.is_canceling(order.order_id)
     )
     assert expiring == list(state.expiries), f"{expiring} expire, not {list(state.expiries)}"
+    _check_routing(state)
     if state.store is not None:
         known = open_orders + sum(len(each.closed_orders) for each in state.sessions.values())
         stored, _ = state.store.record_counts()
@@ -45,6 +48,27 @@ def check_invariants(state: ExchangeState) -> None:
     if state.ledger is not None:
         _check_ledger(state.ledger, state.sessions.values())
         _check_fees(state.ledger)
+
+
+def _check_routing(state: ExchangeState) -> None:
+    routing = state.routing
+    for child_id, child in routing.children.items():
+        listing = state.listings[child.symbol]
+        order = state.sessions[child.owner].open_orders[child.order_id]
+        waits = order.level is listing.routed or order.level is listing.in_turn
+        assert waits, f"order {order.order_id} has a child, and does not wait"
+        assert child_id in routing.parents[order.order_id].children, f"child {child_id} is lost"
+        out_qty = routing.out_qty(order.order_id)
+        assert out_qty <= order.leaves_qty, f"order {order.order_id} has {out_qty} shares out"
+        is_due = child.has_ended or bool(child.unbooked)
+        assert child_id in routing.due or not is_due, f"child {child_id} is not booked"
+    waiting = set()
+    for listing in state.listings.values():
+        prices = listing.away_bid, listing.away_ask
+        assert prices == routing.protected_prices(listing.symbol), f"{listing.symbol}: {prices}"
+        assert all(map(routing.out_qty, listing.routed)), f"{listing.symbol}: an order is forgotten"
+        waiting |= {*listing.routed, *(order.order_id for order in listing.in_turn)}
+    assert set(routing.parents) <= waiting, f"{set(routing.parents) - waiting} are no parents"
 
 
 def _check_open_order(state: ExchangeState, order: Order, listing: Listing) -> None:
@@ -62,6 +86,25 @@ def _check_open_order(state: ExchangeState, order: Order, listing: Listing) -> N
     expected = OrdStatus.PARTIALLY_FILLED if order.cum_qty else OrdStatus.NEW
     assert order.ord_status == expected, f"{what} has status {order.ord_status}"
     assert 0 < order.order_id <= number <= state.last_order_reference_number, f"{what}: {number}"
+    if isinstance(order, LinkedOrder):
+        _check_link(order, session, listing)
+
+
+def _check_link(order: LinkedOrder, session: Session, listing: Listing) -> None:
+    """Assert that at most one order of a list can trade, and that only this one holds anything."""
+    what, role = f"linked order {order.order_id}", order.link.role
+    found = map(session.open_orders.get, order.link.order_ids)
+    by_role = {each.link.role: each for each in found if isinstance(each, LinkedOrder)}
+    waits = role != LinkRole.ENTRY and LinkRole.ENTRY in by_role
+    assert waits == (order.level is listing.exits), f"{what} waits for its entry: {waits}"
+    is_queued = order.level is listing.triggered
+    assert waits <= order.link.is_held <= (waits or is_queued), f"{what} is {order.link}"
+    is_paired = role == LinkRole.STOP_LOSS and LinkRole.TAKE_PROFIT in by_role
+    if is_paired:
+        assert order.is_waiting_stop, f"{what} is triggered, and its take-profit is open"
+        leaves_qty = by_role[LinkRole.TAKE_PROFIT].leaves_qty
+        assert order.leaves_qty == leaves_qty, f"{what} has {order.leaves_qty}, not {leaves_qty}"
+    assert order.holds_nothing == bool(is_paired or order.link.is_held), f"{what} holds wrongly"
 
 
 def _check_session(state: ExchangeState, session: Session) -> None:
@@ -93,6 +136,8 @@ def _check_session(state: ExchangeState, session: Session) -> None:
         assert number > 0, f"{session.name}: channel {channel} has used {number}"
     account = session.account
     statuses = state.statuses.applying_to(account.firm, account.account, session.name)
+    statuses += state.kyc.restrictions(account.account)
+    statuses += state.clearing.late_symbols(account.account)
     assert session.statuses == statuses, f"{session.name} has the statuses {statuses}"
     takes_orders = session.order_entry_enabled and not session.is_locked and not statuses
     assert session.is_short_of_disk is bool(state.short_disks.nodes), f"{session.name}: disks"
@@ -100,7 +145,8 @@ def _check_session(state: ExchangeState, session: Session) -> None:
     assert session.takes_orders is takes_orders, f"{session.name} takes orders: {takes_orders}"
     is_ending = any(cancel.session == session.name for cancel in state.cancels.waiting)
     if session.is_locked and not is_ending:
-        left = {order.time_in_force for order in session.open_orders.values()}
+        orders, is_canceling = session.open_orders.values(), state.routing.is_canceling
+        left = {order.time_in_force for order in orders if not is_canceling(order.order_id)}
         assert left <= set(LASTING), f"{session.name} ended with orders"
 
 
@@ -117,6 +163,9 @@ def _check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
             assert position is not None, f"{what} has no position"
             held_on = position.account.name
             assert (held_on, position.security.symbol) == (order.account, order.symbol), what
+            if isinstance(order, LinkedOrder) and order.holds_nothing:
+                assert order.held_qty == 0, f"{what} holds {order.held_qty}"
+                continue
             assert order.held_qty == order.leaves_qty, f"{what} holds {order.held_qty}"
             is_buy = order.side == Side.BUY
             held[held_on, order.symbol, is_buy] += order.held_qty

@@ -24,10 +24,11 @@ import msgspec
 
 from matching.types import OrderType, Side, TimeInForce
 from oms.events import OrdStatus
+from oms.links import ORDERS_OF
 from oms.state.compact import CompactOrders
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import AN_ORDER
-from oms.state.order_state import Order, SpecialOrder
+from oms.state.order_state import LinkedOrder, Order, SpecialOrder
 from oms.state.parts import Part, batches, take_counted
 from oms.state.sessions import Session
 from oms.state.trading_state import Listing, Orders
@@ -59,6 +60,8 @@ class Row(NamedTuple):
 
 
 _Special: TypeAlias = tuple[tuple[int, ...], Count, Count, Count, bool]
+_OfLink: TypeAlias = tuple[tuple[bytes, Count, Count, Count, Count], bool]
+_SPECIAL_FIELDS: Final = 5
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_row: Final = msgspec.msgpack.Decoder(Row).decode
@@ -138,6 +141,9 @@ def put_in_place(listing: Listing, place: int, order: Order) -> None:
         order.level = listing.in_turn
         listing.in_turn.append(order)
         return
+    if place == 9:
+        listing.delay(order)
+        return
     assert isinstance(order, SpecialOrder), f"{what} has no terms"
     match place:
         case 1 | 2:
@@ -155,6 +161,11 @@ def put_in_place(listing: Listing, place: int, order: Order) -> None:
             order.level = listing.pegs
         case 7:
             listing.keep_for_close(order)
+        case 10:
+            assert isinstance(order, LinkedOrder), f"{what} is not linked"
+            listing.keep_exit(order)
+        case 11:
+            listing.await_children(order)
         case _:
             raise ValueError(f"a listing has no place {place}")
 
@@ -163,7 +174,7 @@ def remember_special(listing: Listing, orders: Iterable[SpecialOrder]) -> None:
     """Register the open orders with terms of a listing."""
     for order in sorted(orders, key=_reference_of):
         listing.remember(order)
-        if order.is_pegged:
+        if order.is_pegged and order.level is not listing.delayed:
             listing.pegs.add(order)
 
 
@@ -268,15 +279,23 @@ class OrderLoader:
         assert is_known, f"order {order_id} is of an unknown kind"
         assert session.names.target(name) == AN_ORDER, f"order {order_id} has no name of its own"
         account, symbol = session.account, self._listings[row.listing].symbol
-        order = (SpecialOrder if row.special else Order)(
+        more = list(row.special[_SPECIAL_FIELDS:])
+        is_linked = bool(more) and not isinstance(more[-1], int)
+        order = (LinkedOrder if is_linked else SpecialOrder if row.special else Order)(
             number, session.name, name, account.account, symbol, *row[5:10]
         )
         order.order_id = order_id
         order.leaves_qty, order.cum_qty, order.cum_value, order.ord_status = row[10:14]
         order.group_id = row.group_id
         if isinstance(order, SpecialOrder):
-            terms, *values = msgspec.convert(row.special, _Special)
+            terms, *values = msgspec.convert(row.special[:_SPECIAL_FIELDS], _Special)
             assert len(terms) == len(NO_TERMS), f"order {order_id} has {len(terms)} terms"
-            order.set_special_values((Terms(*terms), *values), account.firm)
+            of_link = [msgspec.convert(more.pop(), _OfLink)] if is_linked else []
+            best = msgspec.convert(more, list[Count])
+            order.set_special_values((Terms(*terms), *values, *best, *of_link), account.firm)
+            assert len(best) == order.trails_by_percent, f"order {order_id} has {len(best)} trails"
+        if isinstance(order, LinkedOrder):
+            is_member = order.link.order_class in ORDERS_OF and order_id in order.link.order_ids
+            assert is_member, f"order {order_id} is not in its list"
         session.names.bind(name, order)
         return order

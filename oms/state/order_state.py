@@ -10,6 +10,7 @@ from matching.stop_orders import Trail
 from matching.types import BUY, FOR_AUCTIONS, PEGGED, STOPS, BookOrder, TimeInForce
 from oms.accounts.ledger import Position
 from oms.events import CancelReason, OrdStatus
+from oms.links import Link
 from oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 
@@ -51,6 +52,7 @@ _TRADE: Final = int(ExecType.TRADE)
 _REPLACED: Final = int(ExecType.REPLACED)
 _HIDDEN: Final = int(Instruction.HIDDEN)
 _ALL_OR_NONE: Final = int(Instruction.ALL_OR_NONE)
+_TRAIL_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
 _ALL_THERE_ARE: Final = 2**62
 """More shares than any order has."""
 
@@ -232,6 +234,7 @@ class SpecialOrder(Order):
     __slots__ = (
         "_stop_price",
         "_wanted_qty",
+        "best_price",
         "display_qty",
         "has_minimum_qty",
         "is_hidden",
@@ -248,6 +251,8 @@ class SpecialOrder(Order):
     trail: Trail | None
     limit: int
     is_triggered: bool
+    best_price: int
+    """See matching.stop_orders.StopOrder. Only orders that trail by a percentage read it."""
 
     def set_terms(self, terms: Terms, firm: str) -> None:
         """Set the fields that depend only on the terms."""
@@ -293,22 +298,63 @@ class SpecialOrder(Order):
         return self.terms.trail_amount
 
     @property
+    def trails_by_percent(self) -> bool:
+        return self.terms.instructions & _TRAIL_PERCENT != 0
+
+    @property
+    def best_trade(self) -> int:
+        """The price from which an order trails by a percentage; 0 before it has started."""
+        return self.best_price if self.trail is None else abs(self.trail.key)
+
+    @property
     def least_qty(self) -> int:
         wanted_qty, leaves_qty = self._wanted_qty, self.leaves_qty
         return wanted_qty if wanted_qty < leaves_qty else leaves_qty
 
     def special_values(self) -> tuple[Any, ...]:
-        return tuple(self.terms), self.limit, self.shown_qty, self.stop_price, self.is_triggered
+        values = tuple(self.terms), self.limit, self.shown_qty, self.stop_price, self.is_triggered
+        return (*values, self.best_trade) if self.trails_by_percent else values
 
     def set_special_values(self, values: Sequence[Any], firm: str) -> None:
         """The inverse of `special_values`."""
         self.trail = None
-        terms, self.limit, self.shown_qty, self.stop_price, self.is_triggered = values
+        terms, self.limit, self.shown_qty, self.stop_price, self.is_triggered, *best = values
+        self.best_price = best[0] if best else 0
         self.set_terms(terms, firm)
 
     def current_terms(self) -> Terms:
         """The terms with the current stop price."""
         return self.terms._replace(stop_price=self.stop_price)
+
+
+class LinkedOrder(SpecialOrder):
+    """An order of a bracket, an OCO or an OTO (oms/links.py).
+
+    `holds_nothing` marks an exit that is held, and a stop-loss whose take-profit holds the shares
+    for both. It keeps the `held_price` at which it has passed the checks. The compiled core makes
+    no record of this class, so each command that meets such an order runs in Python.
+    """
+
+    __slots__ = ("holds_nothing", "link")
+
+    link: Link
+    holds_nothing: bool
+
+    @property
+    def is_plain_at_rest(self) -> bool:
+        return False
+
+    def hold(self, quantity: int, price: int) -> None:
+        super().hold(0 if self.holds_nothing else quantity, price)
+
+    def special_values(self) -> tuple[Any, ...]:
+        name = self.link.list_id.encode("utf-8", "surrogatepass")
+        return *super().special_values(), ((name, *self.link[1:]), self.holds_nothing)
+
+    def set_special_values(self, values: Sequence[Any], firm: str) -> None:
+        *others, ((name, *numbers), self.holds_nothing) = values
+        self.link = Link(name.decode("utf-8", "surrogatepass"), *numbers)
+        super().set_special_values(others, firm)
 
 
 def limit_of(order: Order) -> int:

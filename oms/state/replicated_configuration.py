@@ -5,14 +5,17 @@ The configuration files of the processes may differ; exchange/config/differences
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from oms.state.exchange_state import ExchangeState
+from oms.commands import as_tuples
 from oms.state.protection_rules import InstrumentProtection, ProtectionRules
 from oms.state.reference_data import Account, Instrument, SessionDefinition
-from oms.state.sessions import Session
 from oms.state.steps import Steps, Stepwise, mapped
-from oms.state.trading_state import Listing
+
+if TYPE_CHECKING:  # only a node needs the state, which takes long to load
+    from oms.state.exchange_state import ExchangeState
+    from oms.state.sessions import Session
+    from oms.state.trading_state import Listing
 
 
 class ReplicatedConfiguration(NamedTuple):
@@ -23,17 +26,24 @@ class ReplicatedConfiguration(NamedTuple):
     sessions: tuple[SessionDefinition, ...]
     protection: ProtectionRules
     instrument_protections: tuple[InstrumentProtection, ...]
+    kyc_rules: tuple[bool, ...] = (False, False)
+    """The values of SetKycRules."""
+    access_rules: tuple[tuple[str, int, int], ...] = ()
+    """The rows of SetAccessRules of the instruments that have a rule."""
+    routing: tuple[Any, ...] = ()
+    """The values of SetRouting."""
 
     @classmethod
     def of_values(cls, values: Any) -> ReplicatedConfiguration:
         """Rebuild an instance that was transmitted as plain tuples."""
-        instruments, accounts, sessions, protection, instrument_protections = values
+        instruments, accounts, sessions, protection, instrument_protections, *later = values
         return cls(
             tuple(map(Instrument._make, instruments)),
             tuple(map(Account._make, accounts)),
             tuple(map(SessionDefinition._make, sessions)),
             ProtectionRules(*protection),
             tuple(map(InstrumentProtection._make, instrument_protections)),
+            *map(as_tuples, later),
         )
 
 
@@ -47,8 +57,11 @@ def replicated_configuration(state: ExchangeState) -> Steps[ReplicatedConfigurat
     sessions = yield from mapped(_definition, state.session_list)
     protections = yield from mapped(_protection, listings)
     present = tuple(filter(None, sessions))
+    kyc_rules = state.kyc.is_required, state.kyc.has_provider
+    access = tuple(each.rule for each in state.fair_access.instruments.values() if each.wait_ns)
+    later = kyc_rules, access, state.routing.rules()
     return ReplicatedConfiguration(
-        instruments, accounts, present, state.protection, tuple(protections)
+        instruments, accounts, present, state.protection, tuple(protections), *later
     )
 
 

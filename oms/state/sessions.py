@@ -46,7 +46,7 @@ class Session:
     last_msg_seq_num: int = 0
     order_entry_enabled: bool = True
     is_removed: bool = False  # it cannot be opened, and is therefore locked for good
-    statuses: tuple[dict[str, int], ...] = ()  # Statuses.applying_to this session
+    statuses: tuple[dict[str, int], ...] = ()  # see ExchangeState.note_status
     is_short_of_disk: bool = False  # a copy of what ShortDisks says
     takes_orders: bool = True  # cached, so that order entry needs one test
     waits: bool = False  # Waiting.has, cached for the compiled core

@@ -18,7 +18,8 @@ as lists):
 
 The first part gives the numbers of all rows; each later part has at most ROWS_PER_PART of them.
 Every iteration order is determined by the log (loading order, order of first use), so equal states
-have equal parts, with and without the compiled core. The hash is the SHA-256 of the parts.
+have equal parts, with and without the compiled core. The hash is the SHA-256 of the parts, with
+stand-ins for the credentials (oms/credentials.py).
 
 Snapshots of version 4, and the hash under rules 3 and 4, have the same rows but for orders and
 names (oms.state.released_orders). Fields that these rules lack are therefore left out while they
@@ -29,6 +30,7 @@ from __future__ import annotations
 
 import gc
 import hashlib
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from itertools import chain
@@ -42,16 +44,23 @@ from oms.accounts.limits import NO_LIMITS, Limits, stored
 from oms.accounts.quote_guard import QuoteGuard
 from oms.accounts.statuses import Statuses
 from oms.accounts.sums import DAY_LOSS, DaySums
+from oms.credentials import command_without_secrets, users_without_secrets
 from oms.state.action_rows import action_rows, restore_action_rows
 from oms.state.adjustments import Adjustments
 from oms.state.auctions import Auctions
+from oms.state.audit_trees import AuditTrees
 from oms.state.bookings import Bookings
 from oms.state.cancels import Cancels
+from oms.state.clearing import Clearing
 from oms.state.closes import Closes
 from oms.state.competition import Competition
 from oms.state.exchange_state import ExchangeState
+from oms.state.fair_access import FairAccess
 from oms.state.fee_snapshot import fee_values, restore_fees
 from oms.state.firm_actions import FirmActions
+from oms.state.identifiers import Identifiers
+from oms.state.indices import Indices
+from oms.state.kyc import Kyc
 from oms.state.margin_snapshot import margin_values, restore_margin
 from oms.state.mark_rules import MarkRules
 from oms.state.order_parts import OrderLoader, indexes, order_parts
@@ -67,9 +76,10 @@ from oms.state.released_orders import (
     restore_released_orders,
 )
 from oms.state.restores import Restores
+from oms.state.routing import Routing
 from oms.state.sessions import Session
 from oms.state.short_disks import ShortDisks
-from oms.state.tasks import Tasks
+from oms.state.tasks import Tasks, row_without_secrets
 from oms.state.trades import Bust, Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import DayStatistics, Listing
@@ -85,6 +95,8 @@ ROWS_PER_PART = 2_000
 
 _RELEASED_VERSION: Final = 4
 """The version of the earlier releases. It does not name its rules; 3 and 4 have the same hash."""
+_RISK_AT: Final = 8
+"""The place of `_risk` in the first part. The users follow."""
 _WATCHLISTS_PER_PART: Final = 100
 _ACTION_ROWS_PER_PART: Final = 100
 
@@ -113,12 +125,19 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "work": Work,
     "waiting": Waiting,
     "mark_rules": MarkRules,
+    "fair_access": FairAccess,
+    "identifiers": Identifiers,
+    "indices": Indices,
     "short_disks": ShortDisks,
+    "audit_trees": AuditTrees,
     "closes": Closes,
     "restores": Restores,
     "tasks": Tasks,
     "auctions": Auctions,
     "competition": Competition,
+    "clearing": Clearing,
+    "kyc": Kyc,
+    "routing": Routing,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""
@@ -133,7 +152,7 @@ _GUARD: Final = _Fields("free_ns", "last_order", "repeats", "repeated_ns")
 
 
 @contextmanager
-def _without_collector() -> Iterator[None]:
+def without_collector() -> Iterator[None]:
     """Pause the garbage collector, for work that creates many objects and no cycles."""
     was_enabled = gc.isenabled()
     gc.disable()
@@ -159,7 +178,7 @@ def _rows(state: ExchangeState) -> _Rows:
 
 def snapshot_parts(state: ExchangeState) -> Iterator[Part]:
     """Yield the whole state in parts. The state must not change until the last one is consumed."""
-    with _without_collector():
+    with without_collector():
         rows = _rows(state)
         first_part = _first_part(state, rows)
     yield first_part
@@ -206,7 +225,7 @@ def restore_parts(parts: Iterable[Part]) -> ExchangeState:
         raise EOFError  # unlike StopIteration it passes through generators
 
     try:
-        with _without_collector():
+        with without_collector():
             return _restore(all_parts())
     except EOFError as error:
         raise ValueError("the snapshot ends too early") from error
@@ -234,7 +253,10 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
         _restore_orders(state, parts, listings, sessions)
     _restore_sections(state, parts, sections)
     state.note_short_disks()
+    state.note_fails_and_kyc()
+    state.note_fair_access()
     state.note_leaving()
+    state.note_routing()
     state.note_busy()
     state.note_loss_limits()
     if state.store is not None:
@@ -286,7 +308,7 @@ def restore_without_orders(first_part: Part) -> ExchangeState:
 
 def hash_state(state: ExchangeState) -> str:
     """Return a machine-independent SHA-256 of the state, in hexadecimal. O(state)."""
-    with _without_collector():
+    with without_collector():
         if state.rules.hashes_the_snapshot:
             return _hash_parts(snapshot_parts(state))
         return _released_hash(state)
@@ -296,7 +318,7 @@ def hashed_parts(state: ExchangeState) -> tuple[str, Iterable[Part]]:
     """Return `hash_state` and `snapshot_parts` for the cost of one. The parts are all in memory."""
     if not state.rules.hashes_the_snapshot:
         return hash_state(state), snapshot_parts(state)
-    with _without_collector():
+    with without_collector():
         parts = list(snapshot_parts(state))
     return _hash_parts(parts), parts
 
@@ -304,12 +326,34 @@ def hashed_parts(state: ExchangeState) -> tuple[str, Iterable[Part]]:
 def _hash_parts(parts: Iterable[Part]) -> str:
     """Hash the parts as msgpack in its shortest form."""
     digest = hashlib.sha256()
-    for part in parts:
+    for part in without_secrets(iter(parts)):
         try:
             digest.update(_encode(part))
         except (OverflowError, UnicodeEncodeError):  # values that no log holds, only a caller
             digest.update(_encode(ascii(part)))
     return digest.hexdigest()
+
+
+def without_secrets(parts: Iterator[Part]) -> Iterator[Part]:
+    """Yield the parts with stand-ins for the credentials of users, proposals and tasks."""
+    head = list(next(parts))
+    later: list[Any] = [*head[_RISK_AT:], (), (), (), ()]
+    risk, users, _, sections = later[:4]
+    if risk and risk[1]:
+        statuses, (approvals, last, waiting, *holders), ledger = risk
+        waiting = tuple((*row[:3], command_without_secrets(row[3]), *row[4:]) for row in waiting)
+        head[_RISK_AT] = statuses, (approvals, last, waiting, *holders), ledger
+    if users:
+        head[_RISK_AT + 1] = users_without_secrets(users)
+    yield tuple(head)
+    names = [name for name, rows in sections for _ in range(0, rows, ROWS_PER_PART)]
+    of_sections: deque[Part] = deque()  # they are the last parts
+    for part in parts:
+        of_sections.append(part)
+        if len(of_sections) > len(names):
+            yield of_sections.popleft()
+    for name, part in zip(names, of_sections, strict=True):
+        yield tuple(map(row_without_secrets, part)) if name == "tasks" else part
 
 
 def _released_hash(state: ExchangeState) -> str:

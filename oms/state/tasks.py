@@ -10,6 +10,7 @@ from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from oms.commands import Command, as_tuples
+from oms.credentials import command_without_secrets
 
 TASKS_MAX: Final = 100
 RESULTS_KEPT: Final = 1_000
@@ -50,6 +51,11 @@ class Task(NamedTuple):
     needs: Needs
     command: Command  # () once it is carried out, and only its jobs remain
     findings: Findings = ()
+
+
+def row_without_secrets(row: Sequence[Any]) -> Sequence[Any]:
+    """Return one of Tasks.rows with stand-ins for the credentials in its command."""
+    return (*row[:6], command_without_secrets(row[6]), *row[7:]) if row[1] is True else row
 
 
 class Tasks:

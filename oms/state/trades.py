@@ -133,6 +133,11 @@ class Trades:
         self._forget_executions()
         self.last_numbers = (*self.last_numbers[:2], last_match_number)
 
+    @property
+    def oldest(self) -> int:
+        """The last match number of the oldest remembered command, or 0."""
+        return _last_match_number(self._made[0]) if self._made else 0
+
     def find(self, match_number: int) -> list[tuple[int, Event]]:
         """(event number, OrderExecuted) of both sides, in order; empty for a forgotten or unknown
         trade. O(log commands kept) plus O(events) of the command."""

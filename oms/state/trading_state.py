@@ -16,8 +16,9 @@ from matching.stop_orders import StopOrders
 from matching.types import BUY, Side
 from oms.events import RejectReason, TradingState
 from oms.price import BASIS_POINTS, HIGHEST_PRICE
+from oms.state.fair_access import Access, DelayedOrders
 from oms.state.order_set import OrderSet
-from oms.state.order_state import Order, SpecialOrder
+from oms.state.order_state import LinkedOrder, Order, SpecialOrder
 from oms.state.price_protection import PriceProtection
 from oms.state.reference_data import Instrument
 
@@ -142,14 +143,23 @@ class Listing:
     books: InstrumentBooks[Order] = field(init=False)  # the same, with the hidden ones
     stops: StopOrders[SpecialOrder] = field(default_factory=StopOrders)  # not yet triggered
     triggered: OrderedDict[int, SpecialOrder] = field(default_factory=OrderedDict)
-    """Stop orders that await their turn. This and `for_close` are keyed by order_id."""
+    """Stop orders, and exits of filled entries, that await their turn. This, `exits` and
+    `for_close` are keyed by order_id."""
+    exits: dict[int, SpecialOrder] = field(default_factory=dict)  # held until their entries fill
     pegs: OrderSet = field(init=False)  # in reference number order
     pegged_to: tuple[int | None, int | None] | None = None
     """The best prices for which `pegs` are priced; None: they may be stale."""
     collected: OrderPool[Order] = field(default_factory=OrderPool)  # for an auction; not displayed
     for_close: dict[int, SpecialOrder] = field(default_factory=dict)  # await the closing auction
+    routed: dict[int, Order] = field(default_factory=dict)  # await their children; by order_id
+    away_bid: int = 0  # these two: Routing.protected_prices
+    away_ask: int = 0
     in_turn: deque[Order] = field(default_factory=deque)
     """While a turn is interrupted: its order if open, then the icebergs out of the book."""
+    delayed: DelayedOrders = field(default_factory=DelayedOrders)  # await their release
+    access: Access | None = None
+    """None unless it has a rule of fair access or delayed orders. The compiled core leaves such an
+    instrument to Python."""
     shares_counted: Iterator[int] | None = None
     """The count of shares of an interrupted turn. Not replicated: it can be repeated."""
     special: OrderSet = field(init=False)  # do not trade like plain orders
@@ -184,9 +194,16 @@ class Listing:
             or self.protection is not None
             or self.short_sale_days
             or self.leaving
+            or self.access is not None
+            or self.is_routing
         )
         if self.is_plain:
             self.books.groups.forget()
+
+    @property
+    def is_routing(self) -> bool:
+        """Whether orders have children, or prices of other venues are protected."""
+        return bool(self.routed or self.away_bid or self.away_ask)
 
     def price_after_split(self, price: int, new_shares: int, old_shares: int) -> int:
         """Round to the nearest tick. A valid price stays valid, and 0 (none) stays 0."""
@@ -211,12 +228,14 @@ class Listing:
 
     def places(self) -> tuple[Orders, ...]:
         """The open orders: displayed, hidden, with a minimum quantity, waiting stops, triggered
-        stops, pegged without a price to follow, collected, for the close, and in an interrupted
-        turn. A further place needs a case in oms.state.order_parts.put_in_place."""
+        stops, pegged without a price to follow, collected, for the close, in an interrupted turn,
+        delayed, held exits, and routed. A further place needs a case in
+        order_parts.put_in_place."""
         resting = self.book, self.books.hidden, self.books.minimum_quantity
         triggered, for_close = self.triggered.values(), self.for_close.values()
         outside = self.stops, triggered, self.pegs.parked(), self.collected, for_close
-        return *resting, *outside, self.in_turn
+        later = self.delayed.values(), self.exits.values(), self.routed.values()
+        return *resting, *outside, self.in_turn, *later
 
     @property
     def order_count(self) -> int:
@@ -254,13 +273,31 @@ class Listing:
         order.level = self.for_close
         self.for_close[order.order_id] = order
 
+    def delay(self, order: Order) -> None:
+        """Let an order wait for its release. It must not be in any container."""
+        order.level = self.delayed
+        self.delayed[order.order_id] = order
+
+    def await_children(self, order: Order) -> None:
+        """Let an order wait for its children. It must not be in any container."""
+        order.level = self.routed
+        self.routed[order.order_id] = order
+
+    def keep_exit(self, order: LinkedOrder) -> None:
+        """Let an exit wait for the fill of its entry. It must not be in any container."""
+        order.level = self.exits
+        self.exits[order.order_id] = order
+
     def take_out(self, order: Order) -> None:
         """Remove a live order from its container."""
         place = order.level
         if place is self.stops:
             assert isinstance(order, SpecialOrder)
             self.stops.remove(order)
-        elif place is self.triggered or place is self.for_close:
+        elif any(
+            place is each
+            for each in (self.triggered, self.for_close, self.delayed, self.exits, self.routed)
+        ):
             order.level = None
             del place[order.order_id]
         elif place is self.pegs:
@@ -273,8 +310,8 @@ class Listing:
     def reduce(self, order: Order, quantity: int) -> int:
         """Reduce a live order in place; some shares must remain. Return the decrease of its
         displayed quantity."""
-        outside = (self.stops, self.triggered, self.pegs, self.for_close)
-        if any(order.level is place for place in outside):
+        outside = (self.stops, self.triggered, self.pegs, self.for_close, self.delayed, self.exits)
+        if any(order.level is place for place in (*outside, self.routed)):
             order.leaves_qty -= quantity
             return 0
         if order in self.collected:
@@ -321,7 +358,12 @@ class Listing:
         assert with_minimum == known, f"{with_minimum} have a minimum, not {known}"
         is_auction = self.trading_state in COLLECTING or len(self.collected)
         is_protected = self.protection is not None or self.short_sale_days > 0
-        is_plain = not (special or is_auction or is_protected or self.leaving)
+        is_plain = not (special or is_auction or is_protected or self.leaving or self.access)
+        is_plain = is_plain and not self.is_routing
+        tickets = self.access.tickets if self.access else {}
+        assert tickets.keys() == self.delayed.keys(), f"{list(self.delayed)} wait with {tickets}"
+        may_wait = self.trading_state == TradingState.TRADING or self.is_busy
+        assert may_wait or not self.delayed, "orders await a release while nothing trades"
         assert self.is_plain == is_plain, "is_plain is stale"
         if self.trading_state == TradingState.TRADING and self.has_luld and not self.is_busy:
             bid, ask = self.books.best_price(Side.BUY), self.books.best_price(Side.SELL)

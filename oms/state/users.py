@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -15,6 +16,15 @@ KEYS_PER_USER_MAX: Final = 10
 ENDED_LOGINS_MAX: Final = 32
 LONGEST_NAME: Final = 64
 DIGEST_BYTES: Final = 32
+RECOVERY_CODES: Final = 10
+STEP_S: Final = 30
+"""An authenticator shows one code for each step of this length since 1970 (RFC 6238)."""
+STEPS_OF_DRIFT: Final = 1
+"""A code may be of so many steps before or after the present one."""
+LONGEST_SUBJECT: Final = 255
+RATE_CLASS: Final = re.compile("[a-z][a-z0-9_-]{0,15}")
+STAFF_ROLES: Final = (UserRole.OPERATOR, UserRole.COMPLIANCE)
+"""The roles that can change something on the operations page."""
 
 
 def web_session(account: str) -> str:
@@ -29,6 +39,9 @@ class User(NamedTuple):
 
     `ended_logins` are the highest numbers of the logins that have ended one by one, ascending. A
     later login has a higher number. Once the tuple is full, all logins below it have ended, too.
+
+    `secret` is that of the second factor, encrypted with a key that the nodes do not have, or "".
+    Codes up to `last_step` are used. `recovery` has the SHA-256 of each unused recovery code.
     """
 
     name: str
@@ -39,6 +52,11 @@ class User(NamedTuple):
     keys: tuple[tuple[str, bytes], ...]
     ended_logins: tuple[int, ...] = ()
     firm: str = ""  # of a risk user
+    secret: str = ""
+    last_step: int = 0
+    recovery: tuple[bytes, ...] = ()
+    subject: tuple[str, ...] = ()  # (issuer, subject) at an OpenID provider, instead of a password
+    rate_class: str = ""
 
     @property
     def owner(self) -> str:
@@ -52,19 +70,26 @@ class User(NamedTuple):
 
     def row(self) -> tuple[Any, ...]:
         """The values for events and snapshots, without the last ones that are empty."""
-        return tuple(self) if self.firm else self[:-1] if self.ended_logins else self[:-2]
+        length = len(self)
+        while length > _ALWAYS_IN_A_ROW and not self[length - 1]:
+            length -= 1
+        return self[:length]
+
+
+_ALWAYS_IN_A_ROW: Final = len(User._fields) - len(User._field_defaults)
 
 
 class Users:
     """All users in the order added, and the owner of each key."""
 
-    __slots__ = ("_by_name", "_keys", "_spellings")
+    __slots__ = ("_by_name", "_keys", "_spellings", "_subjects")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start empty, or restore from `rows`. Lists are accepted for tuples."""
         self._by_name: dict[str, User] = {}
         self._keys: dict[str, tuple[User, bytes]] = {}
         self._spellings = Spellings()
+        self._subjects: dict[tuple[str, ...], User] = {}
         for row in rows:
             self.put(User(*as_tuples(row)))
 
@@ -96,11 +121,20 @@ class Users:
         """The owner of a key and the digest of its secret."""
         return self._keys.get(key_id)
 
+    def with_subject(self, owner: str, issuer: str, subject: str) -> User | None:
+        """The user as whom a provider's subject logs in at this kind of process."""
+        return self._subjects.get((owner, issuer, subject))
+
     def put(self, user: User) -> None:
         """Replace the user of the same name, or append `user`."""
         before = self._by_name.get(user.name)
         for key_id, _ in () if before is None else before.keys:
             del self._keys[key_id]
+        # A copy that is read again may meet the new user of a subject before the earlier one.
+        if before is not None and self._subjects.get((before.owner, *before.subject)) is before:
+            del self._subjects[before.owner, *before.subject]
+        if user.subject:
+            self._subjects[user.owner, *user.subject] = user
         self._by_name[user.name] = user
         self._spellings.add(user.name)
         for key_id, digest in user.keys:
@@ -121,12 +155,15 @@ def user_problem(user: User) -> str:
             return f"{name} is a risk user, who needs a firm and has no account to trade for"
     elif user.firm:
         return f"only a risk user belongs to a firm, and {name} is none"
-    elif user.role not in (UserRole.VIEWER, UserRole.TRADER, UserRole.OPERATOR):
-        return f"role {user.role} is unknown: 1 is a viewer, 2 a trader, 3 an operator, 4 risk"
+    elif user.role not in (UserRole.VIEWER, UserRole.TRADER, *STAFF_ROLES):
+        known = "1 is a viewer, 2 a trader, 3 an operator, 4 risk, 5 compliance"
+        return f"role {user.role} is unknown: {known}"
     if user.role == UserRole.TRADER and not user.account:
         return f"{name} is a trader and needs an account to trade for"
     if user.role == UserRole.OPERATOR and user.account:
         return f"{name} is an operator, who has no account to trade for"
+    if user.role == UserRole.COMPLIANCE and user.account:
+        return f"{name} is a compliance officer, who has no account to trade for"
     if len(user.keys) > KEYS_PER_USER_MAX:
         return f"{name} has {KEYS_PER_USER_MAX} keys, the most that are allowed: revoke one first"
     if any(not key_id or len(digest) != DIGEST_BYTES for key_id, digest in user.keys):

@@ -47,6 +47,7 @@ class JobKind(IntEnum):
     REOPEN = 34
     END_DAY = 35
     START_DAY = 36
+    INTERRUPT = 39
     OPERATE = 40
     APPLY_ACTION = 41
     RECEIVE_SHARES = 42
@@ -56,6 +57,7 @@ class JobKind(IntEnum):
     WATCH_LOSSES = 46
     LIST_USERS = 60
     CHANGE_ROUND = 70
+    BOOK_REPORTS = 90
 
 
 OF_A_TASK: Final = (
@@ -83,7 +85,7 @@ of START_DAY is "", which stands for all instruments."""
 
 OF_THE_MARKET: Final = (
     *(JobKind.FOLLOW_SCHEDULE, JobKind.FOLLOW_OPERATORS, JobKind.TICK, JobKind.REOPEN),
-    *(JobKind.END_DAY, JobKind.START_DAY),
+    *(JobKind.END_DAY, JobKind.START_DAY, JobKind.INTERRUPT),
 )
 """The jobs that perform the stages of the market as a whole (oms.trading.stages)."""
 

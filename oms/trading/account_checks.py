@@ -10,9 +10,11 @@ from typing import Final
 
 from matching.types import BUY, SELL
 from oms.accounts.ledger import AccountState, Position, SessionGuard
-from oms.accounts.limits import AccountType, Status
+from oms.accounts.limits import AccountType, Scope, Status
+from oms.accounts.statuses import Party
 from oms.accounts.sums import DaySums
 from oms.events import RejectReason
+from oms.events.kyc import KycState
 from oms.price import BASIS_POINTS, format_amount
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
@@ -20,6 +22,7 @@ from oms.state.protection_rules import SECOND_NS
 from oms.state.sessions import Session
 from oms.state.trading_state import Listing
 from oms.trading.charges import refusal_of_fees
+from oms.trading.fails import refusal_by_fail
 from oms.trading.margin_checks import credit_of, loss_of_order, need_of, refusal_of_margin
 from oms.trading.risk import Refusal, price_to_hold
 from oms.version import CURRENT_RULES, Rules
@@ -35,6 +38,8 @@ def refusal_of_session(
     """Return why a restricted session rejects an order or a replace that adds `more` shares, or
     None. `lowers` marks a pure quantity decrease."""
     refusal = _refusal_of_owner(state, session, symbol, side, more, lowers)
+    if refusal is None and session.guard is not None and state.clearing.fails:
+        refusal = refusal_by_fail(state, session.guard.account, symbol, side, more)
     if refusal is None and session.is_short_of_disk and not lowers:
         return RejectReason.DISK_NEARLY_FULL, "", ""
     return refusal
@@ -49,6 +54,10 @@ def _refusal_of_owner(
         return RejectReason.ORDER_ENTRY_DISABLED, session.name, ""
     account = session.account
     status, party = state.statuses.strictest(account.firm, account.account, session.name, symbol)
+    if (kyc := state.kyc.of(account.account)).shown != KycState.ACTIVE and not lowers:
+        return RejectReason.ACCOUNT_NOT_ACTIVE, account.account, KycState(kyc.shown).name
+    if status == Status.ACTIVE and kyc.status == Status.REDUCING:  # it must not reveal the review
+        status, party = int(Status.REDUCING), Party(int(Scope.ACCOUNT), account.account, "")
     if status == Status.ACTIVE or (lowers and status != Status.HALTED):
         return None
     if status == Status.REDUCING:
@@ -114,6 +123,18 @@ def refusal_of_entry_by_account(
     return refusal
 
 
+def refusal_of_funds(
+    position: Position, order: Order, price: int, listing: Listing, rules: Rules
+) -> Refusal | None:
+    """Check that an account can hold the rest of an order, which holds nothing, at this price."""
+    quantity, side = order.leaves_qty, order.side
+    refusal = refusal_of_more(position, side, quantity, quantity * price, rules)
+    if refusal is None and position.account.tracks_margin:
+        loss = loss_of_order(position, order, quantity, price, listing)
+        refusal = refusal_of_margin(position, side, quantity, quantity * price, loss, rules)
+    return refusal
+
+
 def refusal_of_replace_by_account(
     state: ExchangeState, guard: SessionGuard, order: Order, changed: Order, listing: Listing
 ) -> Refusal | None:
@@ -123,6 +144,8 @@ def refusal_of_replace_by_account(
     account, now_ns, rules = guard.account, state.last_time_ns, state.rules
     if account.limits.max_orders_per_s and (refusal := _refusal_of_rate(guard, now_ns)):
         return refusal
+    if not order.held_qty:
+        return None  # an exit that holds nothing is checked when it starts to hold
     quantity = changed.quantity - order.cum_qty
     price = price_to_hold(changed, listing, rules)
     more_value = quantity * price - order.held_qty * order.held_price

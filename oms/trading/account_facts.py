@@ -21,12 +21,14 @@ from oms.accounts.limits import (
 from oms.accounts.statuses import Party
 from oms.accounts.sums import DAY_LOSS, DaySums
 from oms.commands import CommandKind
+from oms.events.kyc import KycState
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument
 from oms.state.steps import Steps, Stepwise, mapped
 from oms.trading.account_checks import available_cash
 from oms.trading.margin_facts import payout_facts
+from oms.trading.payouts import are_payouts_blocked
 
 ACCOUNTS_PER_PAGE: Final = 500
 FOUND_PER_PAGE: Final = 100
@@ -72,7 +74,7 @@ def account_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
     if state.ledger is not None:
         results = [_results(each) for each in state.ledger.accounts[name].positions.values()]
         facts |= payout_facts(state, state.ledger.accounts[name])
-        facts["payouts"] = "blocked" if name in state.bookings.blocks else "allowed"
+        facts["payouts"] = "blocked" if are_payouts_blocked(state, name) else "allowed"
         facts["realized"] = clamped(sum(realized for realized, _ in results))
         facts["unrealized"] = clamped(sum(unrealized for _, unrealized in results))
     return facts
@@ -113,6 +115,8 @@ def deliveries_page(state: ExchangeState, first: int) -> dict[str, Any]:
 def account_row(state: ExchangeState, account: Account) -> dict[str, Any]:
     status, _ = state.statuses.strictest(account.firm, account.account, "", "")
     row = {**account._asdict(), "status": Status(status).name}
+    if (kyc_state := state.kyc.of(account.account).state) != KycState.ACTIVE:
+        row["kyc"] = KycState(kyc_state).name
     if state.ledger is not None:
         row |= _fitting(_sums(state.ledger.accounts[account.account]))
     return row

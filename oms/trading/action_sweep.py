@@ -13,11 +13,12 @@ from typing import Final
 from oms.accounts.cost import Holding, cost_after, share
 from oms.accounts.entitlements import ActionKind, ActionTerms, entitlement
 from oms.accounts.ledger import AccountState, Ledger, Position, Security
-from oms.accounts.limits import HIGHEST_VALUE
+from oms.accounts.limits import HIGHEST_VALUE, clamped
 from oms.events import BookingReason, CancelReason, Event
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
 from oms.state.work import Cursor, JobKind
+from oms.trading import settled_cash
 from oms.trading.account_descriptions import report_positions
 from oms.trading.bookings import book
 from oms.trading.cancels import cancel_for_everybody
@@ -48,6 +49,7 @@ def apply_to_accounts(state: ExchangeState, action: AppliedAction) -> list[Event
     state.tasks.adjusted = terms.symbol
     if ledger is None:
         return _end_orders(state, terms)
+    settled_cash.note_action(state, terms)
     _change_securities(state, ledger, action)
     events, following = _apply_some(state, terms.symbol, (), room_of_a_command(state))
     if following is not None:
@@ -170,6 +172,7 @@ def _give_entitlement(
     moved = got.cash, security, more, more_cost
     book_it = partial(book, state, account, is_result=terms.ends_instrument, note=note)
     events = book_it(reason, *moved, realized=realized)
+    settled_cash.note_entitlement(state, account.name, terms.symbol, got.cash)
     if more:
         changed.append(position)
     if into is not None and got.new_quantity:
@@ -195,6 +198,9 @@ def _split_counts(
         position.located = in_new_shares(position.located)
         position.sold_short = in_new_shares(position.sold_short)
         position.traded_qty = in_new_shares(position.traded_qty)
+    if fail := (fails := state.clearing.fails.get(account.name, {})).get(symbol):
+        fails[symbol] = fail._replace(short_before=clamped(in_new_shares(fail.short_before)))
+    settled_cash.note_split(state, account.name, terms)
     at_close = state.closes.shares.get(symbol)
     if at_close and account.name in at_close:
         at_close[account.name] = share(at_close[account.name], terms.new_shares, terms.old_shares)

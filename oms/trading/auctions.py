@@ -278,6 +278,8 @@ def _trade(turn: Turn) -> Stages:
                 turn.events.append((_BOOK_EXECUTED, "", listing.stock_locate, *fields))
             if order.leaves_qty == 0:
                 trading.close(order)
+        for order in parties:
+            trading.follow(order)
     auction.trades += count
     turn.spend(_TRADE_UNITS * count)
     return (turn.current,) if auction.traded_qty < auction.paired_qty else ()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from oms.accounts.cost import cost_after
 from oms.accounts.ledger import AccountState, Position, Security
 from oms.accounts.limits import clamped
 from oms.events import BookingReason, Event, EventKind
@@ -21,11 +22,14 @@ _NOT_AT_THE_MARK: Final = (
     BookingReason.RIGHTS_EXERCISE,
     BookingReason.RIGHTS_ASSIGNMENT,
     BookingReason.BUST_ADJUSTMENT,
+    BookingReason.BUY_IN,
+    BookingReason.ALLOCATION,
 )
 """The shares of all other bookings change the base of the day's result by their value."""
 _CAPITAL: Final = (
     *(BookingReason.DEPOSIT, BookingReason.WITHDRAWAL, BookingReason.TRANSFER),
     *(BookingReason.SHARES_IN, BookingReason.SHARES_OUT, BookingReason.REVERSAL),
+    BookingReason.CORRECTION,
 )
 """These bookings are no part of a team's result."""
 
@@ -67,6 +71,25 @@ def book(
         account.equity_before += value
     moved = amount, security, quantity, cost
     return report_booking(state, account, reason, *moved, reference=reference, note=note)
+
+
+def book_like_a_trade(
+    state: ExchangeState,
+    position: Position,
+    reason: BookingReason,
+    quantity: int,
+    amount: int,
+    *,
+    note: str,
+) -> list[Event]:
+    """Add shares and cash, with the cost and the result of the day that a trade would give."""
+    cost = cost_after(position.quantity, position.cost, quantity, -amount) - position.cost
+    position.note_transfer(quantity, -amount)
+    moved = amount, position.security, quantity, cost
+    realized = cost + amount
+    return book(
+        state, position.account, reason, *moved, realized=realized, is_result=True, note=note
+    )
 
 
 def report_booking(

@@ -19,6 +19,7 @@ from oms.events import BookingReason, BustRefusal, Event
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
 from oms.trading.bookings import book
+from oms.trading.settled_cash import note_bust
 
 
 def refusal_of_reversal(state: ExchangeState, sides: list[ExecutedSide]) -> BustRefusal | None:
@@ -134,6 +135,7 @@ def reverse_trade(
     traded = account.position_in(security)
     traded.uncount(sign > 0, quantity, value, is_of_today)
     traded.book(-sign * side.last_qty, -sign * value)
+    note_bust(state, account.name, side.symbol, sign * value, is_of_today=is_of_today)
     account.review()
     events: list[Event] = []
     for position, holding in revised.items():

@@ -18,6 +18,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder
 from oms.state.sessions import VISITS_PER_UNIT, Session
 from oms.state.trading_state import TRADING, Listing
+from oms.trading.delays import delayed_with
 
 _order_id: Final = attrgetter("order_id")
 
@@ -153,13 +154,19 @@ class _Search:
                 return after
 
     def _is_wanted(self, order: Order) -> bool:
-        return self.cancel.fits(order) and self._is_free(order, order.owner, 0, order.order_id - 1)
+        return self._fits(order) and self._is_free(order, order.owner, 0, order.order_id - 1)
+
+    def _fits(self, order: Order) -> bool:
+        """An early cancel leaves delayed orders to the request that waits behind them."""
+        if self._state.fair_access.waiting and self.cancel.is_early:
+            return self.cancel.fits(order) and delayed_with(self._state, order) is None
+        return self.cancel.fits(order)
 
     def _may_have_a_turn(self, order: Order) -> bool:
         if not isinstance(order, SpecialOrder):
             return False
         listing = self._state.listings[order.symbol]
-        if listing.is_busy or listing.trading_state != TRADING or not self.cancel.fits(order):
+        if listing.is_busy or listing.trading_state != TRADING or not self._fits(order):
             return False
         return order in listing.pegs or order in listing.minimum_quantity
 

@@ -19,6 +19,7 @@ from oms.state.sessions import Session
 from oms.trading import reports
 from oms.trading.cancel_search import all_orders_of, next_part, next_part_of_rules_4
 from oms.trading.end_of_day import end_trading_day
+from oms.trading.links import count_with_lists
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import CANCEL_UNITS, finish_instrument, spend
 
@@ -54,10 +55,13 @@ def cancel_open_order(
 
 def cancel_open_orders(state: ExchangeState, orders: Iterable[Order], reason: int) -> list[Event]:
     """Cancel live orders under their own names, in this order. Orders that become able to trade get
-    their turns only afterwards, so none of the canceled orders trades meanwhile."""
+    their turns only afterwards, so none of the canceled orders trades meanwhile. The other
+    orders of their lists are canceled for the same reason."""
     events: list[Event] = []
     unsettled: dict[str, SpecialTrading] = {}
     for order in orders:
+        if not order.leaves_qty:
+            continue  # it has ended with its list
         symbol = order.symbol
         listing = state.listings[symbol]
         if listing.is_plain:
@@ -66,7 +70,7 @@ def cancel_open_orders(state: ExchangeState, orders: Iterable[Order], reason: in
         if symbol not in unsettled:
             unsettled[symbol] = SpecialTrading(state, listing)
         trading = unsettled[symbol]
-        trading.cancel(order, reason)
+        trading.cancel(order, reason, of_list=reason)
         events += trading.events
         trading.events = []
     for trading in unsettled.values():
@@ -200,7 +204,7 @@ def _take_turn(state: ExchangeState, room: int, units: int) -> tuple[list[Event]
     else:
         part = next_part_of_rules_4(state, cancel, room)
     state.cancels.count(state.last_time_ns, len(part.orders), part.units)
-    cancel = part.rest._replace(canceled=cancel.canceled + len(part.orders))
+    cancel = part.rest._replace(canceled=cancel.canceled + count_with_lists(state, part.orders))
     state.cancels.waiting.end_turn(None if part.is_last else cancel)
     events = cancel_open_orders(state, part.orders, cancel.reason)
     return (_finished(state, cancel, events) if part.is_last else events), part.awaits

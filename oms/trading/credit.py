@@ -6,12 +6,13 @@ from __future__ import annotations
 from itertools import chain
 from typing import Final
 
-from oms.accounts.ledger import DEFAULT_RATE_BPS, AccountState, Ledger
+from oms.accounts.ledger import DEFAULT_RATE_BPS, AccountState, Ledger, Position
 from oms.accounts.limits import AccountType
 from oms.price import BASIS_POINTS, format_amount, format_due, format_exactly
 from oms.state.exchange_state import ExchangeState
 from oms.trading.account_checks import available_cash
 from oms.trading.margin_checks import credit_of
+from oms.trading.settled_cash import unsettled_cash, unsettled_purchases
 from oms.version import Rules
 
 _MARGIN: Final = int(AccountType.MARGIN)
@@ -67,6 +68,12 @@ def withdrawable(ledger: Ledger, account: AccountState, rules: Rules) -> int:
     return min(free, max(above_minimum, own, 0))
 
 
+def settled_part(account: AccountState, free: int, unsettled: int) -> int:
+    """The part of `withdrawable` that remains without the money that has not settled. A margin
+    account may borrow beyond its cash, but not against that money."""
+    return min(free, max(max(account.cash, free) - unsettled, 0))
+
+
 def _has_margin_call(account: AccountState) -> bool:
     """A call lasts until the equity is well above the margin. Until then nothing is spare."""
     return account.is_called and account.account_type == _MARGIN
@@ -85,6 +92,9 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     ledger, rules = state.ledger, state.rules
     assert ledger is not None, "nobody counts"
     free = withdrawable(ledger, account, rules)
+    unsettled = unsettled_cash(state, account)
+    if (settled := settled_part(account, free, unsettled)) < min(amount, free):
+        return _refusal_until_settled(state, account, amount, settled, unsettled)
     if amount <= free:
         return _refusal_by_the_firm(ledger, account, amount, rules)
     if _has_margin_call(account):
@@ -101,17 +111,53 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     return problem
 
 
+def _refusal_until_settled(
+    state: ExchangeState, account: AccountState, amount: int, settled: int, unsettled: int
+) -> str:
+    return (
+        f"{account.name} has {format_exactly(settled)} of settled cash to spare, and "
+        f"{format_exactly(unsettled)} of its proceeds have not settled: {format_exactly(amount)} "
+        f"cannot be withdrawn. {_how_to_settle(state)}"
+    )
+
+
+def _how_to_settle(state: ExchangeState) -> str:
+    if state.clearing.switches.automatic and state.trading_day.date:
+        return "Wait for the settlement date"
+    return "After the close, settle them with `exchange clearing settle`"
+
+
+def _refusal_until_paid(state: ExchangeState, position: Position, shares: int) -> str:
+    """Shares leave only after their purchase has settled, and was paid with settled cash."""
+    account, symbol = position.account, position.security.symbol
+    due = unsettled_purchases(state, position)
+    if shares > (settled := max(position.quantity - position.open_sell - due, 0)):
+        return (
+            f"{account.name} has {settled:,} settled {symbol} to spare, and purchases of {due:,} "
+            f"have not settled: {shares:,} cannot leave. {_how_to_settle(state)}"
+        )
+    unsettled = 0 if account.account_type == _MARGIN else unsettled_cash(state, account)
+    if (spent := min(unsettled, unsettled - account.cash)) > 0:
+        return (
+            f"{account.name} has spent {format_exactly(spent)} of proceeds that have not settled: "
+            "no shares can leave until these settle, or a deposit replaces them"
+        )
+    return ""
+
+
 def refusal_of_removal(
     state: ExchangeState, account: AccountState, symbol: str, shares: int
 ) -> str:
     """Return why so many shares of an instrument cannot move to another account, or "". They must
-    be free, and leave enough for the margin and for the gains of the day."""
+    be free and settled, and leave enough for the margin and for the gains of the day."""
     ledger, rules = state.ledger, state.rules
     assert ledger is not None, "nobody counts"
     position = account.positions.get(symbol)
     free = 0 if position is None else max(position.quantity - position.open_sell, 0)
     if position is None or shares > free:
         return f"{account.name} has {free:,} {symbol} that no open sale holds, not {shares:,}"
+    if problem := _refusal_until_paid(state, position, shares):
+        return problem
     if account.account_type == _HOUSE:
         return ""
     value = shares * position.close

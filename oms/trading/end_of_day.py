@@ -8,6 +8,7 @@ from oms.events import Event, EventKind, SystemEventCode
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
 from oms.trading import reports
+from oms.trading.indices import record_index_closes
 from oms.trading.past_prices import record_close
 from oms.trading.records import state_closing
 from oms.trading.revaluation import close_some_accounts
@@ -42,6 +43,7 @@ def _end_market_hours(turn: Turn, done: int) -> Stages:
         if done < len(state.listings):
             return (stage(StageKind.END_MARKET_HOURS, done),)
         state.market_hours_started = False
+        record_index_closes(state)
         turn.events.append(reports.system_event(SystemEventCode.END_OF_MARKET_HOURS))
     turn.events += _close_accounts(state)
     return ()

@@ -7,12 +7,15 @@ from typing import Any
 from oms.accounts.limits import Scope, Status
 from oms.accounts.statuses import Party
 from oms.events import TradingState
+from oms.events.kyc import KycState
 from oms.state.exchange_state import ExchangeState
+from oms.trading.fails import is_restricted
 
 
 def entry_status(state: ExchangeState, session_name: str, symbol: str) -> dict[str, Any]:
     """The statuses that restrict a session's orders in an instrument, the strictest first, and the
-    state of that instrument; None if it is unknown. O(1). Raises ValueError for an unknown session.
+    state of that instrument; None if it is unknown. Also the account's fails in it, or in all
+    instruments for "". O(fails). Raises ValueError for an unknown session.
     """
     session = state.sessions.get(session_name)
     if session is None:
@@ -25,9 +28,11 @@ def entry_status(state: ExchangeState, session_name: str, symbol: str) -> dict[s
     ]
     called = Party(int(Scope.ACCOUNT), session.account.account, "")
     has_call = state.ledger is not None and called.name in state.ledger.calls.open
+    kyc = state.kyc.of(called.name)
+    only_reduces = has_call or kyc.status == Status.REDUCING
 
     def status_of(party: Party) -> int:
-        least = Status.REDUCING if has_call and party == called else Status.ACTIVE
+        least = Status.REDUCING if only_reduces and party == called else Status.ACTIVE
         return max(state.statuses.in_force(party), least)
 
     parties.sort(key=lambda party: -status_of(party))
@@ -43,6 +48,12 @@ def entry_status(state: ExchangeState, session_name: str, symbol: str) -> dict[s
             (Scope(party.scope).name.lower(), party.name, party.symbol, Status(status).name)
             for party in parties
             if (status := status_of(party)) != Status.ACTIVE
+        ],
+        "verification": KycState(kyc.shown).name,
+        "close_outs": [
+            (name, fail.lacking, fail.close_out_date, is_restricted(state, fail))
+            for name, fail in state.clearing.fails.get(called.name, {}).items()
+            if fail.lacking and symbol in ("", name)
         ],
         "is_short_of_disk": session.is_short_of_disk,
         "instrument": instrument,

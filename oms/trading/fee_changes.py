@@ -91,7 +91,7 @@ def _cancel_some(
     orders = list(islice(own, most))
     beyond: list[Order] = []
     for order in orders:
-        if order.side == BUY:
+        if order.side == BUY and order.held_qty:
             if state.listings[order.symbol].is_busy:
                 break
             shares, value = shares + order.held_qty, value + order.held_qty * order.held_price

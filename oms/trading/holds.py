@@ -67,10 +67,11 @@ def _is_unlimited(account: AccountState) -> bool:
 
 
 def hold_for_turn(
-    state: ExchangeState, listing: Listing, order: Order, limit: int
+    state: ExchangeState, listing: Listing, order: Order, limit: int, has_waited: bool = False
 ) -> tuple[int, int]:
     """Hold an order for a turn with this limit. Return the limit that its account can cover, and
-    the CancelReason if that is another one. With the limit 0 the order must end."""
+    the CancelReason if that is another one. With the limit 0 the order must end. `has_waited` marks
+    a market order that was delayed, so that the band may have moved since its entry."""
     if not limit or not is_held_again(order.side, state.rules):
         return limit, 0
     if order.side == BUY:
@@ -82,7 +83,7 @@ def hold_for_turn(
     highest = max(limit, listing.books.first_price(order) or 0)
     if reason := _hold_with_room(state, listing, order, highest):
         return 0, reason
-    if order.order_type == MARKET or _loss_is_covered(state, order, limit):
+    if (order.order_type == MARKET and not has_waited) or _loss_is_covered(state, order, limit):
         return limit, 0  # the entry of a market order has just checked its lowest price
     if order.order_type == PEGGED:
         return 0, _BUYING_POWER

@@ -192,4 +192,5 @@ def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event
     ledger.calls.liquidation_orders += 1
     facts = account, name, number, symbol, side, quantity, price
     ordered: list[Event] = [(int(EventKind.LIQUIDATION_ORDERED), session.name, *facts)]
-    return ordered + SpecialTrading(state, state.listings[symbol]).accept(order, None)
+    trading = SpecialTrading(state, state.listings[symbol])
+    return ordered + trading.accept(order, None, may_wait=False)

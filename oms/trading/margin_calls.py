@@ -154,10 +154,12 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
     adding: list[Order] = []
     for order in sorted(orders, key=lambda each: -each.order_id):
         where = order.symbol, order.side == BUY
-        if not account.positions[order.symbol].only_closes(where[1], -leaving.get(where, 0)):
+        position = account.positions[order.symbol]
+        if order.held_qty and not position.only_closes(where[1], -leaving.get(where, 0)):
             leaving[where] = leaving.get(where, 0) + order.leaves_qty
             adding.append(order)
     events = cancel_open_orders(state, reversed(adding), int(CancelReason.MARGIN_CALL))
-    if following is None:
+    # An order that waits for its children is still there, and a review would start this job again.
+    if following is None and not state.routing.is_canceling_for(state.sessions_of[name]):
         account.review()  # a cash account may have broken its rule only by these orders
     return events, following

@@ -11,8 +11,9 @@ from oms.accounts.ledger import AccountState
 from oms.accounts.limits import AccountType, clamped
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
-from oms.trading.credit import buying_power, usual_initial_bps, withdrawable
+from oms.trading.credit import buying_power, settled_part, usual_initial_bps, withdrawable
 from oms.trading.margin_calls import call_facts
+from oms.trading.settled_cash import unsettled_cash
 
 CALLS_PER_PAGE: Final = 200
 
@@ -22,18 +23,21 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
     ledger, rules = state.ledger, state.rules
     assert ledger is not None, "nobody counts"
     is_margin = account.account_type == AccountType.MARGIN
+    unsettled = unsettled_cash(state, account)
     return (
         clamped(account.maintenance if is_margin else 0),
         clamped(buying_power(ledger, account, rules)),
         usual_initial_bps(ledger) if is_margin else BASIS_POINTS,
-        clamped(withdrawable(ledger, account, rules)),
+        clamped(settled_part(account, withdrawable(ledger, account, rules), unsettled)),
         call_facts(ledger, account),
+        *([clamped(unsettled)] if state.clearing.switches.settled_cash else ()),
     )
 
 
 def payout_facts(state: ExchangeState, account: AccountState) -> dict[str, int]:
-    _, power, _, free, _ = credit_facts(state, account)
-    return {"buying_power": power, "withdrawable": free}
+    _, power, _, free, _, *unsettled = credit_facts(state, account)
+    settled = {"settled_cash": clamped(account.cash - unsettled[0])} if unsettled else {}
+    return {"buying_power": power, "withdrawable": free, **settled}
 
 
 def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:

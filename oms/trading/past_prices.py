@@ -3,16 +3,19 @@ hours, and the mark. See docs/accounts.md, "Marks after a bust"."""
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 from oms.accounts.ledger import Ledger
 from oms.commands import EarlierTrade, ExecutedSide
+from oms.events import Event
 from oms.price import HIGHEST_PRICE
 from oms.state.closes import CLOSES_KEPT, Close, Prices
 from oms.state.exchange_state import ExchangeState
 from oms.state.trading_state import Listing
 from oms.trading.action_checks import price_after
+from oms.trading.indices import follow_bust, steps_with
 from oms.trading.marks import moves_mark
 from oms.trading.restatement import restate_positions
 
@@ -39,21 +42,25 @@ def record_close(state: ExchangeState) -> None:
 
 def correct_past_prices(
     state: ExchangeState, busted: Sequence[ExecutedSide], earlier: Iterable[Sequence[Any]] = ()
-) -> None:
+) -> list[Event]:
     """Take back each price that stems from a trade just busted. `earlier` are rows of EarlierTrade.
-    A corrected close reaches the accounts in pieces."""
+    A corrected close reaches the accounts in pieces. Return the events of corrected indices."""
     if not state.rules.busts_correct_the_close:
-        return
+        return []
+    events: list[Event] = []
     told = [EarlierTrade(*row) for row in earlier]
     corrections: dict[str, int] = {}
     for symbol in dict.fromkeys(trade.symbol for trade in busted):
         listing = state.listings[symbol]
         void = [each for each in busted if each.symbol == symbol]
         close = state.closes.mark_of(listing) if state.closes.recent else 0
-        _correct_listing(state, listing, void, [each for each in told if each.symbol == symbol])
+        of_symbol = [each for each in told if each.symbol == symbol]
+        _correct_listing(state, listing, void, of_symbol)
+        events += _correct_indices(state, listing, void, of_symbol)
         if state.ledger is not None and close and close != state.closes.mark_of(listing):
             corrections[symbol] = _restate_close(state, state.ledger, listing) - close
     restate_positions(state, corrections)
+    return events
 
 
 def _correct_listing(
@@ -92,6 +99,33 @@ def _correct_listing(
     corrected = closes[-1].prices.get(symbol, Prices()).last if closes else 0
     if state.market_hours_started and corrected != last_at_close:
         listing.previous_close = corrected or listing.instrument.reference_price
+
+
+def _correct_indices(
+    state: ExchangeState, listing: Listing, void: list[ExecutedSide], told: list[EarlierTrade]
+) -> list[Event]:
+    """Give each step of an index that has used a busted price the last price before that: of a
+    trade that stands, or else of a close, which is corrected by now."""
+    symbol = listing.symbol
+    wrong = [(each.match_number, _price_now(state, each)) for each in void]
+    steps = [
+        step
+        for step in steps_with(state, symbol)
+        if any(n <= step.last_match_number and p == step.parts[symbol].price for n, p in wrong)
+    ]
+    if not steps:
+        return []
+    known = [(end, prices.get(symbol, Prices()).last) for end, prices in state.closes.recent]
+    known.append((state.trades.last_numbers[2], listing.price_before))
+    trades = _standing_trades(state, symbol, told)
+    for step in steps:
+        end = step.last_match_number
+        earlier = [each for each in known if each[0] <= end]
+        if count := bisect_right(trades, end, key=lambda each: each.match_number):
+            earlier.append((trades[count - 1].match_number, _price_now(state, trades[count - 1])))
+        _, price = max(earlier, key=lambda each: each[0], default=(0, 0))
+        step.correct(symbol, price or listing.instrument.reference_price)
+    return follow_bust(state, symbol)
 
 
 def _standing_trades(

@@ -15,7 +15,13 @@ from oms.trading.credit import refusal_of_payout, refusal_of_removal
 _CASH: Final = int(AccountType.CASH)
 
 
+def are_payouts_blocked(state: ExchangeState, name: str) -> bool:
+    return name in state.bookings.blocks or state.kyc.of(name).blocks_payouts
+
+
 def refusal_by_block(state: ExchangeState, name: str) -> str:
+    if state.kyc.of(name).blocks_payouts:  # an operator may pass this text on to the member
+        return f"payouts of {name} are blocked: `exchange kyc show {name}` gives the cause"
     note = state.bookings.blocks.get(name)
     if note is None:
         return ""

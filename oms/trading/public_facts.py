@@ -6,15 +6,18 @@ An answer travels as plain tuples; the classes here name their fields at both en
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from oms.accounts.limits import Scope
 from oms.accounts.statuses import Party
 from oms.events import TradingState
-from oms.state.exchange_state import ExchangeState
-from oms.state.trading_state import Listing
+
+if TYPE_CHECKING:  # only a node needs the state, which takes long to load
+    from oms.state.exchange_state import ExchangeState
+    from oms.state.trading_state import Listing
 
 LISTINGS_PER_ANSWER: Final = 500
+LOCATES_PER_ANSWER: Final = 2_000
 _OPEN: Final = (TradingState.TRADING, TradingState.AUCTION_CALL, TradingState.CLOSING_AUCTION)
 
 
@@ -70,6 +73,12 @@ def listings_page(state: ExchangeState, first: int) -> list[ListingFacts]:
     """A page of instruments from index `first`, in listing order. A short page is the last."""
     listings = islice(state.listings.values(), first, first + LISTINGS_PER_ANSWER)
     return [_facts(state, listing) for listing in listings]
+
+
+def stock_locates(state: ExchangeState, first: int) -> list[tuple[int, str]]:
+    """A page of stock locates with their symbols, from index `first`. A short page is the last."""
+    listings = islice(state.listings.items(), first, first + LOCATES_PER_ANSWER)
+    return [(listing.stock_locate, symbol) for symbol, listing in listings]
 
 
 def named_listings(state: ExchangeState, *symbols: str) -> list[ListingFacts]:

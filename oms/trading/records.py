@@ -4,7 +4,6 @@ opening of the records and at the end of each day. See docs/statements.md."""
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from datetime import UTC
 from itertools import islice
 from typing import Any, Final
 
@@ -12,15 +11,20 @@ from oms.accounts.ledger import AccountState
 from oms.accounts.limits import clamped
 from oms.commands import Command
 from oms.events import Event, EventKind, Occasion
-from oms.local_time import local_date
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
+from oms.trading import settled_cash
+from oms.trading.clearing_facts import rule_events
+from oms.trading.dates import trading_date
 from oms.trading.work import Piece, finish_job, spend, start_job, step_of
 
 ROWS_PER_EVENT = 200
 """Accounts, sessions or positions in one event: about 10 kB."""
 _ACCOUNT_UNITS: Final = 6
 """The work for one account, without that for its positions and sessions, which take 2 each."""
+_RULE_UNITS: Final = 4
+_FEW_RULES: Final = 8
+"""So many rules of clearing fit into any piece."""
 
 
 def define_accounts(state: ExchangeState, names: Iterable[str]) -> list[Event]:
@@ -54,16 +58,14 @@ def state_opening(state: ExchangeState, command: Command) -> list[Event]:
     if not state.is_loaded or (only_if_due and not opening_is_due(state)):
         return []
     state.bookings.is_opened = True
-    return start_job(
-        state, JobKind.STATE_OPENING, "", (_trading_date(state, state.last_time_ns), 0)
-    )
+    return start_job(state, JobKind.STATE_OPENING, "", (trading_date(state, state.last_time_ns), 0))
 
 
 def note_closing_date(state: ExchangeState, end_ns: int) -> None:
     """Keep the date of the day that ends at `end_ns`. The next day may be scheduled before
     its balances are stated."""
     if state.rules.explains_balances and state.is_loaded and not state.system_hours_ended:
-        state.bookings.closing_date = _trading_date(state, end_ns)
+        state.bookings.closing_date = trading_date(state, end_ns)
 
 
 def state_closing(state: ExchangeState) -> list[Event]:
@@ -71,24 +73,13 @@ def state_closing(state: ExchangeState) -> list[Event]:
     if not state.rules.explains_balances:
         return []
     # A day that began to end under older rules has no date yet.
-    date = state.bookings.closing_date or _trading_date(state, state.last_time_ns)
+    date = state.bookings.closing_date or trading_date(state, state.last_time_ns)
     return start_job(state, JobKind.STATE_CLOSING, "", (date, 0))
 
 
 def finish_closing_balances(state: ExchangeState) -> list[Event]:
     """State the remaining balances at once, so that none includes a trade of the next day."""
     return finish_job(state, JobKind.STATE_CLOSING)
-
-
-def _trading_date(state: ExchangeState, now_ns: int) -> int:
-    """The date of the schedule. A day that operators have opened has the date in UTC on which its
-    market hours started."""
-    day = state.trading_day
-    if day.begun and min(state.market_hours_since_ns, now_ns) <= day.begins_ns[-1]:
-        return day.date
-    since_ns = state.market_hours_since_ns if state.market_hours_started else now_ns
-    date = local_date(since_ns, UTC)
-    return date.year * 10_000 + date.month * 100 + date.day
 
 
 @step_of(JobKind.STATE_OPENING)
@@ -102,9 +93,10 @@ def _close_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -
 
 
 def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: int) -> Piece:
-    """The cursor has the date and the number of accounts that are done. One account is never
-    divided, so that its balances belong to one place among the events."""
-    date, done = cursor
+    """The cursor has the date and the number of accounts that are done, and then also that of the
+    rules of clearing. One account is never divided, so that its balances belong to one place among
+    the events."""
+    date, done, *rules_done = cursor
     ledger, is_opening = state.ledger, occasion == Occasion.OPENING
     names: list[str] = []
     sessions: list[str] = []
@@ -127,6 +119,15 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
     done += len(names)
     if names and done < len(state.accounts):
         return events, (date, done)
+    if not is_opening:
+        first, most = sum(rules_done), max(room // _RULE_UNITS, _FEW_RULES)
+        rules = list(islice(islice(rule_events(state.clearing), first, None), most))
+        stated = [each for each in rules if each is not None]
+        spend(state, _RULE_UNITS * len(stated))
+        events += stated
+        if len(rules) == most:
+            return events, (date, done, first + most)
+        settled_cash.end_day(state, date)
     facts = int(occasion), date, state.days_before + 1, 0 if ledger is None else done
     return [*events, (int(EventKind.STATEMENT_ENDED), "", *facts)], None
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from oms.events import Event, EventKind
 from oms.state.exchange_state import ExchangeState
+from oms.state.users import STEP_S, STEPS_OF_DRIFT
 
 ORDERS_PER_MS: Final = 200
 """The compiled core has 48 bits for the number of an order, which last until 2069 at this rate."""
@@ -19,13 +20,15 @@ MATCHES_PER_MS: Final = 1_000
 BOOKINGS_PER_MS: Final = 100
 OTHERS_PER_MS: Final = 1
 """Proposals and watchlists."""
+_ORIGIN_S: Final = 1_735_689_600
+"""The start of 2025."""
 
 
 def renumber(
     state: ExchangeState, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool
 ) -> list[Event]:
     """Advance all counters to `clock_ms`, and report the loss. `gap` has the numbers of the last
-    event that was kept and of the first one returned. O(sessions)."""
+    event that was kept and of the first one returned. O(sessions + users)."""
     last_order_id, last_match_number = state.last_order_reference_number, state.match_numbers.last
     order_id = min(clock_ms * ORDERS_PER_MS, HIGHEST_ORDER_JUMP)
     state.last_order_reference_number = max(last_order_id, order_id)
@@ -36,8 +39,16 @@ def renumber(
     state.proposals.skip_numbers(clock_ms * OTHERS_PER_MS)
     previous_s = state.restores.restored_s
     state.restores.restored_s = restored_s = max(previous_s + 1, clock_ms // 1_000)
+    _use_up_codes(state, _ORIGIN_S + restored_s)
     of_all, of_session = int(EventKind.EXCHANGE_RESTORED), int(EventKind.SESSION_RESTORED)
     return [
         (of_all, "", is_rescue, gap[0], last_order_id, last_match_number),
         *((of_session, name, is_rescue, *gap, restored_s, previous_s) for name in state.sessions),
     ]
+
+
+def _use_up_codes(state: ExchangeState, now_s: int) -> None:
+    """The lost part may have used any recovery code, and any code that a gateway accepts now."""
+    step = now_s // STEP_S + STEPS_OF_DRIFT
+    for user in [each for each in state.users if each.secret]:
+        state.users.put(user._replace(last_step=max(user.last_step, step), recovery=()))

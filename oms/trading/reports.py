@@ -12,7 +12,9 @@ from typing import Any, Final
 
 from matching.types import BUY, SELL
 from oms.events import BEFORE_TERMS, Event, EventKind, OrdStatus, SystemEventCode
-from oms.state.order_state import Order, SpecialOrder, limit_of
+from oms.events.table import EVENT_TYPES
+from oms.links import Link
+from oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of
 from oms.state.trading_state import Listing
 from oms.terms import Terms
 from oms.trading.risk import Refusal
@@ -171,8 +173,14 @@ def order_event(kind: int, order: Order, *more: Any) -> Event:
 def order_listed_to(owner: str, order: Order, *more: Any) -> Event:
     """OrderListed for any session of the order's account, with the limit and the current terms."""
     event = order_event(EventKind.ORDER_LISTED, order, *more)
-    terms = (tuple(order.current_terms()),) if isinstance(order, SpecialOrder) else ()
-    return (event[0], owner, *event[2:10], limit_of(order), *event[11:], *terms)
+    return (event[0], owner, *event[2:10], limit_of(order), *event[11:], *terms_and_link(order))
+
+
+def terms_and_link(order: Order) -> tuple[Any, ...]:
+    """The last fields of an event that always has the terms, and no fee."""
+    if isinstance(order, LinkedOrder):
+        return tuple(order.current_terms()), tuple(order.link)
+    return (tuple(order.current_terms()),) if isinstance(order, SpecialOrder) else ()
 
 
 def without_order(kind: int, owner: str, cl_ord_id: str, account: str, *asked: Any) -> Event:
@@ -191,7 +199,7 @@ def with_end(event: Event, order: Order, memo: bytes | None) -> Event:
     """Append the memo of a numbered request (None for other requests) and the order's terms, if it
     has any."""
     if isinstance(order, SpecialOrder):
-        return (*event, memo or b"", tuple(order.current_terms()))
+        return (*event, memo or b"", *terms_and_link(order))
     return event if memo is None else (*event, memo)
 
 
@@ -199,7 +207,15 @@ def with_lasting_terms(event: Event, order: Order, rules: Rules) -> Event:
     """Append the order's terms if every report must carry them (oms/events/__init__.py)."""
     if not rules.reports_lasting_terms or not isinstance(order, SpecialOrder):
         return event
+    if isinstance(order, LinkedOrder):
+        return with_link(event, order.link, order.current_terms())
     return with_terms(event, order.current_terms())
+
+
+def with_link(event: Event, link: Link, terms: Terms) -> Event:
+    """Complete an event of a linked order."""
+    named = EVENT_TYPES[event[0]].tuple_class(*event)
+    return tuple(named._replace(terms=tuple(terms), link=tuple(link)))
 
 
 def with_terms(event: Event, terms: Terms) -> Event:
@@ -215,7 +231,8 @@ def with_fee(event: Event, fee: int) -> Event:
     if not fee:
         return event
     fillings = (*BEFORE_TERMS[event[0]], ())
-    return (*event, *fillings[len(event) :], fee)
+    place = len(fillings)
+    return (*event[:place], *fillings[len(event) :], fee, *event[place + 1 :])
 
 
 def book_added(order: Order, stock_locate: int) -> Event:

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, TypeAlias, TypeGuard
 
+from matching.stop_orders import trail_distance
 from matching.types import (
     BUY,
     FOR_AUCTIONS,
@@ -169,8 +170,10 @@ def _waits_for_trigger(order: Order) -> TypeGuard[SpecialOrder]:
 
 def _first_stop_price(order: SpecialOrder, listing: Listing) -> int:
     """The stop price, or the one with which a trailing order starts (see `start_trailing`)."""
-    distance = order.trail_amount if order.side == BUY else -order.trail_amount
-    return min(order.stop_price or listing.auction_reference + distance, HIGHEST_PRICE)
+    price = listing.auction_reference
+    distance = trail_distance(price, order.trail_amount, order.trails_by_percent)
+    first = price + distance if order.side == BUY else price - distance
+    return min(order.stop_price or first, HIGHEST_PRICE)
 
 
 def refusal_of_worst_value(

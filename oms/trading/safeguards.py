@@ -16,7 +16,7 @@ from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.price_protection import WINDOW_ROWS, PriceProtection
 from oms.state.protection_rules import ProtectionRules
-from oms.state.trading_state import CLOSED_STATES, TRADING, Listing
+from oms.state.trading_state import CLOSED_STATES, NO_ENTRY, TRADING, Listing
 from oms.state.work import JobKind
 from oms.trading import reports
 from oms.trading.auctions import collar
@@ -34,6 +34,7 @@ from oms.trading.stages import StageKind, Stages, Turn, next_of, stage, stage_of
 from oms.version import CURRENT_RULES, Rules
 
 LIMIT_STATE_PAUSE: Final = "LUDP"
+SITE_LOST: Final = "O1"
 BREAKER_HALTS: Final = ("", "MWC1", "MWC2", "MWC3")
 """Halt reasons (ITCH 5.0, Stock Trading Action, Reason)."""
 
@@ -337,6 +338,31 @@ def _halt_by_breaker(turn: Turn, reason: str, ends_ns: int) -> Stages:
     if was_halted or listing.trading_state in CLOSED_STATES:
         return ()
     return change_state(turn, _HALTED, reason, ends_ns)
+
+
+@stage_of(StageKind.INTERRUPT_ALL)
+def _interrupt_all(turn: Turn, call_ns: int) -> Stages:
+    ends_ns = call_ns and turn.state.last_time_ns + call_ns
+    turn.submit_for_each(turn.state.listings.values(), (stage(StageKind.INTERRUPT, ends_ns),))
+    return ()
+
+
+@stage_of(StageKind.INTERRUPT)
+def _interrupt(turn: Turn, ends_ns: int) -> Stages:
+    """Start a call that ends then, or with 0 a halt. A pause lasts at least as long. The schedule
+    extends its own calls after an outage (exchange/outage.py)."""
+    listing = turn.listing
+    is_paused = 0 < listing.phase_ends_ns < _END_OF_DAY_NS
+    if not ends_ns:
+        if listing.trading_state in NO_ENTRY and not is_paused:
+            return ()
+        listing.held = (_HALTED, SITE_LOST)
+        return change_state(turn, _HALTED, SITE_LOST)
+    if is_paused:
+        listing.phase_ends_ns = max(listing.phase_ends_ns, ends_ns)
+    if listing.trading_state != TRADING:
+        return ()
+    return (*change_state(turn, _AUCTION_CALL, SITE_LOST, ends_ns), stage(StageKind.REPORT_COLLAR))
 
 
 def _level_to_trip(state: ExchangeState, now_ns: int, rules: Rules) -> tuple[int, int]:

@@ -13,7 +13,7 @@ to the job SETTLE, and the instrument is busy until that is done (oms/state/prog
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import Final, TypeAlias, cast
 
@@ -30,17 +30,34 @@ from matching.types import (
     is_within,
     opposite_side,
 )
-from oms.events import CancelReason, Event, EventKind, Liquidity, OrdStatus, TradingState
+from oms.events import (
+    CancelReason,
+    Event,
+    EventKind,
+    Liquidity,
+    OrdStatus,
+    RejectReason,
+    TradingState,
+)
+from oms.links import LinkRole
 from oms.state import work
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, SpecialOrder, limit_of, terms_of, with_first_terms
+from oms.state.order_state import (
+    LinkedOrder,
+    Order,
+    SpecialOrder,
+    limit_of,
+    terms_of,
+    with_first_terms,
+)
 from oms.state.progress import BestPrices, PegRound, Progress, Stage, Turn
 from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.state.work import Cursor, JobKind
 from oms.terms import Terms
-from oms.trading import reports
+from oms.trading import delays, reports, routing
 from oms.trading.charges import charged
 from oms.trading.holds import hold_for_turn
+from oms.trading.links import others_of, start_holding
 from oms.trading.marks import note_trade
 from oms.trading.risk import price_to_hold
 from oms.trading.turn_rules import (
@@ -54,14 +71,17 @@ from oms.trading.turn_rules import (
     start_trailing,
     worst_price,
 )
-from oms.trading.work import Piece, queue_job, spend, step_of
+from oms.trading.work import CANCEL_UNITS, Piece, queue_job, spend, step_of
 
 _ADDED: Final = int(Liquidity.ADDED)
 _ADDED_HIDDEN: Final = int(Liquidity.ADDED_HIDDEN)
 _ADDED_RESERVE: Final = int(Liquidity.ADDED_RESERVE)
 _REMOVED: Final = int(Liquidity.REMOVED)
 _AT_MIDPOINT: Final = int(Liquidity.ADDED_AT_MIDPOINT), int(Liquidity.REMOVED_AT_MIDPOINT)
+_TRADE_THROUGH: Final = int(CancelReason.TRADE_THROUGH)
 _RESTATED: Final = int(EventKind.ORDER_RESTATED)
+
+_LINKED: Final = int(CancelReason.LINKED)
 
 _PEG_ROUNDS_MAX: Final = 8
 """Most repricing rounds of an instrument's pegged orders per command. Their own trades, and the
@@ -73,6 +93,7 @@ _RESERVE_UNITS: Final = 12
 _PEG_UNITS: Final = 12
 _TRIGGER_UNITS: Final = 6
 _COUNT_UNITS: Final = 3
+_ROUTE_UNITS: Final = 30
 _ORDER_UNITS: Final = 1 + _MEETING_UNITS + 2 * _RESERVE_UNITS + 2 * _COUNT_UNITS
 """More than one resting order can cost a turn: counted, met, and its reserve met and refreshed."""
 
@@ -107,9 +128,18 @@ class SpecialTrading:
         self._room = _room_of_a_command(state)
         self._free_pegs = 0
 
-    def accept(self, order: Order, memo: bytes | None, ends_because: int = 0) -> list[Event]:
+    def accept(
+        self,
+        order: Order,
+        memo: bytes | None,
+        ends_because: int = 0,
+        *,
+        may_wait: bool = True,
+        linked: Sequence[tuple[LinkedOrder, bytes]] = (),
+    ) -> list[Event]:
         """Accept an order that has passed all checks. The first event is OrderAccepted. With
-        `ends_because`, a CancelReason, it is canceled at once."""
+        `ends_because`, a CancelReason, it is canceled at once. `linked` are the other orders of its
+        list, with their memos. Fair access applies unless `may_wait` is false."""
         if order.order_type == OrderType.MARKET_TO_LIMIT:
             order.price = best_price_within_the_band(self.listing, order.side)
         if isinstance(order, SpecialOrder):
@@ -120,11 +150,50 @@ class SpecialTrading:
             order.position.account.count_order()
             order.hold(order.leaves_qty, order.held_price)
         self.events.append(reports.with_end(reports.order_accepted(order), order, memo))
+        for other, its_memo in linked:
+            self.state.sessions[order.owner].open_orders[other.order_id] = other
+            self.events.append(reports.with_end(reports.order_accepted(other), other, its_memo))
+            self._place(other)
         if ends_because:
             self._end(order, ends_because)
+        elif may_wait and delays.must_wait(order, self.listing):
+            self._delay(order)
         else:
             self._place(order)
         return self.settle()
+
+    def release(self) -> list[Event]:
+        """Give its turn to the first delayed order, which counts as newly arrived."""
+        state, listing = self.state, self.listing
+        order = next(iter(listing.delayed.values()))
+        ticket = delays.leave(state, listing, order)
+        order.order_reference_number = state.take_order_number()
+        wait = ticket.arrived_ns, ticket.release_ns, ticket.firm, delays.could_trade(order, listing)
+        self.report(reports.order_event(EventKind.ORDER_RELEASED, order, *wait), order)
+        if reason := delays.obstacle(order, listing):
+            self._end(order, reason)
+        elif order.order_type == OrderType.MARKET:
+            self._trade_and_rest(order, has_waited=True)
+        else:
+            self._place(order)
+        return self.settle()
+
+    def _delay(self, order: Order) -> None:
+        """Let an order that is in no container wait for its release."""
+        ticket = delays.join(self.state, self.listing, order)
+        if ticket is None:
+            self._end(order, CancelReason.TOO_MANY_WAITING)
+        else:
+            wait = ticket.release_ns, ticket.awaits_draw
+            self.report(reports.order_event(EventKind.ORDER_DELAYED, order, *wait), order)
+
+    def _end_delayed(self) -> bool:
+        """Cancel the delayed orders, because trading has stopped. Return whether all are gone."""
+        delayed = self.listing.delayed
+        while delayed and self._room > 0:
+            self._room -= CANCEL_UNITS
+            self.cancel(next(iter(delayed.values())), CancelReason.TRADING_STOPPED)
+        return not delayed
 
     def replace(
         self,
@@ -167,9 +236,13 @@ class SpecialTrading:
         self.events.append(reports.with_end(event, order, memo))
         if unshown_qty:
             self.events.append(reports.book_reduced(order, self.listing.stock_locate, unshown_qty))
+        self.follow(order)
         if ends_because:
             self._report_deleted(displayed_number)
             self._end(order, ends_because)
+        elif not keeps_place and delays.must_wait(order, self.listing):
+            self._report_deleted(displayed_number)
+            self._delay(order)
         elif not keeps_place:
             self._place(order, displayed_number)
         return self.settle()
@@ -180,6 +253,8 @@ class SpecialTrading:
         order.limit = order.price
         order.shown_qty = 0
         if terms is not None:
+            if not order.trails_by_percent:
+                order.best_price = 0
             has_new_expiry = terms.expire_time_ns != order.terms.expire_time_ns
             order.set_terms(terms, self.state.accounts[order.account].firm)
             order.stop_price = terms.stop_price
@@ -195,8 +270,19 @@ class SpecialTrading:
         order.record_replace(quantity)
         return unshown_qty
 
-    def cancel(self, order: Order, reason: int, request: str | None = None) -> None:
-        """Cancel a live order. `request` is the ClOrdID of a cancel request."""
+    def cancel(
+        self, order: Order, reason: int, request: str | None = None, of_list: int = _LINKED
+    ) -> None:
+        """Cancel a live order. `request` is the ClOrdID of a cancel request. The other orders of
+        its list are canceled for the reason `of_list`."""
+        self._cancel_one(order, reason, request)
+        self.follow(order, of_list)
+
+    def _cancel_one(self, order: Order, reason: int, request: str | None = None) -> None:
+        """An order that has children ends with the last of them."""
+        if order.level is self.listing.routed and self.state.routing.out_qty(order.order_id):
+            self.events += routing.cancel_later(self.state, order, reason, request)
+            return
         displayed_number = self._take_out(order)
         canceled_qty = order.leaves_qty
         order.record_cancel(reason)
@@ -216,10 +302,32 @@ class SpecialTrading:
         event = reports.order_replaced(order, 0, orig_cl_ord_id, limit_of(order))
         self.events.append(reports.with_end(event, order, memo))
         self._report_deleted(displayed_number)
+        self.follow(order)
+        if isinstance(order, LinkedOrder):  # its exits take part in an auction that is being called
+            self.collect_triggered(2 * len(self.listing.triggered))
+            if delays.has_rule(self.listing) and self.listing.trading_state == TRADING:
+                self._activate_like_new_orders(order)
         return self.settle()
+
+    def _activate_like_new_orders(self, entry: LinkedOrder) -> None:
+        """Let the exits of an entry that a replace has filled wait if they could trade. Their owner
+        chooses this moment, and could otherwise take a quote at once."""
+        for order in others_of(self.state, entry):
+            if order.link.is_held and order.leaves_qty:
+                self.listing.take_out(order)
+                take_profit = self._activate(order)
+                if order.leaves_qty and delays.must_wait(order, self.listing):
+                    if take_profit is None:
+                        self.listing.take_out(order)
+                    self._delay(order)
+                elif take_profit is not None:
+                    self._place(order)
 
     def _take_out(self, order: Order) -> int | None:
         """Remove an order from its container. Return its reference number if it was displayed."""
+        if order.level is self.listing.delayed:
+            delays.leave(self.state, self.listing, order)
+            return None
         number = order.order_reference_number if order in self.listing.book else None
         self.listing.take_out(order)
         return number
@@ -271,6 +379,8 @@ class SpecialTrading:
             if listing.in_turn and not self._refresh():
                 return False
             if listing.trading_state != TRADING:
+                if not self._end_delayed():
+                    return False
                 break
             if progress.peg_round is not None:
                 if not self._continue_pegs(progress.peg_round):
@@ -286,7 +396,8 @@ class SpecialTrading:
                 return False
             self._room -= _TURN_UNITS
             if listing.triggered:
-                self._trade_and_rest(self._next_triggered())
+                if (triggered := self._next_triggered()) is not None:
+                    self._trade_and_rest(triggered)
             elif progress.reduced is not None:
                 self._probe(progress.reduced)
             else:
@@ -314,10 +425,14 @@ class SpecialTrading:
         return self.books.find_waiting(self.listing.free_range_at(self._progress.now_ns))
 
     def _give_turn(self, waiting: Order) -> None:
-        """Run the turn of a resting order that can trade now."""
+        """Run the turn of a resting order that can trade now. Under fair access it waits like a new
+        one, or its owner could take a quote at once by lowering a minimum."""
         place = len(self.events)
         self.listing.take_out(waiting)
-        self._trade_and_rest(waiting)
+        if delays.has_rule(self.listing):
+            self._delay(waiting)
+        else:
+            self._trade_and_rest(waiting)
         # Otherwise the order would be selected forever, and all nodes would hang.
         has_acted = len(self.events) > place or self._progress.turn is not None
         assert has_acted, f"order {waiting.order_id} had a turn and did nothing"
@@ -337,6 +452,9 @@ class SpecialTrading:
         listing = self.listing
         if isinstance(order, SpecialOrder):
             listing.remember(order)
+            if isinstance(order, LinkedOrder) and order.link.is_held:
+                self._wait_for_entry(order)
+                return
             if order.is_waiting_stop:
                 self._wait_for_trigger(order)
                 return
@@ -356,22 +474,30 @@ class SpecialTrading:
         else:
             self._trade_and_rest(order, replaced_number)
 
-    def _trade_and_rest(self, order: Order, replaced_number: int | None = None) -> None:
+    def _trade_and_rest(
+        self, order: Order, replaced_number: int | None = None, *, has_waited: bool = False
+    ) -> None:
         """Start an order's turn: it trades as far as its account allows, then rests or ends."""
         listing = self.listing
         limit = worst_price(order, listing)
         if listing.leaving:
             if listing.is_leaving(order):
                 self._report_deleted(replaced_number)
-                self._end(order, CancelReason.HALTED_BY_STATUS)
+                if self.state.routing.out_qty(order.order_id):
+                    listing.await_children(order)
+                    self.cancel(order, CancelReason.HALTED_BY_STATUS)
+                else:
+                    self._end(order, CancelReason.HALTED_BY_STATUS)
                 return
             self._clear_way(order, limit)
         if listing.short_sale_days > 0 and self._is_barred(order, limit):
             covered, objection = 0, int(CancelReason.SHORT_SALE_RESTRICTED)
         else:
-            covered, objection = hold_for_turn(self.state, listing, order, limit)
+            covered, objection = hold_for_turn(self.state, listing, order, limit, has_waited)
         stage = _END if covered <= 0 else _SWEEP if _needed_qty(order) == 1 else _CHECK
         turn = Turn(order, stage, limit, covered, objection, replaced_number, listing.leaving)
+        if (listing.away_bid or listing.away_ask) and not routing.is_routable(order):
+            self._protect(turn)
         self._progress.turn = turn
         self._continue_turn(turn)
 
@@ -385,8 +511,10 @@ class SpecialTrading:
                     self._give_turn(turn.order)
                 return self._progress.turn is None
             turn.stage = _SWEEP if is_enough else _END
-        if turn.stage == _SWEEP and self._sweep(turn):
-            turn.stage = _REFRESH
+        if turn.stage == _SWEEP:
+            routes = self.state.routing.venues and routing.is_routable(turn.order)
+            if self._sweep_all_venues(turn) if routes else self._sweep(turn, turn.covered):
+                turn.stage = _REFRESH
         if turn.stage == _REFRESH and (self._refresh() or turn.order.leaves_qty == 0):
             turn.stage = _END  # an order without shares cannot wait; `_advance` goes on refreshing
         if turn.stage == _END:
@@ -403,13 +531,20 @@ class SpecialTrading:
         order, replaced_number = turn.order, turn.replaced_number
         ends_because = turn.objection and self._obstacle(turn)
         is_halted = self.listing.trading_state != TRADING
-        rests = order.leaves_qty > 0 and not ends_because and may_rest(order)
+        parents = self.state.routing.parents
+        awaits = order.order_id in parents and bool(parents[order.order_id].children)
+        rests = order.leaves_qty > 0 and not ends_because and may_rest(order) and not awaits
         if replaced_number is not None:
             has_only_moved = rests and not order.is_hidden and len(self.events) == place
             if not has_only_moved:
                 deleted = reports.book_deleted(self.listing.stock_locate, replaced_number)
                 self.events.insert(place, deleted)
                 replaced_number = None
+        if awaits:
+            self.listing.await_children(order)
+            return
+        if parents:
+            parents.pop(order.order_id, None)
         if is_halted and (rests or may_wait_for_an_auction(order)):
             self._wait_for_the_reopening(order)
         elif rests:
@@ -425,6 +560,9 @@ class SpecialTrading:
         if not turn.covered:
             return turn.objection
         side, price = turn.order.side, self.books.first_price(turn.order)
+        if turn.objection == _TRADE_THROUGH:  # a pegged order may cross, since it is not displayed
+            reaches = price is not None and is_within(price, side, turn.limit)
+            return turn.objection if reaches or turn.order.order_type != PEGGED else 0
         if price is None or is_within(price, side, turn.covered):
             return 0
         return turn.objection if is_within(price, side, turn.limit) else 0
@@ -473,13 +611,13 @@ class SpecialTrading:
         listing.shares_counted = counting
         return None
 
-    def _sweep(self, turn: Turn) -> bool:
-        """Trade. Return whether the order has met all that it can."""
+    def _sweep(self, turn: Turn, limit: int, out_qty: int = 0) -> bool:
+        """Trade, except for `out_qty` shares. Return whether the order has met all that it can."""
         listing, progress = self.listing, self._progress
         free_range = listing.free_range_at(progress.now_ns)
-        steps = self.books.sweep(
-            turn.order, turn.covered, listing.in_turn, free_range, _barred_in(turn)
-        )
+        steps = self.books.sweep(turn.order, limit, listing.in_turn, free_range, _barred_in(turn))
+        if out_qty:
+            steps = routing.beside_children(steps, turn.order, out_qty)
         for event in steps:
             if event is None:
                 if (progress.price_to_trigger and not self._trigger_stops()) or self._room <= 0:
@@ -531,6 +669,7 @@ class SpecialTrading:
         order.record_cancel()
         self.close(order)
         self.report(reports.order_canceled(order, canceled_qty, int(reason)), order)
+        self.follow(order)
 
     def rest(self, order: Order, replaced_number: int | None = None) -> None:
         """Rest an order in the book and publish its displayed quantity."""
@@ -548,24 +687,37 @@ class SpecialTrading:
 
     def _wait_for_trigger(self, order: SpecialOrder) -> None:
         """Add a stop order to the waiting ones, unless the last trade already triggers it."""
+        if self._queue_or_wait(order):
+            self.collect_triggered(len(self.listing.triggered))
+
+    def _queue_or_wait(self, order: SpecialOrder) -> bool:
+        """Return whether the last trade triggers the stop order, which is then queued."""
         last_price = self.listing.last_price
         if last_price and is_within(order.stop_price, order.side, last_price):
             self.listing.trigger(order)
-            self.collect_triggered(len(self.listing.triggered))
-        else:
-            self.listing.stops.add(order)
+            return True
+        self.listing.stops.add(order)
+        return False
 
     def collect_triggered(self, count: int) -> None:
         """Collect so many triggered stop orders, if an auction is collecting orders."""
         for _ in range(count if self.listing.trading_state in COLLECTING else 0):
-            self.listing.collected.add(self._next_triggered())
+            if self.listing.triggered and (order := self._next_triggered()) is not None:
+                self.listing.collected.add(order)
 
-    def _next_triggered(self) -> SpecialOrder:
+    def _next_triggered(self) -> SpecialOrder | None:
         """Dequeue the next triggered stop order, which becomes a newly arrived market or limit
-        order. A limit outside the band is moved to its edge."""
+        order. A limit outside the band is moved to its edge. The queue also has the exits of filled
+        entries. Return None if the order does not trade now.
+        """
         listing = self.listing
         _, order = listing.triggered.popitem(last=False)
         order.level = None
+        if isinstance(order, LinkedOrder):
+            if order.link.is_held:
+                return self._activate(order)
+            if order.holds_nothing and not self._take_over(order):
+                return None
         order.is_triggered = True
         order.order_reference_number = self.state.take_order_number()
         if order.is_plain_at_rest:
@@ -636,6 +788,128 @@ class SpecialTrading:
         else:
             order.level = self.listing.pegs
 
+    # --- linked orders ----------------------------------------------------------------------------
+
+    def follow(self, order: Order, of_list: int = _LINKED) -> None:
+        """Let the rest of a list follow an order that has traded, shrunk or ended. While an entry
+        or a take-profit trades, the others stand in no book, so a sweep or an auction can go on."""
+        if not isinstance(order, LinkedOrder):
+            return
+        is_entry = order.link.role == LinkRole.ENTRY
+        has_ended = not order.leaves_qty
+        releases = is_entry and order.ord_status == OrdStatus.FILLED
+        most = order.quantity if is_entry else order.leaves_qty
+        for other in others_of(self.state, order):
+            self._room -= _MEETING_UNITS
+            if has_ended and not releases:
+                self._cancel_one(other, of_list)
+                continue
+            if other.link.role != LinkRole.ENTRY and other.leaves_qty > most:
+                self._reduce_exit(other, other.leaves_qty - most)
+            if releases:
+                self.listing.take_out(other)
+                self.listing.trigger(other)
+
+    def _reduce_exit(self, order: LinkedOrder, canceled_qty: int) -> None:
+        unshown_qty = self.reduce(order, order.quantity - canceled_qty)
+        self.report(reports.order_event(EventKind.ORDER_REDUCED, order, canceled_qty), order)
+        if unshown_qty:
+            self.events.append(reports.book_reduced(order, self.listing.stock_locate, unshown_qty))
+
+    def _wait_for_entry(self, order: LinkedOrder) -> None:
+        """Hold an exit, or queue it for its activation if its entry is filled."""
+        if order.link.first_order_id in self.state.sessions[order.owner].open_orders:
+            self.listing.keep_exit(order)
+        else:
+            self.listing.trigger(order)
+
+    def _activate(self, order: LinkedOrder) -> LinkedOrder | None:
+        """Let the exit of a filled entry arrive. Return a take-profit that may trade now."""
+        listing, is_stop = self.listing, order.is_waiting_stop
+        if not is_stop and listing.is_out_of_band(order.side, order.price):
+            order.price = order.limit = edge_of_band(order, listing)
+        is_paired = is_stop and others_of(self.state, order)
+        if not is_paired and (reason := start_holding(self.state, order)):
+            self._end(order, reason)
+            return None
+        order.link = order.link._replace(is_held=0)
+        order.order_reference_number = self.state.take_order_number()
+        self.report(reports.order_event(EventKind.ORDER_ACTIVATED, order), order)
+        if is_stop:
+            self._queue_or_wait(order)
+        return None if is_stop else order
+
+    def _take_over(self, stop: LinkedOrder) -> bool:
+        """Cancel the take-profit of a triggered stop-loss, which then holds the shares. Return
+        whether its account covers it; otherwise it is canceled, too."""
+        for other in others_of(self.state, stop):
+            self._room -= _MEETING_UNITS
+            self._cancel_one(other, _LINKED)
+        if reason := start_holding(self.state, stop):
+            self._end(stop, reason)
+        return not reason
+
+    # --- other venues -----------------------------------------------------------------------------
+
+    def _protect(self, turn: Turn) -> None:
+        """Keep a turn from passing a better price of another venue."""
+        if turn.covered:
+            limit = routing.protected_limit(self.state, self.listing, turn.order, turn.covered)
+            if limit != turn.covered:
+                turn.covered, turn.objection = limit, _TRADE_THROUGH
+
+    def _sweep_all_venues(self, turn: Turn) -> bool:
+        """Like `_sweep` for a routable order: it trades here while that is as good as the best
+        offer of another venue, sends that venue a child, and starts again."""
+        state, listing, order = self.state, self.listing, turn.order
+        while listing.trading_state == TRADING:
+            out_qty = state.routing.out_qty(order.order_id)
+            offers = []
+            if order.leaves_qty - out_qty >= listing.lot_size:
+                offers = routing.best_offers(state, listing, order, turn.covered)
+            offer = next((each for each in offers if routing.is_covered(state, order, each)), None)
+            if offer is None:
+                self._protect(turn)
+                return self._sweep(turn, turn.covered, out_qty)
+            limit = routing.protected_limit(state, listing, order, turn.covered)
+            limit = routing.tighter(order.side, limit, routing.limit_before(state, order, offer))
+            if not self._sweep(turn, limit, out_qty):
+                return False
+            free_qty = order.leaves_qty - out_qty
+            if listing.trading_state == TRADING and free_qty >= listing.lot_size:
+                self._room -= _ROUTE_UNITS
+                self.events += routing.send_child(state, listing, order, offer, free_qty)
+        return True
+
+    def continue_parent(self, order: Order) -> None:
+        """Go on with an order after one of its children has ended."""
+        state, listing = self.state, self.listing
+        parent = state.routing.parents[order.order_id]
+        is_trading, request = listing.trading_state == TRADING, parent.cancel_request
+        is_beyond = listing.has_luld and listing.is_out_of_band(order.side, order.price)
+        is_beyond = is_beyond and is_trading and order.price > 0
+        if parent.children and (parent.cancel_reason or is_beyond or not is_trading):
+            return
+        if not order.leaves_qty:
+            listing.take_out(order)
+            self.close(order)
+            if request:
+                too_late = RejectReason.TOO_LATE, order.ord_status, ""
+                self.events.append(routing.cancel_rejected(order, request, too_late))
+        elif parent.cancel_reason or is_beyond:
+            reason = parent.cancel_reason or CancelReason.PRICE_OUT_OF_BAND
+            self.cancel(order, reason, request or None)
+        elif not (is_trading or may_rest(order) or may_wait_for_an_auction(order)):
+            self.cancel(order, CancelReason.HALTED)
+        else:
+            listing.take_out(order)
+            order.order_reference_number = state.take_order_number()  # it arrives again
+            if is_trading:
+                self._trade_and_rest(order)
+            else:
+                del state.routing.parents[order.order_id]
+                listing.collected.add(order)
+
     # --- reports ----------------------------------------------------------------------------------
 
     def report(self, event: Event, order: Order) -> None:
@@ -669,6 +943,8 @@ class SpecialTrading:
         note_trade(self.state, self.listing, resting, incoming, quantity, price)
         if resting_left == 0:
             self.close(resting)
+        self.follow(resting)
+        self.follow(incoming)
         self.listing.day.record(price, price, quantity, quantity * price, 1)
         self.listing.record_last_price(price)
         if self.listing.protection is not None:
@@ -696,6 +972,8 @@ class SpecialTrading:
             self._report_deleted(resting.order_reference_number)
         if prevented.incoming_qty:
             self._report_lowered(incoming, prevented.incoming_qty, (*trade, _REMOVED, action))
+        self.follow(resting)
+        self.follow(incoming)
 
     def _report_lowered(self, order: Order, quantity: int, prevented: tuple[int, ...]) -> None:
         """Report a reduction of an order, or its cancel if nothing is left. `prevented` is the
@@ -717,6 +995,8 @@ class SpecialTrading:
     def close(self, order: Order) -> None:
         """Drop a closed order from everything but its session's history."""
         self.listing.forget(order)
+        if self.state.routing.parents:
+            self.state.routing.parents.pop(order.order_id, None)
         self.state.sessions[order.owner].close(order)
 
 

@@ -94,6 +94,8 @@ class StageKind(IntEnum):
     HALT_BY_BREAKER = 49
     REOPEN_ALL = 50
     SET_PROTECTION = 51
+    INTERRUPT_ALL = 58
+    INTERRUPT = 59
     # The market
     START_PHASES = 60
     EXPIRE = 61

@@ -14,7 +14,7 @@ from typing import Final
 from matching.types import BUY, SELL
 from oms.events import Event, EventKind, SystemEventCode
 from oms.state.exchange_state import ExchangeState
-from oms.trading import reports
+from oms.trading import reports, settled_cash
 from oms.trading.fee_changes import start_fee_day
 from oms.trading.safeguards import restrict_short_sales
 from oms.trading.stages import StageKind, Stages, Turn, next_of, stage, stage_of
@@ -68,6 +68,7 @@ def _begin_day(turn: Turn) -> Stages:
         state.trades.forget()
     state.days_before += 1
     state.system_hours_ended = False
+    settled_cash.begin_day(state)
     if state.rules.keeps_position_history:
         state.recent_actions.start_day(state.days_before, state.trades.last_numbers[0])
     if turn.is_whole:
@@ -114,13 +115,17 @@ def _start_accounts(turn: Turn, done: int) -> Stages:
         firm.start_day()
     for account in next_of(turn, ledger.roster, done - firms) if done >= firms else ():
         done += 1
+        turn.spend(settled_cash.start_day_of(state, account))
         ledger.start_day_of(account)
         if state.rules.keeps_position_history:
             state.recent_actions.start_day_of(account, state.trades.last_numbers[0], whole)
         held = sum(not position.is_empty for position in account.positions.values())
         has_limits = bool(account.meters or account.firm.meters)
         turn.spend(_ACCOUNT_UNITS * (1 + 2 * has_limits) + 2 * held)
-    return (stage(StageKind.START_ACCOUNTS, done),) if done < firms + len(ledger.roster) else ()
+    if done < firms + len(ledger.roster):
+        return (stage(StageKind.START_ACCOUNTS, done),)
+    settled_cash.finish_start(state)
+    return ()
 
 
 @stage_of(StageKind.COUNT_RESTRICTIONS)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from matching.stop_orders import WHOLE_TRAIL
 from matching.types import (
     MARKET,
     PEGGED,
@@ -37,7 +38,10 @@ MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT = 20
 
 HIGHEST_GROUP: Final = 2**16 - 1
 
-_KNOWN_INSTRUCTIONS: Final = sum(Instruction)
+_OF_ROUTING: Final = int(Instruction.ROUTABLE | Instruction.INTERMARKET_SWEEP)
+"""These have their checks in oms.trading.routing."""
+_KNOWN_INSTRUCTIONS: Final = sum(Instruction) - _OF_ROUTING - int(Instruction.TRAIL_PERCENT)
+"""Those of limit orders. `_refusal_of_stop` checks the one of trailing stop orders."""
 _WITH_MIN_QTY: Final = (MARKET, *WITH_LIMIT, PEGGED)
 _IMMEDIATE: Final = (int(TimeInForce.IOC), int(TimeInForce.FOK))
 _WAITING_OR_IOC: Final = (*WAITING, int(TimeInForce.IOC))
@@ -145,7 +149,12 @@ def _refusal_of_times(order: SpecialOrder, now_ns: int) -> Refusal | None:
 def _refusal_of_stop(order: SpecialOrder, listing: Listing) -> Refusal | None:
     """Require a stop price on the tick grid for a stop order. A trailing stop may omit it."""
     stop_price, trail_amount = order.terms.stop_price, order.terms.trail_amount
-    for what, value in (("", stop_price), ("trail_amount ", trail_amount)):
+    by_percent = order.trails_by_percent
+    if by_percent and not 0 < trail_amount < WHOLE_TRAIL:
+        return RejectReason.INVALID_STOP_PRICE, f"trail_percent {trail_amount}", ""
+    if by_percent and stop_price:
+        return RejectReason.INVALID_STOP_PRICE, f"beside_percent {stop_price}", ""
+    for what, value in (("", stop_price), ("trail_amount ", 0 if by_percent else trail_amount)):
         if not 0 <= value <= HIGHEST_PRICE or value % listing.tick_size:
             return RejectReason.INVALID_STOP_PRICE, f"{what}{value}", listing.tick_size
     is_stop = order.order_type in STOPS
@@ -159,7 +168,7 @@ def _refusal_of_stop(order: SpecialOrder, listing: Listing) -> Refusal | None:
 def _refusal_of_instructions(order: SpecialOrder) -> Refusal | None:
     """Require known instructions, on a limit order that can rest."""
     said = order.terms.instructions
-    if said & ~_KNOWN_INSTRUCTIONS or said < 0:
+    if said & ~(_KNOWN_INSTRUCTIONS | _OF_ROUTING | int(Instruction.TRAIL_PERCENT)) or said < 0:
         return RejectReason.INVALID_INSTRUCTION, f"instructions {said}", _KNOWN_INSTRUCTIONS
     for instruction, types in (
         (Instruction.HIDDEN, (*WITH_LIMIT, OrderType.PEGGED)),

@@ -5,6 +5,7 @@ Pure functions of an order and its listing.
 
 from __future__ import annotations
 
+from matching.stop_orders import trail_distance
 from matching.types import BUY, WAITING, WITHOUT_LIMIT, OrderType, PegType, TimeInForce, is_within
 from oms.events import CancelReason
 from oms.state.order_state import Order, SpecialOrder, limit_of
@@ -64,7 +65,10 @@ def start_trailing(order: SpecialOrder, listing: Listing) -> None:
     """Set the first stop price of a trailing order that specifies none: from the last trade, or
     from the reference price if there is none."""
     if order.trail_amount and not order.stop_price:
-        price, distance = listing.auction_reference, order.trail_amount
+        price, by_percent = listing.auction_reference, order.trails_by_percent
+        if by_percent:  # a new percentage counts from the best trade so far
+            price = order.best_price = order.best_price or price
+        distance = trail_distance(price, order.trail_amount, by_percent)
         order.stop_price = price + distance if order.side == BUY else price - distance
 
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import random
+from fractions import Fraction
 
 import pytest
 
@@ -17,6 +19,7 @@ class Stop:
         self.order_reference_number = number
         self.side = side
         self.trail_amount = trail_amount
+        self.trails_by_percent, self.best_price = False, 0
         self.level = None
         self.trail = None
         self._stop_price = stop_price
@@ -32,6 +35,12 @@ class Stop:
         self._stop_price = price
 
 
+def percent_away(order: Stop, price: int) -> int:
+    """The first price that is the order's whole percentage away."""
+    distance = math.ceil(price * Fraction(order.trail_amount, 1_000_000))
+    return price + distance if order.side == Side.BUY else price - distance
+
+
 def trade(waiting: list[Stop], price: int) -> list[Stop]:
     """What the trade triggers, taken out of the list; the others follow it."""
     buyers = [o for o in waiting if o.side == Side.BUY and price >= o.expected]
@@ -41,7 +50,10 @@ def trade(waiting: list[Stop], price: int) -> list[Stop]:
     for order in buyers + sellers:
         waiting.remove(order)
     for order in waiting:
-        if order.trail_amount and order.side == Side.BUY:
+        if order.trails_by_percent:
+            best = min if order.side == Side.BUY else max
+            order.expected = best(order.expected, percent_away(order, price))
+        elif order.trail_amount and order.side == Side.BUY:
             order.expected = min(order.expected, price + order.trail_amount)
         elif order.trail_amount:
             order.expected = max(order.expected, price - order.trail_amount)
@@ -61,6 +73,10 @@ def test_stop_orders_are_triggered_and_trail_as_if_each_was_looked_at(seed):
             away = chooser.randrange(1, 60) * (1 if side == Side.BUY else -1)
             trail_amount = chooser.choice((0, abs(away), chooser.randrange(1, 60)))
             order = Stop(number, side, price + away, trail_amount)
+            if chooser.random() < 0.3:
+                order.trails_by_percent, order.best_price = True, price
+                order.trail_amount = chooser.randrange(1, 12) * 5_000
+                order.stop_price = order.expected = percent_away(order, price)
             stops.add(order)
             waiting.append(order)
         elif choice < 0.6 and waiting:

@@ -15,6 +15,7 @@ from matching.types import BUY
 from oms.accounts.statement import UNEXPLAINED, Statement
 from oms.events import BookingReason, EventKind, Occasion
 from oms.events.table import decode
+from oms.links import Link, LinkRole
 
 MARKET_TRADE = 1_000 * UNIT
 """The least value of a trade between two firms whose price is a market price."""
@@ -68,6 +69,7 @@ class Broker:
         self._forced: set[int] = set()  # orders of the exchange, not of their accounts
         self._opened: Counter = Counter()  # today, by account and by firm
         self._opened_by_order: Counter = Counter()
+        self._left_to_exits: dict[int, int] = {}  # by the first order of a list
         self._statements = {name: Statement(name) for name in MEMBERS}
         self._listed = {name: Counter() for name in MEMBERS}
         self._stated: dict[str, Counter] = defaultdict(Counter)
@@ -127,6 +129,8 @@ class Broker:
     def on_OrderAccepted(self, event) -> None:
         self._best_means[event.order_id] = self._may_leave[event.account]
         self._orders_of[event.account].add(event.order_id)
+        if event.link:
+            self._left_to_exits[Link(*event.link).first_order_id] = event.quantity
 
     def on_LiquidationOrdered(self, event) -> None:
         self._forced.add(event.order_id)
@@ -153,10 +157,33 @@ class Broker:
         if is_of_two_firms and event.last_qty * price >= MARKET_TRADE:
             self._market_prices[symbol].add(price)
         self.seen[f"executions of type {event.order_type}"] += 1
+        if event.link and Link(*event.link).role != LinkRole.ENTRY:
+            self._check_exit(event)
         if opened:
             self._check_limits(event, opened)
         if not event.leaves_qty:
             self._orders_of[account].discard(event.order_id)
+
+    def on_OrderExecutedAway(self, event) -> None:
+        """The shares and their price come from outside. The fee passes through the fee account."""
+        account, symbol, price = event.account, event.symbol, event.last_price
+        held = self.held[account][symbol]
+        shares = event.last_qty if event.side == BUY else -event.last_qty
+        closing = min(event.last_qty, abs(held)) if held * shares < 0 else 0
+        self._from_outside.update({MONEY: -shares * price, symbol: shares})
+        self._move(account, Counter({MONEY: -shares * price - event.fee, symbol: shares}), "a fill")
+        self._fees += event.fee
+        if opened := (event.last_qty - closing) * price:
+            self._check_limits(event, opened)
+        if not event.leaves_qty:
+            self._orders_of[account].discard(event.order_id)
+
+    def _check_exit(self, event) -> None:
+        first = Link(*event.link).first_order_id
+        self.seen["executions of exits"] += 1
+        self._left_to_exits[first] -= event.last_qty
+        if self._left_to_exits[first] < 0:
+            raise Objection("both exits filled", f"the list of order {first} trades too much")
 
     def _check_limits(self, event, opened: int) -> None:
         account, member = event.account, MEMBERS[event.account]

@@ -12,6 +12,7 @@ import sys
 from collections import Counter, deque
 from hashlib import sha256
 from itertools import islice
+from random import Random
 from typing import NamedTuple
 from unittest.mock import patch
 
@@ -24,6 +25,7 @@ from native.events import PackedEvents
 from oms.commands import CommandKind
 from oms.events import EventKind
 from oms.events.table import decode
+from oms.handlers.fair_commands import next_release_ns
 from oms.state import work
 from oms.state_machine import ExchangeStateMachine
 
@@ -31,13 +33,30 @@ COMMANDS = 5_000
 """Of one seed: about twenty trading days."""
 TINY_BUDGET = 40
 """Of an entry, for the even seeds: corporate actions and revaluations then take many pieces."""
+DELAYS_EVERY = 250
+"""Commands after which the instruments get other rules of fair access, in every fourth seed."""
 START_NS = 1_800_000_000 * 10**9
-OF_INTEREST = (EventKind.ORDER_ACCEPTED, EventKind.INSTRUMENT_ADDED)
+OF_INTEREST = (EventKind.ORDER_ACCEPTED, EventKind.INSTRUMENT_ADDED, EventKind.ORDER_ROUTED)
 
 
 class Outcome(NamedTuple):
     digest: str  # of all events
     seen: Counter
+
+
+def with_delays(commands, machine: ExchangeStateMachine, random: Random):
+    """Add rules of fair access and the leader's releases. An order waits for up to ten commands,
+    so prices, cash and limits change meanwhile."""
+    for number, command in enumerate(commands, 1):
+        if number % DELAYS_EVERY == 0:
+            wait_ms = random.randint(1, 10) * 10
+            rules = (wait_ms, 0), (0, wait_ms), (0, 0)
+            rows = tuple((symbol, *random.choice(rules)) for symbol in machine.state.listings)
+            yield CommandKind.SET_ACCESS_RULES, rows
+        due_ns = next_release_ns(machine.state)
+        if due_ns is not None and due_ns <= machine.last_time_ns + 2 * 10**7:
+            yield CommandKind.RELEASE_ORDERS, random.randbytes(8), False
+        yield command
 
 
 def search(seed: int, is_compiled: bool, checks_invariants: bool = True) -> Outcome:
@@ -47,8 +66,11 @@ def search(seed: int, is_compiled: bool, checks_invariants: bool = True) -> Outc
     broker, digest = Broker(), sha256()
     players, latest = Players(seed, broker), deque(maxlen=8)
     now_ns, event_seq = START_NS, 1
+    commands = players.commands()
+    if seed % 4 == 3:
+        commands = with_delays(commands, machine, Random(seed))
     try:
-        for number, given in enumerate(islice(players.commands(), COMMANDS)):
+        for number, given in enumerate(islice(commands, COMMANDS)):
             command = given
             now_ns += 10**9 if command[0] == CommandKind.CLOCK_TICK else 10**7
             events = []

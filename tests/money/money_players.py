@@ -30,11 +30,15 @@ from matching.types import BUY, SELL, OrderType, Side, TimeInForce
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind as Kind
 from oms.events import Liquidity, TradingState
+from oms.events.routing import OF_THE_ROUTER
+from oms.links import OrderClass
 from oms.terms import Instruction, Terms
 
 Commands = Iterator[tuple]
 DAY, GTC, IOC = TimeInForce.DAY, TimeInForce.GTC, TimeInForce.IOC
 LIMIT, MARKET = OrderType.LIMIT, OrderType.MARKET
+VENUES = (("B", 90_000, 0), ("C", 0, 5_000))
+"""Their fees are above all that the exchange charges itself."""
 CHEAPEST, DEAREST = UNIT // 2, 3_000 * UNIT
 
 
@@ -51,16 +55,23 @@ class Players:
         self._rights: list[str] = []
         self._lots: dict[str, int] = {}
         self._orders: list[tuple[str, int, str]] = []
+        self._routes, self._protects = seed % 4 in (0, 3), seed % 8 in (3, 4)
+        self._children: list = []
+        self._links = seed % 5 == 1
 
     def saw(self, event) -> None:
         """Learn from an accepted order or a listed instrument."""
         if type(event).__name__ == "InstrumentAdded":
             self._lots[event.symbol] = event.lot_size
+        elif event.owner == OF_THE_ROUTER:
+            self._children.append(event)
         elif event.owner in CUSTOMERS:
             self._orders = [*self._orders[-30:], (event.owner, event.order_id, event.symbol)]
 
     def commands(self) -> Commands:
         yield from first_commands(self._random)
+        if self._routes:
+            yield Kind.SET_ROUTING, self._protects, 100, VENUES
         while True:
             yield from self._day()
             yield from self._night()
@@ -75,6 +86,10 @@ class Players:
             self._pump: 2, self._cross: 2, self._hand_over: 1, self._withdraw: 5, self._transfer: 1,
             self._bust: 2, self._deposit: 2, self._exercise: 1, self._set_fees: 0.3,
         }  # fmt: skip
+        if self._links:
+            tactics |= {self._linked: 8, self._for_an_amount: 2}
+        if self._routes:
+            tactics |= {self._route: 12, self._answer: 6}
         if random.random() < 0.6:
             yield from self._collect("", TradingState.OPENING_AUCTION)
         yield Kind.SET_TRADING_STATE, "", TradingState.TRADING, ""
@@ -86,6 +101,8 @@ class Players:
             yield from tactic()
         if random.random() < 0.6:
             yield from self._collect("", TradingState.CLOSING_AUCTION)
+        while self._children:
+            yield from self._answer()
         yield (Kind.END_DAY,)
 
     def _night(self) -> Commands:
@@ -175,7 +192,7 @@ class Players:
             (price, LIMIT, at_once, {}),
             (price, LIMIT, auction, {}),
             (price, LIMIT, lasts, {"display_qty": (shares // lot // 5 + 1) * lot}),
-            (price, LIMIT, lasts, {"instructions": random.choice(list(Instruction))}),
+            (price, LIMIT, lasts, {"instructions": random.choice(list(Instruction)[:3])}),
             (price, LIMIT, lasts, {"min_qty": max(shares // 2, 1)}),
             (price, LIMIT, lasts, apart),
             (0, MARKET, lasts, {}),
@@ -189,6 +206,42 @@ class Players:
             (price, OrderType.PEGGED, lasts, pegged),
         ))  # fmt: skip
         yield self._order(account, symbol, side, shares, price, kind, lasts, **terms)
+
+    def _linked(self) -> Commands:
+        """A list for all that the account has. Its held exits hold nothing, so the account may
+        then sell the shares or take out the cash before the market reaches an exit."""
+        random, symbol, number = self._random, self._symbol(), next(self._numbers)
+        account, order_class = random.choice(CUSTOMERS), random.choice(list(OrderClass))
+        held, price = self._broker.held[account][symbol], self._near(symbol, 1)
+        is_long = held > 0 if held else random.random() < 0.7
+        shares = self._shares(symbol, self._means(account) * random.choice((0.2, 0.9)), price)
+        gain = random.choice((0.01, 0.05, 0.3)) * (1 if is_long else -1)
+        stop = Terms(stop_price=self._near(symbol, 1 - gain))
+        opens, closes = (BUY, SELL) if is_long else (Side.SELL_SHORT, BUY)
+        entry, profit = (opens, LIMIT, price, ()), (closes, LIMIT, self._near(symbol, 1 + gain), ())
+        loss = closes, OrderType.STOP, 0, stop
+        if order_class == OrderClass.OCO:
+            orders, shares = (profit, loss), abs(held) or shares
+        elif order_class == OrderClass.OTO:
+            orders = entry, random.choice((profit, loss))
+        else:
+            orders = entry, profit, loss
+        legs = tuple(
+            (f"L{number}-{place}", "", symbol, side, kind, GTC, shares, limit, terms, b"")
+            for place, (side, kind, limit, terms) in enumerate(orders)
+        )
+        yield Kind.ENTER_LINKED_ORDERS, account, number, f"L{number}", order_class, legs, 0
+        if order_class != OrderClass.OCO:
+            for part in (shares // 2, shares):
+                yield self._order(MAKERS[0], symbol, closes, part, price, lasts=IOC)
+                yield from random.choice((self._withdraw(account), self._any_order(symbol), ()))
+        if random.random() < 0.5:
+            yield from self._walk(symbol, MAKERS, 2_000 * UNIT, random.random() < 0.5, 2, False)
+
+    def _for_an_amount(self) -> Commands:
+        account, number = self._random.choice(CUSTOMERS), next(self._numbers)
+        order = self._symbol(), BUY, MARKET, DAY, self._means(account), 0, (), b"", 0
+        yield (Kind.ENTER_NOTIONAL_ORDER, account, number, f"N{number}", *order)
 
     def _change(self) -> Commands:
         random = self._random
@@ -349,6 +402,39 @@ class Players:
                 yield self._order(seller, symbol, SELL, shares, price)
                 yield self._order(account, symbol, BUY, shares, price, lasts=IOC)
             yield Kind.EXERCISE_RIGHTS, account, symbol, self._broker.held[account][symbol] // 4 * 4
+
+    # ---- other venues ----
+
+    def _route(self) -> Commands:
+        """Venues quote near the market, and an account routes about all that it can pay."""
+        random = self._random
+        account, symbol = random.choice(CUSTOMERS), self._symbol()
+        side, toward = random.choice(((BUY, 1), (SELL, -1)))
+        price = self._near(symbol, 1 + toward * random.choice((0, 0.01, 0.05)))
+        shares = self._shares(symbol, self._means(account) * random.choice((0.5, 0.99, 1)), price)
+        for venue, *_ in VENUES:
+            offer = random.choice((price, self._near(symbol, 1 - toward * 0.05))), shares // 2 + 10
+            quote = (symbol, 0, 0, *offer) if side == BUY else (symbol, *offer, 0, 0)
+            yield Kind.REPORT_VENUE, OF_THE_ROUTER, venue, True, 1, (quote,)
+        price, kind = random.choice(((price, LIMIT), (price, LIMIT), (0, MARKET)))
+        yield self._order(
+            account, symbol, side, shares, price, kind, instructions=Instruction.ROUTABLE
+        )
+
+    def _answer(self) -> Commands:
+        """A venue fills a child twice over, too well, too badly, or as it should."""
+        random = self._random
+        if not self._children:
+            return
+        child = self._children.pop(random.randrange(len(self._children)))
+        head, part = (OF_THE_ROUTER, child.venue, child.child_id), (child.quantity + 1) // 2
+        for _ in range(random.randint(0, 4)):
+            price = random.choice((*[child.price] * 6, child.price * 3, child.price // 3))
+            yield Kind.FILL_CHILD, *head, random.choice("ABC"), part, price
+        yield Kind.END_CHILD, *head, random.choice((0, part)), 0
+        yield (Kind.CLOCK_TICK,)
+        for filled in (0, part, child.quantity):
+            yield Kind.RESOLVE_CHILD, child.child_id, filled, child.price
 
     # ---- operators ----
 

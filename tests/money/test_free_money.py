@@ -34,6 +34,9 @@ def test_a_broker_has_no_objection_with_and_without_the_compiled_core(seed, monk
     seen = search_both(seed)
     assert [what for what in MUST_HAPPEN if not seen[what]] == []
     assert seen["TaskProgressed"] or seed % 2
+    assert (seen["OrderActivated"] and seen["executions of exits"]) or seed % 5 != 1
+    assert seen["OrderReleased"] > 50 or seed % 4 != 3
+    assert (seen["OrderExecutedAway"] and seen["VenueReportRefused"]) or seed % 4 not in (0, 3)
 
 
 @pytest.mark.slow

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from account_script import ACCOUNT_DESCRIPTIONS
+from routing_script import ROUTING_DESCRIPTIONS
 
 from matching.types import PegType, SelfTradeAction
 from oms.events import (
@@ -17,7 +18,9 @@ from oms.events import (
     SystemEventCode,
     TradingState,
 )
-from oms.price import format_price
+from oms.events.table import EVENT_TYPES, decode
+from oms.links import Link, LinkRole, OrderClass
+from oms.price import format_amount, format_price
 from oms.terms import Instruction, Terms
 
 SECOND_NS = 1_000_000_000
@@ -25,18 +28,28 @@ SIDES = {"buy": 1, "sell": 2, "short": 5, "exempt": 6}
 SIDE_WORDS = {value: word.upper() for word, value in SIDES.items()}
 TIMES_IN_FORCE = {"day": 0, "gtc": 1, "ioc": 3, "fok": 4, "gtd": 6, "opg": 2, "cls": 7}
 TIF_WORDS = {value: word.upper() for word, value in TIMES_IN_FORCE.items()}
+_OF_ORDERS = {kind for kind, row in EVENT_TYPES.items() if "link" in row.tuple_class._fields}
 
 
 def describe(event: tuple) -> str:
     """One event in the words of a trader. Private events begin with the session, market data
     with `feed`."""
     kind = EventKind(event[0])
+    if link := getattr(decode(event), "link", ()) if kind in _OF_ORDERS else ():
+        return describe(event[:-1]) + linking(Link(*link))
     place = len(BEFORE_TERMS.get(kind, event))
     terms, fee = (*event[place:], (), ())[:2]
     text = DESCRIPTIONS[kind](*event[1:place]) + (wanting(terms) if terms else "")
     if fee:
         text += f", {'fee' if fee > 0 else 'rebate'} {format_price(abs(fee))}"
     return text
+
+
+def linking(link: Link) -> str:
+    """The place of an order in its list."""
+    role = LinkRole(link.role).name.lower().replace("_", "-") if link.role else "order"
+    held = ", held" if link.is_held else ""
+    return f" <{role} of {OrderClass(link.order_class).name} {link.list_id}{held}>"
 
 
 def percent(ppm: int) -> str:
@@ -267,6 +280,15 @@ def describe_counts(counts) -> str:
 
 DESCRIPTIONS = {
     **ACCOUNT_DESCRIPTIONS,
+    **ROUTING_DESCRIPTIONS,
+    EventKind.ORDER_EXECUTED_AWAY: lambda owner, name, *order: (
+        f"{owner} {name} executed {order[13]} at {format_price(order[14])} at {order[19]},"
+        f" fee {format_amount(order[18])}, {order_state(name, *order[:13])}"
+    ),
+    EventKind.CANCEL_PENDING: lambda owner, name, *order: (
+        f"{owner} {order[13] or name} is a pending cancel, {CancelReason(order[14]).name},"
+        f" {order_state(name, *order[:13])}"
+    ),
     EventKind.ORDER_ACCEPTED: lambda owner, name, *order: (
         f"{owner} {name} accepted, {order_state(name, *order[:13])}{ending(order[13:])}"
     ),
@@ -301,8 +323,22 @@ DESCRIPTIONS = {
     EventKind.ORDER_TRIGGERED: lambda owner, name, *order: (
         f"{owner} {name} triggered, {order_state(name, *order)}"
     ),
+    EventKind.ORDER_ACTIVATED: lambda owner, name, *order: (
+        f"{owner} {name} activated, {order_state(name, *order)}"
+    ),
     EventKind.ORDER_RESTATED: lambda owner, name, *order: (
         f"{owner} {name} shows the next {order[-1]}, {order_state(name, *order[:-1])}"
+    ),
+    EventKind.ORDER_DELAYED: lambda owner, name, *order: (
+        f"{owner} {name} waits {'in a batch ' if order[-1] else ''}until"
+        f" {order[-2] // 1_000_000} ms, {order_state(name, *order[:-2])}"
+    ),
+    EventKind.ORDER_RELEASED: lambda owner, name, *order: (
+        f"{owner} {name} of {order[-4] // 1_000_000} ms is released"
+        f"{'' if order[-1] else ' and finds nothing'}, {order_state(name, *order[:-4])}"
+    ),
+    EventKind.ACCESS_RULE_SET: lambda _, symbol, delay_ms, batch_ms: (
+        f"{symbol} has a delay of {delay_ms} ms and batches of {batch_ms} ms"
     ),
     EventKind.NUMBER_REJECTED: lambda owner, channel, number, reason, found, memo: (
         f"{owner} {number_of(channel, number)} rejected, {because(reason, found, '')}"
@@ -348,6 +384,7 @@ DESCRIPTIONS = {
     EventKind.USERS_REPORTED: lambda owner, request, remaining, users: (
         f"{owner} {request}: users {', '.join(user[0] for user in users)}, {remaining} to come"
     ),
+    EventKind.USER_REVOKED: lambda _, name, account: f"user {name} of {account} is revoked",
     EventKind.BUST_REFUSED: lambda _, match, refusal: (
         f"match {match} is not busted, {BustRefusal(refusal).name}"
     ),

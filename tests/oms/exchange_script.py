@@ -1,6 +1,8 @@
 """The commands of the stories in tests/oms (exchange_answers.py: their output).
 
     CLIENT1 buy|sell|short 100 AAPL at 100.00|market as A1 [ioc|fok|gtc] [for ACC1]
+    CLIENT1 bracket|oco|oto L1: buy 100 AAPL at 100.00 as A1; sell 100 AAPL stop 95.00 as A2[; ...]
+    CLIENT1 buy|sell 1000.00 worth of AAPL at 100.00|market as A1
     CLIENT1 replace A1 by A2: buy 50 AAPL at 100.10 [gtc]
     CLIENT1 cancel A1 by C1: buy AAPL
     CLIENT1 cancel all by M1[: AAPL] [buy|sell|short]
@@ -28,10 +30,12 @@
     resume AAPL|all [R4]
     outage of 20260302: TRADING not before 45[, CLOSED not before 90][, awaits gateways]
     parts of 2    next part    bust 1-3 WHY
+    delay AAPL 3 ms    batch AAPL 3 ms    at 4 ms[ drawing WORD][ with a new leader]
     tick 5    bust 1 WHY          protect AAPL band 500 move 1000 weight 1, MSFT weight 3 [RULES]
 
 An order may want more. Its price is also `market-to-limit`, `stop 99.00`, `stop 99.00 at 98.50`,
-`trail 0.50 [from 99.00]`, or `peg primary|market|midpoint [plus|minus 0.10] [limit 100.00]`; its
+`trail 0.50 [from 99.00]`, `trail 2%`, or
+`peg primary|market|midpoint [plus|minus 0.10] [limit 100.00]`; its
 time in force also `gtd 30`, until second 30, `opg` or `cls`: at the open, at the close. At the end
 of the line, in any order: `display 20`, `give-or-take 5`, `min 50`, `hidden`, `post-only`,
 `all-or-none`, and `self-trade group 1 cancel-newest` (or cancel-oldest, cancel-both, decrement). A
@@ -52,8 +56,10 @@ about a number that begins with `yesterday's ` was meant for the day before, and
 order or a replace that begins with `away: ` has waited for the exchange for too long.
 
 A script begins with the market of `MARKET` loaded and trading, unless its first line is `bare`. One
-that counts cash and positions says of which accounts first; account_script.py has these commands.
+that counts cash and positions says of which accounts first; account_script.py has these commands,
+and routing_script.py those about other venues.
 After `parts of 2` cancels of many orders take out two at a time; `next part` is the leader's.
+`at 4 ms` starts a log entry at that time with the leader's release; WORD is its random number.
 `bust 1-3` looks the trades up in all events, as `exchange bust` does.
 `restart` takes a snapshot, carries it as text, and goes on with what was restored from it.
 Each command is echoed after `>`; below it stand its events. The invariants hold after each.
@@ -67,6 +73,8 @@ from decimal import Decimal
 
 from account_script import ACCOUNT_COMMANDS, COUNTED, OF_STATEMENTS, AccountLines, start_of
 from exchange_answers import SECOND_NS, SIDES, TIMES_IN_FORCE, describe
+from index_script import INDEX_COMMANDS, IndexLines
+from routing_script import ROUTING_COMMANDS, RoutingLines
 
 from gateway.outage import expire_stale
 from gateway.records.trade_history import TradeHistory
@@ -113,6 +121,7 @@ from oms.commands import (
     SetTradingState,
 )
 from oms.events import RejectReason, TradingState
+from oms.links import OrderClass
 from oms.price import parse_price
 from oms.state import cancels
 from oms.state.protection_rules import ProtectionRules
@@ -142,11 +151,12 @@ MARKET = LoadReferenceData(
 
 NAMES = r"(?P<session>\S+)"
 PEG = r"peg (?:primary|market|midpoint)(?: (?:plus|minus) [0-9.]+)?(?: limit [0-9.]+)?"
-STOP = r"stop [0-9.]+(?: at [0-9.]+)?|trail [0-9.]+(?: from [0-9.]+)?"
+STOP = r"stop [0-9.]+(?: at [0-9.]+)?|trail [0-9.]+%?(?: from [0-9.]+)?"
 PRICED = rf"(?P<price>market-to-limit|market|at \S+|{STOP}|{PEG})"
 TIME = r"(?: (?P<tif>day|gtc|ioc|fok|gtd \d+|opg|cls))?"
 WANTS = (
     r"(?P<wants>(?: display \d+| give-or-take \d+| min \d+| hidden| post-only| all-or-none"
+    r"| routable| intermarket-sweep"
     r"| self-trade group \d+ [a-z-]+)*)"
 )
 TERMS = (
@@ -162,6 +172,11 @@ CHOICE = r"(?:: (?P<symbol>[A-Z]+))?(?: (?P<side>buy|sell|short))?"
 REFUSED = r"(?: refused (?P<why>[A-Z_]+) (?P<found>\S+))?(?: memo (?P<memo>\S+))?"
 COMMANDS = {
     "enter": re.compile(rf"{NAMES} {TERMS}"),
+    "linked": re.compile(rf"{NAMES} (?P<order_class>bracket|oco|oto) (?P<name>\w+): (?P<legs>.+)"),
+    "notional": re.compile(
+        rf"{NAMES} (?P<side>buy|sell) (?P<amount>[0-9.]+) worth of (?P<symbol>\S+) {PRICED}"
+        r" as (?P<name>\S+)"
+    ),
     "replace": re.compile(rf"{NAMES} replace (?P<orig>\S+) by (?P<new>\S+): {TERMS}"),
     "cancel": re.compile(
         rf"{NAMES} cancel (?P<orig>\S+) by (?P<new>\S+): (?P<side>\w+) (?P<symbol>\S+)"
@@ -221,6 +236,10 @@ COMMANDS = {
         r"outage of (?P<date>\d+): (?P<phases>\w+ not before \d+(?:, \w+ not before \d+)*)"
         r"(?P<awaits>, awaits gateways)?"
     ),
+    "access": re.compile(r"(?P<rule>delay|batch) (?P<symbol>[A-Z]+) (?P<time>\d+) ms"),
+    "release": re.compile(
+        r"at (?P<time>\d+) ms(?: drawing (?P<word>\w+))?(?P<is_new> with a new leader)?"
+    ),
     "next_part": re.compile("next part"),
     "resume": re.compile(r"resume (?P<symbol>\S+) ?(?P<why>.*)"),
     "wait": re.compile(r"wait (?P<seconds>\d+)"),
@@ -232,10 +251,12 @@ COMMANDS = {
         r"(?:, [A-Z]+(?: (?:band|move|weight) \d+)+)*)(?P<rules>(?: [a-z-]+(?: \d+)+)*)"
     ),
     **ACCOUNT_COMMANDS,
+    **INDEX_COMMANDS,
+    **ROUTING_COMMANDS,
 }
 
 
-class ScriptPlayer(AccountLines):
+class ScriptPlayer(AccountLines, IndexLines, RoutingLines):
     """Plays the lines of one script against one exchange."""
 
     def __init__(self) -> None:
@@ -296,6 +317,7 @@ class ScriptPlayer(AccountLines):
             command = (kind, session, channel + (days_before << CHANNEL_BITS), *others)
         if self._has_waited:
             command = expire_stale(command)
+        command = (int(command[0]), *command[1:])  # a restart carries waiting commands as text
         events = self.machine.apply(command, self._now_ns, len(self._told) + 1)
         self._told += events
         self.machine.check_invariants()
@@ -326,6 +348,21 @@ class ScriptPlayer(AccountLines):
         kind = CommandKind.ENTER_ORDER
         fields, end = self._terms(**terms)
         return (*EnterOrder(kind, session, number, account or "", name, *fields), *end)
+
+    def _linked(self, session, order_class, name, legs) -> tuple:
+        rows = []
+        for leg in legs.split("; "):
+            said = re.fullmatch(TERMS, leg).groupdict()
+            names = said.pop("name"), said.pop("account") or ""
+            fields, end = self._terms(**said)
+            rows.append((*names, *fields, *(end or [()]), b""))
+        head = CommandKind.ENTER_LINKED_ORDERS, session, self._next_msg_seq_num(session), name
+        return (*head, OrderClass[order_class.upper()], tuple(rows), 0)
+
+    def _notional(self, session, side, amount, symbol, price, name) -> tuple:
+        fields, end = self._terms(side, price_of(amount), symbol, price, None)
+        head = CommandKind.ENTER_NOTIONAL_ORDER, session, self._next_msg_seq_num(session), name
+        return (*head, *fields, *(end or [None]), b"", 0)
 
     def _replace(self, session, orig, new, name, account, **terms) -> tuple:
         assert name is None, "a replace says its name after `by`"
@@ -507,6 +544,15 @@ class ScriptPlayer(AccountLines):
         )
         return PostponePhases(CommandKind.POSTPONE_PHASES, int(date), postponed, bool(awaits))
 
+    def _access(self, rule, symbol, time) -> tuple:
+        times = (int(time), 0) if rule == "delay" else (0, int(time))
+        return CommandKind.SET_ACCESS_RULES, ((symbol, *times),)
+
+    def _release(self, time, word, is_new) -> tuple:
+        """Commands take a nanosecond each, so the entry is late enough for all of `time` ago."""
+        self._now_ns = int(time) * 1_000_000 + 100 * int(time)
+        return CommandKind.RELEASE_ORDERS, (word or "").encode(), bool(is_new)
+
     def _next_part(self) -> ContinueWork:
         return ContinueWork(CommandKind.CONTINUE_WORK)
 
@@ -565,6 +611,9 @@ def priced(text: str) -> tuple[int, int, dict]:
         if len(rest) == 1:
             return 3, 0, {"stop_price": stop_price}
         return 4, price_of(rest[2]), {"stop_price": stop_price}
+    if word == "trail" and rest[0].endswith("%"):
+        by_percent = {"instructions": Instruction.TRAIL_PERCENT}
+        return 3, 0, {"trail_amount": price_of(rest[0][:-1])} | by_percent
     if word == "trail":
         from_ = price_of(rest[2]) if len(rest) > 1 else 0
         return 3, 0, {"trail_amount": price_of(rest[0]), "stop_price": from_}

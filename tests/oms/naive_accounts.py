@@ -152,6 +152,8 @@ class NaiveAccounts:
         for order in self.live:
             if order["account"] not in accounts or order["status"] not in LIVE:
                 continue
+            if not self.holds(order):
+                continue
             if (order["side"] == 1) == buys and symbol in (None, order["symbol"]):
                 shares += self.leaves(order)
                 value += self.leaves(order) * order["held"]

@@ -216,6 +216,7 @@ class NaiveAuctions:
                     party["status"] = "NEW"
                     self.close_order(party, "FILLED")
             events += refs
+            self.after_trade((buyer, seller), events)
         if price:
             self.last_match += 1
         number = self.last_match if price else 0

@@ -74,7 +74,7 @@ class NaiveCancels:
             chosen = sorted(left[:room], key=lambda o: o["id"])
         self.out_now = len(chosen) + (self.out_now if self.out_at == self.now else 0)
         self.out_at = self.now
-        request["out"] += len(chosen)
+        request["out"] += self.count_of(chosen)
         events = self.take_out_all(chosen, request["reason"])
         if len(left) > room:
             self.requests.append(request)
@@ -83,6 +83,9 @@ class NaiveCancels:
             following, *others = request["behind"]
             self.requests.append(following | {"behind": others})
         return [*request["before"](request["out"]), *events, *request["after"](request["out"])]
+
+    def count_of(self, chosen):
+        return len(chosen)
 
     def may_have_a_turn(self, order):
         trades = self.instruments[order["symbol"]]["state"] == 2

@@ -28,7 +28,8 @@ class NaiveDay:
         self.note_limit_states()  # that of an instrument whose phase began just now, too
         events += self.watch()
         events += self.end_pauses()
-        self.take_marks(self.revalue or 1)
+        if not self.awaits_all_accounts():
+            self.take_marks(self.revalue or 1)
         for symbol, instrument in self.instruments.items():
             seconds = [time // self.interval for time in (instrument["told"], self.now)]
             if instrument["state"] in (4, 5, 6) and seconds[0] < seconds[1]:

@@ -7,6 +7,7 @@ sorts that list anew for each trade, checks are one chain of ifs, numbers are li
 
 from __future__ import annotations
 
+from collections import Counter
 from fractions import Fraction
 from math import ceil, floor
 
@@ -16,6 +17,7 @@ from naive_auctions import NaiveAuctions
 from naive_busts import NaiveBusts
 from naive_cancels import NaiveCancels
 from naive_day import NaiveDay
+from naive_fair_access import NaiveFairAccess
 from naive_holds import NaiveHolds
 from naive_margin import NaiveMargin
 from naive_numbers import LIVE, NaiveNumbers
@@ -40,6 +42,7 @@ class NaiveExchange(
     NaiveBusts,
     NaiveCancels,
     NaiveDay,
+    NaiveFairAccess,
     NaiveHolds,
     NaiveNumbers,
     NaiveProtection,
@@ -102,11 +105,22 @@ class NaiveExchange(
         self.now = self.time = self.random = 0
         self.last_number = 0
         self.last_match = 0
+        self.access: dict = {}
+        self.queued: list[dict] = []
+        self.queue_owners: dict = {}
+        self.early: Counter = Counter()
+        self.delayed_per_firm = 1_000
         self.without_ledger()
 
     def apply(self, command, now=0) -> list[tuple]:
         self.now = max(self.now, now)
+        if command[0] == 201:
+            return self.release_orders(*command[1:])
+        if (of_waiting := self.wait_if_needed(command)) is not None:
+            return of_waiting
         concluded, events = [], self.in_turn(command)
+        if command[0] == 24 and self.queued:
+            return self.conclude(events) + self.serve(100)
         if command[0] == 24:
             concluded, events = self.continue_tasks(events)
         return concluded + self.conclude(events)
@@ -160,6 +174,7 @@ class NaiveExchange(
             55: self.protect_quotes,
             59: self.query_positions,
             100: self.corporate_action,
+            200: self.set_access,
         }
         if command[0] in (5, 6, 7, 8, 9, 13, 14):
             command = self.of_today(*command)
@@ -450,7 +465,7 @@ class NaiveExchange(
                 events.append((32, "", instrument["locate"], old))
             self.out(order, 26, self.leaves(order), events)
         else:
-            self.place(order, events, old)
+            self.arrive(order, events, old)
         self.settle(order["symbol"], events)
         return events
 
@@ -631,7 +646,8 @@ class NaiveExchange(
         )
 
     def lost(self, gateway):
-        return [event for name in self.sessions for event in self.close(name, gateway)]
+        names = [name for name in self.sessions if name not in self.queue_owners]
+        return [event for name in names for event in self.close(name, gateway)]
 
     def load(self, instruments, accounts, sessions):
         if self.loaded:

@@ -73,7 +73,8 @@ class NaiveHolds:
     def hold_for_turn(self, order, limit):
         """(the limit that is covered, or 0; why it is not the order's own)."""
         covered, reason = self.hold_highest(order, limit)
-        if reason or not limit or order["kind"] == 1 or not self.loses_too_much(order, limit):
+        is_fresh = order["kind"] == 1 and not order.get("has_waited")
+        if reason or not limit or is_fresh or not self.loses_too_much(order, limit):
             return covered, reason
         low, high = limit, HIGHEST
         while high - low > 1:
@@ -89,7 +90,8 @@ class NaiveHolds:
         is_alone = order["kind"] == 3 and order["where"] == "turn"
         mark, rows = self.instruments[order["symbol"]]["mark"], []
         for each in self.live:
-            if each["side"] != 1 and all(each[w] == order[w] for w in ("account", "symbol")):
+            is_alike = all(each[w] == order[w] for w in ("account", "symbol"))
+            if each["side"] != 1 and is_alike and self.holds(each):
                 lowest = self.lowest_of(each) or (price if each is order or not is_alone else mark)
                 rows.append((self.leaves(each), each["held"], lowest))
         return self.margin_refusal(order, order, rows=rows) is not None

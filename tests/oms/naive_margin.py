@@ -58,6 +58,7 @@ class NaiveMargin:
             for order in self.live
             if (order["account"], order["symbol"], order["side"] == 1) == (account, symbol, buys)
             and order is not without
+            and self.holds(order)
         ]
 
     def lowest_of(self, order):
@@ -253,6 +254,7 @@ class NaiveMargin:
             events = [(105, owner, account, *self.call_facts(account)) for owner in owners]
         adding = []
         mine = sorted((o for o in self.live if o["account"] == account), key=lambda o: o["id"])
+        mine = list(filter(self.holds, mine))
         for place, order in enumerate(mine):
             symbol, buys = order["symbol"], order["side"] == 1
             alike = [

@@ -43,16 +43,18 @@ class NaiveStops:
         self.time += 1
         order["time"] = self.time
 
-    def begin_turn(self, order, events):
+    def may_begin(self, order, events):
         """From now on it is a market or limit order, as new as its number."""
+        self.bring_into_band(order)
         self.last_number += 1
         order.update(triggered=True, ref=self.last_number)
         events.append((40, *self.fields(order), *self.lasting(order)))
+        return True
 
     def bring_into_band(self, order):
         """A limit beyond the band becomes the last price on the grid within it."""
         instrument = self.instruments[order["symbol"]]
-        if order["kind"] != 4 or not self.is_outside(instrument, order["side"], order["price"]):
+        if order["kind"] == 3 or not self.is_outside(instrument, order["side"], order["price"]):
             return
         low, high = self.band(instrument)
         tick = instrument["tick"]
@@ -65,7 +67,7 @@ class NaiveStops:
         """In an auction nobody who is triggered waits."""
         if self.instruments[symbol]["state"] not in COLLECTING:
             return
-        mine = [o for o in self.live if o["symbol"] == symbol and o["where"] == "triggered"]
-        for order in sorted(mine, key=lambda o: o["time"]):
-            self.begin_turn(order, events)
-            self.collect(order)
+        while mine := [o for o in self.live if (o["symbol"], o["where"]) == (symbol, "triggered")]:
+            order = min(mine, key=lambda o: o["time"])
+            if self.may_begin(order, events):
+                self.collect(order)

@@ -19,7 +19,7 @@ class NaiveTasks:
             count = len(self.actions)
             events, task = self.carry_out(command), self.rest_of_action(count)
         else:
-            events, task = [], {"needs": needs, "command": command}
+            events, task = [], {"needs": needs, "command": command, "sweeps": self.sweeps(*command)}
         if task:
             self.last_task += 1
             self.tasks.append(task | {"number": self.last_task})
@@ -40,6 +40,15 @@ class NaiveTasks:
                 self.tasks.remove(task)
                 events.append((150, "", task["number"], ENDED))
         return concluded, events
+
+    def awaits_all_accounts(self):
+        """No marks are taken while a command waits that may visit every account."""
+        return any(task.get("sweeps") and task["command"] for task in self.tasks)
+
+    def sweeps(self, kind, *fields):
+        """Corporate actions, busts, the terms of securities, locates, and a new listing."""
+        lists_again = kind == 50 and fields[0] == 0 and self.has_ended(fields[2])
+        return kind in (37, 41, 42, 51, 52, 54, 100) or lists_again
 
     def rest_of_action(self, count_before):
         for action in self.actions[count_before:]:
@@ -66,6 +75,8 @@ class NaiveTasks:
             return {EVERY}
         if kind in (31, 34):
             return {fields[0]}
+        if kind == 200:
+            return {row[0] for row in fields[0]}
         if kind in (41, 45):
             return {LEDGER, EVERY}
         if kind in (46, 48, 51, 52) or (kind == 47 and fields[1] <= 0):

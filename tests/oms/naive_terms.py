@@ -33,6 +33,7 @@ class NaiveTerms:
         too_late = tif == 6 and not self.now < expire < 2**63
         yield too_late or (tif != 6 and expire != 0), (41, expire, self.now)
         stop, trail = t["stop"], t["trail"]
+        yield bool(bits & 256) and not 0 < trail < 1_000_000, (40, f"trail_percent {trail}", "")
         yield stop < 0 or stop > HIGHEST or stop % tick != 0, (40, f"{stop}", tick)
         bad_trail = trail < 0 or trail > HIGHEST or trail % tick != 0
         yield bad_trail, (40, f"trail_amount {trail}", tick)
@@ -99,7 +100,7 @@ class NaiveTerms:
         """An account has too many that are pegged, or that wait for many shares at once."""
         there = [o for o in self.live if o["symbol"] == order["symbol"]]
         there = [o for o in there if o["account"] == order["account"]]
-        pegged = [o for o in there if o["kind"] == 80]
+        pegged = [o for o in there if o["kind"] == 80 and o["where"] != "delayed"]
         if order["kind"] == 80 and original not in pegged and len(pegged) >= self.pegs:
             return (45, len(pegged), self.pegs)
         if not self.is_conditional(order) or order["tif"] in (3, 4) or order["kind"] == 1:

@@ -75,15 +75,17 @@ class NaiveTrading:
 
     # Turns
 
-    def accept(self, order, memo, dies=0):
-        """OrderAccepted and what follows."""
-        instrument = self.instruments[order["symbol"]]
+    def take_first_prices(self, order):
         order["held"] = self.price_to_hold(order)
         if order["kind"] == 75:
-            low, high = self.band(instrument)
+            low, high = self.band(self.instruments[order["symbol"]])
             best = self.displayed(order["symbol"])[1 if order["side"] == 1 else 0]
             order["price"] = best if best is not None and low <= best <= high else 0
         self.begin_to_trail(order)
+
+    def accept(self, order, memo, dies=0):
+        """OrderAccepted and what follows."""
+        self.take_first_prices(order)
         self.orders.append(order)
         self.live.append(order)
         events = [(1, *self.fields(order), *self.end(order, memo))]
@@ -91,7 +93,7 @@ class NaiveTrading:
             order["dies"] = True
             self.out(order, dies, self.leaves(order), events)
         else:
-            self.place(order, events)
+            self.arrive(order, events)
         self.settle(order["symbol"], events)
         return events
 
@@ -363,11 +365,18 @@ class NaiveTrading:
             other["shown"] -= quantity
             if other["shown"] == 0 and self.leaves(other) > 0:
                 other["where"] = "emptied"
-        self.note_for_marks(order, other, quantity, price)
+        self.after_trade((other, order), events)
+        self.note_for_marks(other, order, quantity, price)
         self.instruments[order["symbol"]]["last"] = price
         self.mark(self.instruments[order["symbol"]], quantity, price)
         self.instruments[order["symbol"]]["moves"].append((self.now, price))
         self.tell_stops(order["symbol"], price)
+
+    def after_trade(self, parties, events):
+        """Only orders of lists have anything to do here (naive_links.py)."""
+
+    def holds(self, order) -> bool:
+        return True
 
     def prevent(self, order, other, events):
         """Instead of a trade between two of one group; its quantity is what would have traded."""
@@ -428,9 +437,8 @@ class NaiveTrading:
             triggered = [o for o in mine if o["where"] == "triggered"]
             if triggered:
                 order = min(triggered, key=lambda o: o["time"])
-                self.bring_into_band(order)
-                self.begin_turn(order, events)
-                self.turn(order, events)
+                if self.may_begin(order, events):
+                    self.turn(order, events)
                 continue
             if rounds < 8 and self.let_pegs_follow(symbol, events):
                 rounds += 1
@@ -452,15 +460,15 @@ class NaiveTrading:
                 if self.possible(reduced, limit) >= self.least(reduced):
                     ready = [reduced]
             reduced = None
-            if ready:
-                self.turn(ready[0], events)
-                continue
-            return
+            if not ready:
+                return
+            (self.delay if self.has_access_rule(symbol) else self.turn)(ready[0], events)
+        self.end_delayed(symbol, events)
 
     def let_pegs_follow(self, symbol, events):
         """Whether any had to."""
         best = self.displayed(symbol)
-        pegs = [o for o in self.live if o["symbol"] == symbol and o["kind"] == 80]
+        pegs = self.following(symbol)
         pegs.sort(key=lambda o: o["ref"])
         moving = [o for o in pegs if self.peg_price(o, best) != o["price"]]
         for order in moving:

@@ -71,7 +71,9 @@ def with_history(exchange):
     exchange.act("ann", *terms(volume=1_000_000))
     exchange.agree(Kind.LOCATE_SHARES, "LONG", "AAPL", 500)
     exchange.agree(Kind.ADD_USER, "tom", "LONG", int(UserRole.TRADER), ("hash", "K1", bytes(32)))
+    exchange.state.users.put(exchange.state.users.get("tom")._replace(secret="sealed"))
     exchange.agree(Kind.ADD_USER, "olga", "", int(UserRole.OPERATOR), NO_KEY)
+    exchange.agree(Kind.ADD_USER, "cleo", "", int(UserRole.COMPLIANCE), NO_KEY)
     assert exchange.waiting() == []
     return exchange
 
@@ -86,9 +88,13 @@ WAITS = {
     "trader": (Kind.ADD_USER, "eve", "SHORT", int(UserRole.TRADER), NO_KEY),
     "operator of the page": (Kind.ADD_USER, "twin", "", int(UserRole.OPERATOR), NO_KEY),
     "password": (Kind.SET_PASSWORD, "tom", ("hash",)),
+    "subject": (Kind.LINK_USER, "tom", "https://id.example.com", "7"),
+    "rate class": (Kind.SET_RATE_CLASS, "tom", "fast"),
+    "reset of a second factor": (Kind.RESET_FACTOR, "tom"),
     "team": (Kind.ADD_TEAMS, 1, (), 1, (("Team", "T", "T", "t"),), ("",), ("K3",), (bytes(32),)),
     "key": (Kind.ADD_USER_KEY, "tom", ("K2", bytes(32))),
     "revocation of an operator of the page": (Kind.REVOKE_USER, "olga"),
+    "revocation of a compliance officer": (Kind.REVOKE_USER, "cleo"),
     "grant": (GRANT, "ann", "operator", ("*",)),
     "third operator": (GRANT, "cyd", "operator", ()),
     "revocation of a role": (GRANT, "bob", "nobody", ()),
@@ -503,3 +509,18 @@ def test_proposals_of_rules_4_are_approved_without_undoing_each_other():
     assert [exchange.approve("bob", number).outcome for number in (1, 2, 3)] == ["carried out"] * 3
     security = exchange.state.ledger.securities["AAPL"]
     assert (security.rate_bps, security.is_hard_to_borrow) == (10_000, True)
+
+
+@pytest.mark.parametrize(
+    "name", ["password", "key", "subject", "rate class", "reset of a second factor"]
+)
+def test_a_proposal_for_a_user_does_not_reach_the_next_user_of_that_name(with_history, name):
+    exchange = with_history
+    of_tom = exchange.act("ann", *WAITS[name]).change
+    of_olga = exchange.act("ann", Kind.SET_PASSWORD, "olga", ("hash",)).change
+    [note] = exchange.act("bob", Kind.REVOKE_USER, "tom").notes
+    assert note.startswith(f"change {of_tom} of ann no longer waits")
+    assert exchange.waiting() == [of_olga]
+    assert "there is no user tom" in exchange.act("ann", *WAITS[name]).problem
+    exchange.agree(Kind.ADD_USER, "tom", "SHORT", int(UserRole.TRADER), NO_KEY)
+    assert f"no change {of_tom} waits" in exchange.approve("bob", of_tom).problem

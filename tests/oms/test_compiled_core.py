@@ -28,7 +28,7 @@ from oms.state.names import Names
 from oms.state.order_set import OrderSet
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
-from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION
+from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 
@@ -65,7 +65,7 @@ def test_the_recorded_run(version):
         twins.apply(in_a_log(command), now_s * 1_000_000_000)
     twins.check_invariants()
     is_all_python = twins.compiled.python_commands == now_s + 1
-    assert is_all_python == (version != RULES_VERSION), "the core knows only the current rules"
+    assert is_all_python == (version < SHARED_RULES_VERSION), "the core knows the shared rules"
 
 
 @pytest.mark.parametrize("seed", range(32))

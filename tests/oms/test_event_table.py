@@ -20,7 +20,7 @@ USERS = (int(EventKind.USERS_REPORTED), "web=users", "", 0, (("ann", "ACC1", 2, 
 
 def test_an_event_is_decoded_with_the_defaults_of_its_optional_fields():
     assert decode(ACCEPTED) == OrderAccepted(*ACCEPTED, b"", ())
-    for unknown in ((999, ""), (*ACCEPTED, b"", (), "a newer field")):
+    for unknown in ((999, ""), (*ACCEPTED, b"", (), (), "a newer field")):
         with pytest.raises(ValueError, match="update it"):
             decode(unknown)
 

@@ -30,6 +30,7 @@ from oms.events import (
     SystemEventCode,
 )
 from oms.handlers import market_commands, query_commands
+from oms.settlement_dates import is_date
 from oms.state import cancels, price_protection, sessions, trades
 from oms.state_machine import ExchangeStateMachine
 from oms.trading import terms_checks
@@ -129,9 +130,9 @@ def account_steps(monkeypatch):
     return step_ns
 
 
-def small_oracle(step_ns: int = 1) -> NaiveExchange:
+def small_oracle(step_ns: int = 1, kind: type = NaiveExchange) -> NaiveExchange:
     """The oracle with the same bounds."""
-    return NaiveExchange(
+    return kind(
         CLOSED_KEPT,
         PAGE,
         ROWS,
@@ -407,10 +408,12 @@ def test_runs_meet_every_event_and_every_reason():
     expected = {kind.name for kind in EventKind}
     expected -= {"OPERATOR_ACTED"}  # a node's own
     never_here = {"BALANCES_REPORTED", "SESSIONS_DEFINED", "PAYOUTS_BLOCKED"}  # test_statements.py
-    expected -= never_here
+    expected -= never_here | {"SURVEILLANCE_NOTED"}  # test_surveillance_*.py
+    expected -= {kind.name for kind in EventKind if 190 <= kind <= 206}  # test_settlement_*.py
     expected -= {"SESSION_REMOVED", "ACCOUNT_MOVED", "FIRM_REQUEST_ANSWERED"}  # test_firm_*.py
     # test_approvals.py, test_users.py and test_watchlists.py have these.
-    expected -= {"CHANGE_ENDED", "ROLE_GRANTED", "OPENING_HELD"}
+    expected -= {"NODES_CHANGE_STARTED"}
+    expected -= {"CHANGE_ENDED", "ROLE_GRANTED", "OPENING_HELD", "USER_REVOKED"}
     expected -= {"CHANGE_PROPOSED", "APPROVALS_SET", "USERS_REPORTED", "WATCHLISTS_REPORTED"}
     expected |= {f"canceled {reason.name}" for reason in CancelReason}
     expected |= {f"rejected {reason.name}" for reason in RejectReason}
@@ -427,12 +430,27 @@ def test_runs_meet_every_event_and_every_reason():
     never |= {"MARGIN_RULES_SET", "MARGIN_RATES_SET", "LIQUIDATION_ORDERED"}
     never |= {"SESSION_WAITS", "SESSION_CONTINUES"}  # test_waiting.py has them
     never |= {"FAULT_ORDERED", "ORDER_PROVOKED"}  # test_provoked_orders.py has them
+    # test_fair_access.py has these.
+    never |= {"ACCESS_RULE_SET", "ORDER_DELAYED", "ORDER_RELEASED"}
+    never |= {"canceled TRADING_STOPPED", "canceled TOO_MANY_WAITING"}
     never |= {"MARK_RULES_SET"}  # test_marks.py has it
+    never |= {"INDEX_SET"}  # test_indices.py has it
+    never |= {"IDENTIFIERS_SET"}  # test_identifiers.py has it
     never |= {"SHORT_DISKS_SET", "rejected DISK_NEARLY_FULL"}  # short_disks.txt has them
     never |= {"EXCHANGE_RESTORED", "SESSION_RESTORED"}  # test_renumbering.py has them
     never |= {"TASK_PROGRESSED"}  # test_operator_tasks.py has it
     # test_fees.py has these.
     never |= {"FEE_RATES_SET", "FEE_TIERS_SET", "FEES_REPORTED", "canceled FEES_RAISED"}
+    # test_kyc_states.py has these.
+    never |= {"KYC_STATE_SET", "KYC_RULES_SET", "KYC_REPORT_ANSWERED"}
+    never.add("rejected ACCOUNT_NOT_ACTIVE")
+    never.add("rejected NOTIONAL_TOO_SMALL")  # notional_orders.txt
+    # test_linked_runs.py has these.
+    never |= {"ORDER_ACTIVATED", "canceled LINKED", "rejected INVALID_LINK"}
+    # test_routed_runs.py has these.
+    never |= {"ROUTING_SET", "ORDER_ROUTED", "CHILD_RECALLED", "CHILD_ENDED", "CANCEL_PENDING"}
+    never |= {"VENUE_REPORT_REFUSED", "ORDER_EXECUTED_AWAY", "canceled TRADE_THROUGH"}
+    never.add("rejected ORDER_IS_ROUTED")
     never.add("RIGHTS_EXERCISED")  # test_rights.py
     never.add("rejected TOO_MANY_MASS_CANCELS")  # test_bounded_cancels.py
     # orders_by_id.txt and closing_positions.txt have these.
@@ -538,3 +556,15 @@ def test_commands_leave_nothing_for_the_garbage_collector():
         assert gc.collect() > 0, "orders that rest are linked in both directions"
     finally:
         gc.enable()
+
+
+def test_a_day_whose_schedule_has_an_impossible_date_ends_all_the_same():
+    """These commands schedule days beyond the 31st of January."""
+    script = timed_commands(account_commands(3, 0.002), 4000, has_history=True)
+    scheduled = [each[1] for _, each in script if each[0] == CommandKind.SCHEDULE_TRADING_DAY]
+    assert max(scheduled) > 2026_01_31
+    machine = ExchangeStateMachine()
+    events = [event for now_ns, command in script for event in machine.apply(command, now_ns)]
+    ended = [event_module.StatementEnded(*e) for e in events if e[0] == EventKind.STATEMENT_ENDED]
+    assert ended
+    assert all(is_date(each.date) for each in ended)

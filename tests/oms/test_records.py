@@ -12,7 +12,7 @@ from exchange_script import ScriptPlayer
 
 from cluster.gaps import Gaps
 from cluster.reader import Extent, Position, ReadBatch
-from exchange.commands.records import _time_ns
+from exchange.commands.records import time_option
 from exchange.service import ExchangeService
 from gateway.records import log_search
 from gateway.records.log_search import LogSearch
@@ -265,7 +265,7 @@ async def test_a_number_or_the_latest_trades_cost_a_small_part_of_a_long_log():
 
 def test_times_are_those_of_the_exchange_and_a_day_counts_whole():
     def utc(option: str, text: str) -> str:
-        time_ns = _time_ns(option, text, ZoneInfo("America/New_York"))
+        time_ns = time_option(option, text, ZoneInfo("America/New_York"))
         return datetime.fromtimestamp(time_ns / 1e9, UTC).isoformat()[:19]
 
     assert utc("--from", "2030-01-31") == "2030-01-31T05:00:00"

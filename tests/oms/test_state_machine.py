@@ -17,7 +17,19 @@ from oms.state.protection_rules import NO_PROTECTION
 from oms.state.snapshot import SNAPSHOT_VERSION
 from oms.state_machine import HANDLERS, ExchangeStateMachine
 
+EXITS = (
+    ("L2", "", "AAPL", 2, 2, 0, 10, 110_0000, (), b""),
+    ("L3", "", "AAPL", 2, 3, 0, 10, 0, (95_0000,), b""),
+)
 SAMPLES = {
+    180: (180, "S1", 7, "L", 1, (("L1", "", "AAPL", 1, 2, 0, 10, 100_0000, (), b""), *EXITS), 0),
+    181: (181, "S1", 7, "N1", "AAPL", 1, 1, 0, 1000_0000, 0, (), b"", 0),
+    106: (106, 0, ((4, "node-4", 7004, 7104, 7204, ""),), (1,), True),
+    210: (210, True, 5_000, (("B", 3_000, 0),)),
+    211: (211, 1, 0, 0),
+    212: (212, "router=venues", "B", True, 100, (("AAPL", 99_0000, 10, 101_0000, 10),)),
+    213: (213, "router=venues", "B", 1, "E1", 10, 100_0000),
+    214: (214, "router=venues", "B", 1, 0, 0),
     1: (1, "S1", 1, "", "A1", "AAPL", 1, 2, 0, 10, 100_0000),
     2: (2, "S1", 1, "A2", "A1", "AAPL", 1, 2, 0, 10, 100_0000),
     3: (3, "S1", 1, "A2", "A1", "AAPL", 1),
@@ -26,12 +38,35 @@ SAMPLES = {
     6: (6, "S1", 0, 1, 2, 0, 10, 100_0000, 2, 0, "", b""),
     7: (7, "S1", 0, 1, 0),
     70: (70, (2,)),
+    248: (248, 10**10),
+    71: (71, 1, 1, bytes(32)),
     8: (8, "S1", 0, 1, 1, 5),
     9: (9, "S1", 0, 2, "", 0, 0, -1, 0, "", b""),
     10: (10, "S1", "GW1", False, False),
     11: (11, "S1", "GW1"),
     90: (90, (), (("standard", 2, False, 3_000, 0),), (), True),
     91: (91, "S1", 1, "R1"),
+    175: (175, 20270105, (("instrument", "AAPL", "isin", "US0378331005"),)),
+    230: (230, "TECH", "Tech", 2, True, 1000_0000, (("AAPL", 5_000, 8_550),)),
+    231: (231, "TECH", "Tech", 100_0000, (("AAPL", 5_000, 8_550),), (), False),
+    232: (232, "TECH"),
+    170: (170, (("ACC1", 5),)),
+    171: (171, True, True),
+    172: (172, "web=users", "R1", "msg_1", "ACC1", 0, 1),
+    173: (173, "ACC1"),
+    200: (200, (("AAPL", 3, 0),)),
+    201: (201, b"random", False),
+    140: (140, 20270105),
+    141: (141, (("AAPL", 0, 2),), (20270118,), (20270119,), (6, 7), (("", 50),), True, True, True),
+    142: (142, "ACC1", 5_0000, True, True),
+    143: (143, "AAPL", 20270105, 20270112),
+    144: (144, "ACC1", "ACC2", "AAPL", 10, "L1"),
+    145: (145, "ACC1", "AAPL", 10, 100_0000, "B1"),
+    146: (146, (("ACC1", -5), ("ACC2", 5)), "P1"),
+    149: (149, "related", "FAMILY", "ACC1 ACC2"),
+    147: (147, "bank", ("text",), "ACC1", "AAPL", 5, "N1"),
+    148: (148, "clearing=ledger", 7, "", "", (("ACC1", "AAPL", 1000_0000, 10, 20270105),)),
+    150: (150, "S1", 1, "J1", "", ((1, "A1"),), (("ACC1", 10),), "AAPL", 1, 10, 100_0000, 1, 0),
     37: (37, "AAPL", 2, 1),
     38: (38, (("ACC1", 500, 10**10),)),
     36: (
@@ -91,6 +126,11 @@ SAMPLES = {
     75: (75, "S1", "R1", 1, 0, "", "mine", ("AAPL",)),
     130: (130, "ann", ("hash",)),
     131: (131, 1_0000, (), 1, (("Team", "T1", "T1", "t1"),), ("hash",), ("K3",), (bytes(32),)),
+    133: (133, "web=users", "ann", 1, "R1", 7, "sealed", (bytes(32),)),
+    134: (134, "web=users", "ann", 1, "R1", 8, b""),
+    135: (135, "ann"),
+    136: (136, "ann", "https://id.example.com", "248289761001"),
+    137: (137, "ann", "fast"),
     132: (132, 1, True, 1_0000, (("AAPL", 10),)),
     80: (80, 5_000_0000),
     85: (85, 5_000, None, None, None, None, 1, None, None),
@@ -131,7 +171,8 @@ def kinds(events) -> list[EventKind]:
 
 
 def test_every_kind_of_command_has_a_handler():
-    assert {*HANDLERS, CommandKind.CONTINUE_WORK} == set(CommandKind) == set(SAMPLES)
+    of_the_dispatcher = CommandKind.CONTINUE_WORK, CommandKind.RELEASE_ORDERS
+    assert {*HANDLERS, *of_the_dispatcher} == set(CommandKind) == set(SAMPLES)
 
 
 @pytest.mark.parametrize("kind", list(CommandKind), ids=lambda kind: kind.name)
@@ -142,6 +183,7 @@ def test_a_handler_takes_exactly_the_fields_of_its_command(kind):
     # Commands to enter and to replace orders may have terms at their end; those to replace and to
     # cancel one may say its number.
     may_end_with = {1: 2, 2: 2, 3: 1, 5: 1, 6: 1, 22: 2, 23: 2, 36: 1, 42: 1, 60: 1, 122: 2}
+    may_end_with |= {10: 1, 27: 1}  # the source of orders
     extra = (0,) * (1 + may_end_with.get(kind, 0))
     # The last field of a schedule is younger than the others.
     missing = 2 if kind == CommandKind.SCHEDULE_TRADING_DAY else 1
@@ -183,7 +225,13 @@ def test_the_time_is_part_of_the_state():
     sorted(
         set(SAMPLES)
         - {86, 90, 20, 30, 33, 36, 38, 42, 48, 56, 60, 61, 75, 110, 113}
+        - {180, 181}  # the next test spoils their tuples
+        - {210, 212}  # test_routed_runs.py spoils their tables
         - {70}  # only a leader makes it
+        - {200}  # test_fair_access.py spoils its table
+        - {230, 231}  # the next test spoils their tables
+        - {175}  # test_identifiers.py spoils its table
+        - {141, 146, 147, 148, 150, 170}  # they have tables, which the next test spoils
         - {45, 46, 51, 105}  # test_wrong_operator_commands.py has these
     ),
 )
@@ -211,10 +259,18 @@ def spoiled(value):
             for other in spoiled(part):
                 yield (*value[:place], other, *value[place + 1 :])
     else:
-        yield from {str: HOSTILE_STRINGS, bool: (False, True)}.get(type(value), HOSTILE_INTEGERS)
+        hostile = {str: HOSTILE_STRINGS, bytes: HOSTILE_BYTES, bool: (False, True)}
+        yield from hostile.get(type(value), HOSTILE_INTEGERS)
 
 
-@pytest.mark.parametrize("kind", [38, *range(45, 59), 80, 86, 95, 96, 97, 112, 113, 114, 75])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        *(38, *range(45, 59), 80, 86, 95, 96, 97, 112, 113, 114, 75, *range(140, 149), 150, 170),
+        *(180, 181),
+        *(230, 231),
+    ],
+)
 def test_no_value_in_a_command_about_accounts_stops_an_exchange_that_counts(kind):
     for is_open in (False, True):
         for fields in spoiled(SAMPLES[kind][1:]):
@@ -222,6 +278,8 @@ def test_no_value_in_a_command_about_accounts_stops_an_exchange_that_counts(kind
             machine.apply(LOAD, 1)
             if kind != 45:
                 machine.apply(SAMPLES[45], 1)
+            if kind == 231:
+                machine.apply(SAMPLES[230], 1)
             if is_open:
                 machine.apply(OPEN_MARKET, 2)
                 machine.apply(enter("A1"), 3)
@@ -535,7 +593,7 @@ class TestSnapshot:
         assert machine.state_hash() == KNOWN_HASH
 
 
-KNOWN_HASH = "9fec470af9683bf949ae5e6ce07fe97582a7b22669c060ff3bd3836dd35c7951"
+KNOWN_HASH = "be87039d3f6469d31fa3b7c7d04d5402d90d039608a25410639547dec25ab228"
 
 
 @pytest.mark.parametrize("counts", [False, True])

@@ -21,6 +21,7 @@ from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.handlers.user_commands import USERS_PER_EVENT
 from oms.state.users import ENDED_LOGINS_MAX, KEYS_PER_USER_MAX
 from oms.state_machine import ExchangeStateMachine
+from oms.trading.standing import active_users
 from oms.version import RULES
 
 LOAD = (
@@ -78,7 +79,8 @@ def test_the_first_user_of_an_account_can_trade_at_once() -> None:
 def test_who_cannot_be_a_user_is_refused_with_what_to_do() -> None:
     exchange = machine()
     assert "exchange apply" in refusal(add(exchange, "ann", account="NOPE"))
-    assert "3 an operator" in refusal(add(exchange, "ann", role=5))
+    assert "3 an operator" in refusal(add(exchange, "ann", role=6))
+    assert "compliance officer, who has no account" in refusal(add(exchange, "ann", role=5))
     assert "needs an account" in refusal(add(exchange, "ann", account=""))
     assert "has no account" in refusal(add(exchange, "ann", role=3))
     assert "1 to 64 printable" in refusal(add(exchange, "a\nn"))
@@ -92,7 +94,10 @@ def test_who_cannot_be_a_user_is_refused_with_what_to_do() -> None:
 def test_a_revoked_user_has_no_keys_and_may_return_as_another_generation() -> None:
     exchange = machine()
     add(exchange, "ann", key_id="K1")
-    (event,) = exchange.apply(RevokeUser(CommandKind.REVOKE_USER, "ann"), 4)
+    assert active_users(exchange.state, "*", "ann", "bob") == [("ann", "ACC1", 1)]
+    event, revoked = exchange.apply(RevokeUser(CommandKind.REVOKE_USER, "ann"), 4)
+    assert revoked == (EventKind.USER_REVOKED, "", "ann", "ACC1")
+    assert active_users(exchange.state, "*", "ann") == []
     assert event[4] == (("ann", "ACC1", UserRole.NOBODY, 2, "", ()),)
     assert exchange.state.users.owner_of("K1") is None
     (event,) = exchange.apply(RevokeUser(CommandKind.REVOKE_USER, "ann"), 5)

@@ -1,0 +1,32 @@
+"""The explanation of a call, which is the same over all interfaces."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+from oms.accounts.calls import CallReason
+from oms.events import AccountCalled
+from oms.price import format_cents, format_due
+
+
+def call_text(called: AccountCalled) -> str:
+    """Say which rule the account breaks, how to end the call, and what happens otherwise."""
+    amount = format_due(called.amount)
+    if called.reason == CallReason.MARGIN:
+        equity, margin = format_cents(called.equity), format_due(called.maintenance)
+        text = (
+            f"The equity is {equity} and the maintenance margin {margin}. "
+            f"Deposit {amount} or close positions."
+        )
+    elif called.reason == CallReason.SHARES:
+        text = "A cash account must have the shares that it sells. Buy or deliver those it owes."
+    elif called.amount:
+        text = f"A cash account cannot borrow. Deposit {amount} or sell shares."
+    else:
+        text = "The cash no longer covers the open purchases."
+    text += " Orders that add to a position are canceled."
+    if not called.deadline_ns:
+        return text
+    deadline = datetime.fromtimestamp(called.deadline_ns // 10**9, UTC)
+    sooner = ", or below half of the margin," if called.reason == CallReason.MARGIN else ""
+    return f"{text} From {deadline:%Y-%m-%d %H:%M:%S} UTC{sooner} the exchange closes positions."

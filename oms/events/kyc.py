@@ -1,0 +1,70 @@
+"""Events about the KYC states of accounts (oms/events/__init__.py). None has personal data."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+ROWS_MAX: Final = 100
+"""Accounts in one command, so that no order waits long for it."""
+LONGEST_DELIVERY_ID: Final = 128
+CLOCK_TOLERANCE_S: Final = 300
+"""How far the clock of a provider may differ from that of the exchange."""
+
+
+class KycState(IntEnum):
+    """How far the owner of an account is verified. The names are those of Alpaca's interface."""
+
+    ACTIVE = 0
+    SUBMITTED = 1
+    ACTION_REQUIRED = 2
+    APPROVAL_PENDING = 3
+    REJECTED = 4
+    AML_REVIEW = 5
+    ACCOUNT_CLOSED = 6
+
+
+STATE_NAMES: Final = {int(each): each.name.lower().replace("_", "-") for each in KycState}
+"""As they are typed."""
+
+
+class KycRefusal(IntEnum):
+    """Why the report of a provider has had no effect."""
+
+    NO_PROVIDER = 1  # the exchange takes no reports
+    UNKNOWN_ACCOUNT = 2
+    INVALID = 3  # a state that only operators set, or a time in the future
+    REPLAYED = 4
+    OUTDATED = 5  # the account has a later report, or a later decision of an operator
+    RESERVED = 6  # only an operator changes the present state
+
+
+class KycStateSet(NamedTuple):
+    """The KYC state of an account is set. `delivery_id` is that of the provider's webhook; "" for
+    an operator's command and for a new account. `orders` is the number of open orders that are
+    being canceled. Members never receive this event."""
+
+    kind: int
+    owner: str
+    account: str
+    kyc_state: int
+    delivery_id: str
+    orders: int
+
+
+class KycRulesSet(NamedTuple):
+    """Whether new accounts start as SUBMITTED, and whether a provider may report states."""
+
+    kind: int
+    owner: str
+    is_required: bool
+    has_provider: bool
+
+
+class KycReportAnswered(NamedTuple):
+    """Answer to ReportKyc. `refusal` is 0 or a KycRefusal."""
+
+    kind: int
+    owner: str
+    report_id: str
+    refusal: int

@@ -1,0 +1,82 @@
+"""Events of routing to other venues (docs/routing.md). Those that carry the state of an order are
+in oms/events/__init__.py."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+OF_THE_ROUTER: Final = "router=venues"
+"""The session in the router's commands, and the owner of its events. No member can have this name,
+because of the equals sign."""
+MOST_VENUES: Final = 16
+VENUE_NAME: Final = re.compile("[A-Z][A-Z0-9]{0,7}")
+DEFAULT_ANSWER_MS: Final = 5_000
+
+
+class RoutingSet(NamedTuple):
+    """The values of SetRouting that are in force from now on."""
+
+    kind: int
+    owner: str
+    protects: bool
+    answer_ms: int
+    venues: tuple[tuple[str, int, int], ...]
+
+
+class OrderRouted(NamedTuple):
+    """Shares of an order have moved to a child, which the router sends to a venue as an IOC limit
+    order. `child_id` is an order reference number that no order has."""
+
+    kind: int
+    owner: str
+    child_id: int
+    venue: str
+    session: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    quantity: int
+    price: int
+
+
+class ChildRecalled(NamedTuple):
+    """The order of a child is being canceled. The router does not send the child, or asks the venue
+    to cancel it."""
+
+    kind: int
+    owner: str
+    child_id: int
+    venue: str
+
+
+class ChildEnded(NamedTuple):
+    """A child has ended. `returned_qty` shares are again at the disposal of its order."""
+
+    kind: int
+    owner: str
+    child_id: int
+    venue: str
+    order_id: int
+    filled_qty: int
+    returned_qty: int
+
+
+class VenueReportRefused(NamedTuple):
+    """A venue has reported a fill that is not booked, or an end that contradicts its fills. An open
+    child then waits for an operator."""
+
+    kind: int
+    owner: str
+    child_id: int
+    venue: str
+    exec_id: str
+    quantity: int
+    price: int
+    problem: str
+
+
+def child_prefix(exchange_id: str) -> str:
+    """The ClOrdID of a child at its venue is this text and its `child_id`."""
+    return f"{exchange_id[:8]}-"

@@ -1,0 +1,16 @@
+"""The leader's command that starts a Merkle tree over the events (docs/proofs.md)."""
+
+from __future__ import annotations
+
+from oms.commands import Command
+from oms.events import Event
+from oms.state.exchange_state import ExchangeState
+
+
+def start_audit_tree(state: ExchangeState, command: Command) -> list[Event]:
+    """Two leaders may each give the command. Only the first one with its number counts."""
+    _, number, first_event_seq, salt_key = command
+    trees = state.audit_trees
+    if number == len(trees.starts) + 1:
+        trees.starts += ((first_event_seq, salt_key),)
+    return []

@@ -1,0 +1,340 @@
+"""Operator commands of clearing and settlement. See docs/settlement-rules.md.
+
+Each `check_...` raises RefusedError and changes nothing. It runs before its handler, and also when
+the command is proposed. Only the ledger knows which shares are settled, so the verbs ask it first.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import Counter
+from collections.abc import Iterable
+from typing import Final
+
+from oms.accounts.ledger import AccountState
+from oms.accounts.limits import HIGHEST_VALUE
+from oms.commands import BuyIn, Command, LendShares, NoteClearing, SetClearingRules
+from oms.events import BookingReason, Event, EventKind
+from oms.handlers.account_commands import (
+    HIGHEST_TRANSFER,
+    RefusedError,
+    find,
+    ledger_of,
+    refuse_if,
+)
+from oms.handlers.transfer_commands import note_problem
+from oms.price import HIGHEST_AMOUNT, HIGHEST_PRICE, format_amount, format_price
+from oms.settlement_dates import (
+    FIRST_DATE,
+    HIGHEST_PENALTY_PPM,
+    LONGEST_CYCLE,
+    MOST_HOLIDAYS,
+    Calendar,
+    date_text,
+)
+from oms.state.clearing import Member, Switches
+from oms.state.exchange_state import ExchangeState
+from oms.trading.account_descriptions import report_positions
+from oms.trading.bookings import book, book_like_a_trade, report_booking
+from oms.trading.dates import current_date, next_run_date, refusal_of_dates, refusal_of_run
+from oms.trading.fails import note_buy_in
+from oms.trading.payouts import refusal_of_deliveries
+
+ROWS_TOGETHER: Final = 1_000
+"""Most cycles, rates or accounts in one command."""
+CYCLES_KEPT: Final = 100
+"""Most changes of one instrument's cycle."""
+HOLIDAYS_KEPT: Final = 5_000
+LONGEST_SUBJECT: Final = 200
+
+
+def _check_room(account: AccountState, amount: int) -> None:
+    if abs(amount) > HIGHEST_TRANSFER or abs(account.cash + amount) > HIGHEST_VALUE:
+        raise RefusedError(f"{account.name} cannot count {format_amount(amount)} more")
+
+
+def _check_once(what: str, names: Iterable[object]) -> None:
+    for name, count in Counter(names).items():
+        if count > 1:
+            raise RefusedError(f"{what} {name or '(all)'} is named {count} times: name it once")
+
+
+def digest_of(*values: object) -> bytes:
+    return hashlib.sha256(json.dumps(values).encode()).digest()[:16]
+
+
+def _identity(state: ExchangeState, command: Command) -> tuple[bytes, bytes]:
+    """The digests of the reference and of the content of a command that ends with its reference.
+    Without one, the content and the trading day identify the command."""
+    kind, *fields, reference = command
+    content = digest_of(int(kind), *fields)
+    return digest_of(reference or (content.hex(), state.days_before)), content
+
+
+def _check_new(state: ExchangeState, command: Command) -> None:
+    reference = command[-1]
+    refuse_if(note_problem(reference).replace("note", "reference"))
+    key, content = _identity(state, command)
+    known = state.clearing.references.get(key)
+    if known == content:
+        when = f"as {reference}" if reference else "on this trading day"
+        raise RefusedError(
+            f"this was booked already {when}, so nothing has changed. To book it a second time, "
+            "give a new --reference"
+        )
+    if known is not None:
+        raise RefusedError(f"reference {reference} belongs to another booking: choose a new one")
+
+
+# --- runs and rules -------------------------------------------------------------------------------
+
+
+def date_to_settle(state: ExchangeState, command: Command) -> int:
+    ledger_of(state)
+    date: int = command[1] or next_run_date(state)
+    refuse_if(refusal_of_run(state, date))
+    return date
+
+
+def settle(state: ExchangeState, command: Command) -> list[Event]:
+    date = date_to_settle(state, command)
+    state.clearing.settle(date, state.days_before)
+    return [(int(EventKind.SETTLEMENT_ORDERED), "", date)]
+
+
+def _first_date(state: ExchangeState, symbol: str, date: int) -> int:
+    """For 0: a date from which a cycle applies to all trades that have no settlement date yet."""
+    clearing, today = state.clearing, current_date(state)
+    begun = (each for each in clearing.cycles.get(symbol, ()) if each <= today)
+    return date or max((FIRST_DATE, clearing.progress.ended_date, *begun))
+
+
+def check_rules(state: ExchangeState, command: Command) -> None:
+    rules, clearing = SetClearingRules(*command), state.clearing
+    if max(len(rules.cycles), len(rules.penalty_rates)) > ROWS_TOGETHER:
+        raise RefusedError(f"one command has at most {ROWS_TOGETHER:,} cycles and rates: divide it")
+    named = [row[0] for row in rules.cycles] + [row[0] for row in rules.penalty_rates]
+    for symbol in filter(None, named):
+        find("instrument", symbol, state.listings)
+    _check_once("the penalty rate of", (symbol for symbol, _ in rules.penalty_rates))
+    for symbol, ppm in rules.penalty_rates:
+        if not 0 <= ppm <= HIGHEST_PENALTY_PPM:
+            limit = f"0 to {HIGHEST_PENALTY_PPM:,} millionths a day"
+            raise RefusedError(f"{symbol and symbol + ': '}a penalty is {limit}, not {ppm:,}")
+    dates: dict[str, set[int]] = {}
+    for symbol, date, days in rules.cycles:
+        if not 0 <= days <= LONGEST_CYCLE:
+            raise RefusedError(f"T+{days} is no settlement cycle: choose T+0 to T+{LONGEST_CYCLE}")
+        first_date, last = _first_date(state, symbol, date), clearing.progress.ended_date
+        refuse_if(refusal_of_dates(first_date))
+        if first_date < last:
+            facts = f"trades up to {date_text(last)} have their settlement dates"
+            raise RefusedError(f"{facts}: start the cycle later")
+        of_symbol = dates.setdefault(symbol, set(clearing.cycles.get(symbol, ())))
+        of_symbol.add(first_date)
+        if len(of_symbol) > CYCLES_KEPT:
+            raise RefusedError(f"a cycle can change on at most {CYCLES_KEPT} dates")
+    if len(rules.holidays) + len(rules.no_holidays) > MOST_HOLIDAYS:
+        raise RefusedError(f"one command changes at most {MOST_HOLIDAYS:,} holidays: divide it")
+    refuse_if(refusal_of_dates(*rules.holidays, *rules.no_holidays))
+    if both := set(rules.holidays) & set(rules.no_holidays):
+        raise RefusedError(f"{date_text(min(both))} is both added and removed: name it once")
+    if len(_calendar_after(state, rules).holidays) > HOLIDAYS_KEPT:
+        raise RefusedError(f"the calendar has at most {HOLIDAYS_KEPT:,} holidays: remove past ones")
+    if rules.weekend is not None and not set(rules.weekend) < set(range(1, 8)):
+        raise RefusedError("a weekend has at most six of the days 1 (Monday) to 7 (Sunday)")
+
+
+def _calendar_after(state: ExchangeState, rules: SetClearingRules) -> Calendar:
+    holidays, weekend = state.clearing.calendar
+    return Calendar(
+        frozenset(holidays).union(rules.holidays).difference(rules.no_holidays),
+        frozenset(weekend if rules.weekend is None else rules.weekend),
+    )
+
+
+def set_rules(state: ExchangeState, command: Command) -> list[Event]:
+    rules, clearing = SetClearingRules(*command), state.clearing
+    events: list[Event] = []
+    for symbol, date, days in rules.cycles:
+        first_date = _first_date(state, symbol, date)
+        clearing.cycles.setdefault(symbol, {})[first_date] = days
+        events.append((int(EventKind.SETTLEMENT_CYCLE_SET), "", symbol, first_date, days))
+    clearing.calendar = _calendar_after(state, rules)
+    if rules.holidays or rules.no_holidays:
+        dates = (tuple(sorted(set(each))) for each in (rules.holidays, rules.no_holidays))
+        events.append((int(EventKind.SETTLEMENT_HOLIDAYS_SET), "", *dates))
+    if rules.weekend is not None:
+        weekend = tuple(sorted(clearing.calendar.weekend))
+        events.append((int(EventKind.SETTLEMENT_WEEKEND_SET), "", weekend))
+    for symbol, ppm in rules.penalty_rates:
+        clearing.penalty_rates[symbol] = ppm
+        events.append((int(EventKind.PENALTY_RATE_SET), "", symbol, ppm))
+    wanted = rules.settled_cash, rules.automatic, rules.restrict_fails
+    if any(each is not None for each in wanted):
+        pairs = zip(clearing.switches, wanted, strict=True)
+        clearing.switches = Switches(*(old if new is None else new for old, new in pairs))
+        if not clearing.switches.settled_cash:
+            clearing.unsettled, clearing.unsettled_shares, clearing.allocated_cash = {}, {}, {}
+        events.append((int(EventKind.CLEARING_SWITCHES_SET), "", *clearing.switches))
+    return events
+
+
+def member_of(state: ExchangeState, name: str) -> Member:
+    find("account", name, state.accounts)
+    return state.clearing.members.get(name, Member())
+
+
+def check_member(state: ExchangeState, command: Command) -> None:
+    credit = command[2]
+    if not 0 <= credit <= HIGHEST_AMOUNT * 10_000:
+        limit = f"0.00 to {HIGHEST_AMOUNT:,}.00"
+        raise RefusedError(f"a credit is {limit}, not {format_amount(credit)}")
+
+
+def set_member(state: ExchangeState, command: Command) -> list[Event]:
+    _, name, *values = command
+    before, after = member_of(state, name), Member(*values)
+    state.clearing.members[name] = after
+    kinds = EventKind.SETTLEMENT_CREDIT_SET, EventKind.MARKET_MAKER_SET, EventKind.ALLOCATOR_SET
+    changes = zip(kinds, before, after, strict=True)
+    return [(int(kind), "", name, new) for kind, old, new in changes if old != new]
+
+
+def check_dividend(state: ExchangeState, command: Command) -> None:
+    _, symbol, record_date, payment_date = command
+    find("instrument", symbol, ledger_of(state).securities)
+    refuse_if(refusal_of_dates(record_date, payment_date))
+    if payment_date <= record_date:
+        facts = f"the payment date must be after the record date {date_text(record_date)}"
+        raise RefusedError(facts)
+    progress = state.clearing.progress
+    if record_date < (latest := max(progress.run_date, progress.ended_date)):
+        facts = f"the record date {date_text(record_date)} has passed"
+        raise RefusedError(f"{facts}: choose {date_text(latest)} or a later date")
+
+
+def announce_dividend(state: ExchangeState, command: Command) -> list[Event]:
+    _, symbol, record_date, payment_date = command
+    state.clearing.announced[symbol] = payment_date
+    return [(int(EventKind.DIVIDEND_ANNOUNCED), "", symbol, record_date, payment_date)]
+
+
+# --- movements ------------------------------------------------------------------------------------
+
+
+def check_loan(state: ExchangeState, command: Command) -> None:
+    loan, ledger = LendShares(*command), ledger_of(state)
+    for name in (loan.lender, loan.borrower):
+        find("account", name, ledger.accounts)
+    find("instrument", loan.symbol, ledger.securities)
+    if loan.lender == loan.borrower or not 0 < loan.quantity <= HIGHEST_TRANSFER:
+        raise RefusedError("a loan needs two accounts and at least 1 share")
+    _check_new(state, command)
+
+
+def lend(state: ExchangeState, command: Command) -> list[Event]:
+    clearing = state.clearing
+    clearing.remember(*_identity(state, command))
+    clearing.progress = clearing.progress._replace(fails_are_current=False)
+    return [(int(EventKind.SHARES_LENT), "", *command[1:-1])]
+
+
+def check_buy_in(state: ExchangeState, command: Command) -> None:
+    _, name, symbol, quantity, price, _ = BuyIn(*command)
+    ledger, clearing = ledger_of(state), state.clearing
+    account = find("account", name, ledger.accounts)
+    security = find("instrument", symbol, ledger.securities)
+    if quantity <= 0 or not 0 < price <= HIGHEST_PRICE:
+        highest = format_price(HIGHEST_PRICE)
+        raise RefusedError(f"a buy-in needs at least 1 share, and a price above 0 up to {highest}")
+    _check_room(account, -quantity * max(price, security.mark))
+    _check_new(state, command)
+    fail = clearing.fails.get(name, {}).get(symbol)
+    lacking = 0 if fail is None else fail.lacking
+    if clearing.progress.fails_are_current and quantity > lacking:
+        if not lacking:
+            facts = f"{name} lacks no {symbol} for a delivery, so it needs no buy-in"
+            raise RefusedError(f"{facts}: `exchange clearing fails` lists the sellers that do")
+        facts = f"{name} lacks {lacking:,} {symbol} for its deliveries"
+        raise RefusedError(f"{facts}: a buy-in of {quantity:,} would be more than that")
+
+
+def buy_in(state: ExchangeState, command: Command) -> list[Event]:
+    _, name, symbol, quantity, price, reference = command
+    ledger = ledger_of(state)
+    state.clearing.remember(*_identity(state, command))
+    position = ledger.accounts[name].position_in(ledger.securities[symbol])
+    moved = BookingReason.BUY_IN, quantity, -quantity * price
+    return [
+        (int(EventKind.SHARES_BOUGHT_IN), "", name, symbol, quantity, price),
+        *book_like_a_trade(state, position, *moved, note=reference),
+        *report_positions(state, [position]),
+        *note_buy_in(state, name, symbol, quantity),
+    ]
+
+
+def check_penalties(state: ExchangeState, command: Command) -> None:
+    _, rows, _ = command
+    ledger = ledger_of(state)
+    if not 0 < len(rows) <= ROWS_TOGETHER:
+        raise RefusedError(f"one command collects from 1 to {ROWS_TOGETHER:,} accounts")
+    _check_once("account", (name for name, _ in rows))
+    for name, amount in rows:
+        _check_room(find("account", name, ledger.accounts), amount)
+        if not amount:
+            raise RefusedError(f"the amount of {name} is 0: leave the account out")
+    _check_new(state, command)
+
+
+def collect_penalties(state: ExchangeState, command: Command) -> list[Event]:
+    _, rows, reference = command
+    state.clearing.remember(*_identity(state, command))
+    accounts, reason = ledger_of(state).accounts, BookingReason.PENALTY
+    events: list[Event] = []
+    for name, amount in rows:
+        events.append((int(EventKind.PENALTY_COLLECTED), "", name, amount))
+        events += book(state, accounts[name], reason, amount, is_result=True, note=reference)
+    return events
+
+
+def check_note(state: ExchangeState, command: Command) -> None:
+    note = NoteClearing(*command)
+    if not (note.subject.isprintable() and 0 < len(note.subject) <= LONGEST_SUBJECT):
+        raise RefusedError(f"a subject has 1 to {LONGEST_SUBJECT} printable characters")
+    if not note.amount:
+        return
+    ledger = ledger_of(state)
+    account = find("account", note.account, ledger.accounts)
+    _check_new(state, _transfer_of(note))
+    if note.asset:
+        _check_room(account, note.amount * find("instrument", note.asset, ledger.securities).mark)
+        refuse_if(refusal_of_deliveries(state, [(note.account, note.asset, note.amount)]))
+    else:
+        _check_room(account, note.amount)
+
+
+def _transfer_of(note: NoteClearing) -> Command:
+    """Other words do not make another transfer."""
+    return note._replace(subject="", text=("",))
+
+
+def note_clearing(state: ExchangeState, command: Command) -> list[Event]:
+    """Shares of a closing transfer count at their mark, like a deposit."""
+    note = NoteClearing(*command)
+    facts = note.subject, note.text[0], state.operator, note.account, note.asset, note.amount
+    noted = int(EventKind.CLEARING_NOTED), "", *facts
+    if not note.amount:
+        return [noted]
+    state.clearing.remember(*_identity(state, _transfer_of(note)))
+    ledger, reason = ledger_of(state), BookingReason.CORRECTION
+    account = ledger.accounts[note.account]
+    if not note.asset:
+        return [noted, *book(state, account, reason, note.amount, note=note.reference)]
+    position = account.position_in(ledger.securities[note.asset])
+    cost = position.cost
+    position.transfer(note.amount, note.amount * position.mark)
+    moved = 0, position.security, note.amount, position.cost - cost
+    booked = report_booking(state, account, reason, *moved, note=note.reference)
+    return [noted, *booked, *report_positions(state, [position])]

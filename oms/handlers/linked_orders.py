@@ -1,0 +1,163 @@
+"""The entry of a bracket, an OCO or an OTO: all of its orders, or none."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from matching.types import LIMIT
+from oms.commands import Command, CommandKind, EnterLinkedOrders, Leg
+from oms.events import Event, RejectReason
+from oms.handlers.order_commands import duplicate_rejected, refusal_of_order, rejected
+from oms.links import ORDERS_OF, Link, LinkRole, OrderClass
+from oms.state.exchange_state import ExchangeState
+from oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from oms.state.sessions import Session
+from oms.state.trading_state import Listing
+from oms.terms import as_terms
+from oms.trading import reports
+from oms.trading.account_checks import (
+    refusal_of_entry_by_account,
+    refusal_of_funds,
+    refusal_of_session,
+)
+from oms.trading.links import invalid_link, refusal_of_list
+from oms.trading.risk import Refusal, price_to_hold
+from oms.trading.special_trading import SpecialTrading
+
+_ENTRY, _TAKE_PROFIT, _STOP_LOSS = map(int, LinkRole)
+_LEGS: Final = EnterLinkedOrders._fields.index("legs")
+_ENTER_ORDER: Final = int(CommandKind.ENTER_ORDER)
+
+
+def enter_linked_orders(state: ExchangeState, command: Command) -> list[Event]:
+    _, owner, msg_seq_num, list_id, order_class, rows, is_late = command
+    legs = [Leg(*row) for row in rows]
+    links = [Link(list_id, int(order_class), role, 0) for role in _roles(order_class, legs)]
+    session = state.session_that_asks(owner, msg_seq_num)
+    if session is None:
+        return _all_rejected(state, owner, legs, links, (RejectReason.UNKNOWN_SESSION, owner, ""))
+    used = [leg.cl_ord_id for leg in legs if session.names.use(leg.cl_ord_id) is None]
+    if used:
+        return _duplicates_rejected(state, session, legs, links, used)
+    refusal = _refusal_of_request(state, session, order_class, legs, is_late)
+    if refusal is not None:
+        return _all_rejected(state, owner, legs, links, refusal)
+    listing, first_id = state.listings[legs[0].symbol], state.last_order_reference_number + 1
+    orders = [
+        _order_of(state, session, leg, link._replace(first_order_id=first_id), first_id + place)
+        for place, (leg, link) in enumerate(zip(legs, links, strict=True))
+    ]
+    refusal = _refusal_of_orders(state, session, orders, listing)
+    if refusal is not None:
+        return _all_rejected(state, owner, legs, links, refusal)
+    state.last_order_reference_number += len(orders)
+    for order in orders:
+        session.names.bind(order.cl_ord_id, order)
+    others = [(order, leg.memo) for order, leg in zip(orders[1:], legs[1:], strict=True)]
+    return SpecialTrading(state, listing).accept(orders[0], legs[0].memo, linked=others)
+
+
+def symbol_of_list(session: Session, command: Command) -> str:
+    """The instrument for which an EnterLinkedOrders may have to wait."""
+    legs = command[_LEGS]
+    return str(Leg(*legs[0]).symbol) if legs else ""
+
+
+def _roles(order_class: int, legs: Sequence[Leg]) -> list[int]:
+    """The role of each order; 0 if the list has the wrong length."""
+    if ORDERS_OF.get(order_class) != len(legs):
+        return [0] * len(legs)
+    if order_class == OrderClass.OTO:
+        return [_ENTRY, _TAKE_PROFIT if legs[1].order_type == LIMIT else _STOP_LOSS]
+    return [_ENTRY, _TAKE_PROFIT, _STOP_LOSS][-len(legs) :]
+
+
+def _order_of(
+    state: ExchangeState, session: Session, leg: Leg, link: Link, number: int
+) -> LinkedOrder:
+    account, symbol = session.account, state.listings[leg.symbol].symbol
+    order = LinkedOrder(number, session.name, leg.cl_ord_id, account.account, symbol, *leg[3:8])
+    terms = as_terms(leg.terms)
+    is_held = link.order_class != OrderClass.OCO and link.role != _ENTRY
+    values = terms, leg.price, 0, terms.stop_price, False
+    SpecialOrder.set_special_values(order, values, account.firm)
+    order.link, order.holds_nothing = link._replace(is_held=int(is_held)), not link.is_first
+    return order
+
+
+def _refusal_of_request(
+    state: ExchangeState, session: Session, order_class: int, legs: Sequence[Leg], is_late: int
+) -> Refusal | None:
+    if is_late:
+        return RejectReason.EXCHANGE_WAS_AWAY, "", ""
+    if ORDERS_OF.get(order_class) != len(legs):
+        return invalid_link("a bracket has three orders, and an OCO or an OTO has two")
+    first, account = legs[0], session.account.account
+    if not session.takes_orders and (
+        refusal := refusal_of_session(state, session, first.symbol, first.side, first.quantity)
+    ):
+        return refusal
+    for leg in legs:
+        if leg.account and leg.account != account:
+            return RejectReason.UNKNOWN_ACCOUNT, leg.account, account
+        if leg.symbol not in state.listings:
+            return RejectReason.UNKNOWN_SYMBOL, leg.symbol, ""
+    return None
+
+
+def _refusal_of_orders(
+    state: ExchangeState, session: Session, orders: Sequence[LinkedOrder], listing: Listing
+) -> Refusal | None:
+    """Check each order, then the list, then the account. If all pass, tie the orders to their
+    position. The account must cover either order of an OCO, and only the entry of other lists."""
+    for order in orders:
+        if refusal := refusal_of_order(state, order, state.listings[order.symbol], session):
+            return refusal
+    guard = session.guard
+    position = None if guard is None else guard.account.positions.get(listing.symbol)
+    refusal = refusal_of_list(orders, listing, 0 if position is None else position.quantity)
+    if refusal is not None or guard is None:
+        return refusal
+    first, *others = orders
+    if refusal := refusal_of_entry_by_account(state, guard, first, listing):
+        return refusal
+    assert first.position is not None, f"order {first.order_id} has passed without a position"
+    for order in others:
+        order.position, price = first.position, price_to_hold(order, listing, state.rules)
+        order.held_price = price
+        if not order.link.is_held:
+            refusal = refusal_of_funds(first.position, order, price, listing, state.rules)
+    return refusal
+
+
+def _as_entry(owner: str, leg: Leg) -> Command:
+    return _ENTER_ORDER, owner, 0, leg.account, leg.cl_ord_id, *leg[2:]
+
+
+def _all_rejected(
+    state: ExchangeState, owner: str, legs: Sequence[Leg], links: Sequence[Link], refusal: Refusal
+) -> list[Event]:
+    """An OrderRejected for each order, with the first reason that any of them has."""
+    return [
+        reports.with_link(event, link, as_terms(leg.terms))
+        for leg, link in zip(legs, links, strict=True)
+        for event in rejected(state, _as_entry(owner, leg), refusal)
+    ]
+
+
+def _duplicates_rejected(
+    state: ExchangeState,
+    session: Session,
+    legs: Sequence[Leg],
+    links: Sequence[Link],
+    used: Sequence[str],
+) -> list[Event]:
+    """As for a single order, the rejection of a used name describes the order that has it."""
+    refusal = RejectReason.DUPLICATE_CL_ORD_ID, used[0], ""
+    events = _all_rejected(state, session.name, legs, links, refusal)
+    for place, leg in enumerate(legs):
+        if isinstance(session.names.target(leg.cl_ord_id), Order):
+            entry = _as_entry(session.name, leg)
+            (events[place],) = duplicate_rejected(state, session, entry, leg.cl_ord_id)
+    return events

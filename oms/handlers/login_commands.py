@@ -1,0 +1,88 @@
+"""How users log in, apart from passwords: second factors, a provider's subjects, rate classes.
+
+A gateway checks a code. The rules only make sure that each code is used once in all gateways.
+"""
+
+from __future__ import annotations
+
+from oms.commands import Command, LinkUser
+from oms.events import Event
+from oms.handlers.account_commands import RefusedError
+from oms.handlers.user_commands import active_user, logged_in_user, put_user, with_logins_ended
+from oms.state.exchange_state import ExchangeState
+from oms.state.users import DIGEST_BYTES, LONGEST_SUBJECT, RATE_CLASS, RECOVERY_CODES, User
+
+
+def set_factor(state: ExchangeState, command: Command) -> list[Event]:
+    _, owner, name, generation, attempt_id, step, secret, digests = command
+    user = logged_in_user(state, owner, name, generation)
+    if user is None or len(digests) > RECOVERY_CODES or {*map(len, digests)} - {DIGEST_BYTES}:
+        return []
+    recovery = tuple(digests) if secret else ()
+    user = user._replace(secret=secret, last_step=max(step, user.last_step), recovery=recovery)
+    return put_user(state, with_logins_ended(state, user), attempt_id)
+
+
+def use_code(state: ExchangeState, command: Command) -> list[Event]:
+    _, owner, name, generation, attempt_id, step, key = command
+    user = logged_in_user(state, owner, name, generation)
+    if user is None or not user.secret:
+        return []
+    if key in user.recovery:
+        user = user._replace(recovery=tuple(each for each in user.recovery if each != key))
+    elif not key and step > user.last_step:
+        user = user._replace(last_step=step)
+    else:
+        return []
+    return put_user(state, user, attempt_id)
+
+
+def check_reset(state: ExchangeState, command: Command) -> User:
+    """The user of a ResetFactor, or RefusedError."""
+    user = active_user(state, command[1])
+    if not user.secret:
+        raise RefusedError(f"{user.name} has no second factor: `exchange users list` shows who has")
+    return user
+
+
+def reset_factor(state: ExchangeState, command: Command) -> list[Event]:
+    user = check_reset(state, command)._replace(secret="", last_step=0, recovery=())
+    return put_user(state, with_logins_ended(state, user))
+
+
+def check_link(state: ExchangeState, command: Command) -> User:
+    """The user of a LinkUser, or RefusedError."""
+    _, name, issuer, subject = LinkUser(*command)
+    user = active_user(state, name)
+    for text in (issuer, subject):
+        if not (0 < len(text) <= LONGEST_SUBJECT and text.isascii() and text.isprintable()):
+            raise RefusedError(
+                f"an issuer and a subject have 1 to {LONGEST_SUBJECT} printable ASCII characters"
+            )
+    other = state.users.with_subject(user.owner, issuer, subject)
+    if other is not None and other.name != name:
+        raise RefusedError(
+            f"subject {subject} logs in as {other.name} already: `exchange users password "
+            f"{other.name}` ends that"
+        )
+    return user
+
+
+def link_user(state: ExchangeState, command: Command) -> list[Event]:
+    user = check_link(state, command)._replace(password="", subject=tuple(command[2:]))
+    return put_user(state, with_logins_ended(state, user))
+
+
+def check_rate_class(state: ExchangeState, command: Command) -> User:
+    """The user of a SetRateClass, or RefusedError."""
+    _, name, rate_class = command
+    user = active_user(state, name)
+    if rate_class and not RATE_CLASS.fullmatch(rate_class):
+        raise RefusedError("a class has up to 16 small letters, digits, '-' and '_'")
+    if not (user.account or user.firm):
+        raise RefusedError(f"{name} uses the operations page, which has one limit for all users")
+    return user
+
+
+def set_rate_class(state: ExchangeState, command: Command) -> list[Event]:
+    return put_user(state, check_rate_class(state, command)._replace(rate_class=command[2]))

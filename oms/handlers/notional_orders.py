@@ -1,0 +1,53 @@
+"""Orders for an amount of money. Only the state machine knows the prices at their arrival."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from matching.types import opposite_side
+from oms.accounts.limits import clamped
+from oms.commands import Command, CommandKind, EnterNotionalOrder, EnterOrder
+from oms.events import Event, RejectReason
+from oms.handlers.account_orders import with_names
+from oms.handlers.order_commands import enter_late_order, enter_order, refuse_order
+from oms.state.exchange_state import ExchangeState
+from oms.state.trading_state import TRADING, Listing
+from oms.terms import as_terms
+
+LEVELS_COUNTED: Final = 50
+
+
+def enter_notional_order(state: ExchangeState, command: Command) -> list[Event]:
+    asked = with_names(EnterNotionalOrder, command)
+    listing = state.listings.get(asked.symbol)
+    quantity = price = 0
+    if listing is not None:
+        price = asked.price or as_terms(asked.terms or ()).stop_price
+        amount = max(asked.notional, 0)
+        if price > 0:
+            quantity = amount // price
+        else:
+            quantity, price = _shares_at_market(listing, asked.side, amount)
+        quantity -= quantity % listing.lot_size
+    head = int(CommandKind.ENTER_ORDER), asked.session, asked.msg_seq_num, "", asked.cl_ord_id
+    kind = asked.side, asked.order_type, asked.time_in_force
+    order = *EnterOrder(*head, asked.symbol, *kind, quantity, asked.price), asked.terms, asked.memo
+    if asked.is_late:
+        return enter_late_order(state, order)
+    if listing is not None and not quantity:
+        refusal = RejectReason.NOTIONAL_TOO_SMALL, asked.notional, clamped(price * listing.lot_size)
+        return refuse_order(state, order, refusal)
+    return enter_order(state, order)
+
+
+def _shares_at_market(listing: Listing, side: int, amount: int) -> tuple[int, int]:
+    """The shares that an amount trades at the displayed prices, and the last of these prices. The
+    amount that the displayed orders leave counts at that price; without any, at the last trade."""
+    is_trading = listing.trading_state == TRADING
+    levels = listing.depth(opposite_side(side), LEVELS_COUNTED) if is_trading else []
+    shares, price = 0, listing.auction_reference
+    for price, offered, _ in levels:
+        if offered * price > amount:
+            break
+        shares, amount = shares + offered, amount - offered * price
+    return shares + amount // price, price

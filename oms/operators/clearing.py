@@ -1,0 +1,217 @@
+"""Operator commands of clearing and settlement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+from oms.commands import Command, CommandKind, NoteClearing, SetClearingRules
+from oms.handlers import clearing_commands as handlers
+from oms.operators.declaration import ByValues, OperatorCommand, Sender
+from oms.operators.settings import (
+    Field,
+    Setting,
+    lower_is_safer,
+    money_text,
+    options_text,
+    price_text,
+    settings_at,
+)
+from oms.settlement_dates import WEEKDAYS, date_text
+from oms.state.exchange_state import ExchangeState
+
+
+def _yes_or_no(value: bool) -> str:
+    return "yes" if value else "no"
+
+
+_OF_A_MEMBER: Final = (
+    Field("credit", lower_is_safer, money_text),
+    Field("market_maker", lower_is_safer, _yes_or_no),
+    Field("allocates", lower_is_safer, _yes_or_no),
+)
+_SWITCHES: Final = tuple(Field(name, shown=_yes_or_no) for name in SetClearingRules._fields[-3:])
+
+
+def _rule_lines(rules: SetClearingRules) -> Iterator[str]:
+    """The verbs that have the effect of the command."""
+    for symbol, date, days in rules.cycles:
+        start = f" --from {date_text(date)}" if date else ""
+        yield f"clearing cycle T+{days}{symbol and f' --symbol {symbol}'}{start}"
+    options = [f" --holiday {date_text(date)}" for date in rules.holidays]
+    options += [f" --no-holiday {date_text(date)}" for date in rules.no_holidays]
+    if rules.weekend is not None:
+        options.append(f" --weekend {','.join(WEEKDAYS[day] for day in rules.weekend) or 'none'}")
+    for at in range(0, len(options), 8):
+        yield "clearing calendar" + "".join(options[at : at + 8])
+    for symbol, ppm in rules.penalty_rates:
+        yield f"clearing penalty-rate {ppm / 100:g}{symbol and f' --symbol {symbol}'}"
+    if switches := options_text(_SWITCHES, rules[-3:]):
+        yield f"clearing set{switches}"
+
+
+def _rules_text(*fields: Any) -> str:
+    """The record of an action has the lengths of the tables. Its events then have the rows."""
+    rules = SetClearingRules(CommandKind.SET_CLEARING_RULES, *fields)
+    tables = dict(zip(("cycles", "holidays", "ordinary days"), fields, strict=False))
+    tables |= {"weekend days": rules.weekend or (), "penalty rates": rules.penalty_rates}
+    if not any(isinstance(rows, int) for rows in tables.values()):
+        lines = list(_rule_lines(rules))
+        if len(lines) == 1:
+            return lines[0]
+    counts = {what: rows if isinstance(rows, int) else len(rows) for what, rows in tables.items()}
+    listed = ", ".join(f"{what}: {count:,}" for what, count in counts.items() if count)
+    return f"clearing set{options_text(_SWITCHES, rules[-3:])}{listed and f' ({listed})'}"
+
+
+def _rule_keys(rules: SetClearingRules) -> set[tuple[Any, ...]]:
+    keys: set[tuple[Any, ...]] = {("cycle", *row[:2]) for row in rules.cycles}
+    keys |= {("date", date) for date in (*rules.holidays, *rules.no_holidays)}
+    keys |= {("rate", symbol) for symbol, _ in rules.penalty_rates}
+    named = "weekend", *SetClearingRules._fields[-3:]
+    return keys | {(name,) for name in named if getattr(rules, name) is not None}
+
+
+def _overtakes_rules(done: Command, waiting: Command) -> bool:
+    """Whether both commands set the same rule."""
+    return waiting[0] == done[0] and not _rule_keys(SetClearingRules(*done)).isdisjoint(
+        _rule_keys(SetClearingRules(*waiting))
+    )
+
+
+def _only_tightens(state: ExchangeState, command: Command) -> bool:
+    """Whether the command does nothing but turn on settled cash or the restriction."""
+    rules = SetClearingRules(*command)
+    is_safe = rules.settled_cash is not False and rules.restrict_fails is not False
+    return is_safe and _rule_keys(rules) <= {("settled_cash",), ("restrict_fails",)}
+
+
+def _member_settings(state: ExchangeState, command: Command) -> Iterator[Setting]:
+    name = command[1]
+    return settings_at((2,), f"account {name}", _OF_A_MEMBER, handlers.member_of(state, name))
+
+
+def _reference_text(reference: str) -> str:
+    return f" --reference {reference!r}" if reference else ""
+
+
+def _dividend_text(symbol: str, record_date: int, payment_date: int) -> str:
+    dates = f"--record-date {date_text(record_date)} --payment-date {date_text(payment_date)}"
+    return f"clearing announce {symbol} {dates}"
+
+
+def _loan_text(lender: str, borrower: str, symbol: str, quantity: int, reference: str) -> str:
+    return f"clearing lend {lender} {borrower} {symbol} {quantity}{_reference_text(reference)}"
+
+
+def _buy_in_text(account: str, symbol: str, quantity: int, price: int, reference: str) -> str:
+    bought = f"{account} {symbol} {quantity} --price {price_text(price)}"
+    return f"clearing buy-in {bought}{_reference_text(reference)}"
+
+
+def _collect_text(rows: Any, reference: str) -> str:
+    count = rows if isinstance(rows, int) else len(rows)
+    return f"clearing collect{_reference_text(reference)} (accounts: {count:,})"
+
+
+def _note_text(subject: str, _: Any, account: str, asset: str, amount: int, reference: str) -> str:
+    moved = f"{amount:,} {asset}" if asset else money_text(amount)
+    transfer = f": {account} gets {moved}{_reference_text(reference)}" if amount else ""
+    return f"clearing note {subject!r}{transfer}"
+
+
+def is_correction_of(waiting: Command, balances: Iterable[tuple[str, str]]) -> bool:
+    """Whether a proposal closes a break in one of these pairs of account and asset; cash is "".
+    A booking to that balance may have removed the difference."""
+    if waiting[0] != CommandKind.NOTE_CLEARING:
+        return False
+    note = NoteClearing(*waiting)
+    return (note.account, note.asset) in balances
+
+
+def _overtakes_corrections(done: Command, waiting: Command) -> bool:
+    """The reference of a statement is the start of those of its source's corrections."""
+    note = NoteClearing(*done)
+    if note.amount:
+        return is_correction_of(waiting, [(note.account, note.asset)])
+    is_correction = waiting[0] == CommandKind.NOTE_CLEARING and bool(note.reference)
+    return is_correction and NoteClearing(*waiting).reference.startswith(note.reference)
+
+
+COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.SETTLE,
+        handler=handlers.settle,
+        text=lambda date: f"clearing settle{f' {date_text(date)}' if date else ''}",
+        alone=False,
+        senders=Sender.VERBS | Sender.PAGE | Sender.LEADER,
+        check=handlers.date_to_settle,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SET_CLEARING_RULES,
+        handler=handlers.set_rules,
+        text=_rules_text,
+        alone=_only_tightens,
+        check=handlers.check_rules,
+        rows=lambda _, command: _rule_lines(SetClearingRules(*command)),
+        overtakes=_overtakes_rules,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SET_CLEARING_MEMBER,
+        handler=handlers.set_member,
+        text=lambda name, *values: f"clearing member {name}{options_text(_OF_A_MEMBER, values)}",
+        alone=ByValues,
+        check=handlers.check_member,
+        settings=_member_settings,
+    ),
+    OperatorCommand(
+        kind=CommandKind.ANNOUNCE_DIVIDEND,
+        handler=handlers.announce_dividend,
+        text=_dividend_text,
+        alone=False,
+        check=handlers.check_dividend,
+        overtakes=lambda command, waiting: tuple(waiting[:2]) == tuple(command[:2]),
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.LEND_SHARES,
+        handler=handlers.lend,
+        text=_loan_text,
+        alone=False,
+        check=handlers.check_loan,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.BUY_IN,
+        handler=handlers.buy_in,
+        text=_buy_in_text,
+        alone=False,
+        senders=Sender.VERBS | Sender.PAGE,
+        check=handlers.check_buy_in,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.COLLECT_PENALTIES,
+        handler=handlers.collect_penalties,
+        text=_collect_text,
+        alone=False,
+        check=handlers.check_penalties,
+        rows=lambda _, command: (f"{name} gets {money_text(n)}" for name, n in command[1]),
+        overtakes=lambda command, waiting: (
+            waiting[0] == command[0] and bool(dict(command[1]).keys() & dict(waiting[1]).keys())
+        ),
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.NOTE_CLEARING,
+        handler=handlers.note_clearing,
+        text=_note_text,
+        alone=lambda state, command: not command[5],
+        senders=Sender.VERBS | Sender.PAGE,
+        check=handlers.check_note,
+        overtakes=_overtakes_corrections,
+        is_idempotent=True,
+    ),
+)

@@ -1,0 +1,74 @@
+"""The operator command that sets delays and batches, and the query that shows them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from oms.commands import Command, CommandKind
+from oms.events import Event, EventKind
+from oms.handlers.account_commands import RefusedError, find
+from oms.operators.declaration import ByValues, OperatorCommand
+from oms.operators.settings import Field, Setting, options_text, row_settings, table_text
+from oms.state.exchange_state import ExchangeState
+from oms.state.fair_access import LONGEST_WAIT_MS, AccessRule
+from oms.trading.delays import set_rule
+
+# Each change shifts an advantage from some members to others, so none is safer.
+_FIELDS: Final = (Field("delay_ms"), Field("batch_ms"))
+
+
+def _rules(state: ExchangeState, command: Command) -> list[AccessRule]:
+    _, rows = command
+    rules = []
+    for symbol, *values in rows:
+        find("instrument", symbol, state.listings)
+        present = state.fair_access.rule_of(symbol)[1:]
+        times = [old if new is None else new for old, new in zip(present, values, strict=True)]
+        if not all(0 <= each <= LONGEST_WAIT_MS for each in times):
+            raise RefusedError(
+                f"the delay or batch of {symbol} must be 1 to {LONGEST_WAIT_MS:,} ms, or 0 for none"
+            )
+        if all(times):
+            raise RefusedError(f"{symbol} can have a delay or batches, not both: set one to 0")
+        rules.append(AccessRule(symbol, *times))
+    return rules
+
+
+def _set_access_rules(state: ExchangeState, command: Command) -> list[Event]:
+    rules = _rules(state, command)
+    for rule in rules:
+        set_rule(state, rule)
+    return [(int(EventKind.ACCESS_RULE_SET), "", *rule) for rule in rules]
+
+
+def _settings(state: ExchangeState, command: Command) -> Iterator[Setting]:
+    def now(symbol: str) -> tuple[int, int]:
+        find("instrument", symbol, state.listings)
+        return state.fair_access.rule_of(symbol)[1:]
+
+    return row_settings(command, "instrument", _FIELDS, now)
+
+
+def _row_text(symbol: str, *times: Any) -> str:
+    return symbol + options_text(_FIELDS, times)
+
+
+def access_facts(state: ExchangeState) -> list[dict[str, Any]]:
+    """The instruments with a rule, and the number of orders that wait in each."""
+    return [
+        access.rule._asdict() | {"waiting_orders": len(access.tickets)}
+        for _, access in sorted(state.fair_access.instruments.items())
+    ]
+
+
+COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.SET_ACCESS_RULES,
+        handler=_set_access_rules,
+        text=lambda rows: table_text("fair-access set", rows, _row_text),
+        alone=ByValues,
+        check=_rules,
+        settings=_settings,
+    ),
+)

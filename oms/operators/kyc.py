@@ -1,0 +1,122 @@
+"""Operator commands for the KYC states of accounts, and the answers to questions about them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from oms.commands import Command, CommandKind
+from oms.events.kyc import STATE_NAMES, KycState
+from oms.handlers import kyc_commands
+from oms.handlers.account_commands import find
+from oms.operators.declaration import ByValues, OperatorCommand, Sender
+from oms.operators.settings import (
+    Field,
+    Setting,
+    higher_is_safer,
+    lower_is_safer,
+    options_text,
+    row_settings,
+    settings_at,
+    table_text,
+)
+from oms.state.exchange_state import ExchangeState
+from oms.state.kyc import ENDED_STATES, FINAL_STATES
+from oms.state.steps import Steps, Stepwise, mapped
+
+ACCOUNTS_PER_PAGE: Final = 500
+
+
+def _state_text(kyc_state: int) -> str:
+    return STATE_NAMES.get(kyc_state, str(kyc_state))
+
+
+def _is_safer(old: int, new: int) -> bool:
+    """The personal data of an ended account can be erased, and a closed one can be paid out. A
+    provider can approve an account that leaves a final state."""
+    if new == KycState.AML_REVIEW:
+        return True
+    return old not in FINAL_STATES and new not in (KycState.ACTIVE, *ENDED_STATES)
+
+
+def _yes_or_no(value: bool) -> str:
+    return "yes" if value else "no"
+
+
+_STATE: Final = Field("KYC state", _is_safer, _state_text)
+_RULES: Final = (
+    Field("required", higher_is_safer, _yes_or_no),
+    Field("provider", lower_is_safer, _yes_or_no),
+)
+
+
+def _states(state: ExchangeState, command: Command) -> Iterator[Setting]:
+    def now(name: str) -> list[int]:
+        find("account", name, state.accounts)
+        return [state.kyc.of(name).state]
+
+    return row_settings(command, "account", [_STATE], now)
+
+
+def _rules(state: ExchangeState, command: Command) -> Iterator[Setting]:
+    return settings_at((1,), "KYC", _RULES, (state.kyc.is_required, state.kyc.has_provider))
+
+
+COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.SET_KYC_STATES,
+        handler=kyc_commands.set_kyc_states,
+        text=lambda rows: table_text("kyc set", rows, lambda name, to: f"{name} {_state_text(to)}"),
+        alone=ByValues,
+        senders=Sender.VERBS | Sender.PAGE | Sender.COMPLIANCE,
+        check=kyc_commands.check_states,
+        settings=_states,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SET_KYC_RULES,
+        handler=kyc_commands.set_kyc_rules,
+        text=lambda *values: f"apply [kyc]{options_text(_RULES, values)}",
+        alone=ByValues,
+        settings=_rules,
+    ),
+    OperatorCommand(
+        kind=CommandKind.NOTE_ERASURE,
+        handler=kyc_commands.note_erasure,
+        text=lambda name: f"kyc erase {name}",
+        alone=True,  # the end of the account has taken two operators
+    ),
+)
+
+
+def kyc_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
+    """The record of one account; None for an unknown name."""
+    if name not in state.accounts:
+        return None
+    record = state.kyc.of(name)
+    return {
+        "account": name,
+        "firm": state.accounts[name].firm,
+        "state": KycState(record.state).name,
+        "shown_to_member": KycState(record.shown).name,
+        "changed_ns": record.changed_ns or None,
+        "decided_ns": record.decided_ns or None,
+        "reported_ns": record.reported_ns or None,
+        "delivery_id": record.deliveries[-1] if record.deliveries else None,
+    }
+
+
+@Stepwise
+def kyc_page(state: ExchangeState, wanted: str, first: int) -> Steps[dict[str, Any]]:
+    """The rules, and a page of the accounts in definition order. `wanted` has the names of their
+    states, with blanks between them."""
+    states = [each for each in KycState if each.name in wanted.split()]
+    names = yield from mapped(
+        lambda name: name if state.kyc.of(name).state in states else "", state.accounts
+    )
+    found = [*filter(None, names)]
+    return {
+        "required": state.kyc.is_required,
+        "provider": state.kyc.has_provider,
+        "total": len(found),
+        "kyc": [kyc_facts(state, name) for name in found[first : first + ACCOUNTS_PER_PAGE]],
+    }

@@ -1,0 +1,196 @@
+"""Operator commands for routing to other venues, and the answers to questions about it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any, Final
+
+from oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate
+from oms.commands import Command, CommandKind
+from oms.events import Event, EventKind
+from oms.events.routing import MOST_VENUES, OF_THE_ROUTER, VENUE_NAME
+from oms.handlers import router_commands
+from oms.handlers.account_commands import RefusedError
+from oms.operators.declaration import OperatorCommand
+from oms.price import format_price
+from oms.state.exchange_state import ExchangeState
+from oms.state.routing import Child, Venue
+
+ANSWER_MS: Final = range(100, 600_001)
+ROWS_PER_PAGE: Final = 500
+
+
+def _check_rules(state: ExchangeState, command: Command) -> None:
+    _, _, answer_ms, venues = command
+    names = [name for name, _, _ in venues]
+    if answer_ms not in ANSWER_MS:
+        raise RefusedError(f"the time for an answer is {answer_ms} ms: give 0.1 to 600 seconds")
+    if len(names) > MOST_VENUES or len(set(names)) < len(names):
+        raise RefusedError(f"give at most {MOST_VENUES} venues, and each name once")
+    for name, per_share, per_value in venues:
+        if not VENUE_NAME.fullmatch(name):
+            raise RefusedError(f"a venue is named {name!r}: give 1 to 8 capitals or digits")
+        if abs(per_share) > HIGHEST_PER_SHARE or abs(per_value) > HIGHEST_PER_VALUE:
+            raise RefusedError(f"the fee of {name} is too large: give at most 1.00 a share and 5%")
+    for venue in state.routing.venues.values():
+        if venue.children and venue.name not in names:
+            raise RefusedError(
+                f"venue {venue.name} has open children: wait for their end, or use "
+                "`exchange routes resolve`, before you remove it"
+            )
+
+
+def _set_routing(state: ExchangeState, command: Command) -> list[Event]:
+    _check_rules(state, command)
+    routing, before = state.routing, state.routing.venues
+    _, routing.protects, routing.answer_ms, venues = command
+    routing.venues = {name: before.get(name) or Venue(name, Rate()) for name, _, _ in venues}
+    for name, *fee in venues:
+        routing.venues[name].fee = Rate(*fee)
+    for listing in state.listings.values():
+        state.note_away_prices(listing)
+    return [(int(EventKind.ROUTING_SET), "", *routing.rules())]
+
+
+def _rules_text(protects: bool, answer_ms: int, venues: Any) -> str:
+    count = venues if isinstance(venues, int) else len(venues)
+    protection = "on" if protects else "off"
+    return f"apply [routing]: {count} venues, protection {protection}, answers in {answer_ms} ms"
+
+
+def _rules_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    after = {name: Rate(*fee) for name, *fee in command[3]}
+    before = {name: venue.fee for name, venue in state.routing.venues.items()}
+    for name in {**before, **after}:
+        if before.get(name) != after.get(name):
+            yield f"venue {name}: fee {before.get(name, 'none')} -> {after.get(name, 'removed')}"
+
+
+def _checked_child(state: ExchangeState, command: Command) -> Child:
+    _, child_id, filled_qty, price = command
+    child = state.routing.children.get(child_id)
+    if child is None or child.has_ended:
+        raise RefusedError(f"child {child_id} is not open: `exchange routes` lists the open ones")
+    if not state.routing.is_overdue(child, state.last_time_ns):
+        raise RefusedError(f"child {child_id} is not overdue: wait for the answer of its venue")
+    if not child.filled_qty <= filled_qty <= child.quantity:
+        raise RefusedError(
+            f"child {child_id} cannot have {filled_qty} filled shares: give "
+            f"{child.filled_qty}, which are booked, to {child.quantity}"
+        )
+    more = filled_qty - child.filled_qty
+    if more and (problem := router_commands.problem_of_fill(state, child, more, price)):
+        raise RefusedError(f"the fill of {more} further shares is refused: {problem}")
+    return child
+
+
+def _resolve_child(state: ExchangeState, command: Command) -> list[Event]:
+    child, (_, _, filled_qty, price) = _checked_child(state, command), command
+    if more := filled_qty - child.filled_qty:
+        router_commands.add_fill(child, "operator", more, price)
+    child.final_qty, child.problem = filled_qty, ""
+    return router_commands.book_or_wait(state, child)
+
+
+def _resolve_text(child_id: int, filled_qty: int, price: int) -> str:
+    at_price = f" --price {'-' * (price < 0)}{format_price(abs(price))}" if price else ""
+    return f"routes resolve {child_id} --filled {filled_qty}{at_price}"
+
+
+def _resolve_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    if (child := state.routing.children.get(command[1])) is not None:
+        yield (
+            f"order {child.order_id} of {child.owner}: {child.quantity} {child.symbol} at "
+            f"{format_price(child.price)} went to {child.venue}, and {child.filled_qty} are booked"
+        )
+
+
+COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.SET_ROUTING,
+        handler=_set_routing,
+        text=_rules_text,
+        alone=False,
+        check=_check_rules,
+        rows=_rules_rows,
+        overtakes=lambda command, waiting: waiting[0] == command[0],
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.RESOLVE_CHILD,
+        handler=_resolve_child,
+        text=_resolve_text,
+        alone=False,
+        check=_checked_child,
+        rows=_resolve_rows,
+        overtakes=lambda command, waiting: waiting[:2] == command[:2],
+        is_idempotent=True,
+    ),
+)
+
+
+def children_page(state: ExchangeState, session: str, after: int) -> list[dict[str, Any]]:
+    """The next open children behind the child_id `after`. `session` is OF_THE_ROUTER, which only
+    the certificates of routers and operators may name."""
+    routing = state.routing
+    later = (each for each in routing.children.values() if each.child_id > after)
+    return [
+        {
+            "child_id": child.child_id,
+            "venue": child.venue,
+            "session": child.owner,
+            "order_id": child.order_id,
+            "symbol": child.symbol,
+            "side": child.side,
+            "quantity": child.quantity,
+            "price": child.price,
+            "filled_qty": child.filled_qty,
+            "routed_ns": child.routed_ns,
+            "is_recalled": routing.is_canceling(child.order_id),
+            "is_overdue": routing.is_overdue(child, state.last_time_ns),
+            "problem": child.problem,
+        }
+        for child in islice(later, ROWS_PER_PAGE if session == OF_THE_ROUTER else 0)
+    ]
+
+
+def routing_facts(state: ExchangeState, symbol: str) -> dict[str, Any]:
+    """The settings and the venues, with their prices in one instrument, or ("") in the first
+    ROWS_PER_PAGE."""
+    routing, now_ns = state.routing, state.last_time_ns
+
+    def facts_of(venue: Venue) -> dict[str, Any]:
+        symbols = [symbol] if symbol in venue.quotes else [] if symbol else venue.quotes
+        return {
+            "venue": venue.name,
+            "fee": str(venue.fee),
+            "is_usable": routing.is_usable(venue, now_ns),
+            "alive_ns": venue.alive_ns,
+            "latency_us": venue.latency_us,
+            "open_children": len(venue.children),
+            "refused_reports": venue.refused,
+            "instruments": len(venue.quotes),
+            "quotes": [
+                {"symbol": each, **venue.quotes[each]._asdict()}
+                for each in islice(symbols, ROWS_PER_PAGE)
+            ],
+        }
+
+    venues = [facts_of(venue) for venue in routing.venues.values()]
+    return {"protects": routing.protects, "answer_ms": routing.answer_ms, "venues": venues}
+
+
+def routing_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
+    """(name, help, type, value) of each metric. A node has them, so that the alerts also
+    work without a router."""
+    routing, now_ns = state.routing, state.last_time_ns
+    overdue = sum(routing.is_overdue(child, now_ns) for child in routing.children.values())
+    unusable = sum(not routing.is_usable(venue, now_ns) for venue in routing.venues.values())
+    refused = sum(venue.refused for venue in routing.venues.values())
+    return [
+        ("open_children", "Child orders at other venues", "gauge", len(routing.children)),
+        ("overdue_children", "Child orders that wait for an operator", "gauge", overdue),
+        ("unusable_venues", "Venues whose prices do not count now", "gauge", unusable),
+        ("refused_venue_reports_total", "Reports of venues not booked", "counter", refused),
+    ]

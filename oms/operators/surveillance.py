@@ -1,0 +1,94 @@
+"""The operator command whose notes surveillance reads (docs/surveillance.md).
+
+The state keeps nothing of a note, and knows neither alerts nor parameters.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from oms.commands import Command, CommandKind, NoteSurveillance
+from oms.events import Event, EventKind
+from oms.handlers.account_commands import find, refuse_if
+from oms.operators.declaration import OperatorCommand, Sender
+from oms.state.exchange_state import ExchangeState
+
+CLOSE: Final = "close"
+PARAMETER: Final = "parameter"
+RELATED: Final = "related"
+OMNIBUS: Final = "omnibus"
+TOPICS: Final = (CLOSE, PARAMETER, RELATED, OMNIBUS)
+LONGEST_REASON: Final = 500
+LONGEST_GROUP: Final = 1_000
+"""Characters of the accounts of one group."""
+
+_NAME: Final = re.compile(r"[A-Za-z0-9_.-]{1,64}")
+_SUBJECTS: Final = {CLOSE: "an alert", PARAMETER: "a parameter", RELATED: "a group"}
+
+
+def problem_of(topic: str, subject: str, text: str) -> str:
+    """Why a note is wrong in any state, or ""."""
+    if topic not in TOPICS:
+        return f"the topic of a note is one of {', '.join(TOPICS)}"
+    if topic in _SUBJECTS and not _NAME.fullmatch(subject):
+        return f"the name of {_SUBJECTS[topic]} has 1 to 64 letters, digits, '_', '.' and '-'"
+    if topic == CLOSE and not (text.strip() and len(text) <= LONGEST_REASON):
+        return f"give a reason in one line of 1 to {LONGEST_REASON} characters"
+    if topic == CLOSE and not text.isprintable():
+        at = next(at for at, each in enumerate(text) if not each.isprintable())
+        return (
+            f"give a reason in one line of plain text: remove character {at + 1}, which is the "
+            f"invisible U+{ord(text[at]):04X}"
+        )
+    if topic == PARAMETER and not _NAME.fullmatch(text):
+        return "the value of a parameter is a whole number"
+    if topic == RELATED and len(text) > LONGEST_GROUP:
+        return (
+            f"the accounts of a group have at most {LONGEST_GROUP:,} characters: make several "
+            "groups that share an account"
+        )
+    if topic == RELATED and text and (len(set(text.split(" "))) < 2 or not text.isprintable()):
+        return "a group has at least two accounts"
+    if topic == OMNIBUS and text not in ("yes", "no"):
+        return "an account is an omnibus account or not: say yes or no"
+    return ""
+
+
+def _check(state: ExchangeState, command: Command) -> None:
+    _, topic, subject, text = command
+    refuse_if(problem_of(topic, subject, text))
+    if topic == OMNIBUS:
+        find("account", subject, state.accounts)
+    for account in text.split() if topic == RELATED else ():
+        find("account", account, state.accounts)
+
+
+def _note(state: ExchangeState, command: Command) -> list[Event]:
+    _, topic, subject, text = command
+    return [(int(EventKind.SURVEILLANCE_NOTED), "", topic, subject, text, state.operator)]
+
+
+def _text(topic: str, subject: str, text: str) -> str:
+    if topic == PARAMETER:
+        return f"alerts set {subject}={text}"
+    if topic == RELATED:
+        return f"alerts relate {subject} {text or '--remove'}"
+    if topic == OMNIBUS:
+        return f"alerts omnibus {subject}{' --remove' * (text == 'no')}"
+    return f"alerts {topic} {subject}"  # the text of a closing is the reason of its command
+
+
+COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.NOTE_SURVEILLANCE,
+        handler=_note,
+        text=_text,
+        # Each of the other notes can hide a pattern.
+        alone=lambda state, command: NoteSurveillance(*command).topic == CLOSE,
+        senders=Sender.VERBS | Sender.PAGE | Sender.COMPLIANCE,
+        check=_check,
+        overtakes=lambda command, waiting: tuple(waiting[:3]) == tuple(command[:3]),
+        is_idempotent=True,
+    ),
+)

@@ -1,0 +1,207 @@
+"""Other venues with their prices, and the children that are out at them (docs/routing.md)."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import astuple, dataclass, field
+from typing import Any, Final, NamedTuple
+
+from matching.types import BUY
+from oms.accounts.fee_rates import Rate
+from oms.commands import as_tuples
+from oms.events.routing import DEFAULT_ANSWER_MS
+
+QUOTES_LIVE_NS: Final = 2 * 10**9
+"""A venue's prices count for this long after its last sign of life."""
+FILLS_KEPT: Final = 20_000
+"""Fills of ended children that are recognized when a venue repeats them."""
+NO_END: Final = -1
+
+
+class Quote(NamedTuple):
+    """The best prices of a venue in one instrument. A side without shares has the price 0."""
+
+    bid: int = 0
+    bid_qty: int = 0
+    ask: int = 0
+    ask_qty: int = 0
+
+    def offer_to(self, side: int) -> tuple[int, int]:
+        """The price and the shares that an order of this side can take."""
+        return (self.ask, self.ask_qty) if side == BUY else (self.bid, self.bid_qty)
+
+    def with_offer(self, side: int, price: int, shares: int) -> Quote:
+        offer = (price, shares) if shares else (0, 0)
+        return Quote(*self[:2], *offer) if side == BUY else Quote(*offer, *self[2:])
+
+
+NO_QUOTE: Final = Quote()
+
+
+@dataclass(slots=True, eq=False)
+class Child:
+    """An IOC order at a venue. Its shares stay part of the leaves and the hold of its parent."""
+
+    child_id: int
+    venue: str
+    owner: str
+    order_id: int
+    symbol: str
+    side: int
+    quantity: int
+    price: int
+    routed_ns: int
+    fee: tuple[int, int]  # the venue's Rate at that time, which the parent holds
+    filled_qty: int = 0
+    filled_value: int = 0
+    exec_ids: list[str] = field(default_factory=list)
+    unbooked: list[tuple[str, int, int]] = field(default_factory=list)
+    """(ExecID, shares, price) of the fills that wait for their busy instrument."""
+    final_qty: int = NO_END  # the filled shares with which the venue has ended it
+    problem: str = ""  # of a refused report
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether no further fill can come. After a refused report only an operator knows that."""
+        is_confirmed = self.filled_qty == self.final_qty and not self.problem
+        return is_confirmed or self.filled_qty == self.quantity
+
+    @property
+    def out_qty(self) -> int:
+        """Its part of the parent's leaves."""
+        return self.quantity - self.filled_qty + sum(shares for _, shares, _ in self.unbooked)
+
+
+@dataclass(slots=True, eq=False)
+class Parent:
+    """The routing of one order, from its first child until it rests or ends."""
+
+    children: list[int] = field(default_factory=list)  # the open ones
+    sent: int = 0
+    missed: list[tuple[str, int]] = field(default_factory=list)
+    """(venue, price) of its children that were not filled. It does not try these again."""
+    cancel_reason: int = 0  # of a pending cancel
+    cancel_request: str = ""  # its ClOrdID, if a client has asked for it
+
+
+@dataclass(slots=True, eq=False)
+class Venue:
+    name: str
+    fee: Rate
+    alive_ns: int = 0  # its last sign of life; 0 while it is down
+    latency_us: int = 0
+    refused: int = 0  # reports
+    quotes: dict[str, Quote] = field(default_factory=dict)
+    children: OrderedDict[int, Child] = field(default_factory=OrderedDict)  # the oldest first
+
+
+class Routing:
+    """Routing is off while there is no venue."""
+
+    __slots__ = ("answer_ms", "children", "due", "old_fills", "parents", "protects", "venues")
+
+    def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
+        """Start without venues, or restore from the result of `rows`."""
+        self.protects = False
+        self.answer_ms = DEFAULT_ANSWER_MS
+        self.venues: dict[str, Venue] = {}
+        self.children: dict[int, Child] = {}
+        self.parents: dict[int, Parent] = {}  # by order_id
+        self.due: dict[int, None] = {}
+        """The children whose reports wait for their busy instruments."""
+        self.old_fills: OrderedDict[tuple[int, str], None] = OrderedDict()
+        for what, *values in rows:
+            self._restore(what, as_tuples(values))
+
+    def rules(self) -> tuple[bool, int, tuple[tuple[str, int, int], ...]]:
+        """The values of SetRouting."""
+        venues = tuple((each.name, *each.fee) for each in self.venues.values())
+        return self.protects, self.answer_ms, venues
+
+    def rows(self) -> Iterator[tuple[Any, ...]]:
+        if self.protects or self.answer_ms != DEFAULT_ANSWER_MS:
+            yield "rules", self.protects, self.answer_ms
+        for venue in self.venues.values():
+            yield "venue", venue.name, *venue.fee, venue.alive_ns, venue.latency_us, venue.refused
+            yield from (("quote", venue.name, name, *each) for name, each in venue.quotes.items())
+        yield from (("child", *as_tuples(astuple(each))) for each in self.children.values())
+        for order_id, parent in self.parents.items():
+            yield "parent", order_id, *as_tuples(astuple(parent))
+        yield from (("due", child_id) for child_id in self.due)
+        yield from (("fill", *key) for key in self.old_fills)
+
+    def _restore(self, what: str, values: tuple[Any, ...]) -> None:
+        match what:
+            case "rules":
+                self.protects, self.answer_ms = values
+            case "venue":
+                self.venues[values[0]] = Venue(values[0], Rate(*values[1:3]), *values[3:])
+            case "quote":
+                self.venues[values[0]].quotes[values[1]] = Quote(*values[2:])
+            case "child":
+                child = Child(*values)
+                child.exec_ids, child.unbooked = list(child.exec_ids), list(child.unbooked)
+                self.add(child)
+            case "parent":
+                order_id, children, sent, missed, *cancel = values
+                self.parents[order_id] = Parent(list(children), sent, list(missed), *cancel)
+            case "due":
+                self.due[self.children[values[0]].child_id] = None
+            case "fill":
+                self.old_fills[values] = None
+            case _:
+                raise ValueError(f"routing has no row {what!r}")
+
+    def add(self, child: Child) -> None:
+        self.children[child.child_id] = self.venues[child.venue].children[child.child_id] = child
+
+    def remove(self, child: Child) -> None:
+        del self.children[child.child_id], self.venues[child.venue].children[child.child_id]
+        self.parents[child.order_id].children.remove(child.child_id)
+        self.old_fills.update(dict.fromkeys((child.child_id, each) for each in child.exec_ids))
+        while len(self.old_fills) > FILLS_KEPT:
+            self.old_fills.popitem(last=False)
+
+    def out_qty(self, order_id: int) -> int:
+        """The shares of an order that are at other venues."""
+        parent = self.parents.get(order_id)
+        return sum(self.children[each].out_qty for each in parent.children) if parent else 0
+
+    def is_canceling(self, order_id: int) -> bool:
+        return order_id in self.parents and self.parents[order_id].cancel_reason > 0
+
+    def is_canceling_for(self, sessions: Sequence[str]) -> bool:
+        """Whether an order of these sessions has a pending cancel. O(open children)."""
+        own = (each for each in self.children.values() if each.owner in sessions)
+        return any(self.is_canceling(each.order_id) for each in own)
+
+    def is_overdue(self, child: Child, now_ns: int) -> bool:
+        """Whether a child needs an operator, unless its venue still answers."""
+        is_old = now_ns - child.routed_ns >= self.answer_ms * 10**6
+        return not child.has_ended and (is_old or bool(child.problem))
+
+    def is_usable(self, venue: Venue, now_ns: int) -> bool:
+        """Whether a venue's prices count: it is alive, and its oldest child is not overdue."""
+        if not venue.alive_ns or now_ns - venue.alive_ns >= QUOTES_LIVE_NS:
+            return False
+        oldest = next(iter(venue.children.values()), None)
+        return oldest is None or not self.is_overdue(oldest, now_ns)
+
+    def changes_between(self, before_ns: int, now_ns: int) -> bool:
+        """Whether time alone has made a child overdue, or a venue's prices void."""
+        return any(
+            self.is_usable(each, before_ns) != self.is_usable(each, now_ns)
+            for each in self.venues.values()
+        ) or any(
+            self.is_overdue(each, before_ns) != self.is_overdue(each, now_ns)
+            for each in self.children.values()
+        )
+
+    def protected_prices(self, symbol: str) -> tuple[int, int]:
+        """The highest bid and the lowest offer that protection might have to respect; 0: none."""
+        if not self.protects:
+            return 0, 0
+        quotes = [each.quotes.get(symbol, NO_QUOTE) for each in self.venues.values()]
+        bid = max((each.bid for each in quotes), default=0)
+        return bid, min((each.ask for each in quotes if each.ask), default=0)

@@ -1,0 +1,132 @@
+"""The rules of linked orders that change nothing: who belongs to a list, and what is allowed.
+
+`SpecialTrading` applies the consequences. Both exits can never fill, because a stop-loss enters no
+book while its take-profit is open: the take-profit is canceled before the stop takes its turn.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from matching.types import BUY, DAY, LIMIT, SALES, SELL, STOPS, TimeInForce
+from oms.events import CancelReason, RejectReason
+from oms.links import LinkRole
+from oms.price import format_price
+from oms.state.exchange_state import ExchangeState
+from oms.state.order_state import LinkedOrder, Order, limit_of, terms_of
+from oms.state.trading_state import Listing
+from oms.terms import NO_TERMS, Terms
+from oms.trading.account_checks import refusal_of_funds
+from oms.trading.risk import Refusal
+
+_TIMES: Final = (DAY, int(TimeInForce.GTC))
+
+
+def others_of(state: ExchangeState, order: LinkedOrder) -> list[LinkedOrder]:
+    """The other orders of the list that have shares left, in entry order."""
+    open_orders = state.sessions[order.owner].open_orders
+    found = (open_orders.get(each) for each in order.link.order_ids if each != order.order_id)
+    return [each for each in found if isinstance(each, LinkedOrder) and each.leaves_qty]
+
+
+def count_with_lists(state: ExchangeState, orders: Sequence[Order]) -> int:
+    """The number of orders that end when these are canceled: they, and the rest of their lists."""
+    linked = [each for each in orders if isinstance(each, LinkedOrder)]
+    others = {other.order_id for each in linked for other in others_of(state, each)}
+    return len(orders) + len(others.difference(each.order_id for each in linked))
+
+
+def start_holding(state: ExchangeState, order: LinkedOrder) -> int:
+    """Let an exit hold its shares or cash, and return 0. If its account cannot cover it by now,
+    change nothing and return the CancelReason."""
+    if order.position is not None:
+        listing = state.listings[order.symbol]
+        refusal = refusal_of_funds(order.position, order, order.held_price, listing, state.rules)
+        if refusal is not None:
+            lacks_cash = refusal[0] == RejectReason.BUYING_POWER
+            return int(CancelReason.BUYING_POWER if lacks_cash else CancelReason.RISK_LIMIT)
+    order.holds_nothing = False
+    order.hold(order.leaves_qty, order.held_price)
+    return 0
+
+
+def invalid_link(rule: str) -> Refusal:
+    return RejectReason.INVALID_LINK, rule, ""
+
+
+def refusal_of_list(orders: Sequence[LinkedOrder], listing: Listing, held: int) -> Refusal | None:
+    """Reject valid orders that do not fit together. `held` is the account's position."""
+    first = orders[0]
+    if first.time_in_force not in _TIMES:
+        return invalid_link("linked orders must be Day or GTC orders")
+    if len({(each.symbol, each.time_in_force, each.quantity) for each in orders}) > 1:
+        return invalid_link("linked orders must have the same symbol, time in force and quantity")
+    entry = first if first.link.role == LinkRole.ENTRY else None
+    side = first.side if entry is None else SELL if entry.side == BUY else BUY
+    exits = {each.link.role: each for each in orders if each is not entry}
+    for role, each in exits.items():
+        if each.side != side:
+            return invalid_link(
+                "both orders of an OCO must have the same side"
+                if entry is None
+                else "the exits of a purchase must be long sales, and those of a sale purchases"
+            )
+        if each.order_type not in ((LIMIT,) if role == LinkRole.TAKE_PROFIT else STOPS):
+            return invalid_link(
+                "a take-profit must be a limit order, and a stop-loss a stop or stop-limit order"
+            )
+        if _beyond_prices(each.terms) != NO_TERMS:
+            return invalid_link("an exit takes no terms but a stop price and self-trade prevention")
+    if entry is not None and (held < 0 if entry.side == BUY else held > 0):
+        return invalid_link(
+            f"an entry must open or increase a position, and the account holds {held:,} shares: "
+            "close the position with a plain order or an OCO"
+        )
+    stop = exits.get(LinkRole.STOP_LOSS)
+    if stop is None:
+        return None
+    bounds = {"the last price": listing.auction_reference}
+    if entry is not None:
+        if entry.terms.stop_price:  # the exits start where the market has reached that price
+            bounds = {"the entry's stop price": entry.terms.stop_price}
+        bounds["the entry's limit"] = limit_of(entry)
+    if LinkRole.TAKE_PROFIT in exits:
+        bounds["the take-profit's limit"] = exits[LinkRole.TAKE_PROFIT].price
+    return _refusal_of_stop_price(side, stop.stop_price, bounds)
+
+
+def _beyond_prices(terms: Terms) -> Terms:
+    return terms._replace(stop_price=0, self_trade_group=0, self_trade_action=0)
+
+
+def _refusal_of_stop_price(side: int, stop_price: int, bounds: dict[str, int]) -> Refusal | None:
+    """A stop-loss that sells lies below each bound other than 0, and one that buys above."""
+    for name, bound in bounds.items():
+        if bound and (stop_price <= bound if side == BUY else stop_price >= bound):
+            return invalid_link(
+                f"the stop-loss at {format_price(stop_price)} must be "
+                f"{'above' if side == BUY else 'below'} {name}, {format_price(bound)}"
+            )
+    return None
+
+
+def refusal_of_change(state: ExchangeState, order: LinkedOrder, changed: Order) -> Refusal | None:
+    """Reject a replace that would make `changed` of a linked order. Only its prices may change, and
+    its quantity may fall. A stop-loss may pass the entry's limit once the entry is filled."""
+    is_same_side = changed.side == order.side or {changed.side, order.side} <= set(SALES)
+    kinds = {(each.order_type, each.time_in_force) for each in (order, changed)}
+    rest = {terms_of(each)._replace(stop_price=0) for each in (order, changed)}
+    if changed.quantity > order.quantity or not is_same_side or len(kinds) > 1 or len(rest) > 1:
+        return invalid_link(
+            "a replace of a linked order can only change its prices and lower its quantity: "
+            "cancel it and enter a new list"
+        )
+    by_role: dict[int, Order] = {each.link.role: each for each in others_of(state, order)}
+    by_role[order.link.role] = changed
+    stop = by_role.pop(LinkRole.STOP_LOSS, None)
+    if stop is None:
+        return None
+    names = {LinkRole.ENTRY: "the entry's limit", LinkRole.TAKE_PROFIT: "the take-profit's limit"}
+    bounds = {name: limit_of(by_role[role]) for role, name in names.items() if role in by_role}
+    return _refusal_of_stop_price(stop.side, terms_of(stop).stop_price, bounds)

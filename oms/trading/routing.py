@@ -1,0 +1,266 @@
+"""The decision where an order's shares go, and the protection of other venues' prices.
+
+SpecialTrading calls these functions in an order's turn. See docs/routing.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from matching.instrument_books import BookEvent
+from matching.types import (
+    BUY,
+    LIMIT,
+    MARKET,
+    SELL,
+    STOPS,
+    WAITING,
+    Executed,
+    ReserveExecuted,
+    Side,
+    TimeInForce,
+    is_within,
+)
+from oms.accounts.fee_rates import MILLION, ONE, Rate
+from oms.events import CancelRejectedResponseTo, Event, EventKind, Liquidity, RejectReason
+from oms.events.routing import OF_THE_ROUTER
+from oms.state.exchange_state import ExchangeState
+from oms.state.order_state import LinkedOrder, Order, SpecialOrder, terms_of
+from oms.state.routing import NO_QUOTE, Child, Parent, Venue
+from oms.state.trading_state import Listing
+from oms.terms import Instruction
+from oms.trading import reports
+from oms.trading.holds import hold_again
+from oms.trading.risk import Refusal
+
+CHILDREN_PER_ORDER: Final = 32
+"""An order that has sent so many children trades only here."""
+CHILDREN_PER_VENUE: Final = 10_000
+"""The most that are open at one venue."""
+
+_ROUTABLE: Final = int(Instruction.ROUTABLE)
+_SWEEP: Final = int(Instruction.INTERMARKET_SWEEP)
+_ONLY_HERE: Final = Instruction.POST_ONLY | Instruction.ALL_OR_NONE | Instruction.INTERMARKET_SWEEP
+_TIMES: Final = (*WAITING, int(TimeInForce.IOC))
+
+
+class Offer(NamedTuple):
+    """Shares that a venue displays."""
+
+    venue: Venue
+    price: int
+    shares: int
+
+
+def is_routable(order: Order) -> bool:
+    return isinstance(order, SpecialOrder) and order.terms.instructions & _ROUTABLE > 0
+
+
+def refusal_of_routing(state: ExchangeState, order: Order) -> Refusal | None:
+    """Reject a routable order or an intermarket sweep that is not possible. Its other terms have
+    passed their checks."""
+    terms = terms_of(order)
+    said = terms.instructions & (_ROUTABLE | _SWEEP)
+    if not said:
+        return None
+    if not state.rules.routes_orders:
+        return RejectReason.INVALID_INSTRUCTION, f"instructions {terms.instructions}", 7
+    if not said & _ROUTABLE:
+        if state.routing.venues and order.order_type == LIMIT and order.time_in_force in _TIMES:
+            return None
+        needs = "it needs a limit, and Day, GTC, GTD or IOC" if state.routing.venues else ""
+        return RejectReason.INTERMARKET_SWEEP_NOT_ALLOWED, needs or "there is no other venue", ""
+    if not state.routing.venues:
+        found = "there is no other venue"
+    elif order.order_type not in (LIMIT, MARKET, *STOPS):
+        found = "it needs a limit, market, stop or stop-limit order"
+    elif isinstance(order, LinkedOrder):
+        found = "a linked order trades only here"
+    elif order.time_in_force not in _TIMES:
+        found = "it needs Day, GTC, GTD or IOC"
+    elif terms.min_qty or terms.instructions & _ONLY_HERE:
+        found = "it excludes a minimum quantity, all-or-none, post-only and intermarket sweep"
+    else:
+        return None
+    return RejectReason.ROUTING_NOT_ALLOWED, found, ""
+
+
+def refusal_while_routed(state: ExchangeState, order: Order) -> Refusal | None:
+    """Reject the replace of an order that has shares at other venues."""
+    if shares := state.routing.out_qty(order.order_id):
+        return RejectReason.ORDER_IS_ROUTED, shares, ""
+    return None
+
+
+# --- the decision ---------------------------------------------------------------------------------
+
+
+def _offers(state: ExchangeState, listing: Listing, side: int) -> Iterator[Offer]:
+    """The round lots that live venues offer to an order of this side, at prices within the band."""
+    routing = state.routing
+    for venue in routing.venues.values():
+        price, shares = venue.quotes.get(listing.symbol, NO_QUOTE).offer_to(side)
+        is_sound = shares >= listing.lot_size and listing.band_low <= price <= listing.band_high
+        if is_sound and routing.is_usable(venue, state.last_time_ns):
+            yield Offer(venue, price, shares)
+
+
+def _untried_offers(state: ExchangeState, listing: Listing, order: Order) -> list[Offer]:
+    parent = state.routing.parents.get(order.order_id)
+    missed = parent.missed if parent else ()
+    offers = _offers(state, listing, order.side)
+    return [each for each in offers if (each.venue.name, each.price) not in missed]
+
+
+def _cost(side: int, price: int, fee: Rate) -> int:
+    """The money that a share takes from the account, in millionths of 1/10,000."""
+    return (price if side == BUY else -price) * MILLION + fee.of_a_share(price)
+
+
+def best_offers(state: ExchangeState, listing: Listing, order: Order, limit: int) -> list[Offer]:
+    """The offers to which an order may send a child, the best first: by price after fees, then by
+    latency. Under protection the price before fees decides first."""
+    routing, side = state.routing, order.side
+    parent = routing.parents.get(order.order_id)
+    if parent is not None and parent.sent >= CHILDREN_PER_ORDER:
+        return []
+    if side == Side.SELL_SHORT and listing.short_sale_days:
+        return []  # a child would sell at a best bid
+
+    def rank(offer: Offer) -> tuple[int, int, int, str]:
+        venue, price, _ = offer
+        first = _cost(side, price, Rate()) if routing.protects else 0
+        return first, _cost(side, price, venue.fee), venue.latency_us, venue.name
+
+    offers = _untried_offers(state, listing, order)
+    offers = [each for each in offers if len(each.venue.children) < CHILDREN_PER_VENUE]
+    return sorted((each for each in offers if is_within(each.price, side, limit)), key=rank)
+
+
+def limit_before(state: ExchangeState, order: Order, offer: Offer) -> int:
+    """The worst price at which this exchange's own book is at least as good as an offer."""
+    tariff = None if order.position is None else order.position.account.tariff
+    fee = Rate() if tariff is None else tariff.rate(Liquidity.REMOVED, offer.price)
+    side, price = order.side, offer.price
+    cost = _cost(side, price, offer.venue.fee)
+    if state.routing.protects:
+        step = 0 if _cost(side, price, fee) <= cost else 1
+        return price - step if side == BUY else price + step
+    left = cost - fee.per_share * ONE
+    if side == BUY:
+        return left // (MILLION + fee.per_value)
+    return -(left // (MILLION - fee.per_value))
+
+
+def protected_limit(state: ExchangeState, listing: Listing, order: Order, limit: int) -> int:
+    """The limit up to which an order may trade here without passing a better price of a venue."""
+    if not (listing.away_bid or listing.away_ask) or terms_of(order).instructions & _SWEEP:
+        return limit
+    prices = [each.price for each in _untried_offers(state, listing, order)]
+    best = tighter(order.side, limit, *prices)
+    return limit if best == limit or _is_crossed(state, listing) else best
+
+
+def tighter(side: int, *limits: int) -> int:
+    return min(limits) if side == BUY else max(limits)
+
+
+def _is_crossed(state: ExchangeState, listing: Listing) -> bool:
+    """Whether the best bid of all venues, with this one, is above their best offer."""
+    bids = [each.price for each in _offers(state, listing, SELL)] + [listing.book.best_bid or 0]
+    asks = [each.price for each in _offers(state, listing, BUY)] + [listing.book.best_ask or 0]
+    return any(0 < ask < max(bids) for ask in asks)
+
+
+def _price_to_hold(order: Order, offer: Offer) -> int:
+    """The price of an offer, and for a purchase the venue's fee. The fee of a sale comes out of its
+    proceeds."""
+    if order.side != BUY or order.position is None:
+        return offer.price
+    per_share, per_value = offer.venue.fee
+    return offer.price + fee_of(Rate(max(per_share, 0), max(per_value, 0)), 1, offer.price)
+
+
+def is_covered(state: ExchangeState, order: Order, offer: Offer) -> bool:
+    """Let the account hold what an offer can cost, and return whether it can."""
+    return not hold_again(state, order, _price_to_hold(order, offer))
+
+
+def fee_of(rate: Rate, quantity: int, price: int) -> int:
+    """A venue's fee for a fill, rounded up. Neither a fee nor a rebate exceeds the value."""
+    value = quantity * price
+    return max(-value, min(-(-quantity * rate.of_a_share(price) // MILLION), value))
+
+
+def send_child(
+    state: ExchangeState, listing: Listing, order: Order, offer: Offer, free_qty: int
+) -> list[Event]:
+    """Move round lots to a child, and take them off the venue's quote. Return OrderRouted."""
+    routing, (venue, price, shares) = state.routing, offer
+    quantity = min(free_qty, shares) // listing.lot_size * listing.lot_size
+    child_id, symbol, side = state.take_order_number(), listing.symbol, order.side
+    whose, asked = (order.owner, order.order_id), (symbol, side, quantity, price)
+    when = state.last_time_ns, (venue.fee.per_share, venue.fee.per_value)
+    routing.add(Child(child_id, venue.name, order.owner, order.order_id, *(asked + when)))
+    parent = routing.parents.setdefault(order.order_id, Parent())
+    parent.children.append(child_id)
+    parent.sent += 1
+    venue.quotes[symbol] = venue.quotes[symbol].with_offer(side, price, shares - quantity)
+    state.note_away_prices(listing)
+    head = int(EventKind.ORDER_ROUTED), OF_THE_ROUTER, child_id, venue.name
+    return [(*head, *whose, order.account, *asked)]
+
+
+def beside_children(
+    steps: Iterator[BookEvent | None], order: Order, out_qty: int
+) -> Iterator[BookEvent | None]:
+    """The steps of a sweep that sees only the shares of an order that are here. Between the steps
+    the order has all its leaves."""
+    while True:
+        order.leaves_qty -= out_qty
+        try:
+            step = next(steps)
+        except StopIteration:
+            return
+        finally:
+            order.leaves_qty += out_qty
+        if isinstance(step, Executed):
+            step = step._replace(incoming_leaves_qty=order.leaves_qty)
+        elif isinstance(step, ReserveExecuted):
+            step = ReserveExecuted(step.trade._replace(incoming_leaves_qty=order.leaves_qty))
+        yield step
+
+
+# --- cancels --------------------------------------------------------------------------------------
+
+
+def cancel_later(
+    state: ExchangeState, order: Order, reason: int, request: str | None
+) -> list[Event]:
+    """Note the cancel of an order that has children, and recall them. The first reason stays."""
+    routing = state.routing
+    parent = routing.parents[order.order_id]
+    if request and parent.cancel_request:
+        shares = routing.out_qty(order.order_id)
+        return [cancel_rejected(order, request, (RejectReason.ORDER_IS_ROUTED, shares, ""))]
+    is_first = not parent.cancel_reason
+    if not (is_first or request):
+        return []
+    parent.cancel_reason, parent.cancel_request = parent.cancel_reason or int(reason), request or ""
+    state.expiries.discard(order)  # or each phase would wait for it
+    pending = reports.order_event(
+        EventKind.CANCEL_PENDING, order, parent.cancel_request, parent.cancel_reason
+    )
+    recalled = int(EventKind.CHILD_RECALLED), OF_THE_ROUTER
+    children = [routing.children[each] for each in parent.children] if is_first else []
+    return [
+        (*pending, tuple(terms_of(order))),
+        *((*recalled, child.child_id, child.venue) for child in children),
+    ]
+
+
+def cancel_rejected(order: Order, request: str, refusal: Refusal) -> Event:
+    head = int(EventKind.CANCEL_REJECTED), order.owner, request, order.cl_ord_id
+    known = order.order_id, order.account, order.symbol, order.ord_status
+    return (*head, *known, int(CancelRejectedResponseTo.CANCEL), *reports.reason_fields(refusal))

@@ -1,0 +1,55 @@
+"""Whether users, gateways and instruments still exist, for a reader that keeps data about them."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from oms.events.users import UserRole
+from oms.state.exchange_state import ExchangeState
+
+NAMES_PER_QUERY: Final = 500
+
+
+def active_users(state: ExchangeState, sessions: str, *names: str) -> list[tuple[str, str, int]]:
+    """(name, account, generation) of those of these users that have an account and are not revoked.
+    `sessions` is "*": the nodes answer only a role that may read all sessions."""
+    _check_all(sessions)
+    users = filter(None, map(state.users.get, _bounded(names)))
+    return [
+        (user.name, user.account, user.generation)
+        for user in users
+        if user.account and user.role != UserRole.NOBODY
+    ]
+
+
+def web_gateways(state: ExchangeState, sessions: str, *names: str) -> list[str]:
+    """Those of these certificates whose role lets them serve web users. `sessions` is as above."""
+    _check_all(sessions)
+    grants = ((name, *state.roles.get(name, ("", ()))) for name in _bounded(names))
+    return [
+        name for name, role, own in grants if role == "web" or (role == "gateway" and "*" in own)
+    ]
+
+
+def session_accounts(state: ExchangeState, sessions: str, *names: str) -> list[tuple[str, str]]:
+    """(session, account) of those of these sessions that are defined, or were removed. A session
+    never changes its account. `sessions` is as above."""
+    _check_all(sessions)
+    found = filter(None, map(state.sessions.get, _bounded(names)))
+    return [(session.name, session.account.account) for session in found]
+
+
+def live_instruments(state: ExchangeState, *symbols: str) -> list[str]:
+    """Those of these instruments that are listed, and neither delisted, merged nor expired."""
+    return [one for one in _bounded(symbols) if one in state.listings and one not in state.ended]
+
+
+def _check_all(sessions: str) -> None:
+    if sessions != "*":
+        raise ValueError('this query is about all sessions: its first value is "*"')
+
+
+def _bounded(names: tuple[str, ...]) -> tuple[str, ...]:
+    if len(names) > NAMES_PER_QUERY:
+        raise ValueError(f"a query has at most {NAMES_PER_QUERY} names, not {len(names)}")
+    return names

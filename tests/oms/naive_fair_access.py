@@ -1,0 +1,213 @@
+"""Delays and batches, and the commands that wait for them: a part of naive_exchange.py.
+
+A delayed order is a live one whose `where` says so. All waiting commands are in one list, which is
+searched from its start for the next one that may run.
+"""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from hashlib import sha256
+from unittest.mock import patch
+
+OF_SESSIONS = (*range(1, 12), *range(13, 20), 21, 22, 23, 53, 59)
+MILLISECOND = 1_000_000
+
+
+class NaiveFairAccess:
+    """`access` has (delay, batch) by symbol, `queued` the (time, command) that wait, and `early`
+    the number of orders that were canceled ahead of a mass cancel."""
+
+    def set_access(self, rows):
+        for symbol, *times in rows:
+            self.access[symbol] = tuple(times)
+        return [(238, "", *row) for row in rows]
+
+    def delayed(self, symbol=None):
+        found = [o for o in self.live if o["where"] == "delayed" and symbol in (None, o["symbol"])]
+        return sorted(found, key=lambda order: order["rank"])
+
+    def has_access_rule(self, symbol):
+        return any(self.access.get(symbol, ()))
+
+    def could_trade(self, order):
+        instrument = self.instruments[order["symbol"]]
+        if order["tif"] == 7 or self.term(order, "bits") & 2:
+            return False
+        if self.waits_for_trigger(order):
+            return bool(instrument["last"]) and self.is_reached(order, instrument["last"])
+        limit = order["price"]
+        if order["kind"] in (1, 3):
+            limit = self.band(instrument)[order["side"] == 1]
+        if order["kind"] == 80:
+            limit = self.peg_price(order, self.displayed(order["symbol"]))
+        return limit > 0 and self.opponents(order, limit) != []
+
+    def arrive(self, order, events, old=None):
+        """A member has entered or replaced an order."""
+        instrument = self.instruments[order["symbol"]]
+        is_ruled = self.has_access_rule(order["symbol"]) and instrument["state"] == 2
+        if not (is_ruled and self.could_trade(order)):
+            self.place(order, events, old)
+            return
+        if old is not None:
+            events.append((32, "", instrument["locate"], old))
+        self.delay(order, events)
+
+    def delay(self, order, events):
+        delay, batch = self.access[order["symbol"]]
+        others, firm = self.delayed(order["symbol"]), self.accounts[order["account"]]["firm"]
+        if sum(other["firm"] == firm for other in others) >= self.delayed_per_firm:
+            self.out(order, 47, self.leaves(order), events)
+            return
+        due = max([self.now + (delay + batch) * MILLISECOND, *(other["due"] for other in others)])
+        if batch and others and others[-1]["undrawn"] and others[-1]["due"] > self.now:
+            due = others[-1]["due"]
+        self.time += 1
+        order.update(where="delayed", came=self.now, due=due, undrawn=batch > 0, firm=firm)
+        order["rank"] = self.time
+        events.append((236, *self.fields(order), due, batch > 0, *self.lasting(order)))
+
+    def end_delayed(self, symbol, events):
+        for order in self.delayed(symbol):
+            events += self.take_out(order, order["name"], "", 46)
+
+    def release_orders(self, number, is_new_leader):
+        for order in self.delayed() if is_new_leader else ():
+            wait = sum(self.access[order["symbol"]]) * MILLISECOND
+            order["due"] = max(order["due"], self.now + wait)
+        events = []
+        for _, symbol in sorted({(o["due"], o["symbol"]) for o in self.delayed()}):
+            while (waiting := self.delayed(symbol)) and waiting[0]["due"] <= self.now:
+                if waiting[0]["undrawn"]:
+                    self.draw([o for o in waiting if o["undrawn"]], number)
+                events += self.conclude(self.release(self.delayed(symbol)[0]))
+        return events + self.serve(100) if events else []
+
+    def draw(self, undrawn, number):
+        batch = [order for order in undrawn if order["due"] == undrawn[0]["due"]]
+
+        def place(order):
+            earlier = [o for o in batch if o["firm"] == order["firm"] and o["rank"] < order["rank"]]
+            lot = sha256(number + f"{order['symbol']}\0{order['firm']}".encode()).hexdigest()
+            return len(earlier), lot
+
+        ranks = [order["rank"] for order in batch]
+        for order, rank in zip(sorted(batch, key=place), ranks, strict=True):
+            order.update(rank=rank, undrawn=False)
+
+    def release(self, order):
+        instrument = self.instruments[order["symbol"]]
+        self.last_number += 1
+        order.update(ref=self.last_number, where="nowhere")
+        wait = order["came"], order["due"], order["firm"], self.could_trade(order)
+        events = [(237, *self.fields(order), *wait, *self.lasting(order))]
+        pegs = [o for o in self.following(order["symbol"]) if o["account"] == order["account"]]
+        has_limit = order["price"] and order["kind"] != 80 and not self.waits_for_trigger(order)
+        if order["kind"] == 80 and len(pegs) > self.pegs:
+            self.out(order, 47, self.leaves(order), events)
+        elif has_limit and self.is_outside(instrument, order["side"], order["price"]):
+            self.out(order, 22, self.leaves(order), events)
+        else:
+            order["has_waited"] = True
+            self.place(order, events)
+        self.settle(order["symbol"], events)
+        return events
+
+    def following(self, symbol):
+        """The pegged orders that follow prices."""
+        there = [o for o in self.live if o["symbol"] == symbol and o["where"] != "delayed"]
+        return [order for order in there if order["kind"] == 80]
+
+    # Commands that wait
+
+    def named_by(self, command):
+        """The live order that a command would change, if any."""
+        kind, owner = command[:2]
+        name = command[4] if kind in (2, 3) else None
+        if kind in (6, 7, 8):
+            return self.numbered(owner, command[2] % 256, command[3])
+        return next((o for o in self.live if (o["owner"], o["name"]) == (owner, name)), None)
+
+    def awaited(self, command):
+        """The delayed order for which a command must wait, if any."""
+        kind, owner = command[:2]
+        own = [order for order in self.delayed() if order["owner"] == owner]
+        if kind in (9, 15):
+            own = [order for order in own if command[4] in ("", order["symbol"])]
+        elif kind != 11 or not self.sessions[owner]["cod"]:
+            own = [order for order in own if order is self.named_by(command)]
+        return max(own, key=lambda order: order["id"], default=None)
+
+    def queue_of(self, owner):
+        return [each for each in self.queued if each["command"][1] == owner]
+
+    def wait_if_needed(self, command):
+        """The events of a command that waits; None if it runs now."""
+        if command[0] == 12:
+            events = []
+            for owner in list(self.queue_owners):
+                events += self.queue((11, owner, command[1]))
+            return events + self.conclude(self.carry_out(command)) if self.queued else None
+        if command[0] not in OF_SESSIONS or command[1] not in self.sessions:
+            return None
+        if self.awaited(command) is None:
+            order = self.named_by(command)
+            is_cancel = order and (
+                (command[0] == 3 and command[5] == order["symbol"]) or command[::4] == (7, 0)
+            )
+            if is_cancel or not self.queue_of(command[1]):
+                return None
+        return self.queue(command) + self.serve(1)
+
+    def queue(self, command):
+        owner = command[1]
+        is_told = [each["time"] for each in self.queue_of(owner)][-1:] == [self.now]
+        self.queued.append({"time": self.now, "command": command, "after": self.awaited(command)})
+        self.queue_owners[owner] = None
+        return ([] if is_told else [(140, owner)]) + self.conclude(self.cancel_early(command))
+
+    def cancel_early(self, command):
+        """Find out by a dry run what a command would cancel, and cancel that now."""
+        kind, owner = command[:2]
+        has_logon = any(each["command"][0] == 10 for each in self.queue_of(owner))
+        if kind not in (9, 11, 15) or (kind == 11 and has_logon):
+            return []
+        before = deepcopy(self.sessions[owner])
+        with patch.object(self, "begin_cancel", return_value=[]) as dry:
+            self.carry_out(command)
+        self.sessions[owner].update(before)
+        if not dry.called:
+            return []
+        reason, _, fits = dry.call_args.args
+        chosen = [o for o in self.live if o["owner"] == owner and o["where"] != "delayed"]
+        chosen = list(filter(fits, chosen))
+        if kind != 11:
+            self.early[owner, command[4]] += len(chosen)
+        return self.take_out_all(chosen, reason)
+
+    def may_run(self, each):
+        if each is not self.queue_of(each["command"][1])[0]:
+            return False
+        if each["after"] is None or each["after"]["where"] != "delayed":
+            each["after"] = self.awaited(each["command"])
+        return each["after"] is None
+
+    def serve(self, most):
+        events = []
+        while most and (each := next(filter(self.may_run, self.queued), None)):
+            most, command = most - 1, each["command"]
+            self.queued = [other for other in self.queued if other is not each]
+            events += self.conclude(self.with_early(command, self.carry_out(command)))
+            if not self.queue_of(command[1]):
+                del self.queue_owners[command[1]]
+                events.append((141, command[1]))
+        return events
+
+    def with_early(self, command, events):
+        """The answer to a mass cancel counts the orders that went ahead."""
+        if not events or not (events[0][0] == 14 or events[0][::6] == (17, 0)):
+            return events
+        answer = events[0]
+        count = answer[5] + self.early.pop((command[1], command[4]), 0)
+        return [(*answer[:5], count, *answer[6:]), *events[1:]]

@@ -1,0 +1,147 @@
+"""An exchange for the rules of settlement. With the compiled core, each command also runs in Python
+and must give the same events."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from decimal import Decimal
+from itertools import count
+
+from twins import Twins
+
+import native
+from matching.types import BUY, SELL, OrderType, TimeInForce
+from oms.accounts.limits import AccountType
+from oms.commands import AllocateShares, SetClearingRules
+from oms.commands import CommandKind as Kind
+from oms.events import EventKind, RejectReason, TradingState
+from oms.events.clearing import OF_THE_LEDGER
+from oms.events.table import decode
+from oms.state_machine import ExchangeStateMachine
+
+CASH, MARGIN, HOUSE = map(int, AccountType)
+MON, TUE, WED, THU, FRI = range(2027_01_04, 2027_01_09)
+ACCOUNTS = {
+    "A": ("F", CASH, 1_000),
+    "B": ("F", CASH, 1_000),
+    "M": ("F", MARGIN, 1_000),
+    "X": ("G", HOUSE, 100_000),
+    "Y": ("H", HOUSE, 100_000),
+}
+_Machine = Twins if native.IS_COMPILED else ExchangeStateMachine
+
+
+def money(amount) -> int:
+    return int(Decimal(str(amount)) * 10_000)
+
+
+def time_of(date: int, hour: int) -> int:
+    moment = datetime.strptime(f"{date} {hour}", "%Y%m%d %H").replace(tzinfo=UTC)
+    return int(moment.timestamp()) * 10**9
+
+
+def of_kind(events, name: str) -> list:
+    return [each for each in events if each.kind == EventKind[name]]
+
+
+def refusal(events) -> str:
+    return "".join(each.problem for each in of_kind(events, "COMMAND_REFUSED"))
+
+
+class Market:
+    """ACME and BOLT cost 10.00. A has 100 shares of each, and only settled cash may leave."""
+
+    def __init__(self, **rules) -> None:
+        self.machine, self.now_ns, self.log = _Machine(), time_of(MON, 1), []
+        self._numbers = count(1)
+        symbols = enumerate(("ACME", "BOLT"), 1)
+        instruments = tuple((name, at, 1, 1, money(10), 5_000, 10**7) for at, name in symbols)
+        members = tuple((name, firm, 10**7, 10**15) for name, (firm, _, _) in ACCOUNTS.items())
+        self.do(Kind.LOAD_REFERENCE_DATA, instruments, members, tuple((n, n) for n in ACCOUNTS))
+        funds = tuple((name, kind, money(cash)) for name, (_, kind, cash) in ACCOUNTS.items())
+        self.do(Kind.START_LEDGER, 10**9, funds)
+        self.do(Kind.STATE_OPENING, True)
+        self.do(Kind.ADJUST_POSITIONS, tuple(("A", s, 100, money(1_000)) for s in ("ACME", "BOLT")))
+        assert not refusal(self.rules(**{"settled_cash": True, "restrict_fails": True} | rules))
+
+    @property
+    def state(self):
+        return self.machine.state
+
+    def do(self, *command) -> list:
+        first = len(self.log)
+        while command is not None:
+            self.now_ns += 10**6
+            self.log += map(decode, self.machine.apply(command, self.now_ns, len(self.log) + 1))
+            command = getattr(self.machine, "reference", self.machine).continuation()
+        return self.log[first:]
+
+    def restart(self) -> None:
+        """Continue from a snapshot."""
+        self.machine.check_invariants()
+        parts = list(self.machine.snapshot_parts())
+        self.machine = _Machine.restore(parts)
+        self.machine.check_invariants()
+        assert list(self.machine.snapshot_parts()) == parts
+
+    def rules(self, **values) -> list:
+        return self.do(*SetClearingRules(Kind.SET_CLEARING_RULES, **values))
+
+    def open(self, date: int) -> None:
+        self.now_ns = max(self.now_ns, time_of(date, 14))
+        self.do(Kind.SET_TRADING_STATE, "", TradingState.TRADING, "")
+        self.restart()
+
+    def close(self) -> None:
+        self.do(Kind.END_DAY)
+        self.restart()
+
+    def settle(self, date: int = 0) -> int:
+        events = self.do(Kind.SETTLE, date)
+        assert not refusal(events)
+        return of_kind(events, "SETTLEMENT_ORDERED")[0].date
+
+    def order(self, name, side, quantity, price=10, symbol="ACME", lasts=TimeInForce.DAY):
+        """The event that answers the order."""
+        number, terms = next(self._numbers), (OrderType.LIMIT, lasts, quantity, money(price))
+        return self.do(Kind.ENTER_ORDER, name, number, "", f"N{number}", symbol, side, *terms)[0]
+
+    def rejection(self, *order, **options) -> str:
+        """Why an order is rejected, or "". It does not rest."""
+        answer = self.order(*order, lasts=TimeInForce.IOC, **options)
+        return RejectReason(answer.reason).name if answer.kind == EventKind.ORDER_REJECTED else ""
+
+    def trade(self, seller, buyer, quantity, price=10, symbol="ACME", side=SELL):
+        """Return the executions of the seller and of the buyer."""
+        self.order(seller, side, quantity, price, symbol)
+        first = len(self.log)
+        self.order(buyer, BUY, quantity, price, symbol)
+        fills = of_kind(self.log[first:], "ORDER_EXECUTED")
+        assert [each.last_qty for each in fills] == [quantity] * 2
+        return sorted(fills, key=lambda each: each.side == BUY)
+
+    def report(self, name: str):
+        return self.do(Kind.QUERY_ACCOUNT, name, 0, "R")[0]
+
+    def unsettled(self, name: str = "A") -> Decimal:
+        return Decimal(self.report(name).unsettled) / 10_000
+
+    def has(self, name: str, symbol: str = "ACME") -> tuple[Decimal, int]:
+        account = self.state.ledger.accounts[name]
+        position = account.positions.get(symbol)
+        return Decimal(account.cash) / 10_000, position.quantity if position else 0
+
+    def withdraw(self, name: str, amount) -> str:
+        return refusal(self.do(Kind.ADJUST_CASH, name, -money(amount)))
+
+    def state_fails(self, *rows, first="", end="", event_seq=0) -> list:
+        head = Kind.STATE_FAILS, OF_THE_LEDGER, event_seq or len(self.log)
+        return self.do(*head, first, end, rows)
+
+    def allocate(self, name, alloc_id, orders, shares, replaces="", **claims):
+        """`orders` are executions, and `shares` a dict by account. Returns the answer."""
+        named = tuple((each.order_id, "") for each in orders)
+        head = Kind.ALLOCATE_SHARES, name, next(self._numbers), alloc_id, replaces
+        events = self.do(*AllocateShares(*head, named, tuple(shares.items()), **claims))
+        (answer,) = of_kind(events, "ALLOCATION_ANSWERED")
+        return answer

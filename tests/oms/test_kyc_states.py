@@ -1,0 +1,265 @@
+"""KYC states: their effect on orders and payouts, who sets them, and what a member can learn."""
+
+from __future__ import annotations
+
+import pytest
+from operator_lab import ACCOUNTS, INSTRUMENTS, MILLION, SESSIONS, Operators
+from twins import Twins
+
+import native
+from exchange.user_access import UserAccess
+from oms.accounts.limits import Scope, Status
+from oms.commands import CommandKind as Kind
+from oms.events import EventKind, OrderRejected, RejectReason, TradingState
+from oms.events.kyc import KycRefusal, KycState
+from oms.events.users import TO_WEB_GATEWAYS, UserRole
+from oms.handlers.kyc_commands import DELIVERIES_AT_ONE_TIME_MAX
+from oms.trading.entry_status import entry_status
+
+BUY, SELL = 1, 2
+OPEN = Kind.SET_TRADING_STATE, "", int(TradingState.TRADING), ""
+UNVERIFIED = [each for each in KycState if each not in (KycState.ACTIVE, KycState.AML_REVIEW)]
+
+
+def kyc(state, name="LONG"):
+    return Kind.SET_KYC_STATES, ((name, int(state)),)
+
+
+def status(value):
+    return Kind.SET_STATUS, int(Scope.ACCOUNT), "LONG", "", int(value)
+
+
+def entry(name, side, session="L", price=99_0000):
+    return Kind.ENTER_ORDER, session, 0, "", name, "AAPL", side, 2, 0, 10, price
+
+
+class Market(Operators):
+    """LONG has bought 100 AAPL."""
+
+    def __init__(self, approvals=1):
+        super().__init__(1)
+        self.do(*OPEN)
+        self.trade()
+        self.do(Kind.SET_KYC_RULES, False, True)
+        self.do(Kind.SET_APPROVALS, approvals)
+
+    def refusal(self, side, session="L"):
+        price = 99_0000 if side == BUY else 101_0000
+        event = self.do(*entry(f"K{self.now_ns}", side, session, price))[0]
+        if event[0] != EventKind.ORDER_REJECTED:
+            return None
+        rejected = OrderRejected(*event)
+        return rejected.reason, rejected.found, rejected.limit
+
+    def report(self, delivery, state, time_ns, name="LONG"):
+        fields = TO_WEB_GATEWAYS, "R", delivery, name, int(state), time_ns
+        return self.do(Kind.REPORT_KYC, *fields)[0][3]
+
+    def kyc_state(self, name="LONG"):
+        return self.state.kyc.of(name).state
+
+    def pays_out(self):
+        return self.act("ann", Kind.ADJUST_CASH, "LONG", -1_0000).has_effect
+
+
+@pytest.mark.parametrize("state", UNVERIFIED)
+def test_an_account_that_is_not_active_loses_its_orders_and_enters_none(state):
+    market = Market()
+    assert market.refusal(BUY) is None
+    market.act("ann", *kyc(state))
+    assert not market.state.sessions["L"].open_orders
+    refusal = RejectReason.ACCOUNT_NOT_ACTIVE, "LONG", state.name
+    assert market.refusal(BUY) == market.refusal(SELL) == refusal
+    assert market.refusal(BUY, "S") is None
+    assert market.pays_out() is (state == KycState.ACCOUNT_CLOSED)
+    assert market.act("ann", Kind.ADJUST_CASH, "LONG", 1_0000).has_effect
+    facts = entry_status(market.state, "L", "AAPL")
+    assert (facts["verification"], facts["restrictions"]) == (state.name, [])
+    market.act("ann", *kyc(KycState.ACTIVE))
+    assert market.refusal(BUY) is None
+    assert market.pays_out()
+
+
+def test_neither_the_status_nor_the_kyc_state_lifts_the_other():
+    market = Market()
+    market.act("ann", *kyc(KycState.SUBMITTED))
+    market.act("ann", *status(Status.HALTED))
+    market.act("ann", *status(Status.ACTIVE))
+    assert market.refusal(BUY)[0] == RejectReason.ACCOUNT_NOT_ACTIVE
+    market.act("ann", *status(Status.HALTED))
+    market.act("ann", *kyc(KycState.ACTIVE))
+    assert market.refusal(BUY)[0] == RejectReason.STATUS_SUSPENDED
+
+
+def test_a_member_cannot_tell_a_review_from_the_status_reducing():
+    seen = []
+    for command in (kyc(KycState.AML_REVIEW), status(Status.REDUCING)):
+        market = Market()
+        start = len(market.stream)
+        market.act("ann", *command)
+        assert market.refusal(BUY)[0] == RejectReason.STATUS_REDUCING
+        assert market.refusal(SELL) is None
+        market.do(Kind.QUERY_ACCOUNT, "L", 0, "Q")
+        own = [event for event in market.stream[start:] if event[1] == "L"]
+        seen.append((own, entry_status(market.state, "L", "AAPL")))
+    assert seen[0] == seen[1]
+    assert EventKind.KYC_STATE_SET in UserAccess.operator_kinds
+
+
+def test_a_review_blocks_payouts_and_transfers_without_naming_itself():
+    market = Market()
+    market.act("ann", *kyc(KycState.AML_REVIEW))
+    for command in (
+        (Kind.ADJUST_CASH, "LONG", -1_0000),
+        (Kind.TRANSFER_ASSETS, "LONG", "SHORT", 1_0000, "", 0, ""),
+        (Kind.TRANSFER_ASSETS, "LONG", "SHORT", 0, "AAPL", 1, ""),
+        (Kind.ADJUST_POSITIONS, (("LONG", "AAPL", -1, 0),)),
+    ):
+        problem = market.act("ann", *command).problem
+        assert "payouts of LONG are blocked" in problem
+        assert "review" not in problem.lower()
+
+
+def test_the_review_of_an_unverified_account_changes_nothing_that_it_sees():
+    market = Market()
+    market.act("ann", *kyc(KycState.ACTION_REQUIRED))
+    before = market.refusal(SELL), entry_status(market.state, "L", "")
+    market.act("ann", *kyc(KycState.AML_REVIEW))
+    assert not [event for event in market.events if event[1] == "L"]
+    assert (market.refusal(SELL), entry_status(market.state, "L", "")) == before
+
+
+def test_only_accounts_that_are_added_later_start_as_submitted():
+    market = Market()
+    market.act("ann", Kind.SET_KYC_RULES, True, None)
+    accounts = (("NEW", "FIRM1", 100, 10**12), ACCOUNTS[0])
+    market.act("ann", Kind.ADD_REFERENCE_DATA, (), accounts, (("N", "NEW"),))
+    assert market.refusal(BUY, "N") == (RejectReason.ACCOUNT_NOT_ACTIVE, "NEW", "SUBMITTED")
+    assert market.refusal(BUY) is None
+    assert market.report("m1", KycState.ACTIVE, 1, "NEW") == 0
+    assert market.kyc_state("NEW") == KycState.ACTIVE
+
+
+def test_replayed_and_outdated_reports_are_refused():
+    market = Market()
+    assert market.report("m1", KycState.ACTIVE, 5) == 0
+    assert market.report("m2", KycState.ACTION_REQUIRED, 5) == 0
+    assert market.report("m1", KycState.ACTIVE, 5) == KycRefusal.REPLAYED
+    assert market.report("m0", KycState.ACTIVE, 4) == KycRefusal.OUTDATED
+    assert market.report("m3", KycState.APPROVAL_PENDING, 6) == 0
+    assert market.report("m1", KycState.ACTIVE, 5) == KycRefusal.OUTDATED
+    market.act("ann", *kyc(KycState.SUBMITTED))
+    assert market.report("m4", KycState.ACTIVE, market.now_ns) == KycRefusal.OUTDATED
+    assert market.kyc_state() == KycState.SUBMITTED
+    later = market.now_ns + 1_000
+    answers = [market.report(f"n{n}", 0, later) for n in range(DELIVERIES_AT_ONE_TIME_MAX + 1)]
+    assert answers == [0] * DELIVERIES_AT_ONE_TIME_MAX + [KycRefusal.OUTDATED]
+
+
+@pytest.mark.parametrize("state", [KycState.REJECTED, KycState.AML_REVIEW])
+def test_a_result_that_is_dated_ahead_blocks_no_rejection_and_no_review(state):
+    market, minute_ns = Market(), 60 * 10**9
+    before_ns = market.now_ns
+    assert market.report("m1", KycState.ACTIVE, 4 * minute_ns) == 0
+    assert market.report("m0", state, before_ns) == KycRefusal.OUTDATED
+    assert market.report("m2", KycState.SUBMITTED, minute_ns) == KycRefusal.OUTDATED
+    assert market.report("m3", state, minute_ns) == 0
+    assert market.kyc_state() == state
+    market.act("ann", *kyc(KycState.SUBMITTED))
+    assert market.report("m1", KycState.ACTIVE, 4 * minute_ns) == KycRefusal.REPLAYED
+    assert market.report("m4", KycState.ACTIVE, 5 * minute_ns) == 0
+    assert market.report("m3", state, minute_ns) == KycRefusal.REPLAYED
+
+
+@pytest.mark.parametrize("state", [KycState.REJECTED, KycState.AML_REVIEW, KycState.ACCOUNT_CLOSED])
+def test_a_provider_ends_no_final_state(state):
+    market = Market()
+    market.act("ann", *kyc(state))
+    assert market.report("m1", KycState.ACTIVE, market.now_ns + 1) == KycRefusal.RESERVED
+    assert market.kyc_state() == state
+
+
+def test_wrong_reports_and_commands_change_nothing():
+    market = Market()
+    assert market.report("m", KycState.ACCOUNT_CLOSED, 1) == KycRefusal.INVALID
+    assert market.report("m", KycState.REJECTED, 10**12) == KycRefusal.INVALID
+    assert market.report("m", KycState.REJECTED, 1, "NOBODY") == KycRefusal.UNKNOWN_ACCOUNT
+    assert market.do(Kind.REPORT_KYC, "L", "R", "m", "LONG", 4, 1) == []
+    assert "no KYC state 9" in market.act("ann", *kyc(9)).problem
+    assert "NOBODY" in market.act("ann", Kind.SET_KYC_STATES, (("LONG", 4), ("NOBODY", 4))).problem
+    market.act("ann", Kind.SET_KYC_RULES, None, False)
+    assert market.report("m", KycState.REJECTED, 1) == KycRefusal.NO_PROVIDER
+    assert not market.state.kyc.records
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "passes_alone"),
+    [
+        ("ACTIVE", "AML_REVIEW", True),
+        ("ACTIVE", "ACTION_REQUIRED", True),
+        ("ACTIVE", "ACCOUNT_CLOSED", False),
+        ("ACTIVE", "REJECTED", False),
+        ("SUBMITTED", "REJECTED", False),
+        ("SUBMITTED", "ACTIVE", False),
+        ("SUBMITTED", "ACCOUNT_CLOSED", False),
+        ("AML_REVIEW", "ACTIVE", False),
+        ("AML_REVIEW", "ACCOUNT_CLOSED", False),
+        ("AML_REVIEW", "SUBMITTED", False),
+        ("REJECTED", "SUBMITTED", False),
+    ],
+)
+def test_one_of_two_operators_can_only_restrict(old, new, passes_alone):
+    market = Market()
+    assert market.act("ann", *kyc(KycState[old])).has_effect
+    market.do(Kind.SET_APPROVALS, 2)
+    result = market.act("ann", *kyc(KycState[new]))
+    assert result.has_effect is passes_alone
+    assert passes_alone or market.approve("bob", result.change).has_effect
+    assert market.kyc_state() == KycState[new]
+
+
+def test_an_erasure_is_refused_until_two_operators_have_ended_the_account():
+    market = Market(approvals=2)
+    change = market.act("ann", *kyc(KycState.ACCOUNT_CLOSED)).change
+    assert "must stay known" in market.act("ann", Kind.NOTE_ERASURE, "LONG").problem
+    market.approve("bob", change)
+    assert market.act("ann", Kind.NOTE_ERASURE, "LONG").has_effect
+    assert market.act("ann", Kind.NOTE_ERASURE, "OF-BEFORE-A-RESET").has_effect
+
+
+def test_an_approval_that_waits_does_not_end_a_later_review():
+    market = Market(approvals=2)
+    market.act("ann", *kyc(KycState.SUBMITTED))
+    change = market.act("ann", *kyc(KycState.ACTIVE)).change
+    assert market.report("m1", KycState.AML_REVIEW, market.now_ns) == 0
+    assert "has become aml-review" in market.approve("bob", change).problem
+
+
+def test_a_compliance_officer_counts_as_the_operator_who_added_the_user():
+    market = Market(approvals=2)
+    market.agree(Kind.ADD_USER, "cleo", "", int(UserRole.COMPLIANCE), ("hash", "", b""))
+    access = UserAccess(market.state)
+    assert access.may_give("cleo", Kind.SET_KYC_STATES)
+    assert not access.may_give("cleo", Kind.APPROVE_CHANGE)
+    market.act("ann", *kyc(KycState.AML_REVIEW))
+    change = market.act("cleo", *kyc(KycState.ACTIVE), certificate="operations").change
+    assert "ann can act both as cleo and as ann" in market.approve("ann", change).problem
+    assert market.approve("bob", change).has_effect
+
+
+@pytest.mark.skipif(not native.IS_COMPILED, reason="needs the compiled core")
+@pytest.mark.parametrize("state", [KycState.SUBMITTED, KycState.AML_REVIEW])
+def test_the_compiled_core_obeys_the_state_and_keeps_the_orders_of_active_accounts(state):
+    twins = Twins()
+    twins.apply((Kind.LOAD_REFERENCE_DATA, INSTRUMENTS, ACCOUNTS, SESSIONS), 1)
+    twins.apply((Kind.START_LEDGER, 0, (("LONG", 3, MILLION), ("SHORT", 3, MILLION))), 1)
+    twins.apply_all([OPEN, entry("A", BUY), entry("A", BUY, "S"), kyc(state)], 2)
+    for machine in (twins, Twins.restore(twins.snapshot_parts())):
+        assert machine.apply(entry("B", BUY), 3)[0][0] == EventKind.ORDER_REJECTED
+        machine.apply(kyc(KycState.ACTIVE), 4)
+        machine.apply(kyc(state, "SHORT"), 4)
+        machine.apply(entry("C", BUY), 5)
+        in_python = machine.compiled.python_commands
+        assert machine.apply(entry("D", BUY), 5)[0][0] == EventKind.ORDER_ACCEPTED
+        assert machine.compiled.python_commands == in_python
+        machine.check_invariants()

@@ -1,0 +1,200 @@
+"""Seeded random runs with other venues: against the model of naive_routing.py, and among random
+commands of all other kinds."""
+
+from __future__ import annotations
+
+from collections import Counter
+from fractions import Fraction
+from random import Random
+
+import pytest
+from naive_routing import HERE, NaiveOrder, NaiveRouting
+from random_accounts import account_commands
+from random_commands import INSTRUMENTS, RandomCommands
+from twins import Twins, in_a_log
+
+import native
+from oms.commands import CommandKind as Kind
+from oms.events import CancelReason, EventKind, Liquidity
+from oms.events.routing import OF_THE_ROUTER
+from oms.events.table import decode
+from oms.state import work
+from oms.state_machine import ExchangeStateMachine
+from oms.terms import Instruction, Terms
+
+Machine = Twins if native.IS_COMPILED else ExchangeStateMachine
+VENUES = (("B", 0, 0), ("C", 10_000, 0), ("D", -10_000, 0))
+INSTRUCTIONS = {"": 0, "routable": Instruction.ROUTABLE, "sweep": Instruction.INTERMARKET_SWEEP}
+
+
+def in_the_words_of_the_model(event) -> tuple | None:
+    match type(event).__name__:
+        case "OrderRouted":
+            return "routed", event.venue, event.quantity, event.price
+        case "OrderExecuted" | "OrderExecutedAway":
+            venue = getattr(event, "venue", HERE)
+            return "filled", event.cl_ord_id, event.last_qty, event.last_price, venue
+        case "OrderCanceled":
+            return "canceled", event.orig_cl_ord_id or event.cl_ord_id, event.canceled_qty
+        case "BookAdded":
+            return "rests", event.quantity, event.price
+    return None
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_decisions_are_those_of_the_model(seed):
+    random, protects, own_fee = Random(seed), seed % 2 == 1, 10_000 * (seed // 2)
+    fees = {name: Fraction(fee, 100) for name, fee, _ in (*VENUES, (HERE, own_fee, 0))}
+    model, machine, child_ids, orders = NaiveRouting(fees, protects), Machine(), {}, []
+    seen = Counter()
+
+    def check(*commands):
+        events = [decode(each) for each in machine.apply_all(commands, 1)]
+        while more := getattr(machine, "reference", machine).continuation():
+            events += map(decode, machine.apply(more, machine.state.last_time_ns + 1))
+        assert [*filter(None, map(in_the_words_of_the_model, events))] == model.told, commands
+        seen.update(each[0] for each in model.told)
+        model.told.clear()
+        routed = [each.child_id for each in events if each.kind == EventKind.ORDER_ROUTED]
+        new = [each for each in model.children if each not in child_ids]
+        child_ids.update(zip(new, routed, strict=True))
+
+    check(
+        (Kind.LOAD_REFERENCE_DATA, INSTRUMENTS[:1], (("A", "F", 999, 10**15),), (("S", "A"),)),
+        (Kind.START_LEDGER, 10**9, ()),
+        (Kind.SET_FEES, (), (("standard", Liquidity.REMOVED, False, own_fee, 0),), (), True),
+        (Kind.SET_ROUTING, protects, 5_000, VENUES),
+        (Kind.RESUME_TRADING, "", ""),
+    )
+    for number in range(1, 500):
+        what, price = random.random(), 100_0000 + 100 * random.randint(-4, 4)
+        if what < 0.25:
+            venue, latency = random.choice(VENUES)[0], random.randint(1, 2)
+            bid, ask = (price - 200, random.randint(0, 9)), (price + 200, random.randint(0, 9))
+            model.quotes |= {(venue, -1): bid, (venue, 1): ask}
+            model.latency[venue] = latency
+            check((Kind.REPORT_VENUE, OF_THE_ROUTER, venue, True, latency, (("AAPL", *bid, *ask),)))
+        elif what < 0.6 and model.children:
+            child = random.choice(model.children)
+            filled = random.choice((0, child.shares, random.randint(0, child.shares)))
+            head = OF_THE_ROUTER, child.venue, child_ids[child]
+            fills = [(Kind.FILL_CHILD, *head, "E", filled, child.price)] * 2 if filled else []
+            reports = [*fills, (Kind.END_CHILD, *head, filled, 0)]
+            model.answer(child, filled)
+            check(*random.sample(reports, len(reports)))
+        elif what < 0.7 and orders:
+            model.cancel(order := random.choice(orders[-6:]))
+            side = 1 if order.sign == 1 else 2
+            check((Kind.CANCEL_ORDER, "S", number, f"N{number}", order.name, "AAPL", side))
+        else:
+            side, shares, is_ioc = (
+                random.randint(1, 2),
+                random.randint(1, 25),
+                random.random() < 0.3,
+            )
+            how = random.choice(("", "", "routable", "routable", "sweep"))
+            orders.append(NaiveOrder(f"N{number}", 3 - 2 * side, shares, price, is_ioc, how))
+            model.turn(orders[-1])
+            terms = [tuple(Terms(instructions=int(INSTRUCTIONS[how])))] if how else []
+            order = "AAPL", side, 2, 3 * is_ioc, shares, price, *terms
+            check((Kind.ENTER_ORDER, "S", number, "", f"N{number}", *order))
+    machine.check_invariants()
+    assert min(seen[what] for what in ("routed", "filled", "canceled", "rests")) > 15
+
+
+def _with_routing(random: Random, command: tuple) -> tuple:
+    """Make about every second order routable."""
+    plain = {Kind.ENTER_ORDER: 11, Kind.ENTER_NUMBERED_ORDER: 14}.get(command[0])
+    if plain is None or random.random() < 0.5:
+        return command
+    terms = Terms(*(command[plain:] or [()])[0] or ())
+    return (*command[:plain], tuple(terms._replace(instructions=terms.instructions | 32)))
+
+
+def _of_a_router(random: Random, state) -> tuple:
+    """Prices near the market, and reports that are right, repeated, late or wrong."""
+    children = list(state.routing.children.values())
+    if not children or random.random() < 0.5:
+        rows = []
+        for symbol, listing in list(state.listings.items())[:3]:
+            bid = listing.auction_reference + listing.tick_size * random.randint(-6, 4)
+            shares = [listing.lot_size * random.randint(0, 6) for _ in range(2)]
+            rows.append((symbol, bid, shares[0], bid + 2 * listing.tick_size, shares[1]))
+        venue, is_up = random.choice(VENUES)[0], random.random() < 0.95
+        return Kind.REPORT_VENUE, OF_THE_ROUTER, venue, is_up, 5, tuple(rows)
+    child = random.choice(children)
+    head = OF_THE_ROUTER, child.venue, child.child_id - (random.random() < 0.05)
+    if child.problem:
+        return Kind.RESOLVE_CHILD, child.child_id, child.filled_qty, 0
+    if random.random() < 0.4:
+        return Kind.END_CHILD, *head, child.filled_qty + (random.random() < 0.1), 0
+    shares = random.choice((child.quantity, child.quantity, random.randint(0, child.quantity)))
+    return Kind.FILL_CHILD, *head, random.choice("ABC"), shares, child.price
+
+
+def _play_among_all_commands(seed: int, count: int) -> Counter:
+    random, machine, seen, filled = Random(seed), Machine(), Counter(), Counter()
+    source = account_commands(seed) if seed % 2 else RandomCommands(seed, 0, 0.2, 4)
+    start = [*source.start, (Kind.SET_ROUTING, seed % 4 < 2, 5_000, VENUES)]
+    for number in range(count):
+        if number < len(start):
+            command = start[number]
+        elif random.random() < 0.3:
+            command = _of_a_router(random, machine.state)
+        else:
+            command = _with_routing(random, source.next())
+        for event in map(decode, machine.apply(in_a_log(command), source.time_of(number))):
+            seen[type(event).__name__] += 1
+            if event.kind in (EventKind.ORDER_EXECUTED, EventKind.ORDER_EXECUTED_AWAY):
+                assert event.cum_qty + event.leaves_qty == event.quantity, event
+            if event.kind == EventKind.ORDER_ROUTED:
+                filled[event.child_id] = -event.quantity
+            elif event.kind == EventKind.ORDER_EXECUTED_AWAY:
+                filled[event.child_id] += event.last_qty
+                assert filled[event.child_id] <= 0, event
+            elif event.kind == EventKind.ORDER_CANCELED:
+                assert not machine.state.routing.out_qty(event.order_id), event
+                seen[CancelReason(event.reason).name] += 1
+        seen["booked later"] += len(machine.state.routing.due)
+        if number % 40 == 0:
+            machine.check_invariants()
+        if number % 150 == 0:
+            machine = Machine.restore(machine.snapshot_parts())
+    return seen
+
+
+@pytest.fixture
+def small_entries(monkeypatch):
+    """Instruments are often busy, so that reports have to wait."""
+    monkeypatch.setattr(work, "UNITS_TOGETHER", 40)
+    monkeypatch.setattr(work, "FEW_ORDERS", 1)
+
+
+def test_routed_orders_among_all_other_commands(small_entries):
+    seen = sum((_play_among_all_commands(seed, 900) for seed in range(2)), Counter())
+    wanted = "OrderExecutedAway CancelPending ChildRecalled VenueReportRefused TRADE_THROUGH"
+    assert [what for what in wanted.split() if not seen[what]] == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(2, 24))
+def test_routed_orders_among_all_other_commands_at_length(seed, request):
+    if seed % 3:
+        request.getfixturevalue("small_entries")
+    assert _play_among_all_commands(seed, 4_000)["OrderAccepted"]
+
+
+def test_nonsense_in_the_tables_of_routing_changes_no_invariant():
+    machine = ExchangeStateMachine()
+    machine.apply((Kind.LOAD_REFERENCE_DATA, INSTRUMENTS, (), ()), 1)
+    for row in (("b", 0, 0), ("", 0, 0), ("B", 2**63, 0), ("B", 0, -(2**63))):
+        assert machine.apply((Kind.SET_ROUTING, True, 5_000, (row,)), 1)[0][0] == 86
+    assert machine.apply((Kind.SET_ROUTING, True, 0, VENUES), 1)[0][0] == 86
+    machine.apply((Kind.SET_ROUTING, True, 5_000, VENUES), 1)
+    for value in (-1, 0, 2**64 - 1):
+        rows = ("AAPL", value, 1, 100, value), ("NONE", 1, 1, 2, 2), ("INTC", 9, 10, 8, 10)
+        machine.apply((Kind.REPORT_VENUE, OF_THE_ROUTER, "B", True, value, rows), 2)
+        machine.apply((Kind.REPORT_VENUE, "S1", "C", True, 0, (("AAPL", 1, 1, 2, 2),)), 2)
+        machine.check_invariants()
+    quotes = {name: venue.quotes for name, venue in machine.state.routing.venues.items()}
+    assert quotes == {"B": {"AAPL": (0, 0, 100, 2**32 - 1)}, "C": {}, "D": {}}
