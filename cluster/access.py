@@ -22,10 +22,16 @@ OPERATOR: Final = "operator"
 """The name under which the verbs of `exchange` connect."""
 EVERYBODY: Final = "*"
 """Stands for all trading sessions in a grant."""
+ARCHIVE_QUERY: Final = "archive"
+"""The queries of cluster/retention/. They are for operators, and for a recorder of all sessions."""
+TREE_QUERY: Final = "tree"
+"""The queries for checkpoints and proofs. They are for the same roles."""
+EDGE_QUERY: Final = "tree_edge"
+"""Asks for a few hashes of many events each, which a node needs to continue the Merkle tree."""
 _FOR_ALL: Final = ("ping", "exchange", "status")
 """Queries that need no role: the HTTP port shows the same facts. This and the next constant are
 tuples, because a request may be unhashable."""
-_FOR_ROLES: Final = ("commits", "cpu", "mark")
+_FOR_ROLES: Final = ("commits", "cpu", "mark", "operators", "nodes", EDGE_QUERY)
 """Queries for nodes and for every role, like those of the service. All others change something or
 reveal operators' actions, and need the operator role."""
 _FOR_THE_PAGE: Final = ("audit", "timings")
@@ -39,6 +45,9 @@ class Role(StrEnum):
     """Enters orders for its sessions and receives their events."""
     READER = "reader"
     """Receives the events of its sessions and reads market data."""
+    RECORDER = "recorder"
+    """A reader that also receives the record of operators' commands, may copy the log without its
+    secrets, and states its findings to the service: the post-trade process."""
     WEB = "web"
     """A web gateway. It checks the logins of users with an account, enters orders for their web
     sessions, and receives the events of their accounts."""
@@ -61,6 +70,7 @@ class Grant(NamedTuple):
 Grants = Mapping[str, Grant]
 _NOTHING: Final = Grant(Role.NOBODY)
 _OF_OPERATORS: Final = (Role.OPERATOR, Role.PAGE)
+_SEE_OPERATORS: Final = (None, *_OF_OPERATORS, Role.RECORDER)
 
 
 class Denied(ValueError):
@@ -72,6 +82,11 @@ def names_in(certificate: Names) -> list[str]:
     return sorted(
         name.removeprefix(CLIENT_PREFIX) for name in certificate if name.startswith(CLIENT_PREFIX)
     )
+
+
+def operators_among(grants: Grants) -> list[str]:
+    """The names that may see the orders and the accounts of all members."""
+    return [name for name, grant in grants.items() if grant.role in _OF_OPERATORS]
 
 
 def narrowed(grant: Grant, needed: Grant | None) -> Grant:
@@ -115,7 +130,7 @@ def check_introduction(
         for role, of_logins in access.login_owners.items():
             if owner == of_logins:
                 raise Denied(f"{refusal} credentials of users: these are for the role {role}")
-        if grant.role not in (Role.GATEWAY, Role.READER):
+        if grant.role not in (Role.GATEWAY, Role.READER, Role.RECORDER):
             raise Denied(f"{refusal} events of session {owner}: its users have no such session")
         raise Denied(
             f"{refusal} events of session {owner}: exchange access grant {client_id} --role "
@@ -151,7 +166,7 @@ class EventFilter:
         self._owners = None if owners is None else frozenset(owners)
         self.login_owners = frozenset(access.login_owners.values())
         self.hidden_kinds: frozenset[int] = frozenset()
-        if role not in (None, *_OF_OPERATORS) and (self._owners is None or "" in self._owners):
+        if role not in _SEE_OPERATORS and (self._owners is None or "" in self._owners):
             self.hidden_kinds = access.operator_kinds
 
     def passed(
@@ -189,11 +204,14 @@ def check_submission(
 def _may_submit(grant: Grant, session: str, access: ServiceAccess) -> bool:
     if not session:
         return grant.role in _OF_OPERATORS
+    if session in access.recorder_sessions:
+        return _records_all(grant)
     if session in access.login_owners.values():
         return session == access.login_owners.get(grant.role)
     if grant.role == Role.WEB:
         return access.is_web_session(session)
-    return grant.role == Role.GATEWAY and (session in grant.sessions or EVERYBODY in grant.sessions)
+    has_all = EVERYBODY in grant.sessions and session not in access.named_sessions
+    return grant.role == Role.GATEWAY and (session in grant.sessions or has_all)
 
 
 def check_operator(
@@ -202,8 +220,8 @@ def check_operator(
     """Raise Denied unless each command names a person for whom the certificate may give it.
 
     An operator acts under the certificate's name; marks and queries change nothing and need none.
-    A page may give the page's commands for a user who is an operator. So may an operator with all
-    sessions, unless changes take two operators."""
+    A page may give the page's commands for a user whose role permits them. So may an operator with
+    all sessions, unless changes take two operators."""
     names = names_in(certificate)
     is_operator = grant.role == Role.OPERATOR
     serves_page = not is_operator or (
@@ -218,7 +236,9 @@ def check_operator(
         of_page = f"the certificate of {', '.join(names)} acts for users of the operations page"
         if person is None or command.command.__struct_config__.tag not in access.page_commands:
             raise Denied(f"{of_page}, and may give only the commands of that page")
-        if not access.is_operator(person):
+        if not access.may_give(person, command.command.__struct_config__.tag):
+            if access.is_operator(person):
+                raise Denied(f"{of_page}, and the role of {person} does not permit this command")
             raise Denied(f"{of_page}, and {person} is not one of its operators")
 
 
@@ -264,11 +284,18 @@ def check_query(
         check_introduction(name, grants.get(name, _NOTHING), [str(request[1])], service.access)
     if asked in _FOR_ROLES or asked in service.queries:
         return
+    is_for_recorder = asked in (ARCHIVE_QUERY, TREE_QUERY)
+    if is_for_recorder and any(_records_all(grants.get(name, _NOTHING)) for name in names):
+        return
     role = grant_of(grants, certificate, TOOL_PREFIX).role
     is_for_page = asked in _FOR_THE_PAGE or asked in service.operator_queries
     if not (role == Role.OPERATOR or (role == Role.PAGE and is_for_page)):
         who = ", ".join(sorted(certificate))
         raise Denied(f"{who} may not ask for {safe_repr(asked)}: that is for operators")
+
+
+def _records_all(grant: Grant) -> bool:
+    return grant.role == Role.RECORDER and EVERYBODY in grant.sessions
 
 
 def _without_role(name: str) -> Denied:

@@ -22,6 +22,7 @@ from typing import Any, Final, TypeAlias
 from cluster import codec
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
 from cluster.codec import MARK_STATE, NO_HASH, NO_ROOM, OPERATE, CodecError, FrameKind
+from cluster.directory import note_members, voters_among
 from cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
 from cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
 from cluster.server.tls import dial_options, reason
@@ -59,6 +60,7 @@ async def query(
     timeout_s: float = 2.0,
     node_id: int | None = None,
     tls: Tls = None,
+    on_members: Callable[[str, Any], None] = lambda *_: None,
 ) -> Any:
     """Ask one node. With `tls`, `node_id` says whose certificate it must show. Raises ValueError
     with the node's text on a refusal."""
@@ -68,21 +70,28 @@ async def query(
         options = dial_options(tls, node_id)
     try:
         async with asyncio.timeout(timeout_s):
-            return await _ask(address, sink, request, options)
+            return await _ask(address, (sink, request), options, on_members)
     except (OSError, TimeoutError, CodecError, asyncio.IncompleteReadError) as error:
         why = "no answer" if isinstance(error, TimeoutError) else reason(error)
         raise Unreachable(f"node at {address}: {why}") from error
 
 
-async def _ask(address: Address, sink: str, request: Any, options: dict[str, Any]) -> Any:
+async def _ask(
+    address: Address,
+    asked: tuple[str, Any],
+    options: dict[str, Any],
+    on_members: Callable[[str, Any], None],
+) -> Any:
     reader, writer = await asyncio.open_connection(address.host, address.port, **options)
     with closing(writer):
-        writer.write(codec.frame((FrameKind.QUERY, 1, sink, request)))
+        writer.write(codec.frame((FrameKind.QUERY, 1, *asked)))
         frames = codec.FrameReader(codec.MAX_FRAME_BYTES)
         while data := await reader.read(1 << 16):
             for kind, *fields in map(codec.decode_node_frame, frames.feed(data)):
                 if kind == FrameKind.REFUSED:
                     raise OSError(fields[0])
+                if kind == FrameKind.MEMBERS:
+                    on_members(*fields)
                 if kind == FrameKind.ANSWER and fields[0] == 1:
                     if fields[1]:
                         return fields[2]
@@ -124,19 +133,28 @@ async def exchange_id(address: Address, *, node_id: int | None = None, tls: Tls 
 async def ask_each(
     addresses: Addresses, question: str, timeout_s: float, tls: Tls
 ) -> dict[int, Any]:
-    """Ask all nodes at once; return the answer of each, or its error."""
-    queries = [
-        query(address, "node", (question,), timeout_s=timeout_s, node_id=node, tls=tls)
-        for node, address in addresses.items()
-    ]
-    return dict(zip(addresses, await asyncio.gather(*queries, return_exceptions=True), strict=True))
+    """Ask all nodes at once; return the answer of each, or its error. If the answers show that the
+    nodes have changed, the new ones are asked, too."""
+    ask = partial(query, sink="node", request=(question,), timeout_s=timeout_s, tls=tls)
+    answers: dict[int, Any] = {}
+    while nodes := [node for node in addresses if node not in answers]:
+        queries = [
+            ask(addresses[node], node_id=node, on_members=partial(note_members, addresses, node))
+            for node in nodes
+        ]
+        answers.update(
+            zip(nodes, await asyncio.gather(*queries, return_exceptions=True), strict=True)
+        )
+    return {node: answers[node] for node in addresses}
 
 
-async def _statuses(addresses: Addresses, tls: Tls) -> dict[int, dict[str, Any]]:
+async def _statuses(
+    addresses: Addresses, tls: Tls, timeouts_s: tuple[float, ...] = (_SOON_S, _LATE_S)
+) -> dict[int, dict[str, Any]]:
     """Return the status of the nodes that answer promptly. If none does, wait longer: the machine
     may be busy. Nodes of another exchange than the majority's are left out. Raises Unreachable,
     with each node's reason, if none answers."""
-    for timeout_s in (_SOON_S, _LATE_S):
+    for timeout_s in timeouts_s:
         answers = await ask_each(addresses, "status", timeout_s, tls)
         if found := {node: one for node, one in answers.items() if _is_status(one)}:
             ours = _exchange_in(found, addresses)
@@ -147,19 +165,29 @@ async def _statuses(addresses: Addresses, tls: Tls) -> dict[int, dict[str, Any]]
 
 def _exchange_in(statuses: dict[int, dict[str, Any]], addresses: Addresses) -> str:
     cluster_ids = (one.get("cluster_id", "") for one in statuses.values())
-    return exchange_of_majority(cluster_ids, len(addresses))
+    return exchange_of_majority(cluster_ids, len(voters_among(addresses)))
 
 
-async def _leader(addresses: Addresses, tls: Tls, wait_s: float = 0.5) -> int:
-    """The node that takes orders."""
+async def find_leader(addresses: Addresses, tls: Tls, wait_s: float = 0.5) -> int:
+    """The node that takes orders. If the others still follow a silent node when `wait_s` has
+    passed, that node gets more time: the leader is the busiest node."""
     deadline_s = time.monotonic() + wait_s
     while True:
         facts = await _statuses(addresses, tls)
+        is_late = time.monotonic() > deadline_s
+        if is_late and _follow_a_silent_node(facts):
+            facts = await _statuses(addresses, tls, (_LATE_S,))
         if ready := [node for node, one in facts.items() if one["ready"]]:
             return max(ready, key=lambda node: facts[node]["term"])
-        if time.monotonic() > deadline_s:
+        if is_late:
             raise NoQuorum(f"no node leads; nodes that answer: {', '.join(map(str, facts))}")
         await asyncio.sleep(0.005)
+
+
+def _follow_a_silent_node(statuses: dict[int, dict[str, Any]]) -> bool:
+    if any(one["ready"] for one in statuses.values()):
+        return False
+    return any(one.get("leader_id") not in (None, *statuses) for one in statuses.values())
 
 
 async def _ask_node(addresses: Addresses, node_id: int, request: Any, tls: Tls) -> Any:
@@ -174,7 +202,7 @@ async def ask_leader(
     addresses: Addresses, question: str, *values: int | str, tls: Tls = None
 ) -> Any:
     """The leader's answer to a query of the node or of the service (Service.queries)."""
-    return await _ask_node(addresses, await _leader(addresses, tls), (question, *values), tls)
+    return await _ask_node(addresses, await find_leader(addresses, tls), (question, *values), tls)
 
 
 async def ask_follower(addresses: Addresses, question: str, *, tls: Tls = None) -> Any:
@@ -294,21 +322,24 @@ async def submit_operator_command(
     asked = (exchange_id(address, node_id=node, tls=tls) for node, address in addresses.items())
     results = await asyncio.gather(*asked, return_exceptions=True)
     answers = [one for one in results if type(one) is str]
-    if "" not in answers or exchange_of_majority(answers, len(addresses)):
+    if "" not in answers or exchange_of_majority(answers, len(voters_among(addresses))):
         commands = tuple((OPERATE, operator, reason, command) for command in commands)
     return await submit(addresses, *commands, tls=tls, **options)
 
 
 async def transfer(
-    addresses: Addresses, to: int | None, *, tls: Tls = None
+    addresses: Addresses, to: int | None, *, only_from: int | None = None, tls: Tls = None
 ) -> tuple[int, int, float]:
-    """Hand leadership over; returns (old leader, new leader, seconds it took). Raises ValueError
-    with the leader's reason when it refuses, and NoQuorum also if no node took over in time."""
-    old, begun_s = await _leader(addresses, tls), time.monotonic()
+    """Hand leadership over; returns (old leader, new leader, seconds it took). A leader other than
+    `only_from` stays. Raises ValueError with the leader's reason when it refuses, and NoQuorum also
+    if no node took over in time."""
+    old, begun_s = await find_leader(addresses, tls), time.monotonic()
+    if only_from not in (None, old):
+        return old, old, 0.0
     request = ("transfer", to)
     await query(addresses[old], "node", request, timeout_s=_TRANSFER_S, node_id=old, tls=tls)
     while time.monotonic() < begun_s + _TRANSFER_S:
-        if (new := await _leader(addresses, tls, wait_s=_TRANSFER_S)) != old:
+        if (new := await find_leader(addresses, tls, wait_s=_TRANSFER_S)) != old:
             return old, new, time.monotonic() - begun_s
         await asyncio.sleep(0.005)
     raise NoQuorum(f"node {old} still leads after {_TRANSFER_S} s")
@@ -374,7 +405,8 @@ async def state_hash(
         mark_id = secrets.token_hex(8)
         await submit(addresses, (MARK_STATE, mark_id), timeout_s=timeout_s, tls=tls)
         wait = partial(_hash_at, addresses, mark_id, timeout_s, hashing_s, tls)
-        found = dict(zip(addresses, await asyncio.gather(*map(wait, addresses)), strict=True))
+        nodes = list(addresses)
+        found = dict(zip(nodes, await asyncio.gather(*map(wait, nodes)), strict=True))
         if _PASSED_OVER not in found.values() or time.monotonic() > give_up_s:
             break
         await asyncio.sleep(_AGAIN_S * attempt)

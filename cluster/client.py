@@ -38,6 +38,7 @@ from cluster.codec import (
     refusal_of,
     unpack_commands,
 )
+from cluster.directory import NodeDirectory, note_members, voters_among
 from cluster.errors import ClientRefused as ClientRefused  # noqa: PLC0414
 from cluster.identity import listed
 from cluster.reader import EventReader, Position
@@ -48,6 +49,7 @@ from cluster.service import Command, Event
 from cluster.settings import Address
 from cluster.tcp import TcpConnection
 from cluster.timings import Timings
+from cluster.traces import ClientTrace
 from native.events import NumberedEvents
 
 COMMANDS_PER_FRAME: Final = 1000
@@ -257,6 +259,7 @@ class ClusterClient:
         on_cluster_id: Callable[[str], None] | None = None,
         keeps_packed: bool = False,
         fills_gaps: bool = False,
+        trace_one_in: int = 0,
     ) -> None:
         """Configure the client; `start` connects it.
 
@@ -271,6 +274,7 @@ class ClusterClient:
           native.events.NumberedEvents instead of a list.
         * `fills_gaps`: events that the leader lacks or cannot read are taken from other nodes. Only
           for a client that needs no secret events, which no reader gets.
+        * `trace_one_in`: how many commands there are for each one that `trace` samples; 0: none.
         """
         self.keeps_packed = keeps_packed and native.IS_COMPILED
         self._fills_gaps = fills_gaps
@@ -292,6 +296,7 @@ class ClusterClient:
         """Time from sending a frame to the batch that answers its last command."""
         self.batch_timings = Timings()
         """Time that `on_batch` takes."""
+        self.trace = ClientTrace(client_id, self._incarnation, trace_one_in)
         self._flush_scheduled = False
         self._leader: NodeLink | None = None
         self._leader_term = 0
@@ -315,6 +320,7 @@ class ClusterClient:
         self._resolver = Resolver()
         self._warnings = PeerWarnings()
         self._tasks: list[asyncio.Task[None]] = []
+        self._dialled: set[int] = set()
         self._first_leader: asyncio.Future[None] | None = None
         self._call_soon: Callable[[Callable[[], None]], object]
 
@@ -326,11 +332,18 @@ class ClusterClient:
         self._loop = asyncio.get_running_loop()
         self._call_soon = self._loop.call_soon
         self._first_leader = self._loop.create_future()
-        for node_id, address in self._nodes.items():
-            task = self._loop.create_task(self._dial(node_id, address), name=f"dial {address}")
-            task.add_done_callback(report_failure)
-            self._tasks.append(task)
+        self._dial_new_nodes()
+        if isinstance(self._nodes, NodeDirectory):
+            self._nodes.listeners.append(self._dial_new_nodes)
         await self._first_leader
+
+    def _dial_new_nodes(self) -> None:
+        for node_id, address in self._nodes.items():
+            if node_id not in self._dialled:
+                self._dialled.add(node_id)
+                task = self._loop.create_task(self._dial(node_id, address), name=f"dial {address}")
+                task.add_done_callback(report_failure)
+                self._tasks.append(task)
 
     def attach(self, call_soon: Callable[[Callable[[], None]], object]) -> None:
         """Run without an event loop; the simulation creates the NodeLinks."""
@@ -338,6 +351,9 @@ class ClusterClient:
 
     async def close(self) -> None:
         """Disconnect. The outcome of unanswered commands stays unknown."""
+        if isinstance(self._nodes, NodeDirectory) and self._dial_new_nodes in self._nodes.listeners:
+            self._nodes.listeners.remove(self._dial_new_nodes)
+        self._dialled.clear()
         if self._filler is not None:
             self._tasks.append(self._filler)
         for task in self._tasks:
@@ -351,10 +367,15 @@ class ClusterClient:
         self._queries.clear()
 
     async def _dial(self, node_id: int, address: Address) -> None:
-        """Maintain one connection to a node until canceled."""
+        """Maintain one connection to a node until canceled, or until the node is removed."""
         pause_s = _FIRST_PAUSE_S
         while self._state is not ConnectionState.REFUSED:
             link = self._links.get(node_id)
+            if node_id not in self._nodes:
+                self._dialled.discard(node_id)
+                if link is not None:
+                    link.abort()
+                return
             if link is None:
                 link = NodeLink(self, node_id, self._loop.time)
                 try:
@@ -410,6 +431,11 @@ class ClusterClient:
     def state(self) -> ConnectionState:
         """Whether the client is connected to a leader."""
         return self._state
+
+    @property
+    def exchange_id(self) -> str:
+        """The id of the exchange whose nodes have welcomed this client; "" before that."""
+        return self._welcomed_by
 
     @property
     def leader_id(self) -> int | None:
@@ -549,6 +575,8 @@ class ClusterClient:
                 made.sent_s = sent_s
                 values.append((_SUBMIT, made.first_number, made.commands))
             leader.write(*values)
+            if self.trace.under_way:
+                self.trace.sent(frames[0].first_number, sent_s)
 
     def _set_state(self, state: ConnectionState) -> None:
         if state is not self._state and self._state is not ConnectionState.REFUSED:
@@ -607,6 +635,8 @@ class ClusterClient:
             self._node_refused(link, refusal_of(value[1], *value[3:]), value[1], value[2])
         elif kind == FrameKind.UNKNOWN:
             self._unknown(link, value[1])
+        elif kind == FrameKind.MEMBERS:
+            note_members(self._nodes, link.node_id, *value[1:])
 
     def _not_leader(self, link: NodeLink, leader_id: int | None) -> None:
         self._refusing.discard(link.node_id)
@@ -671,7 +701,8 @@ class ClusterClient:
                 self._refused(code, text)
         else:
             self._refusing.add(link.node_id)
-            if 2 * len(self._refusing) > len(self._nodes):
+            voters = voters_among(self._nodes)
+            if 2 * len(self._refusing.intersection(voters)) > len(voters):
                 self._refused(code, f"nodes {listed(tuple(sorted(self._refusing)))}: {text}")
             self._try_again(link, code, text)
 
@@ -733,6 +764,8 @@ class ClusterClient:
             self.round_trips.add(arrived_s - completed.sent_s)
         self._on_batch(EventBatch(time_ns, self.last_event_seq, self._queue.answered, events))
         self.batch_timings.add(time.perf_counter() - arrived_s)
+        if self.trace.under_way:
+            self.trace.answered(answered, arrived_s)
 
     def _answer(self, query_id: int, good: bool, result: Any) -> None:
         _, future = self._queries.get(query_id, (None, None))

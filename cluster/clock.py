@@ -8,8 +8,8 @@ for two hours. Three rules prevent this:
 * A leader writes the time of its wall clock while that moves with the steady clock, which cannot be
   set. After a jump it continues with the steady clock until the other nodes confirm the new time.
 * A node compares its clock with the others' to find the cluster's time (ClockComparison). While its
-  own clock is far from that time, it lets others lead (consensus/election.py, core.py). If it must
-  lead anyway, it writes the cluster's time.
+  own clock is far from that time, it lets others lead (consensus/election.py, leadership.py). If it
+  must lead anyway, it writes the cluster's time.
 * Log time advances at nearly its usual speed, even when the log is ahead of all clocks.
 
 A log that has no time yet gives nothing to continue from. So its first time needs clocks that
@@ -192,6 +192,11 @@ class NodeClock:
         self._last_steady_ns = steady_ns
         self._last_ns = now_ns = now_ns if now_ns > least_ns else least_ns
         return now_ns
+
+    @property
+    def log_time_ns(self) -> int:
+        """The present in the time of the log. Unlike `now_ns`, it changes nothing."""
+        return self._last_ns + self._steady_clock_ns() - self._last_steady_ns
 
     def log_reached(self, time_ns: int) -> None:
         """An entry of this time was applied, or a snapshot with it was loaded."""

@@ -54,6 +54,14 @@ RENUMBER: Final = -4
 """Kind of the cluster command (RENUMBER, loss), the first one after a restore or a rescue: all
 numbers jump ahead (cluster/new_history.py). Only a leader makes it."""
 
+MEMBERS: Final = -5
+"""Kind of the cluster command (MEMBERS, membership, operator, reason, certificate), which replaces
+the list of nodes (cluster/membership.py). Only a leader makes it."""
+
+STOP: Final = -6
+"""Kind of the cluster command with the fields of MEMBERS that ends an epoch. It is alone in its
+log entry (cluster/storage/epoch_entries.py)."""
+
 REASON_LENGTH: Final = 1_024
 """Maximum length of a reason, in characters."""
 
@@ -86,6 +94,7 @@ class FrameKind(IntEnum):
     REFUSED = 15
     UNKNOWN = 16
     PIECE = 17
+    MEMBERS = 18
 
 
 def pack(value: Any) -> bytes:
@@ -96,6 +105,13 @@ def pack(value: Any) -> bytes:
 def array_head(count: int) -> bytes:
     """The bytes before the items of a msgpack array of up to 65,535."""
     return bytes((0x90 | count,)) if count < 16 else b"\xdc" + count.to_bytes(2, "big")
+
+
+def array_length(blob: bytes) -> int:
+    """The number of items in a packed array."""
+    if blob[0] <= 0x9F:
+        return blob[0] - 0x90
+    return int.from_bytes(blob[1 : 3 if blob[0] == 0xDC else 5])
 
 
 def split_array(blob: bytes) -> list[Packed]:
@@ -189,6 +205,18 @@ def count_service_commands(blob: bytes) -> int:
     return head - 0x90 if 0x90 < head <= 0x9F else 0
 
 
+class _CommandHead(msgspec.Struct, array_like=True, gc=False):
+    kind: int
+
+
+_command_heads = msgspec.msgpack.Decoder(list[_CommandHead]).decode
+
+
+def holds_commands(blob: bytes, kinds: frozenset[int]) -> bool:
+    """Whether packed commands include one of these kinds. No other field is unpacked."""
+    return not kinds.isdisjoint([head.kind for head in _command_heads(blob)])
+
+
 def given_command(command: Command) -> Command:
     """Unwrap an OPERATE command; return other commands unchanged."""
     given: Command = command[3] if command[0] == OPERATE else command
@@ -275,10 +303,21 @@ def decode_batch(payload: bytes, service: type[Service]) -> Batch:
     return Batch(time_ns, frames, rules)
 
 
+def batch_time_ns(payload: bytes) -> int:
+    """Return the time of a log entry, under whatever rules it was written."""
+    return int(unpack(payload)[2])
+
+
 def _check_versions(version: Any, rules: Any, service: type[Service]) -> None:
     if version != BATCH_VERSION:
         raise _of_another_program("format", version, BATCH_VERSION)
-    if type(rules) is int and not service.oldest_rules_version <= rules <= service.rules_version:
+    if type(rules) is int:
+        check_rules(rules, service)
+
+
+def check_rules(rules: int, service: type[Service]) -> None:
+    """Raise CodecError unless this program knows the rules that a log entry names."""
+    if not service.oldest_rules_version <= rules <= service.rules_version:
         raise _of_another_program("rules", rules, service.rules_version)
 
 
@@ -544,6 +583,7 @@ _NODE_FIELDS: Final[dict[int, tuple[int, tuple[Any, ...]]]] = {
     FrameKind.REFUSED: (2, (str, int, str)),
     FrameKind.UNKNOWN: (1, (int,)),
     FrameKind.PIECE: (3, (int, int, tuple)),
+    FrameKind.MEMBERS: (2, (str, tuple)),
 }
 """By the kind of a node's frame: how many fields it must have, and the types of all known ones."""
 
@@ -602,6 +642,19 @@ _RAFT_FIELDS: Final[dict[str, dict[str, type]]] = {
         "data": bytes,
     },
     "snapshot_damaged": {"index": int},
+    "observer_position": {"round": int, "durable_index": int, "applied_index": int},
+    "node_position": {
+        "round": int,
+        "votes": bool,
+        "term": int,
+        "leader": int,
+        "commit_index": int,
+        "leader_commit_index": int,
+    },
+    "entries_request": {"index": int},
+    "committed_entries": {"entries": tuple, "prevLogIdx": int, "prevLogTerm": int},
+    "era": {"token": int},
+    "promotions": {"fence": int, "rows": bytes},
     "position_request": {},
     "position": {"term": int, "last_log_index": int, "last_log_term": int},
     "disk": {"is_short": bool},
@@ -609,6 +662,8 @@ _RAFT_FIELDS: Final[dict[str, dict[str, type]]] = {
     "clock": {"asked_ns": int, "time_ns": int, "agrees": bool},
 }
 """Messages that a peer may send, with the types of their fields. The names are pysyncobj's."""
+_OPTIONAL_NUMBERS: Final = ("era", "source_term")
+"""The sender's epoch unless it is the first, and its term in a message for an observer."""
 
 
 def decode_raft_message(body: bytes) -> dict[str, Any]:
@@ -621,8 +676,10 @@ def decode_raft_message(body: bytes) -> dict[str, Any]:
         raise CodecError(f"raft message type {safe_repr(kind)} is not allowed")
     found, fields = dict(zip(message, map(type, message.values()), strict=True)), _RAFT_FIELDS[kind]
     del found["type"]
-    if kind == "append_entries" and found.get("standby") is str:  # the only optional field
+    if kind == "append_entries" and found.get("standby") is str:
         del found["standby"]
+    if found != fields:
+        found = {n: t for n, t in found.items() if n not in _OPTIONAL_NUMBERS or t is not int}
     if found != fields:
         wrong = [f"field {n!r} is {t.__name__}" for n, t in found.items() if fields.get(n) is not t]
         raise CodecError(f"raft message {kind}: {wrong[0] if wrong else 'a field is missing'}")
@@ -631,7 +688,7 @@ def decode_raft_message(body: bytes) -> dict[str, Any]:
             raise CodecError("raft message snapshot_files: a file is not (folder, name, size)")
     for place, entry in enumerate(message.get("entries", ()), start=1):
         if type(entry) is not tuple or tuple(map(type, entry)) != _ENTRY_TYPES:
-            raise CodecError("raft message append_entries: an entry is not (bytes, index, term)")
+            raise CodecError(f"raft message {kind}: an entry is not (bytes, index, term)")
         if entry[1] != message["prevLogIdx"] + place:
-            raise CodecError("raft message append_entries: the entries are not consecutive")
+            raise CodecError(f"raft message {kind}: the entries are not consecutive")
     return message

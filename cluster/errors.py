@@ -1,4 +1,4 @@
-"""Why a client, a reader or a tool is not served."""
+"""Why a client, a reader or a tool is not served, or a node no longer serves."""
 
 from __future__ import annotations
 
@@ -19,3 +19,11 @@ class ClientRefused(Exception):
     def __init__(self, text: str, code: Refusal = Refusal.OTHER) -> None:
         super().__init__(text)
         self.code = code
+
+
+class NodeRemoved(Exception):
+    """A node has stopped, because it is no longer a member."""
+
+
+class Superseded(Exception):
+    """A promotion of the other site has ended this node's history; the text says what to do."""

@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Any, Final, NoReturn
 
 from cluster.codec import CodecError, pack, unpack
+from cluster.cores import move_helper
 
 TIME_LIMIT_S: Final = 600.0
 """A child that runs longer is killed. Python alone writes a million orders in a few seconds."""
@@ -68,6 +69,7 @@ class Forks:
         except OSError as error:
             self._background(partial(_refuse, error), done)
             return
+        move_helper(pid)
         self._children.add(pid)
         self._background(partial(_wait_for, pid, pipe), partial(self._ended, purpose, pid, done))
         pause_s = time.thread_time() - begun_s

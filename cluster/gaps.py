@@ -83,6 +83,11 @@ class Gaps:
                 position = kept
         return position
 
+    def count(self, after: int, until: int) -> int:
+        """How many numbers follow the position `after`, up to `until`, without skipped ones."""
+        skipped = (min(resumed - 1, until) - max(kept, after) for kept, resumed in self._gaps)
+        return max(until - after - sum(each for each in skipped if each > 0), 0)
+
     def number_after(self, position: int) -> int:
         """The next number that is in no gap."""
         for kept, resumed in self._gaps:

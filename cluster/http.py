@@ -21,6 +21,7 @@ from typing import Any, Final, Protocol
 
 from cluster.build import run_module
 from cluster.codec import pack
+from cluster.cores import move_helper
 from cluster.server.limited_log import LimitedLog
 from cluster.settings import Address
 from cluster.status import Condition, Progress
@@ -108,6 +109,7 @@ class NodeHttp:
                 stdout=subprocess.DEVNULL,
                 pass_fds=[port],
             )
+        move_helper(self._process.pid)
         asyncio.get_running_loop().add_reader(self._socket, self._on_readable, self._socket)
         self.tell_condition()
 

@@ -29,6 +29,10 @@ class PeerMismatch(Exception):
     """A peer must be refused; the text names both sides."""
 
 
+class PeerRemoved(PeerMismatch):
+    """The peer is no longer a member, and must stop."""
+
+
 def new_cluster_id(rng: Random | None = None) -> str:
     """An id that no other exchange has."""
     return f"{(rng or SystemRandom()).getrandbits(64):016x}"
@@ -56,24 +60,45 @@ class Introduction(NamedTuple):
     committed: Landmark
     last: Landmark
     remembered: Position
+    oldest_rules: int = 0
+    """Its program runs a cluster under the versions from this one to `rules`; 0: only `rules`."""
+    logged_rules: int = 0
+    """The newest version in its log; 0 while that is empty."""
+    serial: int = 0
+    """That of the latest membership that it knows."""
+    epoch: int = 0
+    """The epoch to which the end of its log belongs."""
 
 
-_TYPES: Final = (str, tuple, int, str, tuple, tuple, tuple)
+_TYPES: Final = (str, tuple, int, str, tuple, tuple, tuple, int, int, int, int)
+_RELEASED_FIELDS: Final = 7
 _LENGTHS: Final = {"committed": 3, "last": 3, "remembered": 2}
 
 
 def read_introduction(value: Any) -> Introduction:
-    """Parse a received introduction. Raises PeerMismatch if it is malformed."""
-    if type(value) is not tuple or tuple(map(type, value)) != _TYPES:
+    """Parse a received introduction. Raises PeerMismatch if it is malformed. Fields that only a
+    later release knows are ignored."""
+    known = value[: len(_TYPES)] if type(value) is tuple else ()
+    if tuple(map(type, known)) != _TYPES[: max(len(known), _RELEASED_FIELDS)]:
         raise PeerMismatch(
             "its introduction has unexpected fields: run the same release on all nodes"
         )
-    read = Introduction._make(value)
+    read = Introduction(*known)
     numbers = [*read.members, *read.committed, *read.last, *read.remembered]
     fits = all(len(getattr(read, name)) == length for name, length in _LENGTHS.items())
     if not fits or any(type(number) is not int for number in numbers):
         raise PeerMismatch("its introduction is malformed")
     return read
+
+
+class Nodes(Protocol):
+    """The part of a cluster.membership.Membership that the checks read."""
+
+    @property
+    def serial(self) -> int: ...
+    @property
+    def last_id(self) -> int: ...
+    def has_removed(self, node_id: int) -> bool: ...
 
 
 class Log(Protocol):
@@ -88,7 +113,7 @@ class Log(Protocol):
 
 
 @dataclass
-class Membership:
+class Introductions:
     """One member's introduction, its checks of peers, and its memory of their acknowledgements."""
 
     configured: Identity
@@ -97,7 +122,17 @@ class Membership:
     identity: Callable[[], Identity]
     """Returns the identity in the log; while that is empty, `configured` applies."""
     rules_version: int
-    """The service's."""
+    """The newest that this program knows."""
+    oldest_rules: int = 0
+    logged_rules: Callable[[], int] = int
+    """As in Introduction."""
+    nodes: Callable[[], Nodes] | None = None
+    """Returns the latest membership that this node knows."""
+    epoch: Callable[[], int] = int
+    is_void: Callable[[int], bool] = lambda index: False
+    """See cluster/storage/epoch_entries.py."""
+    on_removed: Callable[[str], None] = lambda why: None
+    """Called when a peer answers that this node is no longer a member."""
 
     def __post_init__(self) -> None:
         self._remembered: dict[int, Position] = {}
@@ -119,7 +154,21 @@ class Membership:
             self._landmark(self.log.commit_index),
             self._landmark(self.log.durable_index),
             self._remembered.get(peer_id, (0, 0)),
+            oldest_rules=self.oldest_rules,
+            logged_rules=self.logged_rules(),
+            serial=0 if self.nodes is None else self.nodes().serial,
+            epoch=self.epoch(),
         )
+
+    def is_new_node(self, peer_id: int, theirs: Introduction) -> bool:
+        """Whether a peer of this exchange was added by a change that this node has missed. It may
+        be the only source of that change. Raises PeerRemoved."""
+        if self.nodes is None or self.cluster_id not in ("", theirs.cluster_id or self.cluster_id):
+            return False
+        nodes = self.nodes()
+        if nodes.has_removed(peer_id) and theirs.serial < nodes.serial:
+            raise PeerRemoved(f"node {peer_id} has been removed from the exchange")
+        return theirs.serial > nodes.serial and peer_id > nodes.last_id
 
     def check(self, peer_id: int, theirs: Introduction) -> None:
         """Raise PeerMismatch if a peer belongs to another cluster or has other settings."""
@@ -134,14 +183,29 @@ class Membership:
                 f"its members are nodes {listed(theirs.members)}, this node's are nodes "
                 f"{listed(self.configured.members)}: give all nodes the same addresses.node_raft"
             )
-        if theirs.rules != self.rules_version:
-            raise PeerMismatch(
-                f"its program has rules {theirs.rules}, this node's has rules "
-                f"{self.rules_version}: run the same release on all nodes"
-            )
-        self._check_history(theirs.committed, is_committed=True)
-        self._check_history(theirs.last, is_committed=False)
+        self._check_rules(theirs)
+        if not self.is_void(theirs.committed[0]) or theirs.epoch == self.epoch():
+            self._check_history(theirs.committed, is_committed=True)
+        if theirs.epoch == self.epoch():
+            self._check_history(theirs.last, is_committed=False)
         self.met[peer_id] = theirs
+
+    def _check_rules(self, theirs: Introduction) -> None:
+        """Both programs must know the newest rules in either log, and as leaders both must
+        propose under the same version (cluster/upgrades.py)."""
+        logged = max(self.logged_rules(), theirs.logged_rules)
+        ours = self.oldest_rules or self.rules_version, self.rules_version
+        its = theirs.oldest_rules or theirs.rules, theirs.rules
+        if logged > min(ours[1], its[1]):
+            advice = f"the exchange runs under rules {logged}, so upgrade the older program"
+        elif max(logged, ours[0]) != max(logged, its[0]):
+            advice = "run the same release on all nodes, and finish each upgrade before the next"
+        else:
+            return
+        raise PeerMismatch(
+            f"its program has rules {rules_text(*its)}, this node's has rules "
+            f"{rules_text(*ours)}: {advice}"
+        )
 
     def _landmark(self, index: int) -> Landmark:
         term = self.log.term_at(index)
@@ -185,7 +249,12 @@ class Membership:
         disk was put back to an earlier state."""
         index = self.log.durable_index
         last = self.log.term_at(index) or 0, index
-        return peer_id in self.met and self.met[peer_id].remembered > last
+        theirs = self.met.get(peer_id)
+        return theirs is not None and theirs.epoch == self.epoch() and theirs.remembered > last
+
+    def forget_acknowledgements(self) -> None:
+        """An epoch has ended, and its last acknowledgements may be those of void entries."""
+        self._remembered.clear()
 
 
 def check_identity(known: Identity, configured: Identity, where: object) -> str | None:
@@ -201,10 +270,15 @@ def check_identity(known: Identity, configured: Identity, where: object) -> str 
         return (
             f"{where} belongs to a cluster of nodes {listed(known.members)}, and exchange.toml "
             f"names nodes {listed(configured.members)} (addresses.node_raft). Nothing was changed. "
-            "The number of nodes changes only by a backup that is restored with the new "
-            "exchange.toml: two majorities could lose orders otherwise (docs/runbooks.md)"
+            "The file keeps the nodes with which the exchange has started, because two majorities "
+            "could lose orders otherwise: change them with `exchange nodes` (docs/nodes.md)"
         )
     return None
+
+
+def rules_text(oldest: int, newest: int) -> str:
+    """A program's range of rules versions in a sentence."""
+    return str(newest) if oldest == newest else f"{oldest} to {newest}"
 
 
 def listed(members: tuple[int, ...]) -> str:

@@ -21,11 +21,13 @@ may still be in transit or be lost with a leader, so they must be idempotent.
 
 class NodeRole(StrEnum):
     """A node's current role. One follower is the leader's STANDBY and publishes line B. Leader and
-    standby apply everything published earlier before they take their role."""
+    standby apply everything published earlier before they take their role. An OBSERVER follows
+    the committed log without a vote."""
 
     LEADER = "leader"
     STANDBY = "standby"
     FOLLOWER = "follower"
+    OBSERVER = "observer"
 
 
 class AppliedBatch(NamedTuple):

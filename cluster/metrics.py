@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from cluster.timings import Histogram
+from cluster.topology import topology
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _PREFIX: Final = "exchange_node_"
@@ -25,6 +26,14 @@ _GAUGES: Final = {
     "snapshot_index": ("snapshot_index", "Log index of the newest snapshot"),
     "may_vote": ("may_vote", "1 when the node may vote"),
     "is_leader": ("is_leader", "1 on the leader"),
+    "is_observer": ("is_observer", "1 on an observer"),
+    "epoch": ("epoch", "Epoch of the voters that this node knows"),
+    "voter_count": ("voters", "Number of the voters of that epoch"),
+    "active_rules": ("active_rules", "Rules version under which the cluster runs"),
+    "newest_rules": ("newest_rules", "Newest rules version of this node's program"),
+    "has_leader": ("has_leader", "1 while the node leads or follows a leader"),
+    "hash_prefix": ("state_hash", "First 48 bits of the newest state hash; 0: none"),
+    "hash_log_index": ("state_hash_log_index", "Log index of the state that has this hash"),
     "journal_bytes": ("journal_size_bytes", "Size of the journal on disk"),
     "journal_bytes_since_snapshot": (
         "journal_growth_bytes",
@@ -58,6 +67,26 @@ _COUNTERS: Final = {
     "forks": ("forks_total", "Children forked for snapshots and state hashes"),
     "replay_checks_passed": ("replay_checks_total", "Replays of the journal that gave the state"),
     "replay_checks_failed": ("replay_check_failures_total", "Replay checks without a result"),
+}
+_OF_ARCHIVE: Final = {
+    "event_seq": ("archived_event_seq", "Last event that the archive has reported since the start"),
+    "backlog_bytes": ("archive_backlog_bytes", "Size of what the node keeps for the archive"),
+    "silent_s": ("archive_silence_seconds", "Time since the archive's last report"),
+    "warning": ("archive_warning", "1 while the archive is silent, or far behind for the disk"),
+}
+_OF_OBSERVER: Final = {
+    "connected": ("observer_connected", "1 while an observer is connected to this voter"),
+    "lag_entries": ("observer_lag_entries", "Committed entries that an observer's disk lacks"),
+    "lag_s": ("observer_lag_seconds", "Age of the oldest of those entries"),
+}
+_OF_SITE: Final = {
+    "is_active": ("site_active", "1 for the site that takes orders, as this node knows"),
+    "connected": ("site_connected_nodes", "Nodes of a waiting site that reach this voter"),
+    "lag_s": ("site_lag_seconds", "Age of the oldest committed entry that a waiting site lacks"),
+}
+_OF_WITNESS: Final = {
+    "reachable": ("witness_reachable", "1 while the witness answers this node"),
+    "silent_s": ("witness_silence_seconds", "Time since the witness last answered"),
 }
 _HISTOGRAMS: Final = {
     "fsync": ("fsync_duration_seconds", "Writes to the journal"),
@@ -96,15 +125,27 @@ def _families(
     """Name, help and type of each metric, and its values by the text that follows the name."""
     is_leader, clock_error_s = status["role"] == "leader", status["clock_error_ms"] / 1000
     facts = {**status, "is_leader": is_leader, "clock_error_s": clock_error_s}
+    facts["has_leader"] = status["leader_id"] is not None
+    facts["is_observer"] = status["role"] == "observer"
+    facts["voter_count"] = len(status["voters"])
+    facts["hash_prefix"] = int((status["state_hash"] or "0")[:12], 16)
+    facts["hash_log_index"] = status["state_hash_log_index"] or 0
     facts["short_disk_count"] = len(status["short_disks"])
     facts["longest_fork_s"] = status["longest_fork_ms"] / 1000
     for kind, table in (("gauge", _GAUGES), ("counter", _COUNTERS)):
         for fact, (name, text) in table.items():
             yield name, text, kind, {"": facts[fact]}
+    if archive := status.get("archive"):
+        archive = archive | {"warning": archive["warning"] is not None}
+        for fact, (name, text) in _OF_ARCHIVE.items():
+            yield name, text, "gauge", {"": archive[fact]}
     for name, text, kind, value in status.get("service_metrics", ()):
         yield name, text, kind, {"": value}
     lags = _labeled("peer", status["peer_lag_entries"])
     yield "peer_lag_entries", "Log entries that a peer lacks, on the leader", "gauge", lags
+    for name, text, values in _of_observers(status):
+        if known := {labels: value for labels, value in values.items() if value is not None}:
+            yield name, text, "gauge", known
     offsets = _labeled("peer", {peer: ms / 1000 for peer, ms in status["clock_offset_ms"].items()})
     text = "Offset of a peer's clock from this node's clock"
     yield "peer_clock_offset_seconds", text, "gauge", offsets
@@ -124,5 +165,24 @@ def _families(
     yield "pauses", "How often the event loop was late", "gauge", pauses
 
 
-def _labeled(label: str, values: Mapping[str, float]) -> dict[str, float]:
+def _of_observers(status: Mapping[str, Any]) -> Iterator[tuple[str, str, Mapping[str, Any]]]:
+    """Name, help and values of the gauges that exist only with observers or a second site."""
+    if not status["observer_ids"]:
+        return
+    facts = topology([status], ())
+    for fact, (name, text) in _OF_OBSERVER.items():
+        values = {each["node_id"]: each[fact] for each in facts["observers"]}
+        yield name, text, _labeled("peer", values)
+    for fact, (name, text) in _OF_SITE.items():
+        yield name, text, _labeled("site", {each["name"]: each[fact] for each in facts["sites"]})
+    for fact, (name, text) in _OF_WITNESS.items():
+        yield name, text, {"": (facts["witness"] or {}).get(fact)}
+    yield (
+        "lease_seconds",
+        "Time for which this site may still take orders",
+        {"": status.get("lease_s")},
+    )
+
+
+def _labeled(label: str, values: Mapping[Any, float]) -> dict[str, float]:
     return {f'{{{label}="{key}"}}': value for key, value in values.items()}

@@ -15,6 +15,7 @@ The first batch of the new history has the new term, which removes the evidence.
 from __future__ import annotations
 
 import secrets
+from collections.abc import Callable
 from enum import IntEnum
 from typing import Final
 
@@ -36,6 +37,7 @@ class Loss(IntEnum):
 
     RESTORE = 1
     RESCUE = 2
+    PROMOTION = 3
 
 
 def term_of_restored_entry(least: int) -> int:
@@ -48,10 +50,12 @@ def term_after_restore(entry_term: int, now_s: int) -> int:
     return max(entry_term, now_s * SECOND) + 1 + secrets.randbelow(_HALF - _ELECTIONS)
 
 
-def term_after_rescue(survivor_term: int) -> int:
-    """A random term in which a rescued node starts."""
+def term_after_rescue(
+    survivor_term: int, randbelow: Callable[[int], int] = secrets.randbelow
+) -> int:
+    """A random term in which a rescued node or a promoted site starts."""
     while True:
-        term = survivor_term + TERM_STEP + secrets.randbelow(TERM_STEP)
+        term = survivor_term + TERM_STEP + randbelow(TERM_STEP)
         if _HALF <= term % SECOND < SECOND - _ELECTIONS:
             return term
 

@@ -7,18 +7,25 @@ import logging
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import native
+from cluster import process_metrics
+from cluster.access import ARCHIVE_QUERY, operators_among
 from cluster.clients.long_answers import Steps
 from cluster.clients.port import ClientPort
 from cluster.codec import safe_repr
-from cluster.core import NodeCore
+from cluster.core import NodeCore, SitePart
+from cluster.directory import Learned, keep_in_background
 from cluster.disk_space import DiskSpace
+from cluster.errors import NodeRemoved, Superseded
 from cluster.garbage import IncrementalGc, no_collection
 from cluster.http import NodeHttp
 from cluster.interface import EventSink, LeaderTask, NodeRole
+from cluster.observer_status import observer_facts
+from cluster.retention.feed import Feed
 from cluster.runtime import LiveRuntime
 from cluster.server.failures import handle_failures
 from cluster.server.limited_log import LimitedLog
@@ -29,6 +36,11 @@ from cluster.snapshots.replay_process import ReplayProcess
 from cluster.status import Condition, Progress, status_of
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EventStore
+from cluster.traces import TRACES_QUERY, NodeTrace
+
+if TYPE_CHECKING:
+    from cluster.retention.keeper import Keeper
+    from cluster.retention.source import ArchiveSource
 
 logger = logging.getLogger(__name__)
 _of_queries = LimitedLog(logger)
@@ -44,6 +56,7 @@ class Node:
     It replicates a `service`. `sinks` get every batch, and answer queries under their names ("itch"
     ...). `scheduled_commands` is asked at each tick of the leader's clock. `queries` replace the
     service's queries of the same names, for answers that depend on this node's configuration.
+    A node with an archive needs `feed`, which is one of the sinks.
     """
 
     def __init__(
@@ -53,7 +66,13 @@ class Node:
         sinks: dict[str, EventSink],
         scheduled_commands: LeaderTask | None = None,
         queries: Mapping[str, Callable[..., Any]] | None = None,
+        feed: Feed | None = None,
+        trace: NodeTrace | None = None,
     ) -> None:
+        self._trace = trace
+        self._feed = feed
+        self._keeper: Keeper | None = None
+        self._archive_source: ArchiveSource | None = None
         self.settings = settings
         self.node_id = settings.node_id
         self.core: NodeCore
@@ -64,6 +83,7 @@ class Node:
         self._queries = {**service.queries, **service.operator_queries, **(queries or {})}
         self._started_s = time.monotonic()
         self._start_facts = {"load_s": 0.0, "replay_s": 0.0, "replayed_commands": 0}
+        self._has_replayed = False
         self._stopped: asyncio.Future[None]
 
     # --- life ---
@@ -93,6 +113,7 @@ class Node:
             folders,
             segment_bytes=self.settings.segment_bytes,
             day_files_bytes=self.settings.day_files_bytes,
+            has_archive=self.settings.archive_warn_after_s is not None,
             node_id=self.node_id,
             configured=self.settings.identity,
         )
@@ -103,6 +124,7 @@ class Node:
         self._replay = ReplayProcess(self._service, folders)
         runtime = LiveRuntime()
         self._forks = runtime.forks
+        self._keeper = self._make_keeper(storage, runtime)
         self.core = NodeCore(
             self.settings,
             self._sinks,
@@ -111,10 +133,15 @@ class Node:
             replay=self._replay.run,
             on_snapshot_received=self._snapshot_received,
             on_fatal=self._fatal,
+            on_removed=self._removed,
             scheduled_commands=self._scheduled_commands,
             collect_garbage=IncrementalGc().collect,
             cpu_clock_ns=time.thread_time_ns,
+            keeper=self._keeper,
+            trace=self._trace,
+            make_site=partial(_site_member, storage, runtime) if self.settings.sites else None,
         )
+        self.core.members.listen(lambda before, now: self._keep_members())
         self._space = DiskSpace(self.core, storage, runtime)
         self._port = ClientPort(
             self.core,
@@ -130,11 +157,27 @@ class Node:
         await self._http.start()
         begun_s, loaded_commands = time.monotonic(), storage.replica.applied_commands
         await self.core.start(self._port)
+        self._has_replayed = True
+        self._keep_members()
         self._space.start()
+        if self._keeper is not None:
+            from cluster.retention.source import ArchiveSource  # noqa: PLC0415
+
+            self._keeper.start(self._space.reserve)
+            self._archive_source = ArchiveSource(self.core, storage, self._keeper, runtime)
         self._start_facts["replay_s"] = round(time.monotonic() - begun_s, 3)
         replayed = storage.replica.applied_commands - loaded_commands
         self._start_facts["replayed_commands"] = replayed
         self._http.tell_condition()
+
+    def _make_keeper(self, storage: NodeStorage, runtime: LiveRuntime) -> Keeper | None:
+        if (warn_after_s := self.settings.archive_warn_after_s) is None:
+            storage.drop_files_for_archive()
+            return None
+        from cluster.retention.keeper import Keeper  # noqa: PLC0415
+
+        assert self._feed is not None, "an archive includes the feed"
+        return Keeper(storage, self._feed, runtime, warn_after_s)
 
     @property
     def role(self) -> NodeRole:
@@ -158,6 +201,8 @@ class Node:
         await self._port.close()
         await self.core.close()
         self._forks.kill_all()
+        if self._keeper is not None:
+            self._keeper.close()
         for sink in self._sinks.values():
             await sink.close()
         self._http.close()
@@ -167,7 +212,21 @@ class Node:
         logger.info("the snapshot after entry %d has arrived: restarting on it", index)
         self.stop()
 
+    def _keep_members(self) -> None:
+        """Let the other processes of this machine know the nodes at their next start."""
+        if self._has_replayed and (membership := self.core.replica.membership) is not None:
+            folder = self.settings.data_dir.parent
+            keep_in_background(folder, Learned(self.core.cluster_id, membership))
+
+    def _removed(self, why: str) -> None:
+        if not self._stopped.done():
+            self._stopped.set_exception(NodeRemoved(why))
+
     def _fatal(self, error: BaseException) -> None:
+        if isinstance(error, Superseded):
+            if not self._stopped.done():
+                self._stopped.set_exception(error)
+            return
         index = self.core.raft.applied_index if hasattr(self, "core") else 0
         wal = Path(self.settings.data_dir) / "wal"
         text = (
@@ -216,6 +275,17 @@ class Node:
         if kind == "mark" and len(values) == 1 and type(values[0]) is str:
             mark = self.core.hashes.get(values[0])
             return None if mark is None else (mark.event_seq, mark.log_index, mark.state_hash)
+        if kind == ARCHIVE_QUERY:
+            if self._archive_source is None:
+                raise ValueError(
+                    f"node {self.node_id} keeps nothing for an archive: give it the table "
+                    "[archive] of exchange.toml, and restart it"
+                )
+            return self._archive_source.answer(tuple(values))
+        if kind == "change_nodes":
+            return self.core.changes.answer(tuple(values))
+        if kind == TRACES_QUERY and len(values) == 1:
+            return None if self._trace is None else self._trace.page(values[0])
         if not values and kind in _READS:
             return _READS[kind](self)
         if kind in self._queries and all(type(value) in (int, str) for value in values):
@@ -244,7 +314,7 @@ class Node:
         return (
             str(core.role),
             raft.is_ready,
-            raft.elections.may_vote,
+            raft.observer is None and raft.elections.may_vote,
             raft.term,
             raft.leader_id,
             raft.commit_index,
@@ -261,7 +331,7 @@ class Node:
         """Collect the slowly changing part of the status."""
         core, raft, journal = self.core, self.core.raft, self.core.raft.journal
         replica, clock, peers = core.replica, core.clock, raft.network.connected
-        mark = core.hashes.latest
+        mark, keeper = core.hashes.latest, self._keeper
         status = {
             "node_id": self.node_id,
             "journal_bytes": journal.bytes_on_disk,
@@ -279,16 +349,22 @@ class Node:
             "service_metrics": replica.service.metrics(),
             "duplicate_commands": replica.duplicate_commands,
             "fenced_frames": replica.fenced_frames,
+            "event_gaps": replica.gaps.rows(),
             "state_hash": None if mark is None else mark.state_hash,
             "state_hash_event_seq": None if mark is None else mark.event_seq,
+            "state_hash_log_index": None if mark is None else mark.log_index,
             "cluster_id": core.membership.cluster_id,
+            **({} if core.site is None else core.site.status()),
             "durability": str(self.settings.durability),
+            **core.upgrades.status(),
             "elections": raft.elections.campaigns,
             "compiled": native.IS_COMPILED,
             "leader_changes": raft.leader_changes,
             "disk_free_bytes": self._space.free_bytes,
             "disk_reserve_bytes": self._space.reserve.bytes,
             "disk_warning": self._space.warning,
+            **({} if keeper is None else {"archive": keeper.status()}),
+            **observer_facts(core),
             "short_disks": list(core.service.short_disks()),
             "clients": self._port.clients,
             "batches": core.sequencer.batches,
@@ -296,8 +372,9 @@ class Node:
             "monitoring_answers": self._http.answers,
             "monitoring_s": round(self._http.used_s, 6),
             "warnings": [
-                *filter(None, [self._space.refusal]),
+                *filter(None, [self._space.refusal, keeper and keeper.warning]),
                 *clock.warnings,
+                *(() if core.site is None else core.site.warnings()),
                 *core.membership.warnings,
             ],
             **self._start_facts,
@@ -307,10 +384,17 @@ class Node:
             started_s=self._started_s,
             lags=[(peer, raft.lag(peer)) for peer in peers] if raft.is_leader else [],
             clock_offsets_ns=[*clock.offsets_ns.items()],
-            refusals=[*raft.network.refusals.items()],
+            refusals=[*raft.links.refusals.items()],
             stages={name: timings.counted for name, timings in core.timings.items()},
             pauses=raft.pauses.counted,
+            process_metrics=process_metrics.page(),
         )
+
+
+def _site_member(storage: NodeStorage, runtime: LiveRuntime, core: NodeCore) -> SitePart:
+    from cluster.sites.member import SiteMember, links_of  # noqa: PLC0415
+
+    return SiteMember(core, storage, runtime, links_of(core))
 
 
 _REQUESTS: Final = (("snapshot",), ("check",), ("transfer",))
@@ -338,11 +422,13 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
     "ping": lambda node: "pong",
     "exchange": lambda node: node.core.cluster_id,
     "status": lambda node: node.status(),
+    "nodes": lambda node: node.core.changes.describe(),
     "grants": lambda node: [(name, *grant) for name, grant in node.core.grants.items()],
+    "operators": lambda node: operators_among(node.core.grants),
     "audit": lambda node: node.core.replica.audit(),
     "timings": lambda node: {name: each.counted[1] for name, each in node.core.timings.items()},
-    "commits": lambda node: list(node.core.recent_commits),
-    "cpu": lambda node: list(node.core.recent_cpu),
+    "commits": lambda node: list(node.core.applier.recent_commits),
+    "cpu": lambda node: list(node.core.leadership.recent_cpu),
 }
 """Queries without values; cluster/access.py says who may ask them."""
 
@@ -350,4 +436,4 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
 def known_queries(service: type[Service]) -> list[str]:
     """Return the names of all queries to a node."""
     of_service = (*service.queries, *service.operator_queries)
-    return [*_READS, *of_service, "mark", "transfer", "snapshot", "check"]
+    return [*_READS, *of_service, "mark", "change_nodes", "transfer", "snapshot", "check"]

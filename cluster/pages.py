@@ -135,6 +135,7 @@ class Pages:
 
     async def _metrics(self, _: web.Request) -> web.Response:
         page = metrics_page(await self._read_status(), histograms(self._timings, self._pauses))
+        page += self._node.condition.process_metrics if self._node.condition else b""
         return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})
 
     async def _read_status(self) -> dict[str, Any]:
@@ -174,7 +175,8 @@ def _main(port: str, *names: str) -> None:
     # Give matching priority: a batch process that the node wakes waits for its turn instead of
     # preempting the node. Not before the imports: the supervisor waits for the pages.
     os.nice(_NICENESS)
-    os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+    with contextlib.suppress(PermissionError):  # only root may leave SCHED_IDLE
+        os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)  # this process ends with the node
     node = socket.socket(fileno=os.dup(sys.stdin.fileno()))

@@ -14,6 +14,7 @@ from collections import Counter, deque
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cluster.codec import (
@@ -33,6 +34,7 @@ from cluster.codec import (
     refusal_of,
 )
 from cluster.codec import Position as Position  # noqa: PLC0414
+from cluster.directory import note_members, voters_among
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import Gaps
 from cluster.resolver import Resolver
@@ -47,6 +49,10 @@ _PAUSE_S: Final = 0.1
 _STAY_S: Final = 2.0
 """How long a reader stays at the leader, or at a node that is behind, before it chooses again."""
 _UNREAD_FRAMES_MAX: Final = 4
+_MEMBERS_HEAD: Final = bytes((0x93, FrameKind.MEMBERS))
+"""The first bytes of a MEMBERS frame: an array of three, and its kind."""
+_JUMP_EVENTS: Final = 100_000
+"""When a node's last event advances this far between two pieces, it may have skipped numbers."""
 _FAILURES: Final = (OSError, TimeoutError, CodecError)
 
 logger = logging.getLogger(__name__)
@@ -57,7 +63,7 @@ class ReadBatch(NamedTuple):
     events comes in several batches. A batch without events only advances the position.
 
     `position` is that of the batch's last event, including those that the reader does not get.
-    `behind` is the distance to the node's last event; a store can commit when it is 0.
+    `behind` counts the events that follow at the node; a store can commit when it is 0.
     """
 
     log_index: int
@@ -110,17 +116,22 @@ class EventReader:
         self.patience_s = patience_s
         self._resolver = Resolver()
 
+    @property
+    def cluster_id(self) -> str:
+        """The expected exchange; "" until a majority of the nodes has named one."""
+        return self._cluster_id
+
     async def batches(
         self, after: Position | None = None, until: Position | None = None
     ) -> AsyncGenerator[ReadBatch, None]:
         """Yield the events that follow `after` (None: from the oldest one kept), up to `until`
         (None: for ever). The reader holds at most two pieces of about 1,000 events, so a slow
         consumer costs neither it nor the node any memory."""
-        search = _Search(self.patience_s)
+        search = Search(self.patience_s)
         while after is None or until is None or after.number < until.number:
-            node_id = await self._choose(search, after)
+            node_id, facts = await self._choose(search, after)
             try:
-                async with aclosing(self._pieces(node_id, after, search)) as pieces:
+                async with aclosing(self._pieces(node_id, facts, after, search)) as pieces:
                     async for piece, last in pieces:
                         for batch in piece:
                             if until is not None and batch.position.number >= until.number:
@@ -139,21 +150,21 @@ class EventReader:
     async def extent(self) -> Extent:
         """Return the present ends of the log. Every event that any client had received before the
         call is at or before `end`. This costs the leader one small query, and no log entry."""
-        facts, _ = await self._find_leader(_Search(self.patience_s))
+        facts, _ = await self._find_leader(Search(self.patience_s))
         newest = max(facts.values(), key=lambda one: one.last)
         return Extent(min(one.first for one in facts.values()), _end_of(newest))
 
     async def gaps(self) -> Gaps:
         """Return the event numbers that restores and rescues have skipped. A position in their lost
         parts is refused with Refusal.OTHER_HISTORY, and a reader from before passes over them."""
-        facts, leader_id = await self._find_leader(_Search(self.patience_s))
+        facts, leader_id = await self._find_leader(Search(self.patience_s))
         return Gaps(facts[leader_id].gaps)
 
     async def ask(self, question: str, *values: int | str) -> tuple[Position, Any]:
         """Return a position at or after the present end of the log, and the answer to a query of
         the service (Service.queries) in the state at that position. The events after the position
         bring the answer up to date. Raises ValueError if the node refuses the query."""
-        search = _Search(self.patience_s)
+        search = Search(self.patience_s)
         while True:
             facts, leader_id = await self._find_leader(search)
             end = facts[leader_id].last
@@ -170,8 +181,10 @@ class EventReader:
 
     # --- one node ---
 
-    async def _connect(self, node_id: int) -> _Connection:
-        connection = _Connection()
+    async def _connect(self, node_id: int) -> NodeConnection:
+        if node_id not in self._nodes:
+            raise OSError("it has been removed")
+        connection = NodeConnection(partial(note_members, self._nodes, node_id))
         async with asyncio.timeout(SILENCE_S):
             options = dial_options(self._tls, node_id)
             await self._resolver.connect(lambda: connection, self._nodes[node_id], **options)
@@ -189,12 +202,13 @@ class EventReader:
         return decode_log_answer(result)
 
     async def _pieces(
-        self, node_id: int, after: Position | None, search: _Search
+        self, node_id: int, facts: LogFacts, after: Position | None, search: Search
     ) -> AsyncGenerator[tuple[list[ReadBatch], int], None]:
         """Yield a node's pieces, each with the number of the node's last event, until it is time
         to look for a better node."""
         time = asyncio.get_running_loop().time
         connection, leave_s = await self._connect(node_id), time() + _STAY_S
+        gaps, known_last = Gaps(facts.gaps), facts.last
         try:
             request = (PROTOCOL_VERSION, self._name, self._cluster_id, *self._filter, after)
             connection.send(FrameKind.READ, *request)
@@ -206,7 +220,9 @@ class EventReader:
                 stays = standing == Standing.FOLLOWS or time() < leave_s
                 if stays:
                     connection.send(FrameKind.NEXT)  # it travels while the consumer works
-                piece = _batches_of(records, after, last)
+                if last - known_last > _JUMP_EVENTS:
+                    gaps = Gaps((await self._query(node_id))[0].gaps)
+                piece, known_last = _batches_of(records, after, last, gaps), last
                 after, self.node_id = piece[-1].position if piece else after, node_id
                 yield piece, last
                 search.restart()
@@ -217,8 +233,8 @@ class EventReader:
 
     # --- all nodes ---
 
-    async def _choose(self, search: _Search, after: Position | None) -> int:
-        """Return the best node that has not failed in this search."""
+    async def _choose(self, search: Search, after: Position | None) -> tuple[int, LogFacts]:
+        """Return the best node that has not failed in this search, and its facts."""
 
         def has_follower(facts: dict[int, LogFacts]) -> bool:
             follow = (node for node, one in facts.items() if one.standing is Standing.FOLLOWS)
@@ -227,32 +243,34 @@ class EventReader:
         while True:
             facts = await self._survey(search, has_follower)
             if left := [node for node in facts if not search.has_failed(node)]:
-                return min(left, key=lambda node: (facts[node].standing, -facts[node].last))
+                best = min(left, key=lambda node: (facts[node].standing, -facts[node].last))
+                return best, facts[best]
             # A node that lacks events may be behind. Only the leader's word proves the contrary.
             leader_id = self._leader_in(facts)
             is_ahead = leader_id and after and facts[leader_id].last < after.number
-            search.raise_refusal(len(self._nodes), counts_not_yet=bool(is_ahead))
+            search.raise_refusal(len(voters_among(self._nodes)), counts_not_yet=bool(is_ahead))
             await search.rest()
 
-    async def _find_leader(self, search: _Search) -> tuple[dict[int, LogFacts], int]:
+    async def _find_leader(self, search: Search) -> tuple[dict[int, LogFacts], int]:
         while True:
             facts = await self._survey(search, lambda found: self._leader_in(found) is not None)
             if (leader_id := self._leader_in(facts)) is not None:
                 return facts, leader_id
-            search.raise_refusal(len(self._nodes))
+            search.raise_refusal(len(voters_among(self._nodes)))
             await search.rest()
 
     def _leader_in(self, facts: dict[int, LogFacts]) -> int | None:
         """Return a node that leads, if a majority knows no later term. A leader that was cut off
         may not know yet that it has a successor."""
+        voters = voters_among(self._nodes)
         for node_id, one in facts.items():
-            agree = sum(other.term <= one.term for other in facts.values())
-            if one.standing is Standing.LEADS and 2 * agree > len(self._nodes):
+            agree = sum(facts[voter].term <= one.term for voter in voters if voter in facts)
+            if one.standing is Standing.LEADS and 2 * agree > len(voters):
                 return node_id
         return None
 
     async def _survey(
-        self, search: _Search, is_enough: Callable[[dict[int, LogFacts]], bool]
+        self, search: Search, is_enough: Callable[[dict[int, LogFacts]], bool]
     ) -> dict[int, LogFacts]:
         """Ask all nodes at once, until the answers are enough or all nodes have answered or failed.
         Return the facts of those that belong to the reader's exchange."""
@@ -277,10 +295,10 @@ class EventReader:
                 task.cancel()
         return self._members(found, search)
 
-    def _members(self, found: dict[int, LogFacts], search: _Search) -> dict[int, LogFacts]:
+    def _members(self, found: dict[int, LogFacts], search: Search) -> dict[int, LogFacts]:
         if not self._cluster_id:
             for cluster_id, count in Counter(one.cluster_id for one in found.values()).items():
-                if 2 * count > len(self._nodes):
+                if 2 * count > len(voters_among(self._nodes)):
                     self._cluster_id = cluster_id
         ours = self._cluster_id
         search.answering |= found.keys()
@@ -292,7 +310,7 @@ class EventReader:
 
 
 @dataclass
-class _Search:
+class Search:
     """One round of attempts to find a node that serves: the nodes that have answered, refused or
     failed. A round without success ends with a pause."""
 
@@ -340,10 +358,12 @@ class _Search:
         self.problems.clear()
 
 
-class _Connection(TcpConnection):
-    """A connection on which a node answers each frame with one frame."""
+class NodeConnection(TcpConnection):
+    """A connection on which a node answers each frame with one frame. `on_members` gets the
+    fields of the MEMBERS frames in between."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_members: Callable[[str, Any], None] = lambda *_: None) -> None:
+        self._on_members = on_members
         self._reader = FrameReader(MAX_FRAME_BYTES)
         self._bodies: deque[bytes] = deque()
         self._error: Exception | None = None
@@ -351,7 +371,11 @@ class _Connection(TcpConnection):
 
     def data_received(self, data: bytes) -> None:
         try:
-            self._bodies += self._reader.feed(data)
+            for body in self._reader.feed(data):
+                if body.startswith(_MEMBERS_HEAD):
+                    self._on_members(*decode_node_frame(body)[1:])
+                else:
+                    self._bodies.append(body)
             if len(self._bodies) > _UNREAD_FRAMES_MAX:
                 raise CodecError("the node sends frames that the reader has not asked for")
         except CodecError as error:
@@ -384,7 +408,9 @@ class _Connection(TcpConnection):
                 await self._has_news.wait()
 
 
-def _batches_of(records: tuple[Any, ...], after: Position | None, end: int) -> list[ReadBatch]:
+def _batches_of(
+    records: tuple[Any, ...], after: Position | None, end: int, gaps: Gaps
+) -> list[ReadBatch]:
     """Unpack the records of a piece from a node whose last event is `end`. Raises CodecError."""
     batches, passed = [], 0 if after is None else after.number
     try:
@@ -394,7 +420,8 @@ def _batches_of(records: tuple[Any, ...], after: Position | None, end: int) -> l
                 raise ValueError(f"a record does not follow event {passed}")
             numbered, passed = list(zip(numbers, events, strict=True)), last
             position = Position(SHARD, epoch, last)
-            batches.append(ReadBatch(log_index, time_ns, numbered, position, end - last))
+            behind = gaps.count(last, end) if gaps else end - last
+            batches.append(ReadBatch(log_index, time_ns, numbered, position, behind))
     except (TypeError, ValueError) as error:
         raise CodecError(f"the node has sent an invalid piece: {error}") from error
     return batches

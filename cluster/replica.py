@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import astuple, dataclass
 from heapq import merge
 from itertools import chain
@@ -20,10 +21,13 @@ from cluster.codec import (
     GRANT,
     IDENTIFY,
     MARK_STATE,
+    MEMBERS,
     OPERATE,
     RENUMBER,
+    STOP,
     TOOL_PREFIX,
     ClientFrame,
+    check_rules,
     count_service_commands,
     decode_batch,
     opening_number,
@@ -32,7 +36,9 @@ from cluster.codec import (
 from cluster.gaps import PER_MS, Gap, Gaps, clock_ms
 from cluster.identity import Identity
 from cluster.interface import AppliedBatch
+from cluster.membership import Membership, membership_of, summary_of
 from cluster.new_history import Loss
+from cluster.node_plans import added_member, planned
 from cluster.service import Command, Event, Operation, Part, Service
 from native.events import PackedEvents
 
@@ -111,7 +117,16 @@ class Replica:
     def __init__(self, service: Service) -> None:
         self.service = service
         self._rules_version = 0
+        self.rules = 0
+        """The newest rules version that an entry has had or has announced; 0 before the first."""
+        service.follow_rules(service.oldest_shared_rules())  # for a snapshot of an empty log
         self.identity = Identity()
+        self.membership: Membership | None = None
+        """None while the nodes are those of the configuration."""
+        self.membership_index = 0
+        """The log entry that has started the epoch of `membership`."""
+        self.on_membership: Callable[[Membership], None] = lambda membership: None
+        """Called in the middle of an entry that changes `membership`."""
         self.grants: dict[str, Grant] = {}
         """Permissions by client name; replaced by a new dict on each change."""
         self.actions: deque[Action] = deque(maxlen=ACTIONS_MAX)
@@ -134,6 +149,8 @@ class Replica:
         self._unpacked_commands = 0
         self.last_client_ids: list[str] = []
         """Clients that had a frame in the last applied entry."""
+        self.last_frames: Sequence[ClientFrame] = ()
+        """The frames of the last applied entry."""
         self.last_costs: list[tuple[ClientFrame, int]] = []
         """The frames of the last applied entry with their CPU time, if that was measured."""
         self.last_gaps: list[str] = []
@@ -170,9 +187,11 @@ class Replica:
         self.last_time_ns = now_ns
         if batch.rules != self._rules_version:
             self._rules_version = batch.rules
+            self.rules = max(self.rules, batch.rules)
             self.service.follow_rules(batch.rules)
         events: list[Event] | PackedEvents = PackedEvents() if self.service.apply_packed else []
         self.last_client_ids = [frame.client_id for frame in batch.frames]
+        self.last_frames = batch.frames
         self.last_gaps.clear()
         self.last_costs.clear()
         cpu_ns = cpu_clock_ns() if cpu_clock_ns else 0
@@ -201,6 +220,9 @@ class Replica:
         return state_hash, chain([self._own_part()], parts)
 
     def _own_part(self) -> Part:
+        optional: tuple[Any, ...] = (self.gaps.rows(),) if self.gaps else ()
+        if self.membership is not None:
+            optional = (self.gaps.rows(), (self.membership.row(), self.membership_index))
         return (
             SNAPSHOT_VERSION,
             tuple((client_id, *astuple(record)) for client_id, record in self.clients.items()),
@@ -209,7 +231,7 @@ class Replica:
             tuple(self.identity),
             tuple((name, *grant) for name, grant in self.grants.items()),
             tuple(tuple(action) for action in self.actions),
-            *((self.gaps.rows(),) if self.gaps else ()),
+            *optional,
         )
 
     @classmethod
@@ -224,6 +246,9 @@ class Replica:
             version, *fields = tuple(next(parts, ()))
             if version not in range(1, SNAPSHOT_VERSION + 1):
                 raise ValueError(f"it has version {version}; this program reads {SNAPSHOT_VERSION}")
+            if len(fields) > _FIELDS_WITHOUT_GAPS + 1:
+                row, replica.membership_index = fields.pop()
+                replica.membership = membership_of(row)
             if len(fields) > _FIELDS_WITHOUT_GAPS:
                 replica.gaps = Gaps(fields.pop())
             if version > 1:
@@ -243,7 +268,15 @@ class Replica:
         replica._restored_commands = replica.applied_commands
         replica.service = service.restore(parts)
         replica.service.follow_grants(replica.grants)
+        replica._restore_rules()
         return replica
+
+    def _restore_rules(self) -> None:
+        announced = 0 if self.membership is None else self.membership.rules
+        if announced > (known := self.service.rules_version):
+            raise ValueError(f"it has rules {announced}; this program has rules {known}")
+        if self.last_time_ns:
+            self.rules = max(announced, self.service.followed_rules())
 
     def _apply_frame(
         self, frame: ClientFrame, log_index: int, now_ns: int, events: list[Event] | PackedEvents
@@ -315,6 +348,8 @@ class Replica:
             return self._operate(command, now_ns, next_event_seq)
         if command[0] == MARK_STATE:
             self.on_mark(str(command[1]), next_event_seq - 1, log_index)
+        elif command[0] in (MEMBERS, STOP):
+            self._change_members(command, now_ns)
         elif command[0] == GRANT:
             self._grant_unnamed(command, now_ns)
         else:
@@ -324,6 +359,21 @@ class Replica:
                 self.identity = Identity(cluster_id, members)
         return []
 
+    def _change_members(self, command: Command, now_ns: int) -> None:
+        """Take a leader's membership, unless it was derived from one that is outdated by now."""
+        _, row, operator, reason, certificate = command
+        new, before = membership_of(row), self.membership or Membership()
+        if new.serial != before.serial + 1:
+            return
+        if new.rules > self.rules:
+            check_rules(new.rules, type(self.service))
+            self.rules = new.rules
+        self.actions.append(Action(now_ns, operator, reason, summary_of(new), certificate))
+        if new.epoch != before.epoch:
+            self.membership_index = self.log_index
+        self.membership = new
+        self.on_membership(new)
+
     def _renumber(self, loss: Loss, now_ns: int, next_event_seq: int) -> list[Event]:
         """Let the events of this entry, and all numbers of the service, start beyond a gap."""
         assert next_event_seq == self.next_event_seq, "RENUMBER is the first command of its entry"
@@ -331,17 +381,26 @@ class Replica:
         now_ms = clock_ms(now_ns, kept)
         self.next_event_seq = now_ms * PER_MS + 1
         self.gaps.add(gap := Gap(kept, self.next_event_seq))
-        return self.service.renumber(now_ms, gap, is_rescue=loss is Loss.RESCUE)
+        return self.service.renumber(now_ms, gap, is_rescue=loss is not Loss.RESTORE)
 
     def _operate(self, command: Command, now_ns: int, next_event_seq: int) -> list[Event]:
         """Record the operator and reason of a command, and execute it."""
         _, operator, reason, given, certificate, *_ = *command, ""
         summary = tuple(map(_summary_of, given))
-        operation = Operation(operator, reason, certificate, given, summary, given[0] == GRANT)
-        events, grants, record = self.service.operate(operation, now_ns, next_event_seq)
+        is_grant, serial = given[0] == GRANT, self.membership.serial if self.membership else 0
+        operation = Operation(operator, reason, certificate, given, summary, is_grant, serial)
+        events, grants, record, node_changes = self.service.operate(
+            operation, now_ns, next_event_seq
+        )
         self.actions.append(Action(now_ns, operator, reason, summary, certificate, record))
         for grant in grants:
             self._grant(*grant)
+        for added, removed, vote in node_changes:
+            assert self.membership is not None, "the service has checked the serial"
+            with suppress(ValueError):  # the verb has made the same checks at the same serial
+                new = planned(self.membership, [*map(added_member, added)], removed, vote=vote)
+                self.membership = new
+                self.on_membership(new)
         return events
 
     def _grant_unnamed(self, command: Command, now_ns: int) -> None:

@@ -78,6 +78,8 @@ class Survivor:
     is_copy: bool
     cluster_id: str
     members: tuple[int, ...]
+    voters: tuple[int, ...] = ()
+    """Those that its log knows to be committed; `members` are those of the first epoch."""
 
 
 @contextmanager
@@ -124,6 +126,7 @@ def _replayed(service: type[Service], folder: Path, folders: NodeFolders) -> Sur
     replica = rebuilt.replica
     _, committed_index, _ = last = rebuilt.entry
     committed_event_seq = replica.next_event_seq - 1
+    voters = replica.membership.voter_ids if replica.membership else replica.identity.members
     tail: list[Entry] = [entry for entry in log.entries if entry[1] > committed_index]
     for command, index, term in tail:
         if (payload := batch_payload(command)) is not None:
@@ -145,6 +148,7 @@ def _replayed(service: type[Service], folder: Path, folders: NodeFolders) -> Sur
         is_copy=found is not None and found.is_copy,
         cluster_id=replica.identity.cluster_id,
         members=replica.identity.members,
+        voters=voters,
     )
 
 

@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterable
 from typing import Any, Protocol, TypeVar
 
 from cluster.forks import Done, Forks
-from cluster.identity import Membership
-from cluster.settings import NodeSettings
+from cluster.identity import Introductions
+from cluster.settings import Address, NodeSettings
 from cluster.storage.journal import FlushDone, FlushJob, FlushThread, Journal
 from cluster.transport import PeerNetwork
 
@@ -24,15 +24,21 @@ Message = dict[str, Any]
 
 
 class Network(Protocol):
-    """Connections to the peers; see PeerNetwork."""
+    """Connections to some peers; see PeerNetwork."""
 
     @property
     def connected(self) -> list[int]: ...
-    @property
-    def refusals(self) -> dict[int, str]: ...
     def epoch(self, peer_id: int) -> int | None: ...
     def backlog(self, peer_id: int) -> int: ...
     def send(self, peer_id: int, message: Message) -> None: ...
+
+
+class Links(Network, Protocol):
+    """The connections to all other nodes."""
+
+    @property
+    def refusals(self) -> dict[int, str]: ...
+    def follow(self, addresses: dict[int, Address]) -> None: ...
     async def start(self) -> None: ...
     async def close(self) -> None: ...
 
@@ -77,12 +83,12 @@ class Runtime(Protocol):
     def network(
         self,
         settings: NodeSettings,
-        members: Membership,
+        members: Introductions,
         *,
         on_message: Callable[[int, int, Message], None],
         on_connected: Callable[[int, int], None],
         on_disconnected: Callable[[int, int], None],
-    ) -> Network: ...
+    ) -> Links: ...
 
 
 class LiveRuntime:
@@ -125,12 +131,12 @@ class LiveRuntime:
     def network(
         self,
         settings: NodeSettings,
-        members: Membership,
+        members: Introductions,
         *,
         on_message: Callable[[int, int, Message], None],
         on_connected: Callable[[int, int], None],
         on_disconnected: Callable[[int, int], None],
-    ) -> Network:
+    ) -> Links:
         return PeerNetwork(
             settings.node_id,
             settings.raft_addresses,

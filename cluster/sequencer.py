@@ -111,7 +111,8 @@ class Sequencer:
     """
 
     def __init__(self, max_batch_bytes: int, max_pending_bytes: int, rules_version: int) -> None:
-        self._rules_version = rules_version
+        self.rules_version = rules_version
+        """That of the next entry."""
         self._max_batch_bytes = max_batch_bytes
         self._max_pending_bytes = max_pending_bytes
         self._clients: dict[str, _Client] = {}
@@ -148,10 +149,10 @@ class Sequencer:
         """Whether reading may resume. The limit is half the bound, to avoid oscillation."""
         return self.pending_bytes <= self._max_pending_bytes // 2
 
-    def take_batch(self, now_ns: int) -> bytes | None:
+    def take_batch(self, now_ns: int, head: ClientFrame | None = None) -> bytes | None:
         """Return the payload of the next log entry, or None. It holds at most `max_batch_bytes`,
-        unless a single frame is larger; the client port limits frames."""
-        if not self._waiting:
+        unless a single frame is larger; the client port limits frames. `head` goes before all."""
+        if not self._waiting and head is None:
             return None
         self._forget_idle_clients(now_ns)
         self._taken, self._taken_bytes = [], 0
@@ -167,7 +168,13 @@ class Sequencer:
             frame.client_id and not frame.client_id.startswith(TOOL_PREFIX) for frame in frames
         )
         self.batches += 1
-        return encode_batch(now_ns, frames, self._rules_version)
+        return encode_batch(now_ns, [head, *frames] if head else frames, self.rules_version)
+
+    def batch_of(self, frame: ClientFrame, now_ns: int) -> bytes:
+        """Return the payload of an entry with only this frame, which overtakes the queue."""
+        self.is_quick = False
+        self.batches += 1
+        return encode_batch(now_ns, [frame], self.rules_version)
 
     def _share(self, clients: list[_Client], left_ns: float) -> None:
         if len(clients) > 1:

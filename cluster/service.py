@@ -36,6 +36,8 @@ class Operation(NamedTuple):
     """The command with each long array replaced by its length."""
     is_grant: bool
     """Whether it is the cluster's command GRANT, which takes effect only if the service says so."""
+    nodes_serial: int = 0
+    """The serial of the membership; 0 while the log has none."""
 
 
 class Operated(NamedTuple):
@@ -46,6 +48,31 @@ class Operated(NamedTuple):
     """(name, role, sessions) of the grants that take effect now."""
     record: tuple[Any, ...] = ()
     """Plain values of bounded size that the nodes keep with the action, such as its outcome."""
+    node_changes: Sequence[tuple[Any, ...]] = ()
+    """(added, removed, vote) of the changes of nodes that start now (cluster/node_plans.py)."""
+
+
+class Secrets(NamedTuple):
+    """Functions that replace secrets by stand-ins with which a replay gives the same results, and
+    the kinds of commands and events that need it. The defaults are those of a service without
+    secrets."""
+
+    command_kinds: frozenset[int] = frozenset()
+    event_kinds: frozenset[int] = frozenset()
+    command: Callable[[Command], Command] = tuple
+    event: Callable[[Event], Event] = tuple
+    snapshot: Callable[[Iterator[Part]], Iterator[Part]] = iter
+
+
+class NewCommand(NamedTuple):
+    """A kind of command that a rules version has added, or has given further fields."""
+
+    since: int
+    earlier_fields: int = 0
+    """The number of fields that earlier versions know, with the kind; 0 for a new kind."""
+    substitute: Callable[[Command], Command] | None = None
+    """Returns a command of the earlier rules that rejects the request. A gateway's commands need
+    one, because a node cannot refuse one of them without refusing the gateway."""
 
 
 class ServiceAccess:
@@ -55,6 +82,10 @@ class ServiceAccess:
     login_owners: ClassVar[Mapping[str, str]] = {}
     """By role: the owner of the events that hold the credentials of its users. Only a client of
     that role receives them, and only if it names the owner."""
+    recorder_sessions: ClassVar[frozenset[str]] = frozenset()
+    """The sessions whose commands only a recorder of all sessions may submit."""
+    named_sessions: ClassVar[frozenset[str]] = frozenset()
+    """The sessions whose commands need a grant that names them, not one for all sessions."""
     operator_kinds: ClassVar[frozenset[int]] = frozenset()
     """The kinds of events with owner "" that only operators and their page receive."""
     page_commands: ClassVar[frozenset[int]] = frozenset()
@@ -77,6 +108,10 @@ class ServiceAccess:
         """Whether this is the name of a user who may act on the page."""
         return False
 
+    def may_give(self, person: str, kind: int) -> bool:
+        """Whether the page may give one of `page_commands` in the name of this user."""
+        return self.is_operator(person)
+
     def takes_two_operators(self) -> bool:
         """Whether the service relies on the names of operators to tell two persons apart."""
         return False
@@ -92,9 +127,14 @@ class Service(ABC):
     # --- common to all instances ---
 
     rules_version: ClassVar[int]
-    """The version under which new log entries are proposed."""
+    """The newest version of the rules that this program knows."""
     oldest_rules_version: ClassVar[int]
     """Entries of this and all later versions are applied by their own version's rules."""
+    shared_rules_version: ClassVar[int | None] = None
+    """Under this and all later versions, this program can run in one cluster with any other that
+    knows the version (cluster/upgrades.py). None: only under `rules_version`."""
+    new_commands: ClassVar[Mapping[int, NewCommand]] = {}
+    """By kind: the commands that have changed after `shared_rules_version`."""
     commands: ClassVar[Sequence[type]]
     """Commands that clients may submit, each as a msgspec Struct: array_like, tagged with its kind,
     without unknown fields or fields of type Any. A command with a field `session` is for that
@@ -114,6 +154,13 @@ class Service(ABC):
     no other kind to any reader, so secrets are in no category here."""
     public_categories: ClassVar[frozenset[str]] = frozenset()
     """Those of the categories that every role may read, whatever its sessions."""
+    secrets: ClassVar[Secrets] = Secrets()
+    """Applied to everything that a node hands to the archive (cluster/retention/source.py)."""
+
+    @classmethod
+    def oldest_shared_rules(cls) -> int:
+        """Return the oldest version under which a leader with this program proposes."""
+        return cls.shared_rules_version or cls.rules_version
 
     # --- the replicated state ---
 
@@ -162,6 +209,10 @@ class Service(ABC):
         """Apply the following commands by the rules of this supported version."""
         assert version == self.rules_version, f"rules {version} require an override of follow_rules"
 
+    def followed_rules(self) -> int:
+        """Return the version of the last `follow_rules`, which a snapshot keeps."""
+        return self.rules_version
+
     def follow_grants(self, grants: Mapping[str, tuple[str, tuple[str, ...]]]) -> None:
         """Take note of (role, sessions) by name, after each change and after a restore."""
         return
@@ -196,8 +247,26 @@ class Service(ABC):
         """Return the commands that are due. They may be lost with a leader, or be applied twice."""
         return ()
 
+    def has_timer(self) -> bool:
+        """Whether a command can set a deadline (cluster/service_timer.py). Asked per entry."""
+        return False
+
+    def timer_ns(self) -> int | None:
+        """Return the next deadline, if there is one."""
+        return None
+
+    def timer_command(self, random_number: bytes, is_new_leader: bool) -> Command:
+        """Return the command that does what is due at the time of its entry, and otherwise nothing.
+        `is_new_leader` marks the first one of a leader that has found a deadline."""
+        raise NotImplementedError("a service with a timer must define its command")
+
     def clients_in_use(self) -> Iterable[str]:
         """Yield the clients whose loss matters (lost_client_commands)."""
+        return ()
+
+    def reopening_commands(self, call_s: int) -> Sequence[Command]:
+        """Return the commands that follow a promotion after a disaster, before any of a client.
+        Clients get `call_s` to adjust to the loss; with 0, until an operator decides."""
         return ()
 
     def lost_client_commands(self, client_id: str) -> Sequence[Command]:

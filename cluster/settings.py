@@ -5,13 +5,17 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
-from typing import Annotated, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from msgspec import Meta
 
 from cluster.access import Grant
+from cluster.address import Address as Address  # noqa: PLC0414  its public name is here
 from cluster.identity import Identity
 from cluster.service import Command
+
+if TYPE_CHECKING:
+    from cluster.membership import Membership
 
 HTTP_IDLE_S: Final = 15.0
 """An idle HTTP connection is closed after this time, because it uses a file descriptor."""
@@ -33,16 +37,6 @@ class Text(NamedTuple):
     longest: int
     example: str
     may_be_empty: bool = False
-
-
-class Address(NamedTuple):
-    """A TCP or UDP address."""
-
-    host: str
-    port: int
-
-    def __str__(self) -> str:
-        return f"{self.host}:{self.port}"
 
 
 class Durability(StrEnum):
@@ -112,6 +106,27 @@ class ReplicationSettings:
     another node can; `exchange status` shows a warning."""
 
 
+class WaitForDisk(StrEnum):
+    """When a leader waits for the disks of the second site."""
+
+    NEVER = "never"
+    WHILE_CONNECTED = "while-connected"
+    ALWAYS = "always"
+
+
+@dataclass(frozen=True)
+class SiteRules:
+    """The keys of [sites] in exchange.toml that a node reads."""
+
+    lease_s: Annotated[int, Meta(ge=1, le=3_600)] = 10
+    """With a witness, a site takes orders only while the witness or the other site has answered
+    within this time. A promotion waits for 1.2 times as long."""
+    wait_for_disk: WaitForDisk = WaitForDisk.NEVER
+    """Whether an order is also on the disks of the second site before it is acknowledged: never,
+    always (trading stops while that site does not answer), while-connected (trading continues
+    without it after a second)."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class NodeSettings(ReplicationSettings):
     """One node. `raft_addresses` and `client_addresses` name all members, this one included, as
@@ -125,6 +140,17 @@ class NodeSettings(ReplicationSettings):
     http_bind: Address
     data_dir: Path
     """DATA/node-N: wal/, events/ and snapshots/ are made below it."""
+    http_addresses: dict[int, Address] = field(default_factory=dict)
+    """Where the nodes serve their pages."""
+    observer_ids: tuple[int, ...] = ()
+    """The nodes that follow the log without a vote."""
+    sites: dict[int, str] = field(default_factory=dict)
+    """The name of each node's site, if the exchange has more than one."""
+    learned: Membership | None = None
+    """The nodes as this machine has last heard of them. The addresses above name only the nodes
+    with which the exchange has started."""
+    site_rules: SiteRules = SiteRules()
+    witness: Address | None = None
     http_names: tuple[str, ...] = ()
     """Host names under which HTTP is asked: see cluster/server/known_hosts.py."""
     cluster_id: str = ""
@@ -135,10 +161,13 @@ class NodeSettings(ReplicationSettings):
     """Initial grants by name, for names that the cluster does not know yet."""
     first_commands: tuple[Command, ...] = ()
     """The service's commands with which the first leader of a new cluster starts the log."""
+    archive_warn_after_s: int | None = None
+    """The node warns when the archive has been silent for this long. None: there is no archive."""
     tls: TlsSettings | None = None
     """None: Raft and client protocol are plain TCP."""
 
     @property
     def identity(self) -> Identity:
-        """The exchange and the members that the configuration names."""
-        return Identity(self.cluster_id, tuple(sorted(self.raft_addresses)))
+        """The exchange and the voters that the configuration names."""
+        voters = self.raft_addresses.keys() - self.observer_ids
+        return Identity(self.cluster_id, tuple(sorted(voters)))

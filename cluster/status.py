@@ -12,6 +12,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from cluster.interface import NodeRole
 from cluster.timings import Pauses, Timings
 
 CLOSE_ENTRIES: Final = 100
@@ -57,13 +58,15 @@ class Condition(NamedTuple):
     """Timings.counted of each stage."""
     pauses: tuple[float, float, Sequence[int]]
     """Pauses.counted."""
+    process_metrics: bytes = b""
+    """The page of cluster/process_metrics.py."""
 
 
 def not_ready(progress: Progress) -> str | None:
     """Return why a node is not ready, or None."""
     if progress.leader_id is None:
         return "no leader"
-    if not progress.may_vote:
+    if not progress.may_vote and progress.role != NodeRole.OBSERVER:
         return "it may not vote: after a first start or a lost disk it has to catch up first"
     behind = progress.behind_leader
     if behind is None:

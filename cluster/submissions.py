@@ -36,7 +36,7 @@ class _Command(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 class _Grant(_Command, tag=GRANT):
     name: _Name
-    role: Literal["gateway", "reader", "web", "page", "operator", "nobody"]
+    role: Literal["gateway", "reader", "recorder", "web", "page", "operator", "nobody"]
     sessions: Annotated[tuple[_Text, ...], msgspec.Meta(max_length=MAX_OWNERS)]
 
 

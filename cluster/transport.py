@@ -13,14 +13,15 @@ With TLS the certificate identifies a member; a hello in another name is refused
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
 from cluster.access import Names
 from cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
 from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, safe_repr, unpack
-from cluster.identity import Membership, PeerMismatch, read_introduction
+from cluster.identity import Introductions, PeerMismatch, PeerRemoved, read_introduction
 from cluster.resolver import Resolver
 from cluster.server.connection_slots import ConnectionSlots
 from cluster.server.failures import report_failure
@@ -31,6 +32,7 @@ from cluster.server.tls import (
     PeerWarnings,
     client_context,
     dial_options,
+    is_node_name,
     node_name,
     server_context,
 )
@@ -47,6 +49,9 @@ _PING_EVERY_S: Final = 0.1
 _SILENCE_S: Final = 1.0
 _STALL_S: Final = 0.1
 """A shorter stall of this loop cannot explain a peer's silence."""
+_ASK_EVERY_S: Final = 2.0
+_PROBE: Final = -1
+"""The epoch in a hello that only asks whether its sender has been removed."""
 _UNKNOWN_CONNECTIONS_MAX: Final = 64
 _PING: Final = frame({"type": "ping"})
 _PING_BODY: Final = _PING[4:]
@@ -70,7 +75,7 @@ class PeerNetwork:
         on_connected: Callable[[int, int], None],
         on_disconnected: Callable[[int, int], None],
         first_epoch: int,
-        members: Membership,
+        members: Introductions,
         tls: TlsSettings | None = None,
     ) -> None:
         """The callbacks get (peer_id, epoch[, message]). `first_epoch` is another one in each
@@ -96,20 +101,35 @@ class PeerNetwork:
         self._resolver = Resolver()
         self._warnings = PeerWarnings()
         self._tasks: list[asyncio.Task[None]] = []
+        self._dialling: set[int] = set()
         self._last_sent: tuple[object, bytes] = None, b""
         """A message and its frame: an entry goes to every follower."""
 
     async def start(self) -> None:
         """Listen, and dial the peers with a lower id until closed. Raises OSError when the port is
         taken."""
-        loop = asyncio.get_running_loop()
         await self.listener.start(self._bind)
+        self._spawn(self._watch(), "watch peers")
+        self._spawn(self._ask_if_removed(), "ask peers")
+        self._dial_new_peers()
+
+    def _spawn(self, work: Coroutine[None, None, None], name: str) -> None:
+        self._tasks.append(asyncio.get_running_loop().create_task(work, name=name))
+        self._tasks[-1].add_done_callback(report_failure)
+
+    def follow(self, addresses: dict[int, Address]) -> None:
+        """Take the nodes of a new membership. A removed node keeps its connection, on which it
+        gets the entry that makes it stop."""
+        self._addresses = addresses
+        self._peers = tuple(peer for peer in sorted(addresses) if peer != self.node_id)
+        if self._tasks:
+            self._dial_new_peers()
+
+    def _dial_new_peers(self) -> None:
         for peer in self._peers:
-            if peer < self.node_id:
-                self._tasks.append(loop.create_task(self._dial(peer), name=f"dial node {peer}"))
-        self._tasks.append(loop.create_task(self._watch(), name="watch peers"))
-        for task in self._tasks:
-            task.add_done_callback(report_failure)
+            if peer < self.node_id and peer not in self._dialling:
+                self._dialling.add(peer)
+                self._spawn(self._dial(peer), f"dial node {peer}")
 
     async def close(self) -> None:
         """Cut every connection."""
@@ -154,7 +174,8 @@ class PeerNetwork:
 
     def _accept(self, names: Names | None) -> _Link:
         """The protocol of a connection that a peer made. Raises PeerRefused."""
-        if names is not None and not any(node_name(peer) in names for peer in self._peers):
+        # The hello shows whether a node that is unknown here is new or removed.
+        if names is not None and not any(map(is_node_name, names - {node_name(self.node_id)})):
             raise PeerRefused(
                 f"the certificate of {', '.join(sorted(names))} does not belong to a peer"
             )
@@ -162,7 +183,7 @@ class PeerNetwork:
 
     async def _dial(self, peer_id: int) -> None:
         pause_s = 0.02
-        while True:
+        while peer_id in self._peers:
             if peer_id not in self._links and peer_id not in self._dialled:
                 if await self._introduced_to(peer_id):
                     self._warnings.end(peer_id)
@@ -170,6 +191,26 @@ class PeerNetwork:
                 else:
                     pause_s = min(pause_s * 1.5, 0.25)
             await asyncio.sleep(pause_s)
+        self._dialling.discard(peer_id)
+
+    async def _ask_if_removed(self) -> None:
+        """No peer dials a node that was removed while it was down. So a node asks the peers that
+        should have dialled it. A node of a new exchange cannot have been removed."""
+        while True:
+            await asyncio.sleep(_ASK_EVERY_S)
+            for peer_id in self._peers:
+                is_missing = peer_id > self.node_id and peer_id not in self._links
+                if is_missing and peer_id in self._addresses and self._members.cluster_id:
+                    await self._probe(peer_id)
+
+    async def _probe(self, peer_id: int) -> None:
+        link = _Link(self, peer_id, _PROBE, None)
+        options = dial_options(self._context, peer_id)
+        with contextlib.suppress(OSError, TimeoutError):
+            async with asyncio.timeout(_SILENCE_S):
+                await self._resolver.connect(lambda: link, self._addresses[peer_id], **options)
+                await link.settled.wait()
+        link.abort()
 
     async def _introduced_to(self, peer_id: int) -> bool:
         """Dial once; True when both sides know each other."""
@@ -254,12 +295,15 @@ class PeerNetwork:
             )
         if to != self.node_id:
             raise PeerMismatch(f"the hello is for node {to}, this is node {self.node_id}")
-        if peer_id not in self._peers:
+        about = value.get("about")
+        is_new = about is not None and self._members.is_new_node(peer_id, read_introduction(about))
+        if not is_new and peer_id not in self._peers:
             raise PeerMismatch(
                 f"node {peer_id} is not a member; members are {list(self._addresses)}"
             )
-        theirs = read_introduction(value.get("about"))
-        self._members.check(peer_id, theirs)
+        if epoch == _PROBE:
+            return peer_id, epoch, 0
+        self._members.check(peer_id, read_introduction(about))
         there = self._links.get(peer_id)
         process = value.get("process")
         if there is not None and there.process != process:
@@ -277,10 +321,15 @@ class PeerNetwork:
         else:
             _of_strangers.warning("raft port: node %d is refused: %s", peer_id, why)
 
+    def removed(self, why: str) -> None:
+        """A peer has answered that this node is no longer a member."""
+        self._members.on_removed(why)
+
     @property
     def refusals(self) -> dict[int, str]:
         """Why there is no connection, by peer, where a reason is known."""
-        return self._warnings.known(self._links)
+        known = self._warnings.known(self._links)
+        return {peer: why for peer, why in known.items() if peer in self._peers}
 
     def opened(self, link: _Link) -> None:
         """Register a connection whose peer has not introduced itself yet."""
@@ -366,9 +415,14 @@ class _Link(TcpConnection):
         value = unpack(body)
         kind = value.get("type") if type(value) is dict else None
         if kind == "refused" and (self.dials or self._greeted) is not None:
-            self._refused(str(value.get("why"))[:_REASON_LENGTH_MAX])
+            why = str(value.get("why"))[:_REASON_LENGTH_MAX]
+            if value.get("is_removed") is True:
+                self._network.removed(why)
+            self._refused(why)
         elif kind == "welcome" and self._greeted is not None:
             self._settle(self._greeted)
+        elif self.epoch == _PROBE:
+            self.abort()
         elif kind == "hello" and self._greeted is None:
             self._meet(value)
         else:
@@ -379,10 +433,16 @@ class _Link(TcpConnection):
         try:
             peer_id, epoch, self.process = self._network.check_hello(hello, self._names)
         except PeerMismatch as stranger:
-            self._network.refused(hello["from"], PeerRefused(str(stranger)))
+            is_removed = isinstance(stranger, PeerRemoved)
+            if is_removed or hello["epoch"] != _PROBE:
+                self._network.refused(hello["from"], PeerRefused(str(stranger)))
             why = f"node {self._network.node_id} refuses it: {stranger}"
-            self.transport.write(frame({"type": "refused", "why": why}))
+            removal = {"is_removed": True} if is_removed else {}
+            self.transport.write(frame({"type": "refused", "why": why} | removal))
             self.lost_by = PeerRefused(str(stranger))
+            self.transport.close()
+            return
+        if epoch == _PROBE:
             self.transport.close()
             return
         if self.dials is None:
@@ -399,7 +459,8 @@ class _Link(TcpConnection):
         peer_id = self.dials or self._greeted
         assert peer_id is not None
         self.lost_by = PeerRefused(why)
-        self._network.refused(peer_id, self.lost_by)
+        if self.epoch != _PROBE:
+            self._network.refused(peer_id, self.lost_by)
         self.abort()
 
     def _settle(self, peer_id: int) -> None:

@@ -35,8 +35,10 @@ from cluster.clients.slots import ClientSlots
 from cluster.clients.turns import SLICE_S, Turns
 from cluster.codec import (
     MAX_CLIENT_FRAME_BYTES,
+    MAX_NAME_LENGTH,
     NOT_YET,
     OPERATE,
+    REASON_LENGTH,
     TAKEN_OVER,
     TEMPORARY,
     TOOL_PREFIX,
@@ -74,6 +76,7 @@ from cluster.settings import Address, TlsSettings
 from cluster.storage.event_store import EventStore
 from cluster.submissions import reader_of
 from cluster.tcp import TcpConnection
+from cluster.upgrades import TooNew
 
 _SILENCE_S: Final = 10.0
 _LEAVING_MAX: Final = 64
@@ -134,7 +137,7 @@ class ClientPort:
         """Return the protocol for a new connection with these certificate names. Raises PeerRefused
         if they are neither a member's nor a client's."""
         if names is not None and not is_client(names):
-            members = [node_name(node_id) for node_id in self.host.settings.client_addresses]
+            members = [node_name(member.id) for member in self.host.members.known.nodes]
             if names.isdisjoint(members):
                 found = ", ".join(sorted(names))
                 raise PeerRefused(
@@ -196,6 +199,15 @@ class ClientPort:
         for connection in list(self._connections):
             connection.check_access()
 
+    def members_changed(self) -> None:
+        """Send the new membership to every client, reader and tool."""
+        for connection in self._connections:
+            self._send_members(connection)
+
+    def _send_members(self, connection: ClientConnection) -> None:
+        if (membership := self.host.replica.membership) is not None:
+            connection.write((FrameKind.MEMBERS, self.host.cluster_id, membership.row()))
+
     def cut(self, client_id: str) -> None:
         """Abort the connections of a client, some of whose commands were lost in transit."""
         for connection in list(self.slots.named(client_id)):
@@ -222,6 +234,7 @@ class ClientPort:
         """Register a new connection."""
         self._connections[connection] = None
         self.slots.enter(connection)
+        self._send_members(connection)
 
     def note_refusal(self, reason: str) -> None:
         """Count a temporary refusal. Refusals are logged together, once per second."""
@@ -433,9 +446,14 @@ class ClientConnection(TcpConnection):
             except Denied as denied:
                 self._refuse(Refusal.DENIED, str(denied))
                 return
+        try:
+            packed = self._host.admitted(request.commands)
+        except TooNew as refusal:
+            self._refuse(Refusal.DENIED, str(refusal))
+            return
         if is_tool and self.names is not None:
-            request = request._replace(commands=_with_certificate(request.commands, self.names))
-        self._propose(ClientFrame(client_id, self.hello.incarnation, *request))
+            packed = _with_certificate(packed, self.names)
+        self._propose(ClientFrame(client_id, self.hello.incarnation, request.first_number, packed))
 
     def _propose(self, client_frame: ClientFrame) -> None:
         self._host.submit(client_frame)
@@ -468,8 +486,15 @@ class ClientConnection(TcpConnection):
         match request:
             case (_, "node", ("events", tuple(owners), int(from_event_seq), bool(needs_all))):
                 return self._past_events(owners, from_event_seq, needs_all)
+            case (_, "site", question):
+                return self._ask_site(question)
             case (_, "node", ("log",)):  # needs no role: the HTTP port shows the same facts
                 return self._port.readers.facts(), None
+            case (_, "node", ("upgrade", int(rules), str(operator), str(reason))):
+                self._check_query(request)
+                recorded = operator[:MAX_NAME_LENGTH], reason[:REASON_LENGTH]
+                certificate = ", ".join(names_in(self.names or frozenset()))
+                return self._host.leadership.finish_upgrade(rules, *recorded, certificate)
             case (query_id, "node", ("log", str(question), *values)):
                 answer = self._ask_node(Query(query_id, "node", (question, *values)))
                 facts = self._port.readers.facts()
@@ -478,11 +503,19 @@ class ClientConnection(TcpConnection):
                 )
         return self._ask_node(request)
 
+    def _ask_site(self, value: Any) -> Any:
+        if (site := self._host.site) is None:
+            raise ValueError("its exchange.toml has no [sites]")
+        return site.answer_port(value, self.names, has_roles=self._port.has_roles)
+
     def _ask_node(self, request: Query) -> Any:
+        self._check_query(request)
+        return self._port.answer(request.sink, request.request)
+
+    def _check_query(self, request: Query) -> None:
         if self.names is not None and self._port.has_roles:
             host = self._host
             check_query(host.grants, self.names, request.sink, request.request, host.service)
-        return self._port.answer(request.sink, request.request)
 
     def _past_events(self, owners: tuple[Any, ...], from_event_seq: int, needs_all: bool) -> Any:
         """Answer the query ("events", owners, from_event_seq, needs_all). The rules of access are

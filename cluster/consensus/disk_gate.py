@@ -106,6 +106,10 @@ class DiskGate:
             self._messages.pop()
         self._messages.append((*place, message))
 
+    def drop_held(self) -> None:
+        """O5: forget the messages that wait. They were promises to the former voters."""
+        self._messages.clear()
+
     @property
     def would_block(self) -> bool:
         """Whether `flush(at_once=True)` would hold the loop instead of waking the thread."""

@@ -68,6 +68,8 @@ class ElectionTimer:
         self.leader_id: int | None = None
         self.others = [member for member in members if member != node_id]
         self.majority = len(members) // 2 + 1
+        self.voter_count = len(members)
+        self.rank = members.index(node_id) if node_id in members else 0
         self.round = 0
         self.cause = "there was no leader"
         """Reason for the latest round, for the log."""
@@ -134,6 +136,17 @@ class ElectionTimer:
             self.leader_id = None
             self.cause = "this node stepped down, and no other node leads"
             self._deadline_s = now_s + self._suspect_after_s
+
+    def new_epoch(self, first_id: int, now_s: float) -> None:
+        """The voters have changed: stand without a timeout, after node `first_id`."""
+        order = sorted(self._members, key=lambda member: member != first_id)
+        self._deadline_s = now_s + order.index(self._node_id) * STAGGER_S
+        self.cause = "the voters have changed"
+
+    @property
+    def is_asking(self) -> bool:
+        """Whether a round of pre-votes is open."""
+        return self._is_asking
 
     def stalled(self, late_s: float) -> None:
         """Do not count a stall of this member as silence of the leader. The discount is limited,
@@ -296,6 +309,12 @@ class Elections:
                 self._clock.ask(peer_id)  # the peer's time arrives before its pre-vote
                 self._network.send(peer_id, question | {"round": self._timer.round})
 
+    def ask_again(self, peer_id: int) -> None:
+        """A voter has just entered this epoch, and has dropped an earlier question."""
+        if self._timer.is_asking and peer_id in self._network.connected:
+            question = self._position("pre_vote", self._core.term + 1)
+            self._network.send(peer_id, question | {"round": self._timer.round})
+
     def _may_stand(self, now_s: float) -> bool:
         leaderless_s = now_s - max(self._timer.led_until_s, self._cut_off_until_s)
         return self.may_vote and (self._clock.agrees or leaderless_s >= OTHERS_GO_FIRST_S)
@@ -391,6 +410,12 @@ class Elections:
             self._core.abstain(self._highest_term())
             self._abstained_at = self._gate.ticket
             self._gate.flush()
+
+    def grant_vote(self) -> None:
+        """Take the right to vote as a new voter, which has promised nothing in its epoch."""
+        if not self.may_vote:
+            self._set_voter(True)
+            self.may_vote = True
 
     def revoke_vote(self) -> None:
         """Give up the right to vote and seek it again. A running campaign fails."""

@@ -11,6 +11,8 @@ When the leader is killed, its successor goes through this file and election.py:
 2. `Elections.handle` counts a majority; the next `_tick` raises the term and asks for votes.
 3. `Elections.handle` passes the votes to pysyncobj, which appends the empty entry of the new term.
 4. `_advance` commits that entry, and `_note_changes` reports `is_ready`: the node takes orders.
+
+A node that is not a voter takes no part in this. Its entries come from observer.py.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
@@ -26,14 +29,21 @@ from cluster.clock import NodeClock
 from cluster.consensus import guard
 from cluster.consensus.disk_gate import DiskGate
 from cluster.consensus.election import STALL_S, Elections, ElectionTimer
+from cluster.consensus.epochs import Epochs, Site
+from cluster.consensus.log_feed import LogFeed
+from cluster.consensus.observer import Observer
 from cluster.consensus.raft import RaftCore
 from cluster.consensus.snapshot_link import SnapshotLink
-from cluster.identity import Membership
+from cluster.consensus.voter_links import VoterLinks
+from cluster.identity import Introductions
+from cluster.member_view import MemberView
+from cluster.membership import Membership
 from cluster.runtime import Message, Runtime, Timer
 from cluster.settings import Durability, NodeSettings
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.replay_check import Replay
 from cluster.snapshots.transfer import DayFiles
+from cluster.storage.epoch_entries import proven_commit_index
 from cluster.timings import PEER_STALL_FACTOR, Pauses
 
 _REPLAY_ENTRIES_PER_TURN: Final = 500
@@ -61,8 +71,9 @@ class Consensus:
         settings: NodeSettings,
         storage: NodeStorage,
         runtime: Runtime,
-        membership: Membership,
+        membership: Introductions,
         *,
+        members: MemberView,
         apply: Callable[[int, int, bytes], None],
         on_commit: Callable[[], None],
         may_take_long: Callable[[], bool],
@@ -78,13 +89,18 @@ class Consensus:
         steady_clock_ns: Callable[[], int],
         rng: random.Random,
     ) -> None:
-        node_id, members = settings.node_id, tuple(sorted(settings.raft_addresses))
-        if len(members) < 3 or node_id not in members:
+        node_id, voters = settings.node_id, settings.identity.members
+        if len(voters) < 3 or (members.known.find(node_id) is None and not members.known.serial):
             raise ValueError(
-                f"nodes: {list(members)}; a cluster has at least 3 members, "
+                f"nodes: {sorted(settings.raft_addresses)}; a cluster has at least 3 members, "
                 f"this one (node {node_id}) among them"
             )
         self.journal = journal = storage.journal
+        self.voters = voters
+        self.observer: Observer | None = None
+        """Set while this node observes."""
+        self.site: Site | None = None
+        """Set before the start if there are two sites."""
         self.pauses = Pauses()
         self.is_standby = False
         self.leader_changes = 0
@@ -109,32 +125,34 @@ class Consensus:
         self._was_ready = self._tick_scheduled = False
         self._announcement: Timer | None = None
         self._ticking = self._failed = self._stopped = False
-        self.network = network = runtime.network(
+        self._is_replaying = True
+        self.links = runtime.network(
             settings,
             membership,
             on_message=self._received,
             on_connected=self._connected,
             on_disconnected=self._disconnected,
         )
+        """The connections to all nodes. `network` has those to voters."""
+        self.network = network = VoterLinks(self.links)
         self.clock = NodeClock(
             node_id, settings.max_clock_difference_ms, network, wall_clock_ns, steady_clock_ns
         )
         self.clock.log_reached(storage.replica.last_time_ns)
-        self._core: RaftCore = RaftCore(
+        self._new_core = partial(
+            RaftCore,
             settings,
             journal,
             network,
-            base_index=storage.base_index,
             apply=apply,
             on_commit=on_commit,
             may_take_long=may_take_long,
             reply=self._reply,
             offer_snapshot=self._offer_snapshot,
         )
-        timeout_s = settings.suspect_after_ms / 1000
-        self._timer = ElectionTimer(
-            node_id, members, suspect_after_s=timeout_s, now_s=self._time(), rng=rng
-        )
+        self._core: RaftCore = self._new_core(voters=voters, base_index=storage.base_index)
+        self._rng, self._set_voter = rng, set_voter
+        self._timer = self._new_timer()
         self.snapshots: SnapshotLink = SnapshotLink(
             settings,
             storage,
@@ -152,29 +170,118 @@ class Consensus:
         self._gate = DiskGate(
             journal, runtime, network, on_durable=self._durable, on_error=self._fail
         )
-        self.elections = Elections(
+        self.elections = self._new_elections(may_vote)
+        self.feed = LogFeed(self, runtime.time)
+        self.epochs: Epochs = Epochs(self, node_id, members, storage.replica, rng)
+        self._members = members
+        members.listen(self._members_changed)
+        if node_id not in voters:
+            self.observer = self._new_observer()
+
+    def _new_timer(self) -> ElectionTimer:
+        node_id, timeout_s = self._settings.node_id, self._settings.suspect_after_ms / 1000
+        return ElectionTimer(
+            node_id, self.voters, suspect_after_s=timeout_s, now_s=self._time(), rng=self._rng
+        )
+
+    def _new_elections(self, may_vote: bool) -> Elections:
+        return Elections(
             self._timer,
-            journal,
+            self.journal,
             self._core,
             self._gate,
-            network,
+            self.network,
             self.clock,
             may_vote=may_vote,
-            set_voter=set_voter,
+            set_voter=self._set_voter,
             schedule_tick=self._schedule_tick,
         )
+
+    def _new_observer(self) -> Observer:
+        observer = Observer(
+            self._settings.node_id,
+            self.journal,
+            self._core,
+            self._gate,
+            self.links,
+            self.snapshots,
+            self._runtime,
+            self._apply,
+        )
+        observer.is_awaited = self.site is not None and self.site.is_awaited
+        return observer
+
+    def reconfigure(self, voters: tuple[int, ...], *, observes: bool = False) -> None:
+        """Continue among these voters, with the same journal, state and connections. A leader steps
+        down. This node observes if it is not one of them, or if `observes` is set.
+
+        The caller ensures that the old and the new voters cannot both commit. It must not call this
+        from `apply` or another callback."""
+        assert not self._ticking, "other voters inside a tick"
+        if self.is_leader:
+            self._core.step_down()
+            self._note_changes()
+        if self.observer is not None:
+            self.observer.stop()
+        old, campaigns = self._core, self.elections.campaigns
+        self._cancel_announcement()
+        self._gate.drop_held()
+        self.voters, self._leader_position = voters, (0, 0, 0.0)
+        self._core = self._new_core(voters=voters, base_index=old.applied_index)
+        self._core.commit(old.commit_index)
+        self._timer = self._new_timer()
+        self.snapshots.rebind(self._core, self._timer)
+        self.elections = self._new_elections(self.elections.may_vote)
+        self.elections.campaigns = campaigns
+        is_voter = self._settings.node_id in voters and not observes
+        self.observer = None if is_voter else self._new_observer()
+        for peer_id in self.links.connected:
+            if self._is_voter(peer_id):
+                self._voter_connected(peer_id)
+            elif peer_id in self.network.ids:
+                self._voter_left(peer_id)
+        self._tick()
+
+    def _members_changed(self, before: Membership, now: Membership) -> None:
+        if not self._is_replaying:
+            self._runtime.call_soon(self._follow_members)
+
+    def _follow_members(self) -> None:
+        if not self._stopped:
+            self.links.follow({member.id: member.raft for member in self._members.known.nodes})
+            self._or_fail(self.epochs.settle)
+
+    def end_epoch(self) -> None:
+        """Send the last commit index of this epoch, and forget what was promised in it."""
+        self._announce_commit()
+        if self.is_leader:
+            self._core.step_down()
+            self._note_changes()
+        self._gate.drop_held()
+        self._membership.forget_acknowledgements()
+
+    def elect_now(self, first_id: int) -> None:
+        """Start the first election of an epoch. Node `first_id` stands first."""
+        self._timer.new_epoch(first_id, self._time())
+        self.elections.stand_if_due(self._time())
 
     async def start(self) -> None:
         """Replay the committed entries, then connect to the peers."""
         self._core.doTick(0)  # pysyncobj expects no message before its first tick
         await self._replay()
-        await self.network.start()
+        self._is_replaying = False
+        if self._members.known.serial or self.site is not None:
+            self._follow_members()
+        await self.links.start()
         self._beat_due_s = self._time()
         self._beat()
         self.snapshots.start()
 
     async def _replay(self) -> None:
         known = min(self.journal.recovered_commit_index, self.journal.last_index)
+        if (proven := proven_commit_index(self.journal, known)) > known:
+            known = proven
+            self.journal.setRaftCommitIndex(proven)
         started_s, reported_s, first = self._time(), self._time(), self.applied_index
         while self.applied_index < known:
             self._core.apply_recovered(min(self.applied_index + _REPLAY_ENTRIES_PER_TURN, known))
@@ -188,8 +295,10 @@ class Consensus:
     async def close(self) -> None:
         """Leave the cluster. If this node leads, the others elect a new leader."""
         self._stopped = True
+        if self.observer is not None:
+            self.observer.stop()
         self.snapshots.stop()
-        await self.network.close()
+        await self.links.close()
         self.snapshots.receiver.close()
         self._gate.close(flush=not self._failed)
         self._core.destroy()
@@ -214,7 +323,7 @@ class Consensus:
         core = self._core
         noop = core.noop_index
         has_applied = core.is_leader and noop is not None and core.applied_index >= noop
-        return has_applied and self.clock.knows_time
+        return has_applied and self.clock.knows_time and (not self.site or self.site.may_lead())
 
     @property
     def is_leader(self) -> bool:
@@ -222,6 +331,8 @@ class Consensus:
 
     @property
     def leader_id(self) -> int | None:
+        if self.observer is not None:
+            return self.observer.leader_id
         return self._settings.node_id if self._core.is_leader else self._timer.leader_id
 
     @property
@@ -243,20 +354,72 @@ class Consensus:
         core = self._core
         if core.is_leader:
             return core.commit_index - core.applied_index if self.is_ready else None
+        if self.observer is not None:
+            return self.observer.behind_leader
         term, commit_index, heard_s = self._leader_position
         if term != core.term or self._time() - heard_s > _LEADER_SILENCE_S:
             return None
         return max(0, commit_index - core.applied_index)
 
+    @property
+    def has_stopped(self) -> bool:
+        """On the leader: whether its log has a stop entry, after which it must propose nothing."""
+        return bool(self._core.stop_index)
+
+    def has_acknowledged(self, peer_id: int) -> bool:
+        """On the leader: whether a peer has answered as a voter on its present connection."""
+        return peer_id in self._core.match_indexes
+
     def lag(self, peer_id: int) -> int:
         """On the leader: return the number of entries that are not yet on a peer's disk."""
         return self.journal.last_index - self._core.match_indexes.get(peer_id, 0)
 
+    # --- for cluster/sites; none of these may be called from a callback ---
+
+    @property
+    def is_closed(self) -> bool:
+        return self._stopped
+
+    def served_index(self, peer_id: int) -> int:
+        """Return the last entry that an observer may have."""
+        if self.site is not None and peer_id in self.site.second_site:
+            return max(self._core.agreed_index, self._core.commit_index)
+        return self._core.commit_index
+
+    def advance(self) -> None:
+        """On the leader: commit what the second site has stored meanwhile."""
+        if self._core.is_leader and not self._stopped:
+            self._advance()
+
+    def step_down(self) -> None:
+        self._core.step_down()
+        self._note_changes()
+
+    def observe_again(self) -> None:
+        """Forget the leader, or the source and its positions, and observe."""
+        self.reconfigure(self.voters, observes=True)
+        self.epochs.is_unsettled = True
+
+    def commit_alone(self, payload: bytes | None = None, term: int = 0) -> None:
+        """On a sealed node: append a batch, if one is given, and commit and apply the whole log."""
+        assert self.observer is not None, "only an observer is promoted"
+        if payload is not None:
+            self._core.learn_term(term)
+            self._core.append_alone(payload)
+        self._core.commit(self.journal.last_index)
+        while self.applied_index < self.commit_index:
+            self._core.apply_committed()
+        self._schedule_tick()
+
+    fail, or_fail = _fail, _or_fail
+
     # --- the direct path ---
 
-    def propose(self, payload: bytes) -> None:
+    def propose(self, payload: bytes, *, is_stop: bool = False) -> None:
         """On the leader: append one batch to the log. It may be lost with the leadership."""
         assert self._core.is_leader, "only the leader proposes"
+        if is_stop:
+            self._core.stop_index = self.journal.last_index + 1
         self._core.append(payload)
         self._cancel_announcement()  # the entry has announced the commit index
         # The answers to a committed batch must not wait for the sync of the next one.
@@ -266,9 +429,17 @@ class Consensus:
     def _received(self, peer_id: int, epoch: int, message: Message) -> None:
         if self._stopped:
             return
-        kind, core = message["type"], self._core
+        kind, epochs = message["type"], self.epochs
         try:
-            if kind == "next_node_idx":
+            if self.site is not None and not self.site.admits(peer_id, message):
+                return
+            is_usual = message.get("era", 0) == epochs.current and kind != "era"
+            if not (is_usual or epochs.admits(peer_id, message)):
+                return
+            core = self._core
+            if self.observer is not None or peer_id not in self.network.ids:
+                self._handle_without_vote(peer_id, message)
+            elif kind == "next_node_idx":
                 counts = guard.acknowledgement_counts(message, current_term=core.term, epoch=epoch)
                 if counts and core.is_leader:
                     core.acknowledged(peer_id, message)
@@ -322,12 +493,17 @@ class Consensus:
             self._gate.flush()
             if self._core.is_leader:
                 self._advance()
+            elif self.observer is not None:
+                self.observer.flushed()
 
     def _advance(self) -> None:
         """Commit and apply what a peer's answer or this node's own flush has completed."""
         in_memory = self._settings.durability is Durability.MEMORY
-        if self._core.advance(self.journal.last_index if in_memory else self.journal.durable_index):
+        own_index = self.journal.last_index if in_memory else self.journal.durable_index
+        if self._core.advance(own_index, None if self.site is None else self.site.commit_limit):
             self._apply()
+        elif self.site is not None and self.feed.waiting:
+            self.feed.serve()
 
     def _apply(self) -> None:
         if self._ticking or self._failed:
@@ -337,6 +513,8 @@ class Consensus:
         self._discount_apply(self._time() - started_s)
         if core.is_leader:
             self._gate.flush(at_once=True)  # the batch that was proposed meanwhile
+        if self.feed.waiting:
+            self.feed.serve()
         is_chosen = core.standby_id == self._settings.node_id
         awaits_role = not self._was_ready if core.is_leader else is_chosen != self.is_standby
         if awaits_role or core.applied_index < core.commit_index:
@@ -368,6 +546,8 @@ class Consensus:
             return
         if kind == "append_entries":
             self._append_entries(peer_id, message)
+        elif self.feed.handle(peer_id, message):
+            pass  # the peer is a voter that observes for a while
         elif kind.startswith("snapshot_"):
             self.snapshots.handle(peer_id, message)
         elif kind != "higher_term":
@@ -376,6 +556,14 @@ class Consensus:
             core.adopt_term(peer_id, message["term"])
         if kind != "append_entries" or self._has_work():
             self._schedule_tick()
+
+    def _handle_without_vote(self, peer_id: int, message: Message) -> None:
+        """Process a message from or to an observer. None reaches Raft or an election."""
+        if message["type"] in CLOCK_MESSAGES:
+            if message["type"] == "clock_request" or peer_id in self.network.ids:
+                self.clock.handle(peer_id, message)
+        elif not self.feed.handle(peer_id, message) and self.observer is not None:
+            self.observer.handle(peer_id, message)
 
     def _append_entries(self, peer_id: int, message: Message) -> None:
         delivery = guard.check_append_entries(
@@ -416,6 +604,20 @@ class Consensus:
 
     def _connected(self, peer_id: int, epoch: int) -> None:
         logger.info("node %d connected", peer_id)
+        if self.site is not None:
+            self.site.connected(peer_id)
+        self.epochs.connected(peer_id)
+        if self._is_voter(peer_id):
+            self._voter_connected(peer_id)
+        if self.observer is not None:
+            self.observer.connected(peer_id)
+
+    def _is_voter(self, peer_id: int) -> bool:
+        """Whether the connection to a node carries Raft, if this node votes."""
+        return peer_id in self.voters
+
+    def _voter_connected(self, peer_id: int) -> None:
+        self.network.ids.add(peer_id)
         self.clock.ask(peer_id)
         may_vote = self.elections.may_vote
         if self._acknowledgements_wait and self._membership.has_forgotten(peer_id) and may_vote:
@@ -429,19 +631,35 @@ class Consensus:
             if self.is_leader:
                 self._core.step_down()
             self._or_fail(self.elections.revoke_vote)
-        self._core.connected(peer_id)
+            self.epochs.forget_token()
+        if self.observer is None:
+            self._core.connected(peer_id)
         self._schedule_tick()
 
     def _disconnected(self, peer_id: int, epoch: int) -> None:
         logger.info("node %d disconnected", peer_id)
-        self.clock.left(peer_id)
-        self.disk_reports.pop(peer_id, None)
+        self.feed.left(peer_id)
+        if self.site is not None:
+            self.site.disconnected(peer_id)
+        self.epochs.disconnected(peer_id)
+        if self.observer is not None:
+            self.observer.disconnected(peer_id)
+        if peer_id not in self.network.ids:
+            return
+        self._voter_left(peer_id)
+        if self.observer is not None:
+            return
         if self.is_leader or self._led_term:
             self._remember_acknowledged(peer_id)
         self._core.disconnected(peer_id)
         if not self.is_leader and not self._stopped:
             self._or_fail(self.elections.lost_connection, peer_id, self._time())
         self._schedule_tick()
+
+    def _voter_left(self, peer_id: int) -> None:
+        self.network.ids.discard(peer_id)
+        self.clock.left(peer_id)
+        self.disk_reports.pop(peer_id, None)
 
     def _remember_acknowledged(self, peer_id: int) -> None:
         """Record a peer's last acknowledgement, to detect later that its disk was put back. Also
@@ -464,14 +682,19 @@ class Consensus:
         self._beat_due_s = now_s + period_s
         self._runtime.call_later(period_s, self._beat)
         self.clock.beat()
+        if self.epochs.is_unsettled:
+            self._or_fail(self.epochs.settle)
         if self.is_leader and self._gate.hangs:
             logger.error("a write to the journal hangs: no longer leading")
             self._core.step_down()
         if self.is_leader:
             self._timer.leads(now_s)
-        else:
+        elif self.observer is None:
             self._or_fail(self.elections.stand_if_due, now_s)
-        self.elections.ask_for_positions()
+        if self.observer is None:
+            self.elections.ask_for_positions()
+        else:
+            self._or_fail(self.observer.beat)
         if self.is_leader or self._has_work():
             self._tick()
         else:
@@ -480,7 +703,8 @@ class Consensus:
     def _has_work(self) -> bool:
         """Whether a follower needs a tick. Skipping the others keeps an idle cluster cheap."""
         is_behind = self.applied_index < self.commit_index
-        return is_behind or self.journal.needs_sync() or not self.elections.may_vote
+        seeks_vote = self.observer is None and not self.elections.may_vote
+        return is_behind or self.journal.needs_sync() or seeks_vote
 
     def _schedule_tick(self) -> None:
         if not self._tick_scheduled and not self._stopped:
@@ -501,7 +725,12 @@ class Consensus:
             self._core.doTick(0)
             self._discount_apply(self._time() - started_s)
             self._gate.flush()
-            self.elections.seek_vote()
+            if self.observer is None:
+                self.elections.seek_vote()
+            else:
+                self.observer.ask()
+            if self.feed.waiting:
+                self.feed.serve()
             if self.applied_index < self.commit_index:
                 self._schedule_tick()  # a backlog takes several ticks
         except Exception as error:
@@ -513,7 +742,7 @@ class Consensus:
     def _note_changes(self) -> None:
         core, leader_id, is_ready = self._core, self.leader_id, self.is_ready
         self._update_standby()
-        standby = core.standby_id, self.is_standby
+        standby = core.standby_id, self.is_standby, self.observer is None
         view = (core.state, core.term, leader_id, standby, is_ready, self.clock.is_wrong)
         if view == self._last_view:
             return
@@ -572,3 +801,5 @@ class Consensus:
         self._timer.stalled(late_s)
         self._core.stalled(late_s)
         self._gate.stalled(late_s)
+        if self.observer is not None:
+            self.observer.stalled(late_s)

@@ -21,6 +21,7 @@ from pysyncobj.version import VERSION
 
 from cluster.runtime import Message, Network
 from cluster.settings import NodeSettings
+from cluster.storage.epoch_entries import open_stop
 from cluster.storage.journal import Journal
 
 STOCK_VERSION: Final = "0.3.17"
@@ -71,7 +72,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
 
     `base_index` is the entry after which the state starts, or 0. `reply(peer_id, message)` gets the
     messages that pysyncobj creates. `offer_snapshot(peer_id)` replaces entries that the journal no
-    longer has. Consensus describes the other callbacks.
+    longer has. An observer is not among the `voters`. Consensus describes the other callbacks.
     """
 
     send_bytes = 1 << 20
@@ -93,6 +94,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         network: Network,
         *,
         base_index: int,
+        voters: tuple[int, ...],
         apply: Callable[[int, int, bytes], None],
         on_commit: Callable[[], None],
         may_take_long: Callable[[], bool],
@@ -101,6 +103,10 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
     ) -> None:
         self.standby_id: int | None = None
         """The node that the leader has chosen to publish line B."""
+        self.agreed_index = 0
+        """On the leader: the last entry that it could commit, were it not for a second site."""
+        self.stop_index = 0
+        """On the leader: the stop entry in its log, which ends the epoch; 0 if there is none."""
         self.match_indexes: dict[int, int] = {}
         """On the leader: the last entry on each peer's disk. pysyncobj's own table stays at zero,
         so pysyncobj never commits."""
@@ -112,8 +118,8 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         self._offer_snapshot = offer_snapshot
         self._heartbeat_s = settings.heartbeat_ms / 1000
         self._announced_index = 0
-        self._peers = {node: _Peer(str(node)) for node in sorted(settings.raft_addresses)}
-        own = self._peers.pop(settings.node_id)
+        self._peers = {node: _Peer(str(node)) for node in voters}
+        own = self._peers.pop(settings.node_id, _Peer(str(settings.node_id)))
         self._others_needed = (len(self._peers) + 1) // 2
         transport = Transport(None, None, [])
         transport.send = lambda peer, message: reply(int(peer), message)
@@ -161,6 +167,10 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
             self._SyncObj__newAppendEntriesTime = stock.monotonicTime() + self._heartbeat_s
         self._announced_index = self.commit_index
 
+    def append_alone(self, payload: bytes) -> None:
+        """Log a batch in the current term, and send nothing."""
+        self._journal.add(_BATCH + payload, self._journal.last_index + 1, self.term)
+
     def follows(self, peer_id: int, message: Message) -> bool:
         """Whether an append_entries comes from this node's leader and continues its log with at
         most one entry."""
@@ -185,9 +195,10 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
             self._next_indexes[peer] = next_index
         self._heard_s[peer] = max(self._heard_s[peer], stock.monotonicTime())  # see expect_silence
 
-    def advance(self, durable_index: int) -> bool:
+    def advance(self, durable_index: int, limit: Callable[[int], int] | None = None) -> bool:
         """On the leader: commit the entries that are on a majority of disks, including its own,
-        which has the log up to `durable_index`. Return whether the commit index rose.
+        which has the log up to `durable_index`. Return whether the commit index rose. `limit` may
+        lower the index (cluster/sites/second_disks.py).
 
         A5: a leader must not count itself before its own write. Story: (1) it appends 7, and
         follower B acknowledges it; (2) the leader and B are two of three, so 7 is committed and
@@ -195,13 +206,23 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         a majority, and 7 is lost, because only B's disk ever held it.
 
         Only entries of the current term count, and earlier ones with them (Raft, 5.4.2): an entry
-        of an earlier term can be on a majority of disks and still be replaced."""
+        of an earlier term can be on a majority of disks and still be replaced.
+
+        E2: nothing after a stop entry is committed. Story: (1) node 1 has committed the stop entry
+        8, and leads the new voters; (2) node 2 inherits 8, commits its empty 9 with node 3, and
+        takes orders; (3) the exchange has two logs."""
         held = sorted(self.match_indexes.values(), reverse=True)
         if not self.is_leader or len(held) < self._others_needed:
             return False
         index = min(durable_index, held[self._others_needed - 1])
         if index <= self.commit_index or self._journal.term_at(index) != self.term:
             return False
+        if self.stop_index:
+            index = min(index, self.stop_index)
+        if limit is not None:
+            self.agreed_index = index
+            if (index := limit(index)) <= self.commit_index:
+                return False
         self.commit(index)
         return True
 
@@ -291,6 +312,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
 
     def _SyncObj__onBecomeLeader(self) -> None:
         self.match_indexes.clear()
+        self.stop_index = open_stop(self._journal)
         stock.SyncObj._SyncObj__onBecomeLeader(self)
 
     def deliver(self, peer_id: int, message: Message) -> None:
@@ -319,6 +341,11 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         """Move to a peer's higher term, by means of a vote request that cannot win."""
         request = {"type": "request_vote", "term": term, "last_log_index": 0, "last_log_term": 0}
         self.deliver(peer_id, request)
+
+    def learn_term(self, term: int) -> None:
+        """On an observer: move to the term of an entry, as pysyncobj does at each start."""
+        if term > self.term:
+            self._SyncObj__setCurrentTerm(term, None)
 
     def abstain(self, term: int) -> None:
         """Give up the vote in every term up to `term`, by voting for this node itself."""

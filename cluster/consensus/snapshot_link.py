@@ -48,14 +48,15 @@ class SnapshotLink:
         self._time = runtime.time
         self._heartbeat_s = settings.heartbeat_ms / 1000
         self._offered_s: dict[int, float] = {}
-        rank = sorted(settings.raft_addresses).index(settings.node_id)
-        turns = Turns(rank, len(settings.raft_addresses), wall_clock_ns)
+        voters = settings.identity.members
+        rank = voters.index(settings.node_id) if settings.node_id in voters else 0
+        turns = Turns(rank, len(voters), wall_clock_ns)
         self.check = ReplayCheck(
             storage,
             runtime,
             replay,
             interval_s=settings.replay_check_interval_s,
-            position=lambda: core.applied_index,
+            position=lambda: self._core.applied_index,
             turns=turns,
             on_fatal=on_fatal,
         )
@@ -64,7 +65,7 @@ class SnapshotLink:
             storage.replica,
             runtime,
             after_bytes=settings.snapshot_after_bytes * (10 + rank) // 10,
-            position=lambda: core.applied_index,
+            position=lambda: self._core.applied_index,
             derived=derived,
             flush_day_files=day_files,
             on_taken=lambda: self.receiver.abandon_if_idle(runtime.time()),
@@ -76,7 +77,7 @@ class SnapshotLink:
             storage.disk,
             storage.snapshots,
             day_files,
-            network.send,
+            lambda peer_id, message: network.send(peer_id, message),  # noqa: PLW0108 (see `stamp`)
             chunk_bytes=settings.snapshot_chunk_bytes,
             background=runtime.background,
             first_index=lambda: storage.journal.first_index,
@@ -89,8 +90,14 @@ class SnapshotLink:
             network.send,
             runtime.background,
             on_received,
-            is_needed=lambda index: not core.is_leader and index > core.commit_index,
+            is_needed=lambda index: not self._core.is_leader and index > self._core.commit_index,
         )
+
+    def rebind(self, core: RaftCore, timer: ElectionTimer) -> None:
+        """Continue with the Raft state of other voters."""
+        self._core, self._timer = core, timer
+        turns = self.keeper.turns._replace(rank=timer.rank, members=timer.voter_count)
+        self.keeper.turns = self.check.turns = turns
 
     def start(self) -> None:
         """Start the periodic work."""
@@ -118,15 +125,18 @@ class SnapshotLink:
         elif kind == "snapshot_request":
             if core.is_leader and message["term"] == core.term:
                 self.sender.requested(peer_id, message, now_s)
-        elif kind == "snapshot_damaged":  # although each piece arrived as it was sent
-            self.keeper.check(message["index"])
         elif peer_id == self._timer.leader_id and not core.is_leader:
             self._timer.heard_leader(peer_id, now_s)
-            take = self.receiver.listed if kind == "snapshot_files" else self.receiver.received
-            try:
-                take(peer_id, message, now_s)
-            except CodecError as error:
-                logger.error("%s from node %d rejected: %s", kind, peer_id, error)
+            self.receive(peer_id, message)
+
+    def receive(self, peer_id: int, message: Message) -> None:
+        """Take the list of files or a piece. Raises OSError."""
+        kind = message["type"]
+        take = self.receiver.listed if kind == "snapshot_files" else self.receiver.received
+        try:
+            take(peer_id, message, self._time())
+        except CodecError as error:
+            logger.error("%s from node %d rejected: %s", kind, peer_id, error)
 
     def _offered(self, peer_id: int, message: Message) -> None:
         core = self._core

@@ -1,6 +1,10 @@
-"""Escaping of untrusted text for terminals and logs."""
+"""Escaping of untrusted text for terminals, logs and spreadsheets."""
 
 from __future__ import annotations
+
+from typing import Final
+
+_FORMULA_STARTS: Final = ("=", "+", "-", "@")
 
 
 def plain(text: str) -> str:
@@ -15,4 +19,13 @@ def plain(text: str) -> str:
     return "".join(
         letter if letter.isprintable() else letter.encode("unicode_escape").decode()
         for letter in text
+    )
+
+
+def no_formula(text: str) -> str:
+    """Clients choose the names of their orders, and a spreadsheet would run one that starts like a
+    formula. Where the separator is a semicolon, a cell also starts behind each of these."""
+    pieces = plain(text).split(";")
+    return ";".join(
+        f"'{one}" if one.lstrip(' "').startswith(_FORMULA_STARTS) else one for one in pieces
     )

@@ -31,6 +31,8 @@ from cluster.settings import Address, TlsSettings
 
 HANDSHAKE_TIMEOUT_S: Final = 2.0
 HANDSHAKES_MAX: Final = 64
+WITNESS_NAME: Final = "witness"
+"""The name in the certificate of the witness, which no node accepts."""
 _SHUTDOWN_TIMEOUT_S: Final = 2.0
 _REPORT_EVERY_S: Final = 1.0
 _BACKLOG: Final = 100
@@ -56,9 +58,19 @@ def node_name(node_id: int) -> str:
     return f"node-{node_id}"
 
 
+def is_node_name(name: str) -> bool:
+    """Whether a name in a certificate is that of some node."""
+    return name.startswith("node-") and name.removeprefix("node-").isdecimal()
+
+
 def client_name(client_id: str) -> str:
     """The name in the certificate of a gateway, market-data process or tool."""
     return f"{CLIENT_PREFIX}{client_id}"
+
+
+def is_node(names: Names) -> bool:
+    """Whether a certificate is that of some node."""
+    return any(name.startswith("node-") for name in names)
 
 
 def is_client(names: Names) -> bool:

@@ -7,6 +7,7 @@ received a snapshot starts in the same way as one that was restarted.
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from pathlib import Path
 
 from cluster.identity import NO_IDENTITY, Identity, check_identity
@@ -14,8 +15,9 @@ from cluster.replica import Replica
 from cluster.service import Service
 from cluster.snapshots.install import install_received
 from cluster.snapshots.store import SnapshotStore, restore
-from cluster.storage.day_files import MAX_BYTES
+from cluster.storage.day_files import COMMAND_FILES, MAX_BYTES
 from cluster.storage.disk import Disk
+from cluster.storage.epoch_entries import is_void
 from cluster.storage.event_store import EventStore
 from cluster.storage.journal import Journal
 from cluster.storage.marker import read_marker
@@ -36,6 +38,8 @@ class NodeFolders:
         self.snapshots = data_dir / "snapshots"
         self.incoming = data_dir / "incoming"
         self.events = data_dir / EVENTS
+        self.for_archive = data_dir / "for-archive"
+        """Older snapshots; only a node with an archive has this folder."""
         self.day: dict[str, Path] = {EVENTS: self.events, **sinks}
         """Folders of day files by name; they travel with a snapshot."""
 
@@ -78,6 +82,7 @@ class NodeStorage:
         *,
         segment_bytes: int,
         day_files_bytes: int = MAX_BYTES,
+        has_archive: bool = False,
         node_id: int | None = None,
         configured: Identity = NO_IDENTITY,
     ) -> None:
@@ -86,7 +91,8 @@ class NodeStorage:
         (SnapshotError) with a sentence that says what to do, OSError."""
         self.disk = disk
         self.folders = folders
-        self.snapshots = SnapshotStore(disk, folders.snapshots)
+        older = folders.for_archive if has_archive else None
+        self.snapshots = SnapshotStore(disk, folders.snapshots, older)
         self.journal = Journal(folders.wal, segment_bytes=segment_bytes, disk=disk)
         try:
             if node_id is not None:
@@ -94,6 +100,8 @@ class NodeStorage:
                 if marker is not None:
                     self._check_identity(marker.identity, configured)
             disk.make_directory(folders.snapshots)
+            if older is not None:
+                disk.make_directory(older)
             self.snapshots.remove_all(TEMPORARY_SUFFIX)
             self.installed = install_received(disk, folders.incoming, self.snapshots, folders.day)
             # An unsynced name might vanish in a power loss, while the journal that restarts on that
@@ -107,11 +115,23 @@ class NodeStorage:
             self._join_journal()
             next_seq = self.replica.next_event_seq
             self.events = EventStore(
-                folders.events, resume_at=next_seq, disk=disk, max_bytes=day_files_bytes
+                folders.events,
+                resume_at=next_seq,
+                disk=disk,
+                max_bytes=day_files_bytes,
+                has_archive=has_archive,
             )
         except BaseException:
             self.journal._destroy()
             raise
+
+    def drop_files_for_archive(self) -> None:
+        """Remove what the node has kept for an archive that is no longer configured."""
+        disk, folders = self.disk, self.folders
+        for first in COMMAND_FILES.firsts(disk.list_directory(folders.events)):
+            disk.remove(folders.events / COMMAND_FILES.name(first))
+        with suppress(FileNotFoundError):
+            SnapshotStore(disk, folders.for_archive).remove_all("")
 
     def _check_identity(self, known: Identity, configured: Identity) -> None:
         problem = check_identity(known, configured, self.folders.wal.parent)
@@ -136,7 +156,7 @@ class NodeStorage:
             )
         except ValueError as violation:
             raise JournalError(f"{self.folders.wal}: {violation}. {advice}") from violation
-        if not fits:
+        if not fits or is_void(journal, base.log_index):
             logger.info("the journal restarts at entry %d", base.log_index)
             journal.rebase(base.entry, base.log_index, base.term)
 

@@ -21,6 +21,7 @@ from pkgutil import resolve_name
 from typing import NamedTuple
 
 from cluster.build import run_module
+from cluster.cores import move_helper
 from cluster.forks import ChildFailed, give_way
 from cluster.service import Service
 from cluster.snapshots.node_storage import NodeFolders
@@ -66,6 +67,7 @@ class ReplayProcess:
                 command, stdin=lifeline, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
             ) as process:
                 self._process = process
+                move_helper(process.pid)
                 if self._stopped:
                     process.kill()
                 try:

@@ -160,10 +160,12 @@ def restore(service: type[Service], snapshot: Snapshot) -> Replica:
 
 
 class SnapshotStore:
-    """The snapshots in one folder. Every method may raise OSError."""
+    """The snapshots in one folder. With `older`, `prune` moves snapshots into that folder instead
+    of removing them. Every method may raise OSError."""
 
-    def __init__(self, disk: Disk, directory: Path) -> None:
+    def __init__(self, disk: Disk, directory: Path, older: Path | None = None) -> None:
         self.directory = directory
+        self._older = older
         self._disk = disk
 
     def indexes(self) -> list[int]:
@@ -225,7 +227,10 @@ class SnapshotStore:
         self.remove_all(TEMPORARY_SUFFIX)
         good: list[int] = []
         for index in reversed(self.indexes()):
-            if len(good) == KEPT:
+            if len(good) == KEPT and self._older is not None:
+                self._disk.rename(self.path(index), self._older / snapshot_name(index))
+                self._disk.sync_directory(self._older)
+            elif len(good) == KEPT:
                 self._disk.remove(self.path(index))
             elif index in known_good or self.is_good(index):
                 good.insert(0, index)

@@ -83,7 +83,7 @@ class SnapshotSender:
         """By the log index of the snapshot."""
         self._requested_s = float("-inf")
 
-    def offer(self, peer_id: int, term: int) -> None:
+    def offer(self, peer_id: int, term: int, **more: int) -> None:
         """Offer a snapshot to a peer. A fault in the files must not stop a leader: it is logged,
         and the peer waits for another leader or the next snapshot."""
         try:
@@ -100,7 +100,7 @@ class SnapshotSender:
             return
         self._complaint = ""
         snapshot = {"source": self.source, "index": newest[0], "snapshot_term": newest[1]}
-        self.send(peer_id, {"type": "snapshot_offer", "term": term} | snapshot)
+        self.send(peer_id, {"type": "snapshot_offer", "term": term} | snapshot | more)
 
     def _complain(self, text: str) -> None:
         """Log a problem only once: an offer is due with every heartbeat."""

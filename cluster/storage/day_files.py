@@ -74,6 +74,7 @@ _CRC = struct.Struct("<I")
 _BLOCK = struct.Struct("<IIQI")
 _GAP = struct.Struct("<Q")
 _DIGITS: Final = 20
+_NO_END: Final = 1 << 64
 _LABEL_BYTES: Final = 16
 _PROBLEMS_TOLD: Final = 3
 _UNUSABLE: Final = "%s: the oldest item is now %d; unusable files are removed: %s"
@@ -112,6 +113,10 @@ class FileKind(NamedTuple):
     def firsts(self, names: list[str]) -> list[int]:
         """Numbers of the first items of those files that are of this kind."""
         return [first for first in map(self.first, names) if first is not None]
+
+
+COMMAND_FILES: Final = FileKind(b"EXCHCMD\n", "commands-", ".cmd")
+"""Of cluster/retention/command_store.py."""
 
 
 class Block(NamedTuple):
@@ -173,7 +178,7 @@ class DayFiles:
     that lead up to it. When the start or a read finds a damaged or missing file, a warning names
     it, and the items begin behind it. Raises ForeignDayFile, and changes nothing, if the files to
     continue have another `label` (at most 16 bytes). Beyond `max_bytes` in all, the oldest files
-    are removed.
+    are removed. With an archive, only files whose items are all below `archived_below` are.
     """
 
     kind: FileKind
@@ -184,6 +189,7 @@ class DayFiles:
     label: bytes = b""
     segment_bytes: int = SEGMENT_BYTES
     max_bytes: int = MAX_BYTES
+    archived_below: int | None = None
 
     def __post_init__(self) -> None:
         assert self.resume_at >= 1, f"resume_at is {self.resume_at}: items are numbered from 1"
@@ -216,6 +222,20 @@ class DayFiles:
         if self._segments:
             return self._segments[0].first
         return self._waiting[0].first if self._waiting else self.next_number
+
+    @property
+    def unarchived_bytes(self) -> int:
+        """Length of the blocks from that of item `archived_below` on."""
+        below = self.archived_below or 0
+        held = [segment for segment in self._segments if segment.end > below]
+        passed = bisect_right(held[0].block_firsts, below) if held else 0
+        return sum(each.size for each in held) - (passed and held[0].block_offsets[passed - 1])
+
+    def release(self, archived_below: int) -> None:
+        """Note that the archive has the items below this one, and remove one file if that is
+        due."""
+        self.archived_below = archived_below
+        self._remove_oldest()
 
     def begin_at(self, number: int) -> None:
         """Let item `number` be the next, where there are none yet."""
@@ -346,10 +366,19 @@ class DayFiles:
         self._segments.append(_Segment(first, path, first))
         if self._given_up:
             self.disk.remove(self._given_up.popleft())
-        while self.total_bytes > self.max_bytes and len(self._segments) > 1:
-            self._stop_reading()
-            self.disk.remove(self._segments[0].path)
-            del self._segments[0]
+        while self.archived_below is None and self._remove_oldest():
+            pass
+
+    def _remove_oldest(self) -> bool:
+        """Remove one file if the files exceed the limit; return whether one was removed."""
+        if len(self._segments) <= 1 or self.total_bytes <= self.max_bytes:
+            return False
+        if self.archived_below is not None and self._segments[0].end > self.archived_below:
+            return False
+        self._stop_reading()
+        self.disk.remove(self._segments[0].path)
+        del self._segments[0]
+        return True
 
     def _resume(self, firsts: list[int]) -> list[_Segment]:
         """From the newest file to the oldest: those that lead up to `next_number`."""
@@ -496,6 +525,26 @@ def read_files(kind: FileKind, disk: Disk, paths: list[Path]) -> Iterator[Block]
                 break
         if end is not None and reached < end:
             raise DayFileError(f"{path}: ends with item {reached - 1}, the next file has {end}")
+
+
+def blocks_from(kind: FileKind, disk: Disk, directory: Path, number: int) -> Iterator[Block]:
+    """The blocks of a folder from the one with item `number` on, for a process beside their
+    writer. The caller stops at the last item that the writer has flushed. Raises DayFileError if a
+    file is damaged or the items end, and OSError."""
+    firsts = sorted(kind.firsts(disk.list_directory(directory)))
+    place = bisect_right(firsts, number) - 1
+    for first, end in pairwise([*firsts[place:], _NO_END] if place >= 0 else ()):
+        path = directory / kind.name(first)
+        size = disk.file_size(path)
+        segment = _Segment(first, path, end, size, unindexed=(first, _HEADER.size))
+        with closing(disk.open(path)) as file:
+            _check_header(file.read_at(0, _HEADER.size), path, kind, first=first)
+            while number < end:
+                segment.index_through(number, file.read_at)
+                block, _ = _read_block(file.read_at, path, segment.block_offsets[-1], size)
+                number = min(block.end, end)
+                yield block._replace(end=number)
+    raise DayFileError(f"{directory}: no file has item {number}")
 
 
 def _read_at(content: bytes, offset: int, size: int) -> bytes:

@@ -21,8 +21,16 @@ from typing import Final, NamedTuple
 
 from cluster.codec import pack, unpack
 from cluster.interface import AppliedBatch
-from cluster.storage import day_files
-from cluster.storage.day_files import DayFileError, DayFiles, FileKind
+from cluster.storage.day_files import (
+    BLOCK_BYTES,
+    MAX_BYTES,
+    SEGMENT_BYTES,
+    Block,
+    DayFileError,
+    DayFiles,
+    FileKind,
+    blocks_from,
+)
 from cluster.storage.disk import Disk, RealDisk
 from native.events import PackedEvents
 
@@ -71,9 +79,10 @@ class EventStore:
         *,
         resume_at: int = 1,
         disk: Disk = _REAL_DISK,
-        segment_bytes: int = day_files.SEGMENT_BYTES,
-        max_bytes: int = day_files.MAX_BYTES,
-        block_bytes: int = day_files.BLOCK_BYTES,
+        segment_bytes: int = SEGMENT_BYTES,
+        max_bytes: int = MAX_BYTES,
+        has_archive: bool = False,
+        block_bytes: int = BLOCK_BYTES,
         recent_records: int = 4096,
         recent_events: int = 100_000,
         recent_bytes: int = 32 << 20,
@@ -100,12 +109,18 @@ class EventStore:
                 disk=disk,
                 segment_bytes=segment_bytes,
                 max_bytes=max_bytes,
+                archived_below=0 if has_archive else None,
             )
         except OSError as error:
             raise EventStoreError(
                 f"{directory}: cannot be opened: {error}. Repair the folder or move it away: the "
                 "node then starts without these events, which other nodes still have"
             ) from error
+
+    @property
+    def day_files(self) -> DayFiles:
+        """The files, for cluster/retention/keeper.py."""
+        return self._files
 
     @property
     def first_event_seq(self) -> int:
@@ -244,18 +259,33 @@ class EventStore:
                 f"{error}. Restart this node if the error repeats: it continues without the "
                 "damaged file and the older ones; other nodes have the events"
             ) from error
-        payload, at = block.payload, 0
-        if not payload:  # a gap: a record without events advances the reader
-            yield Record(0, 0, 0, block.end, 0, pack(()))
-            return
-        while seq < block.end:
-            (length,) = _LENGTH.unpack_from(payload, at)
-            behind = at + _LENGTH.size + length
-            first_seq, count = _EVENTS.unpack_from(payload, at + _EVENTS_AT)
-            if first_seq + count > seq:
-                yield _record_of(payload[at:behind])
-                seq = first_seq + count
-            at = behind
+        return _records_in(block, seq)
+
+
+def _records_in(block: Block, seq: int) -> Iterator[Record]:
+    payload, at = block.payload, 0
+    if not payload:  # a gap: a record without events advances the reader
+        yield Record(0, 0, 0, block.end, 0, pack(()))
+        return
+    while seq < block.end:
+        (length,) = _LENGTH.unpack_from(payload, at)
+        behind = at + _LENGTH.size + length
+        first_seq, count = _EVENTS.unpack_from(payload, at + _EVENTS_AT)
+        if first_seq + count > seq:
+            yield _record_of(payload[at:behind])
+            seq = first_seq + count
+        at = behind
+
+
+def stored_records(directory: Path, event_seq: int, end: int) -> Iterator[Record]:
+    """The records with the events from `event_seq` until before `end`, for a process beside the
+    store, which has flushed them. Raises DayFileError and OSError."""
+    for block in blocks_from(EVENT_FILES, _REAL_DISK, directory, event_seq):
+        for record in _records_in(block, event_seq):
+            yield record
+            if record.first_event_seq + record.events >= end:
+                return
+        event_seq = block.end
 
 
 def _record_of(data: bytes) -> Record:

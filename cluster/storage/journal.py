@@ -207,6 +207,17 @@ class Journal:
         self._note_truncation(index - 1)
         del self._entries[entryFrom:]
 
+    def drop_uncommitted(self) -> None:
+        """Remove the entries after the commit index, which reaches the disk first.
+
+        E3: entries after a stop entry may be the reason why it is committed. Story: (1) the leader
+        of term 5 commits the stop entry 8 of term 3 by its empty 9; (2) a node removes that 9, and
+        the power fails before its commit index is written; (3) it restarts in the old epoch, and
+        votes for a node whose 8 is a batch of term 4."""
+        if self.last_index > self.commit_index:
+            self._note_commit_index()
+            self.deleteEntriesFrom(self.commit_index + 1 - self.first_index)
+
     def deleteEntriesTo(self, entryTo: int) -> None:
         """Keep the entries at the list positions [entryTo:]. Files that hold only dropped entries
         are removed by a later flush, once it is durable that they are not needed."""

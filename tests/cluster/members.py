@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from cluster.identity import Identity, Introduction, Membership
+from cluster.identity import Identity, Introduction, Introductions
 
 Entry = tuple[bytes, int, int]
 
@@ -30,10 +30,10 @@ def member(
     members: tuple[int, ...] = (1, 2, 3),
     log: ShortLog | None = None,
     durability: str = "majority-disk",
-) -> Membership:
+) -> Introductions:
     """What a node of an exchange says, and whom it refuses."""
     known = Identity(cluster_id, members)
-    return Membership(known, durability, log or ShortLog(), Identity, 4)
+    return Introductions(known, durability, log or ShortLog(), Identity, 4)
 
 
 def introduction(**options: object) -> Introduction:

@@ -18,6 +18,7 @@ from cluster.access import (
     narrowed,
 )
 from exchange.service import ExchangeService
+from oms.events import EventKind
 
 OF_SERVICE = ExchangeService()
 ACCESS = OF_SERVICE.access
@@ -135,6 +136,25 @@ def test_stored_events_of_rules_4_give_a_web_gateway_no_hash_of_an_operator():
     assert list(of_web.passed([event], 7, 1)) == [(7, (*event[:4], (ann,)))]
     for role in (Role.OPERATOR, Role.READER, None):
         assert list(EventFilter(ACCESS, role, None).passed([event], 7, 1)) == []
+
+
+def test_a_recorder_gets_the_commands_of_operators_but_no_credentials():
+    acted = (EventKind.OPERATOR_ACTED, "", "alice", "", (1,))
+    events = [acted, (EventKind.USERS_REPORTED, "web=users", "", 0, ())]
+    assert list(EventFilter(ACCESS, Role.RECORDER, None).passed(events, 7, 1)) == [(7, acted)]
+    assert list(EventFilter(ACCESS, Role.READER, None).passed(events, 7, 1)) == []
+
+
+def test_only_operators_and_recorders_of_all_sessions_copy_the_log():
+    grants = GRANTS | {"all": Grant(Role.RECORDER, ("*",)), "one": Grant(Role.RECORDER, ("A",))}
+    question = "node", ("archive", "commands", 1), OF_SERVICE
+    for name in ("all", "alice"):
+        check_query(grants, certificate(name), *question)
+    for name in ("one", "recorder", "fix-1"):
+        with pytest.raises(Denied, match="for operators"):
+            check_query(grants, certificate(name), *question)
+    with pytest.raises(Denied, match="for operators"):
+        check_query(grants, certificate("all"), "node", ("snapshot",), OF_SERVICE)
 
 
 @pytest.mark.parametrize("name", ["bob", "stranger"])

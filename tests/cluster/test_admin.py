@@ -44,3 +44,18 @@ def test_a_busy_node_gets_more_time() -> None:
 def test_a_silent_node_is_named() -> None:
     with pytest.raises(Unreachable, match=r"no node answers: .* 127\.0\.0\.1:\d+: no answer"):
         asyncio.run(ask(lambda connection: False))
+
+
+@pytest.mark.parametrize("followed", [1, None])
+def test_a_busy_leader_gets_more_time_if_the_others_follow_it(monkeypatch, followed) -> None:
+    async def ask_each(addresses, question, timeout_s, tls):
+        follower = FACTS | {"ready": False, "leader_id": followed}
+        return {1: FACTS if timeout_s > 1 else Unreachable("no answer"), 2: follower, 3: follower}
+
+    monkeypatch.setattr(admin, "ask_each", ask_each)
+    finding = admin.find_leader({node: Address("127.0.0.1", node) for node in (1, 2, 3)}, None, 0)
+    if followed:
+        assert asyncio.run(finding) == 1
+    else:
+        with pytest.raises(admin.NoQuorum, match="nodes that answer: 2, 3"):
+            asyncio.run(finding)

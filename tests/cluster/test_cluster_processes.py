@@ -159,6 +159,7 @@ def test_a_node_that_lost_its_disk_elects_nobody_who_may_lack_what_it_forgot(clu
     asyncio.run(run())
 
 
+@pytest.mark.long
 def test_an_uncross_of_100_000_orders_costs_no_election(cluster):
     """It runs in pieces that follow each other without a break."""
 

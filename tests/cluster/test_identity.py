@@ -79,7 +79,7 @@ def test_an_introduction_is_read_as_it_was_said_and_nonsense_is_refused():
     nonsense = (
         None,
         (),
-        tuple(said)[:-1],
+        tuple(said)[:6],
         tuple(said._replace(members=("1",))),
         tuple(said._replace(last=(1, 2))),
         tuple(said._replace(committed=(1, None, 0))),

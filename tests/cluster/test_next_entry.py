@@ -23,10 +23,7 @@ class Member:
         self.next: list[bytes] = []
         self.journal = Journal(Path("wal"), segment_bytes=4096, disk=MemoryDisk())
         self.journal.add(b"\x01", 1, 1)
-        nodes = dict.fromkeys(range(1, members + 1))
-        settings: Any = SimpleNamespace(
-            node_id=1, raft_addresses=nodes, heartbeat_ms=10, suspect_after_ms=50
-        )
+        settings: Any = SimpleNamespace(node_id=1, heartbeat_ms=10, suspect_after_ms=50)
         network: Any = SimpleNamespace(
             send=lambda *sent: self.sent.append(sent), backlog=lambda _: 0
         )
@@ -35,6 +32,7 @@ class Member:
             self.journal,
             network,
             base_index=1,
+            voters=tuple(range(1, members + 1)),
             apply=lambda *entry: self.applied.append(entry),
             on_commit=self.propose_next,
             may_take_long=lambda: self.long,

@@ -329,6 +329,7 @@ def test_a_node_starts_again_with_all_it_promised_whenever_the_power_goes(
     assert opened > 300, "the day is too quiet to prove anything"
 
 
+@pytest.mark.long_variants
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "left_out",

@@ -168,6 +168,7 @@ async def replaced(cluster: LocalCluster, node: int) -> None:
 # --- a disk ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_a_node_with_a_damaged_segment_refuses_and_is_replaced(cluster):
     async def run() -> None:
         operator, load = Operator(cluster), await trading(cluster)
@@ -206,6 +207,7 @@ def test_a_node_with_a_damaged_segment_refuses_and_is_replaced(cluster):
     asyncio.run(run())
 
 
+@pytest.mark.long_variants
 @pytest.mark.parametrize(
     ("fault", "sentence"),
     [
@@ -260,6 +262,7 @@ def test_a_leader_whose_disk_hangs_leads_no_more_and_holds_nobody_up(cluster):
 # --- upgrades -------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_every_node_is_upgraded_in_turn_and_the_leader_hands_over_before_its_turn(cluster):
     async def run() -> None:
         operator, load = Operator(cluster), await trading(cluster)
@@ -343,6 +346,7 @@ def contents_of(folder: Path) -> dict[Path, bytes]:
 # --- state hashes differ --------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("cluster", [128 << 20], indirect=True, ids=["few snapshots"])
 def test_the_node_whose_state_differs_is_named_stopped_and_replaced(cluster):
     async def run() -> None:
@@ -432,6 +436,7 @@ class Disaster:
         progress.close()
 
 
+@pytest.mark.long
 def test_a_majority_is_destroyed_and_the_survivor_is_made_a_majority_again(cluster):
     async def run() -> None:
         disaster = Disaster(cluster)
@@ -610,6 +615,7 @@ async def serial_number(config: Config, node: int) -> int:
     return x509.load_der_x509_certificate(shown).serial_number
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_certificates_are_replaced_under_load_one_process_after_the_other(tmp_path: Path):
     config = load_config(write_exchange_folder(tmp_path, free_base_port(), tls=True))

@@ -20,7 +20,7 @@ from cluster.codec import FrameKind, decode_node_frame, frame, unpack
 from cluster.consensus import guard
 from cluster.gaps import Gaps
 from cluster.interface import AppliedBatch
-from cluster.replica import ClientRecord
+from cluster.replica import ClientRecord, Replica
 from cluster.settings import Address
 from cluster.snapshots.keeper import SnapshotKeeper
 from cluster.snapshots.maker import write_draft
@@ -76,6 +76,8 @@ class FakeHost:
     node_id, term, leader_id = 1, 1, 1
     is_ready = can_take_more = True
     service = ExchangeService()
+    admitted = bytes
+    replica = Replica(service)
 
     def client_record(self, client_id: str) -> ClientRecord | None:
         return ClientRecord(7, 0)

@@ -103,9 +103,22 @@ STRANGERS = {
     "an expired certificate": ("node-2", "expired"),
     "a client's certificate": ("client-fix-1", "good"),
     "the operator's certificate": ("client-operator", "good"),
-    "the certificate of a node that is no member": ("node-9", "good"),
     "our own certificate": ("node-1", "good"),
 }
+
+
+def test_a_node_that_is_no_member_gets_only_the_reason(certificates: Certificates) -> None:
+    """Its hello must be read, because it may have been added by a change that this node lacks."""
+
+    async def scenario() -> None:
+        async with two_members(certificates) as (one, two, port):
+            context = certificates.stranger("node-9")
+            assert await answer(port, context, hello(2)) == b""
+            assert b"node 9 is not a member" in await answer(port, context, hello(9))
+            await talk(one, two)
+            assert (one.network.connected, one.lost, two.lost) == ([2], [], [])
+
+    run(scenario())
 
 
 @pytest.mark.parametrize("who", STRANGERS.values(), ids=STRANGERS)

@@ -22,12 +22,14 @@ from exchange.service import ExchangeService
 from oms import commands as oms_commands
 from oms.commands import CommandKind
 from oms.events import EventKind
+from oms.events.clearing import OF_THE_LEDGER
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
 
 GRANTS: Final = {
     "fix-1": Grant(Role.GATEWAY, ("CLIENT1", "CLIENT2")),
     "risk": Grant(Role.READER, ("CLIENT1",)),
     "tape": Grant(Role.READER, ("*",)),
+    "posttrade": Grant(Role.RECORDER, ("*",)),
     "md-1": Grant(Role.READER),
     "web-1": Grant(Role.WEB),
     "page": Grant(Role.PAGE),
@@ -38,7 +40,8 @@ CREDENTIALS: Final = {
     # who: (name in the certificate, names under which it says hello)
     "gateway": ("client-fix-1", ("fix-1", "admin-7", "ann")),
     "drop copy": ("client-risk", ("risk", "admin-7", "fix-1")),
-    "recorder": ("client-tape", ("tape", "admin-7", "fix-1")),
+    "tape": ("client-tape", ("tape", "admin-7", "fix-1")),
+    "recorder": ("client-posttrade", ("posttrade", "admin-7", "fix-1")),
     "market data": ("client-md-1", ("md-1", "admin-7", "fix-1")),
     "web": ("client-web-1", ("web-1", "admin-7", "fix-1")),
     "page": ("client-page", ("page", "admin-7", "fix-1")),
@@ -47,7 +50,7 @@ CREDENTIALS: Final = {
     "without a role": ("client-eve", ("eve", "admin-7", "fix-1")),
     "node": ("node-2", ("node-2", "admin-7", "fix-1")),
 }
-WITH_A_ROLE: Final = {"gateway", "drop copy", "recorder", "market data", "web", "page", "operator"}
+WITH_A_ROLE: Final = set(CREDENTIALS) - {"revoked", "without a role", "node"}
 
 MAY_SUBMIT: Final[dict[int, str | None]] = {
     # None: the leader alone
@@ -57,6 +60,8 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.CANCEL_ORDER_BY_ID: "gateway",
     CommandKind.CHANGE_ORDER: "gateway",
     CommandKind.CLOSE_POSITION: "gateway",
+    CommandKind.ENTER_LINKED_ORDERS: "gateway",
+    CommandKind.ENTER_NOTIONAL_ORDER: "gateway",
     CommandKind.QUERY_ACCOUNT_ORDERS: "gateway",
     CommandKind.DESCRIBE_ACCOUNT: "gateway",
     CommandKind.QUERY_ORDER: "gateway",
@@ -92,6 +97,26 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.TRANSFER_ASSETS: "operator",
     CommandKind.REVERSE_BOOKING: "operator",
     CommandKind.BLOCK_PAYOUTS: "operator",
+    CommandKind.SET_KYC_STATES: "operator",
+    CommandKind.SET_KYC_RULES: "operator",
+    CommandKind.NOTE_ERASURE: "operator",
+    CommandKind.SET_ROUTING: "operator",
+    CommandKind.RESOLVE_CHILD: "operator",
+    CommandKind.REPORT_VENUE: "gateway",  # these three: only under the session OF_THE_ROUTER
+    CommandKind.FILL_CHILD: "gateway",
+    CommandKind.END_CHILD: "gateway",
+    CommandKind.REPORT_KYC: "gateway",  # without effect under any session but TO_WEB_GATEWAYS
+    CommandKind.SET_CLEARING_RULES: "operator",
+    CommandKind.SET_CLEARING_MEMBER: "operator",
+    CommandKind.ANNOUNCE_DIVIDEND: "operator",
+    CommandKind.LEND_SHARES: "operator",
+    CommandKind.COLLECT_PENALTIES: "operator",
+    CommandKind.SETTLE: "operator",
+    CommandKind.BUY_IN: "operator",
+    CommandKind.NOTE_CLEARING: "operator",
+    CommandKind.NOTE_SURVEILLANCE: "operator",
+    CommandKind.ALLOCATE_SHARES: "gateway",
+    CommandKind.STATE_FAILS: "gateway",  # without effect under any session but OF_THE_LEDGER
     CommandKind.ADJUST_POSITIONS: "operator",
     CommandKind.SET_LIMITS: "operator",
     CommandKind.SET_STATUS: "operator",
@@ -99,9 +124,17 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.LOCATE_SHARES: "operator",
     CommandKind.SET_FEES: "operator",
     CommandKind.SET_PASSWORD: "operator",
+    CommandKind.RESET_FACTOR: "operator",
+    CommandKind.LINK_USER: "operator",
+    CommandKind.SET_RATE_CLASS: "operator",
     CommandKind.ADD_TEAMS: "operator",
     CommandKind.CHANGE_ROUND: "operator",
     CommandKind.SET_MARK_RULES: "operator",
+    CommandKind.SET_ACCESS_RULES: "operator",
+    CommandKind.SET_IDENTIFIERS: "operator",
+    CommandKind.ADD_INDEX: "operator",
+    CommandKind.CHANGE_INDEX: "operator",
+    CommandKind.REMOVE_INDEX: "operator",
     CommandKind.PROVOKE: "operator",
     CommandKind.PROVOKE_ORDER: "gateway",
     CommandKind.ENTER_FILLED_ORDER: "gateway",
@@ -119,6 +152,7 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.CHANGE_INSTRUMENTS: "operator",
     CommandKind.CHANGE_ACCOUNTS: "operator",
     CommandKind.SET_APPROVALS: "operator",
+    CommandKind.CHANGE_NODES: "operator",
     CommandKind.APPROVE_CHANGE: "operator",
     CommandKind.ADD_USER: "operator",
     CommandKind.ADD_USER_KEY: "operator",
@@ -132,13 +166,18 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.QUERY_USERS: "gateway",
     CommandKind.END_LOGIN: "gateway",
     CommandKind.CHANGE_PASSWORD: "gateway",
+    CommandKind.SET_FACTOR: "gateway",
+    CommandKind.USE_CODE: "gateway",
     GRANT: "operator",
     MARK_STATE: "operator",
     CommandKind.GRANT_ROLE: None,
     CommandKind.GATEWAY_LOST: None,
     CommandKind.SET_SHORT_DISKS: None,
+    CommandKind.REOPEN_MARKET: None,
+    CommandKind.START_AUDIT_TREE: None,
     CommandKind.CLOCK_TICK: None,
     CommandKind.CONTINUE_WORK: None,
+    CommandKind.RELEASE_ORDERS: None,
     CommandKind.STATE_OPENING: None,
     CommandKind.LOAD_REFERENCE_DATA: None,
     CommandKind.SCHEDULE_TRADING_DAY: None,
@@ -152,13 +191,25 @@ MAY_ASK: Final = {
     "entry_status": WITH_A_ROLE | {"node"},
     "firm": WITH_A_ROLE | {"node"},  # without values; with them, only a web gateway
     "ranking": WITH_A_ROLE | {"node"},  # the same
+    "active_users": WITH_A_ROLE | {"node"},  # with values, only a reader of all sessions
+    "web_gateways": WITH_A_ROLE | {"node"},  # the same
+    "session_accounts": WITH_A_ROLE | {"node"},  # the same
+    "children": WITH_A_ROLE | {"node"},  # with values, only a router
+    "live_instruments": WITH_A_ROLE | {"node"},
     "hours": WITH_A_ROLE | {"node"},
     "listings": WITH_A_ROLE | {"node"},
     "named_listings": WITH_A_ROLE | {"node"},
+    "indices": WITH_A_ROLE | {"node"},
+    "index": WITH_A_ROLE | {"node"},
+    "stock_locates": WITH_A_ROLE | {"node"},
     "adjustments": WITH_A_ROLE | {"node"},
     "trading_day": WITH_A_ROLE | {"node"},
     "restored_s": WITH_A_ROLE | {"node"},
+    "currency": WITH_A_ROLE | {"node"},
     "commits": WITH_A_ROLE | {"node"},
+    "operators": WITH_A_ROLE | {"node"},
+    "nodes": WITH_A_ROLE | {"node"},
+    "change_nodes": {"operator"},
     "cpu": WITH_A_ROLE | {"node"},
     "configuration": WITH_A_ROLE | {"node"},
     "mark": WITH_A_ROLE | {"node"},
@@ -167,6 +218,7 @@ MAY_ASK: Final = {
     "balances": {"operator", "page"},
     "deliveries": {"operator", "page"},
     "instruments": {"operator", "page"},
+    "identifiers": {"operator", "page"},
     "positions": {"operator", "page"},
     "limits": {"operator", "page"},
     "fees": {"operator", "page"},
@@ -181,6 +233,11 @@ MAY_ASK: Final = {
     "competition": {"operator", "page"},
     "round": {"operator", "page"},
     "marks": {"operator", "page"},
+    "fair_access": {"operator", "page"},
+    "routing": {"operator", "page"},
+    "clearing": {"operator", "page"},
+    "kyc": {"operator", "page"},
+    "kyc_of": {"operator", "page"},
     "open_orders": {"operator", "page"},
     "known_orders": {"operator", "page"},
     "selected_sessions": {"operator", "page"},
@@ -197,11 +254,11 @@ MAY_ASK: Final = {
 }
 MAY_HEAR: Final = {
     # whose events: who gets them
-    "CLIENT1": {"gateway", "drop copy", "recorder", "operator"},
-    "CLIENT2": {"gateway", "recorder", "operator"},
-    "CLIENT9": {"recorder", "web", "operator"},  # its account has a user
-    "web-ACC9": {"recorder", "web", "operator"},
-    "": {"recorder", "page", "operator"},  # of the market
+    "CLIENT1": {"gateway", "drop copy", "tape", "recorder", "operator"},
+    "CLIENT2": {"gateway", "tape", "recorder", "operator"},
+    "CLIENT9": {"tape", "recorder", "web", "operator"},  # its account has a user
+    "web-ACC9": {"tape", "recorder", "web", "operator"},
+    "": {"tape", "recorder", "page", "operator"},  # of the market
     TO_WEB_GATEWAYS: {"web"},
     TO_OPERATIONS_PAGES: {"page"},
 }
@@ -226,7 +283,9 @@ class Leader(FakeHost):
     """It notes what would go into the log."""
 
     grants = GRANTS
-    settings = SimpleNamespace(client_addresses=dict.fromkeys((1, 2, 3)))
+    members = SimpleNamespace(
+        known=SimpleNamespace(nodes=[SimpleNamespace(id=node_id) for node_id in (1, 2, 3)])
+    )
 
     def __init__(self) -> None:
         self.submitted: list[Any] = []
@@ -310,6 +369,16 @@ def test_a_gateway_submits_nothing_of_sessions_that_are_not_its_own() -> None:
     assert submits("gateway", [command(kind, "CLIENT2") for kind in of_sessions])
 
 
+def test_only_a_web_gateway_reports_kyc_results() -> None:
+    reported = command(CommandKind.REPORT_KYC, TO_WEB_GATEWAYS)
+    assert [who for who in CREDENTIALS if submits(who, [reported])] == ["web"]
+
+
+def test_only_the_recorder_states_fails() -> None:
+    stated = command(CommandKind.STATE_FAILS, OF_THE_LEDGER)
+    assert [who for who in CREDENTIALS if submits(who, [stated])] == ["recorder"]
+
+
 def test_a_web_gateway_submits_for_web_sessions_only() -> None:
     of_sessions = [kind for kind, who in MAY_SUBMIT.items() if who == "gateway"]
     for session in ("CLIENT9", "web-ACC1", "", TO_OPERATIONS_PAGES):
@@ -323,7 +392,11 @@ def test_the_page_submits_its_actions_and_no_other() -> None:
     assert given == {
         *(CommandKind.SET_TRADING_STATE, CommandKind.RESUME_TRADING, CommandKind.SET_STATUS),
         *(CommandKind.APPROVE_CHANGE, CommandKind.ADJUST_CASH, CommandKind.SET_LIMITS),
+        CommandKind.RESET_FACTOR,
         *(CommandKind.SET_STATUS_AS_FIRM, CommandKind.BUST_TRADE, CommandKind.BUST_TRADES),
+        *(CommandKind.SETTLE, CommandKind.BUY_IN, CommandKind.NOTE_CLEARING),
+        CommandKind.SET_KYC_STATES,
+        CommandKind.NOTE_SURVEILLANCE,
     }
     assert not submits("page", [command(kind, "") for kind in MAY_SUBMIT])
 

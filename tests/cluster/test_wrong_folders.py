@@ -43,6 +43,7 @@ async def stopped(cluster: LocalCluster, node: int) -> None:
     await cluster.ended(node)
 
 
+@pytest.mark.long
 def test_the_folder_of_another_exchange_takes_no_part(tmp_path: Path) -> None:
     """Both are young: their logs have the same terms and indexes, and other entries."""
     folders = [tmp_path / name for name in ("production", "test")]
@@ -168,6 +169,7 @@ def put_back_in_place(folder: Path, before: dict[Path, bytes]) -> None:
     (folder / "wal" / "voter").write_bytes(marker)  # it was not made again since
 
 
+@pytest.mark.long
 def test_a_disk_that_is_put_back_in_place_is_noticed_by_who_remembers_more(tmp_path: Path) -> None:
     """The leader remembers what the node has acknowledged since."""
     cluster = LocalCluster(tmp_path)

@@ -68,6 +68,7 @@ class _Check:
     password: str
     tell: Verdict
     since_ns: int
+    second_check: Callable[[], bool] | None
     is_running: bool = False
 
     @property
@@ -135,11 +136,16 @@ class PasswordChecks:
         stored: PasswordHash | str | None,
         password: str,
         tell: Verdict,
+        second_check: Callable[[], bool] | None = None,
     ) -> None:
         """Check the password that a client has sent from `peer` (host:port) for a name; `stored` is
-        None when there is no such name. `tell` gets the verdict once, maybe before this returns."""
+        None when there is no such name. `tell` gets the verdict once, maybe before this returns.
+
+        `second_check` runs after a right password. If it fails, the password counts as wrong in
+        every respect, so that no later delay shows which of the two was wrong."""
         now_ns = self.clock_ns()
-        check = _Check(name[:_LONGEST_NAME], origin(peer), stored, password, tell, now_ns)
+        name = name[:_LONGEST_NAME]
+        check = _Check(name, origin(peer), stored, password, tell, now_ns, second_check)
         if self._count(check.who) >= self.max_per_name or not self._make_room(check.address):
             tell(TOO_MANY)
             return
@@ -210,6 +216,8 @@ class PasswordChecks:
 
     def _finish(self, check: _Check, is_right: bool) -> None:
         self._running -= 1
+        if is_right and check.second_check is not None:
+            is_right = check.second_check()
         if is_right:
             self._of_names.forget(check.who)
             self._of_addresses.was_right(check.address)

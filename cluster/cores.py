@@ -1,0 +1,36 @@
+"""Pins a process to cores, and keeps its helper processes off them.
+
+A child inherits the cores of its parent. A snapshot of a pinned node would therefore share the one
+core that matches orders, while other cores are idle.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Collection
+from pathlib import Path
+
+_helper_cores: set[int] = set()
+"""Empty unless this process is pinned."""
+
+
+def pin(cores: Collection[int], helper_cores: Collection[int]) -> None:
+    """Restrict all threads of this process to `cores`. Raises OSError.
+
+    The kernel silently leaves out the cores that do not exist or that the cpuset forbids, so the
+    caller compares the result.
+    """
+    os.sched_setaffinity(0, cores)
+    for thread in Path("/proc/self/task").iterdir():
+        with contextlib.suppress(ProcessLookupError):
+            os.sched_setaffinity(int(thread.name), cores)
+    _helper_cores.clear()
+    _helper_cores.update(helper_cores)
+
+
+def move_helper(pid: int) -> None:
+    """Move a child that has just been started to the cores for helpers, if there are any."""
+    if _helper_cores:
+        with contextlib.suppress(OSError):  # it has ended, or the cpuset has changed
+            os.sched_setaffinity(pid, _helper_cores)

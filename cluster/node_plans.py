@@ -1,0 +1,113 @@
+"""An operator's change of the nodes, as the steps that the log records. Pure.
+
+1. `planned`: new nodes become observers, and the membership names the voters that are wanted.
+2. Once they have caught up, the leader starts their epoch (member_changes.py).
+3. `without_leavers`: the leader removes the former voters. Until then they observe, and so can
+   still give the end of their epoch to a node that lacks it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Any, Final
+
+from cluster.identity import listed
+from cluster.membership import Member, Membership
+from cluster.settings import Address
+
+VOTERS_MIN: Final = 3
+VOTERS_MAX: Final = 7
+NODES_MAX: Final = 16
+"""Voters and observers together: each node has a connection to every other one."""
+_HIGHEST_PORT: Final = 65_535
+
+
+def added_row(member: Member) -> tuple[int, str, int, int, int, str]:
+    """Return a new node, whose ports are on one host, as an operator's command names it."""
+    return member.id, *member.raft, member.client.port, member.http.port, member.site
+
+
+def added_member(row: Sequence[Any]) -> Member:
+    """Rebuild a node from the result of `added_row`."""
+    node_id, host, raft, client, http, site = row
+    return Member(node_id, Address(host, raft), Address(host, client), Address(host, http), site)
+
+
+def planned(
+    current: Membership, added: Sequence[Member], removed: Collection[int], *, vote: bool = True
+) -> Membership:
+    """Return the first step of a change. The `added` nodes are going to `vote`, or stay observers.
+    With nothing to add or remove, the change under way ends. Raises ValueError with the reason."""
+    if not added and not removed:
+        return _canceled(current)
+    if current.wanted or current.leaving:
+        raise ValueError(
+            "another change of the nodes is under way: `exchange nodes list` shows what it waits "
+            "for, and `exchange nodes cancel` ends it"
+        )
+    if unknown := sorted(node for node in removed if current.find(node) is None):
+        ids = tuple(member.id for member in current.nodes)
+        raise ValueError(f"there is no node {unknown[0]}: the nodes are {listed(ids)}")
+    _check_added(current, added)
+    wanted = sorted({*current.voter_ids, *(each.id for each in added if vote)} - {*removed})
+    if not VOTERS_MIN <= len(wanted) <= VOTERS_MAX:
+        remedy = "`exchange nodes replace` exchanges a node" if removed else "remove nodes first"
+        raise ValueError(
+            f"{len(wanted)} nodes would vote; {VOTERS_MIN} to {VOTERS_MAX} are allowed: {remedy}"
+        )
+    return current.changed(
+        observers=(*(each for each in current.observers if each.id not in removed), *added),
+        wanted=() if tuple(wanted) == current.voter_ids else tuple(wanted),
+        leaving=tuple(node for node in current.voter_ids if node in removed),
+    )
+
+
+def _check_added(current: Membership, added: Sequence[Member]) -> None:
+    if len(current.nodes) + len(added) > NODES_MAX:
+        raise ValueError(f"an exchange has at most {NODES_MAX} nodes: remove observers first")
+    used = {_normalized(address): member.id for member in current.nodes for address in member[1:4]}
+    for node_id, member in enumerate(added, current.last_id + 1):
+        if member.id != node_id:
+            raise ValueError(f"the next node has the number {node_id}, not {member.id}")
+        for address in member[1:4]:
+            if not address.host or not 1 <= address.port <= _HIGHEST_PORT:
+                raise ValueError(f"{address} needs a host and a port from 1 to {_HIGHEST_PORT}")
+            if (owner := used.get(_normalized(address))) is not None:
+                raise ValueError(f"{address} is an address of node {owner}: choose another")
+            used[_normalized(address)] = member.id
+
+
+def _normalized(address: Address) -> tuple[str, int]:
+    """One form for the spellings of an address that are equal without asking a name server."""
+    host = address.host.lower().removesuffix(".")
+    return "127.0.0.1" if host == "localhost" else host, address.port
+
+
+def _canceled(current: Membership) -> Membership:
+    if not current.wanted:
+        raise ValueError("no change of the voters waits, so there is nothing to cancel")
+    # Observers that were there before the change, such as those of a second site, stay.
+    new = {*current.wanted} - {*current.voter_ids}
+    observers = tuple(
+        each for each in current.observers if each.id not in new or each.site != current.site
+    )
+    return current.changed(observers=observers, wanted=(), leaving=())
+
+
+def without_leavers(current: Membership) -> Membership:
+    """Return the last step of a change."""
+    observers = tuple(each for each in current.observers if each.id not in current.leaving)
+    return current.changed(observers=observers, leaving=())
+
+
+def majority_problem(voters: Collection[int], faults: dict[int, str]) -> str | None:
+    """Return why these voters would have no working majority; `faults` has the reason for each
+    node that does not work."""
+    needed, failing = len(voters) // 2 + 1, sorted(node for node in voters if node in faults)
+    if len(voters) - len(failing) >= needed:
+        return None
+    reasons = "; ".join(f"node {node} {faults[node]}" for node in failing)
+    return (
+        f"nodes {listed(tuple(sorted(voters)))} would vote, of which {needed} must work, but "
+        f"{reasons}"
+    )

@@ -1,0 +1,37 @@
+"""Metrics that every process has: its build, and the expiry of the certificates that it has loaded.
+
+They are set once at the start of a process, and end each of its /metrics pages.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+_EXPIRY: Final = "exchange_certificate_expiry_timestamp_seconds"
+_lines: list[str] = []
+
+
+def describe(build: Mapping[str, str], expiries_s: Mapping[str, float]) -> None:
+    """Set the labels of exchange_build_info, and the end of each certificate by its file's name."""
+    _lines[:] = [
+        "# HELP exchange_build_info The program that this process runs\n",
+        "# TYPE exchange_build_info gauge\n",
+        f"exchange_build_info{_labels(build)} 1\n",
+    ]
+    if expiries_s:
+        _lines.append(f"# HELP {_EXPIRY} End of a certificate that this process has loaded\n")
+        _lines.append(f"# TYPE {_EXPIRY} gauge\n")
+    for name, end_s in expiries_s.items():
+        _lines.append(f"{_EXPIRY}{_labels({'file': name})} {end_s:.0f}\n")
+
+
+def page() -> bytes:
+    """The metrics in the text format of Prometheus; empty before `describe`."""
+    return "".join(_lines).encode(errors="replace")
+
+
+def _labels(values: Mapping[str, str]) -> str:
+    escapes = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
+    pairs = (f'{name}="{value.translate(escapes)}"' for name, value in values.items())
+    return f"{{{','.join(pairs)}}}"

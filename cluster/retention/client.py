@@ -1,0 +1,140 @@
+"""The archive's end of the queries in source.py."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+from cluster.access import ARCHIVE_QUERY
+from cluster.codec import CodecError, FrameKind, LogFacts, decode_log_answer
+from cluster.directory import voters_among
+from cluster.errors import ClientRefused, Unreachable
+from cluster.reader import EventReader, NodeConnection, Search
+from cluster.retention.command_store import StoredEntry
+from cluster.retention.keeper import Archived
+from cluster.retention.source import Kept
+from cluster.storage.event_store import Record
+
+_COPY_EVERY_S: Final = 0.05
+_FAILURES: Final = (OSError, TimeoutError, CodecError, ClientRefused)
+
+
+class NodeFailure(Exception):
+    """A node does not answer, or refuses a query."""
+
+
+class Holding(NamedTuple):
+    """What one node has."""
+
+    node_id: int
+    facts: LogFacts
+    kept: Kept
+
+
+class ArchiveClient(EventReader):
+    """Keeps one connection to each node. One call at a time; each may raise NodeFailure."""
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self._connections: dict[int, NodeConnection] = {}
+
+    def close(self) -> None:
+        while self._connections:
+            self._connections.popitem()[1].abort()
+
+    async def holdings(self) -> tuple[LogFacts, list[Holding]]:
+        """Return the leader's facts, and the holdings of a majority of the nodes or more. Raises
+        the errors of EventReader, too."""
+        self.close()
+        facts, leader_id = await self._find_leader(Search(self.patience_s))
+        ours = facts[leader_id].cluster_id
+        answers = await asyncio.gather(*map(self._holding, self._nodes), return_exceptions=True)
+        found = [
+            one for one in answers if isinstance(one, Holding) and one.facts.cluster_id == ours
+        ]
+        if 2 * len(found) <= len(voters_among(self._nodes)):
+            failures = (one for one in answers if isinstance(one, BaseException))
+            raise next(failures, Unreachable("too few nodes of this exchange answer"))
+        return facts[leader_id], found
+
+    async def _holding(self, node_id: int) -> Holding:
+        facts, kept = await self._ask(node_id, "kept")
+        return Holding(node_id, facts, Kept(*kept))
+
+    async def records(self, node_id: int, first: int) -> tuple[LogFacts, list[Record]]:
+        """Return a piece of the events, from the record with event `first` on."""
+        facts, records = await self._ask(node_id, "events", first)
+        return facts, [Record(*each) for each in records]
+
+    async def entries(
+        self, node_id: int, first: int, last: int
+    ) -> AsyncIterator[list[StoredEntry]]:
+        """Yield the log entries from `first` to `last`, in pieces."""
+        while first <= last:
+            _, piece = await self._ask(node_id, "commands", first, last)
+            if not piece:
+                return
+            yield [StoredEntry(*each) for each in piece]
+            first = piece[-1][0] + 1
+
+    async def snapshot(self, node_id: int, index: int) -> AsyncIterator[bytes]:
+        """Yield the file of a snapshot, in pieces."""
+        offset = 0
+        while (data := (await self._ask(node_id, "snapshot", index, offset))[1]) != b"":
+            if data is None:
+                await asyncio.sleep(_COPY_EVERY_S)
+            else:
+                offset += len(data)
+                yield data
+
+    async def actions(self, node_id: int) -> Any:
+        """Return the latest commands of operators, as rows of cluster.replica.Action."""
+        return (await self._ask(node_id, "actions"))[1]
+
+    async def report(self, archived: Archived) -> int:
+        """Report the archive's end to all nodes. Return the last event of a pending flush."""
+        return max(await self._ask_all("stored", *archived), default=0)
+
+    async def flush(self, last: int) -> int:
+        """Ask the archive, through the nodes, to take the events up to this one now. Return the
+        last one that it has reported."""
+        return max(await self._ask_all("flush", last), default=0)
+
+    async def mark(self, node_id: int) -> None:
+        """Let a node take a snapshot."""
+        await self._ask(node_id, "mark")
+
+    async def _ask_all(self, *question: int | str) -> list[int]:
+        answers = []
+
+        async def ask(node_id: int) -> None:
+            with suppress(NodeFailure):
+                answers.append((await self._ask(node_id, *question))[1])
+
+        await asyncio.gather(*map(ask, self._nodes))
+        return answers
+
+    async def _ask(self, node_id: int, *question: int | str) -> tuple[LogFacts, Any]:
+        return decode_log_answer(await self.query(node_id, "node", "log", ARCHIVE_QUERY, *question))
+
+    async def query(self, node_id: int, sink: str, *request: int | str) -> Any:
+        """Send any query. Afterwards rest for as long as it took, so that the archive never has
+        more than half of a node's time."""
+        begun_s = time.monotonic()
+        try:
+            connection = self._connections.get(node_id)
+            if connection is None or connection.transport is None:  # a node ends an idle one
+                connection = self._connections[node_id] = await self._connect(node_id)
+            connection.send(FrameKind.QUERY, 1, sink, request)
+            _, is_good, answer = await connection.receive(FrameKind.ANSWER)
+        except _FAILURES as error:
+            if node_id in self._connections:
+                self._connections.pop(node_id).abort()
+            raise NodeFailure(f"node {node_id}: {str(error) or 'no answer'}") from error
+        if not is_good:
+            raise NodeFailure(answer)
+        await asyncio.sleep(min(time.monotonic() - begun_s, _COPY_EVERY_S))
+        return answer

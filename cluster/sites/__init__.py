@@ -1,0 +1,1 @@
+"""A second site: leases, the witness, promotion, and the list of what a promotion has lost."""

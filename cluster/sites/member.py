@@ -1,0 +1,535 @@
+"""A node's part in an exchange with two sites. docs/second-site.md describes the whole.
+
+* A voter renews its lease, and leads only while it has one (fence.py).
+* An observer of the second site grants leases, until a promotion seals it (promotion.py).
+* A node exchanges Raft messages only with nodes behind the same fence.
+* A node that learns of a promotion which has left its log behind records the loss and stops.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple, Protocol
+
+import msgspec
+
+from cluster.access import Denied, Names, Role, grant_of, names_in
+from cluster.clock import MESSAGES as CLOCK_MESSAGES
+from cluster.clock import steady_clock_ns
+from cluster.codec import RENUMBER, TOOL_PREFIX, ClientFrame, encode_batch, pack_commands
+from cluster.core import NodeCore
+from cluster.errors import Superseded
+from cluster.membership import Member, Membership, Promotion, change_command
+from cluster.new_history import Loss
+from cluster.runtime import Message, Runtime, Timer
+from cluster.server.tls import client_context, is_client, is_node
+from cluster.settings import Address, WaitForDisk
+from cluster.sites.fence import WITNESS, Fence, Grantor, Lease
+from cluster.sites.link import Answer, Links
+from cluster.sites.losses import read_loss, record_loss
+from cluster.sites.messages import (
+    AnyQuestion,
+    Facts,
+    HandOver,
+    Look,
+    Promote,
+    Question,
+    Renew,
+    Seal,
+    check_exchange,
+    question_of,
+)
+from cluster.sites.second_disks import SecondDisks
+from cluster.snapshots.node_storage import NodeStorage
+
+_TICK_S: Final = 0.1
+_RENEWALS: Final = 10
+"""Questions in the length of a lease."""
+_RENEWAL_S_MAX: Final = 1.0
+_YIELD_AFTER_S: Final = 0.5
+"""A leader without a lease steps down after this time, if another voter has one."""
+_OF_ANY_HISTORY: Final = frozenset({"era", *CLOCK_MESSAGES})
+
+logger = logging.getLogger(__name__)
+
+
+class Asker(Protocol):
+    """Connections to the other nodes and to the witness; see Links."""
+
+    def ask_later(
+        self, target: int, question: Question, done: Callable[[Answer], None]
+    ) -> None: ...
+    def close(self) -> None: ...
+
+
+def links_of(core: NodeCore) -> Links:
+    """The connections of a live node. Raises TlsError."""
+    witness, tls = core.settings.witness, core.settings.tls
+
+    def address_of(target: int) -> Address:
+        if target == WITNESS and witness is not None:
+            return witness
+        return {each.id: each.client for each in core.members.known.nodes}[target]
+
+    return Links(address_of, None if tls is None else client_context(tls))
+
+
+class _Peer(NamedTuple):
+    """The epochs of a connected node's fence, and of the latest promotion in its log."""
+
+    fence: int = 0
+    promotion: int = 0
+
+
+class SiteMember:
+    """Raises Superseded if the folder is that of an old history, and JournalError."""
+
+    def __init__(
+        self,
+        core: NodeCore,
+        storage: NodeStorage,
+        runtime: Runtime,
+        asker: Asker,
+        steady_clock_ns: Callable[[], int] = steady_clock_ns,
+    ) -> None:
+        if (found := read_loss(storage.disk, storage.folders.wal.parent)) is not None:
+            raise Superseded(found[0].sentence())
+        self._core, self._storage, self._runtime, self._asker = core, storage, runtime, asker
+        self._settings = settings = core.settings
+        self._time: Callable[[], float] = lambda: steady_clock_ns() / 1e9
+        self._lease_s = settings.site_rules.lease_s
+        absent = Fence(is_settled=True)
+        self.grantor = Grantor(storage.disk, storage.folders.wal, absent, self._lease_s, self._time)
+        self.disks: SecondDisks | None = None
+        if (mode := settings.site_rules.wait_for_disk) is not WaitForDisk.NEVER:
+            self.disks = SecondDisks(core, mode, lambda: self.second_site, self._time)
+            core.raft.feed.on_report = lambda _: core.raft.advance()
+        self._lease = Lease()
+        self._lease_until_s = 0.0
+        self._permitted_term = self._revoked_term = 0
+        self._stopped = False
+        self._peers: dict[int, _Peer] = {}
+        self._announced = _Peer()
+        self._asking: set[int] = set()
+        self._asked_s: dict[int, float] = {}
+        self._answers: dict[int, Answer] = {}
+        self._heard_witness_s = self._tick_due_s = self._followed_s = self._time()
+        self._timer: Timer | None = None
+        self._note_sites(core.members.current)
+        core.members.listen(self._members_changed)
+        self._is_started = False
+
+    def start(self) -> None:
+        """Call after the replay."""
+        self._is_started, self._tick_due_s = True, self._time()
+        self._announce()
+        self._tick()
+
+    def close(self) -> None:
+        self._stopped = True
+        if self._timer is not None:
+            self._timer.cancel()
+        self._asker.close()
+
+    # --- the sites ---
+
+    def _site_of(self, member: Member) -> str:
+        """The log may have named the nodes before the exchange had sites."""
+        return member.site or self._settings.sites.get(member.id, "")
+
+    def _note_sites(self, membership: Membership) -> None:
+        self.sites: dict[str, list[int]] = {}
+        self.active_site = membership.site or self._site_of(membership.voters[0])
+        for member in membership.nodes:
+            self.sites.setdefault(self._site_of(member) or self.active_site, []).append(member.id)
+        own = (name for name, ids in self.sites.items() if self._core.node_id in ids)
+        self.site = next(own, self._settings.sites.get(self._core.node_id, ""))
+        others = (ids for name, ids in self.sites.items() if name != self.active_site)
+        self.second_site: Sequence[int] = [node for ids in others for node in ids]
+        self._promotions = membership.promotions
+        self._promotion_epoch = membership.promotions[-1].epoch if membership.promotions else 0
+
+    def _members_changed(self, before: Membership, now: Membership) -> None:
+        self._note_sites(now)
+        if now.promotions != before.promotions:
+            self._lease = Lease()
+            self._announce()  # before any entry of the new history leaves this node
+        self._note_lease()
+        if now.epoch != before.epoch:
+            self._asked_s.clear()
+            self._runtime.call_soon(self._ask_all)
+
+    @property
+    def _fence_epoch(self) -> int:
+        return max(self.grantor.fence.epoch, self._promotion_epoch)
+
+    @property
+    def is_sealed(self) -> bool:
+        """Whether this node waits for a promotion that its log does not have. It only observes."""
+        return self.grantor.fence.epoch > self._promotion_epoch
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether a leader may be waiting for this node's disk."""
+        return self.disks is not None and self.site != self.active_site
+
+    @property
+    def _is_voter(self) -> bool:
+        return self._core.node_id in self._core.members.current.voter_ids and not self.is_sealed
+
+    # --- the right to take orders ---
+
+    def may_lead(self) -> bool:
+        """On a leader that is otherwise ready. Once this turns False, it stays so for the term: the
+        clients have missed the events that were applied meanwhile.
+
+        S1: the clock is read each time. Story: (1) the leader is suspended for a minute; (2) the
+        other site is promoted; (3) the leader reads an order before any timer has run."""
+        term = self._core.term
+        if term == self._permitted_term:
+            if not self._has_lease():
+                self._permitted_term, self._revoked_term = 0, term
+        elif term != self._revoked_term and self._has_lease() and self._has_disks():
+            self._permitted_term = term
+        return term == self._permitted_term
+
+    def _has_disks(self) -> bool:
+        return self.disks is None or self.disks.permits_orders
+
+    def _has_lease(self) -> bool:
+        return self._time() < self._lease_until_s
+
+    def _note_lease(self) -> None:
+        """Without a witness no lease is needed. A node then asks the other site once before it
+        leads, in case that has been promoted meanwhile."""
+        if self._settings.witness is not None:
+            self._lease_until_s = self._lease.until_s(self.second_site)
+            return
+        answers = [self._answers.get(node) for node in self.second_site]
+        is_fenced = any(type(a) is Facts and a.fence_epoch > self._fence_epoch for a in answers)
+        self._lease_until_s = 0.0 if None in answers or is_fenced else math.inf
+
+    def _step_down_if_due(self) -> None:
+        raft, term = self._core.raft, self._core.term
+        if term == self._permitted_term and self.disks is not None and self.disks.is_stalled:
+            self._permitted_term, self._revoked_term = 0, term
+        if raft.is_leader and not raft.is_ready and term == self._revoked_term:
+            logger.error("no longer taking orders: %s", "; ".join(self.warnings()))
+            raft.step_down()
+
+    def commit_limit(self, agreed_index: int) -> int:
+        """On the leader: return how many of the entries on a majority of disks it may commit."""
+        return agreed_index if self.disks is None else self.disks.limit(agreed_index)
+
+    def _yield_to_a_peer(self) -> None:
+        """Only this node may be cut off from the witness and the other site."""
+        core, now_s = self._core, self._time()
+        if not core.raft.is_leader or self._has_lease():
+            self._followed_s = now_s
+        elif now_s - self._followed_s > _YIELD_AFTER_S:
+            answers = (self._answers.get(node) for node in core.raft.network.connected)
+            if any(type(each) is Facts and each.may_lead for each in answers):
+                core.raft.step_down()
+
+    def _tick(self) -> None:
+        if self._stopped or self._core.raft.is_closed:
+            return
+        now_s = self._time()
+        late_s, self._tick_due_s = now_s - self._tick_due_s, now_s + _TICK_S
+        self._timer = self._runtime.call_later(_TICK_S, self._tick)
+        if self.disks is not None:
+            if (observer := self._core.raft.observer) is not None:
+                observer.is_awaited = self.is_awaited
+            self.disks.stalled(max(late_s, 0.0))
+            self.disks.tick()
+        self._ask_all()
+        self._step_down_if_due()
+        self._yield_to_a_peer()
+
+    # --- questions of this node ---
+
+    def _ask_all(self) -> None:
+        """Every voter keeps a lease, so that a failover need not wait for one."""
+        if self._stopped or not self._is_started:
+            return
+        now_s, core = self._time(), self._core
+        period_s = min(self._lease_s / _RENEWALS, _RENEWAL_S_MAX)
+        if self._is_voter and not self._has_lease():
+            period_s = min(period_s, 2 * _TICK_S)
+        look, witness = Look(core.cluster_id), [WITNESS] if self._settings.witness else []
+        site = self._promotions[-1].site if self._promotions else ""
+        renew = Renew(core.cluster_id, self._promotion_epoch, site, self._lease_s)
+        for target in (*witness, *(node for ids in self.sites.values() for node in ids)):
+            is_due = now_s - self._asked_s.get(target, float("-inf")) >= period_s
+            if is_due and target != core.node_id and target not in self._asking:
+                is_grantor = target == WITNESS or target in self.second_site
+                question = renew if witness and is_grantor and self._is_voter else look
+                self._asking.add(target)
+                self._asked_s[target] = now_s
+                done = partial(self._answered, target, self._promotion_epoch, now_s)
+                self._asker.ask_later(target, question, done)
+
+    def _answered(self, target: int, epoch: int, asked_s: float, answer: Answer) -> None:
+        self._asking.discard(target)
+        if self._stopped or self._core.raft.is_closed:
+            return
+        self._answers[target] = answer
+        if isinstance(answer, Facts):
+            if target == WITNESS:
+                self._heard_witness_s = self._time()
+            if epoch == self._promotion_epoch:
+                self._lease.granted(target, asked_s, answer.granted_s)
+            self._core.raft.or_fail(self._learn, answer.promotions)
+        self._note_lease()
+
+    # --- other histories ---
+
+    def _announce(self) -> None:
+        if (own := _Peer(self._fence_epoch, self._promotion_epoch)) != self._announced:
+            self._announced = own
+            for peer_id in self._core.raft.links.connected:
+                self.connected(peer_id)
+
+    def connected(self, peer_id: int) -> None:
+        """Send this node's promotions, as the first message of a connection."""
+        if self._fence_epoch:
+            rows = msgspec.msgpack.encode(self._promotions)
+            message = {"type": "promotions", "fence": self._fence_epoch, "rows": rows}
+            self._core.raft.links.send(peer_id, message)
+
+    def disconnected(self, peer_id: int) -> None:
+        self._peers.pop(peer_id, None)
+
+    def admits(self, peer_id: int, message: Message) -> bool:
+        """Whether the consensus may handle a message. Raises Superseded, JournalError.
+
+        S2: a sealed node takes no entries of the old site. Story: (1) its log is the longest, and
+        it has said so; (2) the link returns, and it stores entry 8, which the old leader therefore
+        reports; (3) another node continues the log after entry 7."""
+        if message["type"] == "promotions":
+            theirs = msgspec.msgpack.decode(message["rows"], type=tuple[Promotion, ...])
+            self._peers[peer_id] = _Peer(message["fence"], theirs[-1].epoch if theirs else 0)
+            self._learn(theirs)
+            return False
+        fence = self._fence_epoch
+        peer = self._peers.get(peer_id)
+        if peer is None and not fence:
+            return True
+        is_same = peer is not None and peer.fence == fence in (
+            peer.promotion,
+            self._promotion_epoch,
+        )
+        return is_same or message["type"] in _OF_ANY_HISTORY
+
+    def _learn(self, theirs: Sequence[Promotion]) -> None:
+        """Follow another node's promotions if this log leads to them. Raises Superseded."""
+        own, raft = self._promotions, self._core.raft
+        if not theirs or theirs[-1].epoch <= self._promotion_epoch:
+            return
+        common = sum(ours == other for ours, other in zip(own, theirs, strict=False))
+        first, latest = theirs[common], theirs[-1]
+        # S3: committed entries of the old history are never replaced or continued.
+        has_more = raft.commit_index > first.kept_index
+        has_diverged = has_more and raft.journal.term_at(first.kept_index + 1) != first.term
+        # S4: the other entries of the old site may have been reported too, so they are listed.
+        is_old_site = latest.site != self.site and not self.is_sealed and raft.commit_index > 1
+        if common < len(own) or has_diverged or is_old_site:
+            cut = min((*own[common : common + 1], first), key=lambda each: each.kept_index)
+            self._stop(cut._replace(epoch=latest.epoch, site=latest.site))
+        self.grantor.learn(self._core.cluster_id, latest.epoch, latest.site)
+        self._fence_raised()
+
+    def _fence_raised(self) -> None:
+        if self._fence_epoch != self._announced.fence:
+            self._announce()
+            self._core.raft.observe_again()
+
+    def _stop(self, by: Promotion) -> None:
+        core, raft = self._core, self._core.raft
+        self.close()
+        loss = record_loss(
+            self._storage,
+            core.node_id,
+            by,
+            core.members.current.voter_ids,
+            applied_index=raft.applied_index,
+            commit_index=raft.commit_index,
+        )
+        raise Superseded(loss.sentence())
+
+    # --- questions of others ---
+
+    def answer_port(self, value: Any, names: Names | None, *, has_roles: bool) -> Facts:
+        """Answer a query from the owner of a certificate. Everybody may look, only nodes get
+        leases, and only operators promote. Raises ValueError."""
+        question = question_of(value)
+        if names is None or isinstance(question, Look):
+            return self.answer(question)
+        found = ", ".join(sorted(names))
+        if isinstance(question, Renew):
+            if not is_node(names):
+                raise Denied(f"leases are for nodes, and the certificate is that of {found}")
+        elif not is_client(names) or (
+            has_roles and grant_of(self._core.grants, names, TOOL_PREFIX).role != Role.OPERATOR
+        ):
+            raise Denied(f"{found} may not promote a site: that is for operators")
+        return self.answer(question, ", ".join(names_in(names)))
+
+    def answer(self, question: AnyQuestion, certificate: str = "") -> Facts:
+        """Raises ValueError with the reason of a refusal."""
+        check_exchange(question, self._core.cluster_id)
+        if self._stopped or self._core.raft.is_closed:
+            raise ValueError("it is stopping")
+        granted_s = 0.0
+        try:
+            if isinstance(question, Renew):
+                granted_s = self._grant(question)
+            elif isinstance(question, Seal):
+                self._seal(question)
+            elif isinstance(question, Promote):
+                self._promote(question, certificate)
+            elif isinstance(question, HandOver):
+                self._hand_over(question, certificate)
+        except ValueError:
+            raise
+        except Exception as error:  # the disk, or an entry that was half applied
+            self._core.raft.fail(error)
+            raise ValueError(f"it stops: {error}") from error
+        return self._facts(granted_s)
+
+    def _grant(self, question: Renew) -> float:
+        """Only a node that follows the holder's history grants a lease."""
+        if question.epoch != self._promotion_epoch or self.site == self.active_site:
+            return 0.0
+        cluster_id = self._core.cluster_id
+        return self.grantor.grant(cluster_id, question.epoch, question.site, question.lease_s)
+
+    def _seal(self, question: Seal) -> None:
+        if question.site != self.site:
+            raise ValueError(f"it is a node of site {self.site}: see sites.of_nodes")
+        if question.epoch <= self._core.members.current.epoch:
+            raise ValueError("another promotion has come first")
+        self.grantor.seal(self._core.cluster_id, question.epoch, question.site)
+        logger.warning("sealed for the promotion of site %s in epoch %d", self.site, question.epoch)
+        self._fence_raised()
+
+    def _promote(self, question: Promote, certificate: str) -> None:
+        """Take the whole log as committed, and append the first entry of the new history."""
+        core, raft, journal = self._core, self._core.raft, self._core.raft.journal
+        if not self.is_sealed or question.epoch != self.grantor.fence.epoch:
+            raise ValueError("another promotion has come first")
+        # S5: a power failure may have shortened the log that was the longest.
+        if question.term <= core.term or journal.last_index < question.last_index:
+            raise ValueError("its log has changed since it was sealed")
+        raft.commit_alone()
+        if not self.is_sealed or len(ids := self.sites.get(self.site, ())) < 3:
+            raise ValueError(f"site {self.site} needs at least three nodes")
+        kept = journal.last_index, journal.last_term, core.replica.next_event_seq - 1
+        record = Promotion(question.epoch, self.site, question.term, *kept)
+        new = core.members.current.with_voters(
+            ids,
+            epoch=question.epoch,
+            site=self.site,
+            site_epoch=question.epoch,
+            promotions=(*self._promotions, record),
+            is_level=False,
+            leaving=(),
+            tokens=question.tokens,
+        )
+        commands = (
+            (RENUMBER, int(Loss.PROMOTION)),
+            *core.service.reopening_commands(question.call_s),
+            change_command(new, question.operator, question.reason, certificate),
+        )
+        frames = [ClientFrame("", 0, 0, pack_commands([command])) for command in commands]
+        rules = max(core.replica.rules, core.service.oldest_shared_rules())
+        logger.warning("promoted: the log continues after entry %d, event %d", kept[0], kept[2])
+        raft.commit_alone(encode_batch(core.clock.now_ns(), frames, rules), question.term)
+
+    def _hand_over(self, question: HandOver, certificate: str) -> None:
+        core, ids = self._core, self.sites.get(question.site, ())
+        if question.site == self.active_site or len(ids) < 3:
+            raise ValueError(f"site {question.site} is active already, or has too few nodes")
+        current = core.members.current
+        if current.wanted or current.leaving:
+            raise ValueError("a change of the nodes is under way: see `exchange nodes list`")
+        new = current.with_voters(ids, site=question.site, site_epoch=current.epoch + 1)
+        try:
+            core.changes.begin(new, question.operator, question.reason, certificate)
+        except ValueError as error:
+            raise ValueError(f"{error}. Nothing was changed") from error
+
+    def _facts(self, granted_s: float) -> Facts:
+        core, journal, fence = self._core, self._core.raft.journal, self.grantor.fence
+        membership = core.members.current
+        return Facts(
+            core.cluster_id,
+            self._fence_epoch,
+            fence.site,
+            self.grantor.wait_s,
+            granted_s,
+            site=self.site,
+            site_nodes=tuple(self.sites.get(self.site, ())),
+            active_site=self.active_site,
+            epoch=membership.epoch,
+            site_epoch=membership.site_epoch,
+            promotions=self._promotions,
+            is_voter=self._is_voter,
+            may_lead=self._is_voter and self._has_lease(),
+            is_ready=core.is_ready,
+            token=core.raft.epochs.token if self.is_sealed else 0,
+            term=core.term,
+            last_term=journal.last_term,
+            last_index=journal.last_index,
+            event_seq=core.replica.next_event_seq - 1,
+            time_ns=core.replica.last_time_ns,
+        )
+
+    # --- status ---
+
+    def status(self) -> dict[str, Any]:
+        facts: dict[str, Any] = {"site": self.site, "sites": self.sites}
+        facts |= {"active_site": self.active_site, "promotion_epoch": self._promotion_epoch}
+        if self.disks is not None:
+            facts["waits_for_second_site"] = self.disks.is_awaited
+        if self._settings.witness is not None:
+            answer, now_s = self._answers.get(WITNESS), self._time()
+            facts["witness"] = {
+                "reachable": isinstance(answer, Facts),
+                "site": answer.fence_site if isinstance(answer, Facts) else "",
+                "silent_s": round(now_s - self._heard_witness_s, 1),
+            }
+            if self._is_voter:
+                facts["lease_s"] = round(max(self._lease_until_s - now_s, 0.0), 1)
+        return facts
+
+    def warnings(self) -> list[str]:
+        found, witness = [], self._answers.get(WITNESS)
+        if isinstance(witness, Exception):
+            found.append(f"{witness}; no site can be promoted after a disaster without it")
+        if self.is_sealed:
+            fence = self.grantor.fence
+            found.append(
+                f"this node waits for the log of site {fence.site} in epoch {fence.epoch}. If "
+                "`exchange promote` was interrupted, run it again"
+            )
+        if not self._is_voter:
+            return found
+        facts = (each for each in self._answers.values() if isinstance(each, Facts))
+        latest = max(facts, key=lambda each: each.fence_epoch, default=Facts())
+        if latest.fence_epoch > self._fence_epoch:
+            found.append(
+                f"a promotion of site {latest.fence_site} has started in epoch "
+                f"{latest.fence_epoch}, so this node's lease is not renewed"
+            )
+        elif self._settings.witness is not None and not self._has_lease():
+            found.append("this node has no lease from the witness or the other site")
+        if self.disks is not None and self._core.raft.is_leader:
+            if self.disks.is_stalled:
+                found.append("the other site does not store the log (sites.wait_for_disk)")
+            elif not self.disks.is_awaited:
+                found.append("orders do not wait for the other site, because it is behind")
+        return found

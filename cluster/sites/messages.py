@@ -1,0 +1,129 @@
+"""The questions between the sites, the witness and `exchange promote`, and their one answer. Pure.
+
+They travel as queries of the client protocol, to the sink "site".
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final, TypeAlias
+
+import msgspec
+from msgspec import Meta, Struct
+
+from cluster.membership import Promotion
+
+SINK: Final = "site"
+
+_Name: TypeAlias = Annotated[str, Meta(max_length=64)]
+_Text: TypeAlias = Annotated[str, Meta(max_length=1_024)]
+_Number: TypeAlias = Annotated[int, Meta(ge=0, le=2**62)]
+_Seconds: TypeAlias = Annotated[float, Meta(ge=0, le=86_400)]
+
+
+class Question(Struct, array_like=True, frozen=True):
+    """`cluster_id` is the sender's exchange; "" if it does not know it."""
+
+    cluster_id: _Name
+
+
+class Look(Question, tag="look", frozen=True):
+    """Changes nothing."""
+
+
+class Renew(Question, tag="renew", frozen=True):
+    """A voter asks for a lease. `epoch` and `site` are those of its latest promotion."""
+
+    epoch: _Number
+    site: _Name
+    lease_s: _Seconds
+
+
+class Seal(Question, tag="seal", frozen=True):
+    """Raise the fence for the promotion of `site`."""
+
+    epoch: _Number
+    site: _Name
+
+
+class Promote(Question, tag="promote", frozen=True):
+    """The node that was sealed for `epoch` and has the longest log starts the new history."""
+
+    epoch: _Number
+    term: _Number
+    last_index: _Number
+    tokens: Annotated[tuple[_Number, ...], Meta(max_length=64)]
+    """Those of the sealed nodes, which may then vote at once (cluster/consensus/epochs.py)."""
+    call_s: Annotated[int, Meta(ge=0, le=86_400)]
+    operator: _Name
+    reason: _Text
+
+
+class HandOver(Question, tag="hand over", frozen=True):
+    """The leader makes the nodes of `site` the voters."""
+
+    site: _Name
+    operator: _Name
+    reason: _Text
+
+
+AnyQuestion: TypeAlias = Look | Renew | Seal | Promote | HandOver
+
+
+class Facts(Struct, frozen=True, omit_defaults=True):
+    """The answer to every question. The witness has only the first five fields."""
+
+    cluster_id: _Name = ""
+    fence_epoch: _Number = 0
+    fence_site: _Name = ""
+    wait_s: _Seconds = 0.0
+    """The time until its leases of lower epochs have expired."""
+    granted_s: _Seconds = 0.0
+    """The lease that answers a Renew."""
+    site: _Name = ""
+    site_nodes: tuple[int, ...] = ()
+    """The nodes of its site, as far as its log knows them."""
+    active_site: _Name = ""
+    epoch: _Number = 0
+    site_epoch: _Number = 0
+    promotions: tuple[Promotion, ...] = ()
+    is_voter: bool = False
+    may_lead: bool = False
+    is_ready: bool = False
+    token: _Number = 0
+    term: _Number = 0
+    last_term: _Number = 0
+    last_index: _Number = 0
+    event_seq: _Number = 0
+    time_ns: int = 0
+    """The time of its last entry."""
+
+    @property
+    def promotion_epoch(self) -> int:
+        """The epoch of the latest promotion in its log; 0 if there is none."""
+        return self.promotions[-1].epoch if self.promotions else 0
+
+
+def question_of(value: Any) -> AnyQuestion:
+    """Raises ValueError."""
+    try:
+        question: AnyQuestion = msgspec.convert(value, AnyQuestion)
+    except msgspec.ValidationError as error:
+        raise ValueError(f"the question about sites is malformed: {error}") from error
+    return question
+
+
+def facts_of(value: Any) -> Facts:
+    """Raises ValueError."""
+    try:
+        return msgspec.convert(value, Facts)
+    except msgspec.ValidationError as error:
+        raise ValueError(f"the answer about sites is malformed: {error}") from error
+
+
+def check_exchange(question: Question, cluster_id: str) -> None:
+    """Raise ValueError if a question comes from another exchange."""
+    if cluster_id and question.cluster_id not in ("", cluster_id):
+        raise ValueError(
+            f"it serves exchange {cluster_id}, not {question.cluster_id}: see cluster.id and "
+            "[addresses] in exchange.toml"
+        )

@@ -1,0 +1,204 @@
+"""The steps of `exchange promote` after a disaster. Pure: the caller asks and waits.
+
+1. Look. Nothing changes unless the witness and a majority of the site's nodes answer, and no node
+   of the other site is seen to take orders.
+2. Seal the witness, then the nodes. From then on they refuse the old site's leases and entries.
+3. Wait until the leases that they have granted have expired.
+4. The sealed node with the longest log appends the entry that starts the new epoch. The others
+   copy it, become voters and elect a leader.
+
+Each attempt has an epoch of its own, so an interrupted one is simply repeated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Generator, Mapping
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+from cluster.identity import listed
+from cluster.membership import Promotion
+from cluster.new_history import term_after_rescue
+from cluster.sites.fence import EPOCH_STEP, WITNESS
+from cluster.sites.link import Answer
+from cluster.sites.messages import Facts, HandOver, Look, Promote, Question, Seal
+
+_POLL_S: Final = 0.1
+_LEADER_POLLS: Final = 300
+_AGAIN: Final = "Run `exchange promote` again"
+
+Step: TypeAlias = Mapping[int, Question] | float
+"""Questions by target, whose answers the caller sends back, or seconds to wait."""
+Answers: TypeAlias = Mapping[int, Answer]
+
+
+class NotPromoted(Exception):
+    """The text gives the obstacle, says what was changed, and what to do."""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """`sites` has the site of each node, and `call_s` is as in Service.reopen."""
+
+    cluster_id: str
+    site: str
+    sites: Mapping[int, str]
+    has_witness: bool
+    call_s: int
+    operator: str = ""
+    reason: str = ""
+    forces: bool = False
+    """Whether to promote although the other site is seen to take orders, or this one is active."""
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """`is_new` is False if the site was active already. Then `promotion` may be None."""
+
+    leader_id: int
+    epoch: int
+    promotion: Promotion | None
+    is_new: bool
+
+
+def _facts(answers: Answers, among: Collection[int]) -> dict[int, Facts]:
+    return {node: one for node, one in answers.items() if node in among and type(one) is Facts}
+
+
+def _problems(answers: Answers, among: Collection[int]) -> str:
+    found = (answers[node] for node in among if node in answers)
+    return "; ".join(str(one) for one in found if type(one) is not Facts)
+
+
+def _completeness(facts: Facts) -> tuple[int, int, int]:
+    return facts.promotion_epoch, facts.last_term, facts.last_index
+
+
+def _has_majority(found: Mapping[int, Facts]) -> bool:
+    """Whether these are most of their site's nodes, as each of their logs knows the site."""
+    return bool(found) and all(
+        2 * len(found.keys() & one.site_nodes) > len(one.site_nodes) for one in found.values()
+    )
+
+
+def promote(
+    request: Request,
+    confirm: Callable[[Facts], None],
+    say: Callable[[str], None],
+    randbelow: Callable[[int], int],
+) -> Generator[Step, Answers, Result]:
+    """Raises NotPromoted. `confirm` gets the longest log before anything changes, and may raise.
+    `say` gets the progress."""
+    site, look = request.site, Look(request.cluster_id)
+    own = [node for node, name in request.sites.items() if name == site]
+    witness = [WITNESS] if request.has_witness else []
+    seen = yield dict.fromkeys([*witness, *request.sites], look)
+    everyone = _facts(seen, seen)
+    highest = max((max(one.fence_epoch, one.epoch) for one in everyone.values()), default=0)
+    if _is_active(site, _facts(seen, own), everyone) and not request.forces:
+        return (yield from _await_leader(request, own, is_new=False))
+    _check_start(request, seen, own)
+    confirm(max(_facts(seen, own).values(), key=_completeness))
+
+    seal = Seal(request.cluster_id, highest + EPOCH_STEP, site)
+    sealed: dict[int, Answer] = {}
+    if witness:
+        sealed |= yield {WITNESS: seal}
+        if problem := _problems(sealed, witness):
+            raise NotPromoted(f"{problem}. No node was changed. {_AGAIN}")
+    sealed |= yield dict.fromkeys(_facts(seen, own), seal)
+    logs = _facts(sealed, own)
+    if not _has_majority(logs):
+        raise NotPromoted(f"too few nodes were sealed: {_problems(sealed, own)}. {_AGAIN}")
+    say(f"nodes {listed(tuple(logs))} are sealed for epoch {seal.epoch}")
+    if witness and (wait_s := max(one.wait_s for one in _facts(sealed, sealed).values())):
+        say(f"waiting {wait_s:.1f} s, until the other site's lease has expired")
+        yield wait_s
+
+    longest = max(logs, key=lambda node: _completeness(logs[node]))
+    say(f"node {longest} has the longest log: {logs[longest].last_index} entries")
+    term = term_after_rescue(max(one.term for one in (everyone | logs).values()), randbelow)
+    tokens = tuple(one.token for one in logs.values())
+    rest = logs[longest].last_index, tokens, request.call_s, request.operator, request.reason
+    done = yield {longest: Promote(request.cluster_id, seal.epoch, term, *rest)}
+    if problem := _problems(done, [longest]):
+        raise NotPromoted(f"{problem}. {_AGAIN}")
+    return (yield from _await_leader(request, own, is_new=True))
+
+
+def hand_over(request: Request) -> Generator[Step, Answers, Result]:
+    """The steps of a planned promotion, which is a change of the voters. Raises NotPromoted."""
+    site, look = request.site, Look(request.cluster_id)
+    own = [node for node, name in request.sites.items() if name == site]
+    seen = yield dict.fromkeys(request.sites, look)
+    everyone = _facts(seen, seen)
+    if _is_active(site, _facts(seen, own), everyone):
+        return (yield from _await_leader(request, own, is_new=False))
+    leaders = [node for node, one in everyone.items() if one.is_ready]
+    if not leaders:
+        raise NotPromoted(
+            "no node takes orders, so none can hand over. Nothing was changed. If the other site "
+            "is lost, leave out --planned"
+        )
+    leader = max(leaders, key=lambda node: everyone[node].term)
+    done = yield {leader: HandOver(request.cluster_id, site, request.operator, request.reason)}
+    if problem := _problems(done, [leader]):
+        raise NotPromoted(problem)
+    return (yield from _await_leader(request, own, is_new=True))
+
+
+def _is_active(site: str, own: Mapping[int, Facts], everyone: Mapping[int, Facts]) -> bool:
+    """Whether the site has voters that no later promotion or hand-over has passed."""
+    fence = max((one.fence_epoch for one in everyone.values()), default=0)
+    newest = max(everyone.values(), key=lambda one: one.epoch, default=Facts())
+    has_voter = any(one.is_voter and one.promotion_epoch >= fence for one in own.values())
+    return has_voter and newest.active_site == site
+
+
+def _check_start(request: Request, seen: Answers, own: Collection[int]) -> None:
+    site, unchanged, logs = request.site, "Nothing was changed", _facts(seen, own)
+    leaders = [node for node, one in _facts(seen, seen).items() if one.is_ready and node not in own]
+    if leaders and not request.forces:
+        raise NotPromoted(
+            f"site {request.sites[leaders[0]]} takes orders: node {leaders[0]} leads. {unchanged}. "
+            "`exchange promote --planned` hands over without loss"
+        )
+    if not _has_majority(logs):
+        raise NotPromoted(
+            f"most nodes of site {site} must answer: {_problems(seen, own)}. {unchanged}. Start "
+            "them and repeat"
+        )
+    if not any(one.event_seq for one in logs.values()):
+        raise NotPromoted(
+            f"the nodes of site {site} have never received the log. {unchanged}. Restore a backup"
+        )
+    newest = max(one.promotion_epoch for one in _facts(seen, seen).values())
+    if any(0 < newest == one.fence_epoch for one in logs.values()) and newest > max(
+        one.promotion_epoch for one in logs.values()
+    ):
+        raise NotPromoted(
+            f"the nodes of site {site} have not yet copied the log up to epoch {newest}. "
+            f"{unchanged}. Wait for them, or promote the other site"
+        )
+    if request.has_witness and (problem := _problems(seen, [WITNESS])):
+        raise NotPromoted(
+            f"{problem}. {unchanged}. Without the witness the other site may still take orders: "
+            "see docs/second-site.md, Without a witness"
+        )
+
+
+def _await_leader(
+    request: Request, own: Collection[int], *, is_new: bool
+) -> Generator[Step, Answers, Result]:
+    for _ in range(_LEADER_POLLS):
+        answers = yield dict.fromkeys(own, Look(request.cluster_id))
+        for node, one in _facts(answers, own).items():
+            if one.is_ready:
+                return Result(
+                    node, one.epoch, one.promotions[-1] if one.promotions else None, is_new
+                )
+        yield _POLL_S
+    raise NotPromoted(
+        f"no node of site {request.site} takes orders yet. `exchange status` shows which site is "
+        "the active one, and what its nodes wait for"
+    )

@@ -1,0 +1,56 @@
+"""The witness without its sockets: it grants leases, and stores the latest promotion."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+from cluster.sites.fence import Fence, Grantor
+from cluster.sites.messages import AnyQuestion, Facts, Look, Renew, Seal, check_exchange
+from cluster.storage.disk import Disk
+from cluster.storage.segment import JournalError
+
+logger = logging.getLogger(__name__)
+
+
+class Witness:
+    """Raises JournalError if its file is damaged or belongs to another exchange.
+
+    A witness without a file may have lost it. So it grants nothing for the length of a lease, in
+    which the site that takes orders reports its promotion."""
+
+    def __init__(
+        self,
+        disk: Disk,
+        directory: Path,
+        cluster_id: str,
+        lease_s: float,
+        time: Callable[[], float],
+    ) -> None:
+        disk.make_directory(directory)
+        self.grantor = Grantor(disk, directory, Fence(cluster_id), lease_s, time)
+        self.leases = self.refusals = 0
+        self._cluster_id = cluster_id
+        if (stored := self.grantor.fence.cluster_id) != cluster_id:
+            raise JournalError(
+                f"{directory} belongs to exchange {stored}, and exchange.toml is of exchange "
+                f"{cluster_id} (cluster.id). Give each exchange its own witness"
+            )
+
+    def answer(self, question: AnyQuestion) -> Facts:
+        """Raises ValueError with the reason of a refusal, and JournalError."""
+        check_exchange(question, self._cluster_id)
+        grantor, granted_s = self.grantor, 0.0
+        if isinstance(question, Renew):
+            epoch, site = question.epoch, question.site
+            granted_s = grantor.grant(self._cluster_id, epoch, site, question.lease_s)
+            self.leases += bool(granted_s)
+            self.refusals += not granted_s
+        elif isinstance(question, Seal):
+            grantor.seal(self._cluster_id, question.epoch, question.site)
+            logger.warning("site %s is named for epoch %d", question.site, question.epoch)
+        elif not isinstance(question, Look):
+            raise ValueError("this is the witness, not a node: see [addresses] in exchange.toml")
+        fence = grantor.fence
+        return Facts(self._cluster_id, fence.epoch, fence.site, grantor.wait_s, granted_s)

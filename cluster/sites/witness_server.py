@@ -1,0 +1,192 @@
+"""The process of the witness: its port, its certificates and its pages."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from cluster import process_metrics
+from cluster.access import Names, names_in
+from cluster.clock import steady_clock_ns
+from cluster.codec import CodecError, FrameKind, FrameReader, Query, decode_client_frame, frame
+from cluster.server.connection_slots import ConnectionSlots
+from cluster.server.http_library import web
+from cluster.server.http_server import HttpServer
+from cluster.server.limited_log import LimitedLog
+from cluster.server.tls import Listener, is_node, server_context
+from cluster.settings import Address, TlsSettings
+from cluster.sites.messages import SINK, AnyQuestion, Look, Renew, question_of
+from cluster.sites.witness import Witness
+from cluster.storage.disk import RealDisk
+from cluster.storage.segment import JournalError
+from cluster.tcp import TcpConnection
+
+_CONNECTIONS_MAX: Final = 128
+_QUESTION_BYTES_MAX: Final = 8 << 10
+_UNREAD_BYTES_MAX: Final = 64 << 10
+
+logger = logging.getLogger(__name__)
+_of_strangers = LimitedLog(logger)
+
+
+@dataclass(frozen=True, slots=True)
+class WitnessSettings:
+    cluster_id: str
+    lease_s: float
+    bind: Address
+    http_bind: Address
+    data_dir: Path
+    operators: tuple[str, ...] = ()
+    """With TLS, the names in the certificates that may promote a site."""
+    http_names: tuple[str, ...] = ()
+    tls: TlsSettings | None = None
+
+
+class WitnessServer:
+    """Only nodes get leases, and only operators may seal. Any certificate may look."""
+
+    def __init__(self, settings: WitnessSettings) -> None:
+        self._settings = settings
+        tls = None if settings.tls is None else server_context(settings.tls)
+        self.listener = Listener("witness port", partial(_Connection, self), tls)
+        self.connections: ConnectionSlots[_Connection] = ConnectionSlots(_CONNECTIONS_MAX)
+        pages = web.Application()
+        pages.router.add_get("/healthz", self._health)
+        pages.router.add_get("/readyz", self._readiness)
+        pages.router.add_get("/status", self._status)
+        pages.router.add_get("/metrics", self._metrics)
+        self.http = HttpServer(pages, settings.http_names)
+
+    async def start(self) -> None:
+        """Raises OSError if a port is taken, and JournalError."""
+        settings, disk = self._settings, RealDisk()
+        self._failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        disk.make_directory(settings.data_dir)
+        try:
+            self._unlock = disk.lock(settings.data_dir)
+        except BlockingIOError as error:
+            raise JournalError(f"{settings.data_dir}: another witness uses it") from error
+        self._witness = Witness(
+            disk,
+            settings.data_dir,
+            settings.cluster_id,
+            settings.lease_s,
+            lambda: steady_clock_ns() / 1e9,
+        )
+        await self.listener.start(settings.bind)
+        await self.http.start(settings.http_bind)
+        logger.info("the witness is up: %s", self._facts())
+
+    async def run(self) -> None:
+        """Serve. Raises JournalError if the fence cannot be written."""
+        await asyncio.shield(self._failure)
+
+    async def close(self) -> None:
+        self.listener.close()
+        for connection in list(self.connections):
+            connection.abort()
+        await self.http.close()
+        self._unlock()
+
+    def answer(self, query: Query, names: Names | None) -> tuple[bool, Any]:
+        """Return whether a query is answered, and the answer or the reason."""
+        try:
+            if query.sink != SINK:
+                raise ValueError("this is the witness, not a node: see [addresses]")
+            if self._failure.done():
+                raise ValueError("it cannot write its file, and stops")
+            question = question_of(query.request)
+            self._check(question, names)
+            return True, self._witness.answer(question)
+        except ValueError as error:
+            return False, str(error)
+        except JournalError as error:
+            self._failure.set_exception(error)
+            return False, str(error)
+
+    def _check(self, question: AnyQuestion, names: Names | None) -> None:
+        if names is None or isinstance(question, Look):
+            return
+        found = ", ".join(sorted(names))
+        if isinstance(question, Renew):
+            if not is_node(names):
+                raise ValueError(f"leases are for nodes, and the certificate is that of {found}")
+        elif not set(names_in(names)) & set(self._settings.operators):
+            raise ValueError(
+                f"{found} may not promote a site: sites.operators in the witness's exchange.toml "
+                "names who may"
+            )
+
+    # --- pages ---
+
+    def _facts(self) -> dict[str, Any]:
+        witness, grantor = self._witness, self._witness.grantor
+        return {
+            "cluster_id": grantor.fence.cluster_id,
+            "epoch": grantor.fence.epoch,
+            "site": grantor.fence.site,
+            "wait_s": round(grantor.wait_s, 1),
+            "leases": witness.leases,
+            "refusals": witness.refusals,
+        }
+
+    async def _health(self, request: web.Request) -> web.Response:
+        return web.Response(text="ok\n")
+
+    async def _readiness(self, request: web.Request) -> web.Response:
+        if wait_s := self._witness.grantor.wait_s:
+            text = f"earlier leases may be valid for another {wait_s:.1f} s\n"
+            return web.Response(status=503, text=text)
+        return web.Response(text="ready\n")
+
+    async def _status(self, request: web.Request) -> web.Response:
+        return web.json_response(self._facts())
+
+    async def _metrics(self, request: web.Request) -> web.Response:
+        facts = self._facts()
+        lines = (
+            f"# HELP exchange_witness_{name} {text}\n# TYPE exchange_witness_{name} {kind}\n"
+            f"exchange_witness_{name} {facts[name.removesuffix('_total')]}\n"
+            for name, kind, text in (
+                ("epoch", "gauge", "Epoch of the latest promotion; 0 if there was none"),
+                ("leases_total", "counter", "Leases granted"),
+                ("refusals_total", "counter", "Leases refused"),
+            )
+        )
+        body = "".join(lines).encode() + process_metrics.page()
+        return web.Response(body=body, content_type="text/plain")
+
+
+class _Connection(TcpConnection):
+    def __init__(self, server: WitnessServer, names: Names | None) -> None:
+        self._server = server
+        self._names = names
+        self._frames = FrameReader(_QUESTION_BYTES_MAX)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        if (displaced := self._server.connections.enter(self, self.host)) is not None:
+            displaced.abort()
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            for query in map(decode_client_frame, self._frames.feed(data)):
+                if self.transport is None:
+                    return
+                if not isinstance(query, Query):
+                    raise CodecError("the witness answers only queries")
+                if self.transport.get_write_buffer_size() > _UNREAD_BYTES_MAX:
+                    raise CodecError("it does not read its answers")
+                answer = self._server.answer(query, self._names)
+                self.transport.write(frame((FrameKind.ANSWER, query.query_id, *answer)))
+        except CodecError as error:
+            _of_strangers.warning("witness port: %s disconnected: %s", self.host, error)
+            self.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.transport = None
+        self._server.connections.leave(self)

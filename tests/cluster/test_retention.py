@@ -1,0 +1,118 @@
+"""What a node keeps for an archive, and that nothing it hands out has a secret."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster.codec import OPERATE, ClientFrame, encode_batch, pack, pack_commands, unpack
+from cluster.replica import Replica
+from cluster.retention.command_store import CommandStore
+from cluster.retention.keeper import superfluous
+from cluster.retention.source import entry_without_secrets
+from cluster.storage.day_files import DayFiles
+from cluster.storage.disk import RealDisk
+from cluster.storage.event_store import EVENT_FILES
+from exchange.service import ExchangeService
+from oms import commands as c
+from oms import credentials
+from oms.commands import CommandKind as Kind
+from oms.events.users import TO_WEB_GATEWAYS
+from oms.state.proposals import Proposal
+from oms.state.tasks import Needs, Task
+
+HOUR_NS = 3600 * 10**9
+
+
+def day_files(folder, resume_at):
+    options = {"segment_bytes": 100, "max_bytes": 300, "archived_below": 0}
+    return DayFiles(EVENT_FILES, folder, resume_at=resume_at, disk=RealDisk(), **options)
+
+
+def test_files_beyond_the_limit_stay_until_the_archive_has_them_also_after_a_start(tmp_path):
+    for first in (1, 11):
+        files = day_files(tmp_path, first)
+        for number in range(first, first + 10):
+            files.append(number, 1, bytes(40))
+        assert (files.first_number, files.unarchived_bytes) == (1, 100 * (first + 9))
+        if first == 1:
+            files.close()
+    for archived_below, oldest in ((5, 5), (21, 18)):
+        for _ in range(20):
+            files.release(archived_below)
+        assert files.first_number == oldest
+    assert files.unarchived_bytes == 0
+    files.close()
+
+
+def test_commands_continue_at_a_snapshot_that_ends_with_an_empty_entry(tmp_path):
+    store = CommandStore(tmp_path, 4, RealDisk())
+    store.append(6, 1, 10, b"six")
+    store.flush(applied_index=7)
+    store.append(8, 2, 11, b"after the snapshot")
+    store.close()
+    store = CommandStore(tmp_path, 7, RealDisk())
+    store.append(8, 2, 11, b"eight")
+    assert list(store.read(5, 9)) == [(6, 1, 10, b"six"), (8, 2, 11, b"eight")]
+    with pytest.raises(ValueError, match="not kept"):
+        list(store.read(4, 8))
+    store.close()
+
+
+@pytest.mark.parametrize(
+    ("floor", "removed"),
+    [(0, [20, 40]), (25, [10, 40]), (45, [10, 20, 30]), (50, [10, 20, 30, 40])],
+)
+def test_a_node_keeps_the_next_snapshot_and_one_of_each_period(floor, removed):
+    times_ns = {10: 0, 20: HOUR_NS, 30: 5 * HOUR_NS, 40: 6 * HOUR_NS}
+    assert superfluous(times_ns, [50, 60], floor) == removed
+
+
+KEY = b"SECRET".ljust(32, b"k")
+LOAD = (30, (("AAPL", 1, 100, 1, 10**6, 1_000, 1_000),), (("ACC1", "FIRM1", 1_000, 10**12),), ())
+TEAM = (("team", "T1", "F1", "tom"),)
+WITH_SECRETS = (
+    c.AddUser(Kind.ADD_USER, "ann", "ACC1", 2, ("SECRET-1", "key-1", KEY)),
+    c.AddUserKey(Kind.ADD_USER_KEY, "ann", ("key-2", KEY)),
+    c.AddUserKey(Kind.ADD_USER_KEY, "ann", ("too-short", KEY[:9])),
+    c.ChangePassword(Kind.CHANGE_PASSWORD, TO_WEB_GATEWAYS, "ann", 1, "SECRET-2"),
+    c.SetFactor(Kind.SET_FACTOR, TO_WEB_GATEWAYS, "ann", 2, "R1", 7, "SECRET-5", (KEY, KEY[::-1])),
+    c.UseCode(Kind.USE_CODE, TO_WEB_GATEWAYS, "ann", 3, "R2", 0, KEY),
+    c.SetPassword(Kind.SET_PASSWORD, "ann", ("SECRET-3",)),
+    c.AddTeams(Kind.ADD_TEAMS, 1, (), 1, TEAM, ("SECRET-4",), ("key-3",), (KEY,)),
+)
+
+
+def test_each_command_with_a_field_for_credentials_has_a_stand_in():
+    fields = {"credentials", "key", "password", "passwords", "digests"}
+    classes = {one for one in vars(c).values() if fields & set(getattr(one, "_fields", ()))}
+    assert classes == set(map(type, WITH_SECRETS))
+    assert {command.kind for command in WITH_SECRETS} == credentials.COMMAND_KINDS
+
+
+def test_a_log_without_secrets_gives_the_same_events_and_state_hash():
+    real, replayed = Replica(ExchangeService()), Replica(ExchangeService())
+    for index, command in enumerate((LOAD, *WITH_SECRETS), 1):
+        is_plain = command[0] in (LOAD[0], Kind.CHANGE_PASSWORD, Kind.SET_FACTOR, Kind.USE_CODE)
+        given = command if is_plain else (OPERATE, "alice", "", command)
+        frame = ClientFrame("", 0, 0, pack_commands([given]))
+        entry = encode_batch(index, [frame], ExchangeService.rules_version)
+        hidden = entry_without_secrets(ExchangeService, entry)
+        events = unpack(pack(list(real.apply(index, 1, entry).events)))
+        of_archive = pack([*map(credentials.event_without_secrets, events)])
+        assert pack(list(replayed.apply(index, 1, hidden).events)) == of_archive
+        assert b"SECRET" not in hidden + of_archive
+        assert replayed.service.state_hash() == real.service.state_hash()
+    ann = real.service.state.users.get("ann")
+    assert (ann.generation, ann.recovery) == (4, (KEY[::-1],))
+
+
+@pytest.mark.parametrize("command", WITH_SECRETS)
+def test_a_snapshot_hides_the_secrets_of_commands_that_wait(command):
+    service = ExchangeService()
+    service.apply([LOAD], 1, 1)
+    service.state.proposals.add(Proposal("alice", 1, tuple(command), ("alice",)))
+    service.state.tasks.add(Task("alice", "", "", Needs(), tuple(command)))
+    parts = unpack(pack(list(service.snapshot_parts())))
+    hidden = list(service.secrets.snapshot(iter(parts)))
+    assert (b"SECRET" in pack(parts), b"SECRET" in pack(hidden)) == (True, False)
+    assert ExchangeService.restore(hidden).state_hash() == service.state_hash()

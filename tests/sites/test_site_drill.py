@@ -1,0 +1,354 @@
+"""Two sites in network namespaces, 30 ms apart, under FIX load: `make site-drill TRIALS=10`.
+
+The operator runs `exchange promote` as soon as the site is lost. These trials have the default
+times. Each test has its own namespaces, so several can run at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import random
+import sqlite3
+import sys
+import time
+from collections.abc import AsyncIterator, Iterator
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from cluster.server.http_library import aiohttp
+from exchange.config.keys import toml_text
+from exchange.http_client import get_json, is_ready, node_statuses
+from harness.deadlines import scaled
+from harness.local import wait_for
+from harness.machines import NoMachines
+from harness.trading.fix_client import FixClient, new_order_single
+from harness.two_sites import HOSTS, Network, Place, network, two_sites
+from protocols.fix import FixMessage
+
+pytestmark = [pytest.mark.long, pytest.mark.processes]
+
+TRIALS = range(int(os.environ.get("SITE_TRIALS", "1")))
+ORDERS_PER_S = 100
+ISOLATED = (("east", "west"), ("east", "witness"))
+SHORT_WAITS = {"sites.lease_s": "4", "sites.reopening_call_s": "1"}
+_NAMES = count(1)
+
+
+@pytest.fixture
+def net() -> Iterator[Network]:
+    with contextlib.ExitStack() as stack:
+        try:
+            made = stack.enter_context(network())
+        except NoMachines as error:
+            pytest.skip(str(error))
+        yield made
+
+
+@pytest.fixture(
+    params=[False, pytest.param(True, marks=pytest.mark.services)], ids=["plain", "kafka"]
+)
+def broker(request: pytest.FixtureRequest, net: Network, monkeypatch) -> Iterator[str]:
+    """The address of a Kafka that both sites reach, or an empty text."""
+    if not request.param:
+        yield ""
+        return
+    from services import servers  # noqa: PLC0415  it needs `make services`
+
+    monkeypatch.setattr(servers, "HOST", HOSTS["members"])
+    with contextlib.closing(servers.Kafka()) as server:
+        server.start()
+        yield server.address
+
+
+class Member:
+    """Buys and sells at one site, so that every second order trades."""
+
+    def __init__(self, site: Place) -> None:
+        self.accepted: dict[str, float] = {}
+        """When each order was acknowledged."""
+        self.reports: dict[int, str] = {}
+        """The order of each ExecID of the log."""
+        self.traded_s: list[float] = []
+        self.news: list[str] = []
+        address = site.config.fix_address("CLIENT1")
+        self.client = FixClient(address, "CLIENT1", self._received, reset_numbers=True)
+
+    def _received(self, message: FixMessage, _: int) -> None:
+        if message.msg_type == "B":
+            self.news.append(message.get(148))
+        elif message.msg_type == "8" and message.get(150) in ("0", "F"):
+            self.reports[int(message.get(17))] = message.get(11)
+            if message.get(150) == "0":
+                self.accepted[message.get(11)] = time.monotonic()
+            else:
+                self.traded_s.append(time.monotonic())
+
+    async def trade(self) -> None:
+        await self.client.start(scaled(90))
+        self.client.reconnect = False
+        while self.client.is_logged_on:
+            for side in "12":
+                self.client.send("D", new_order_single(f"o{next(_NAMES)}", "AAPL", side, 1, "100"))
+            await asyncio.sleep(2 / ORDERS_PER_S)
+
+    async def until_it_trades(self) -> None:
+        seen = len(self.traded_s)
+        await wait_for(lambda: len(self.traded_s) > seen + 20, "the member trades", 90)
+
+
+@contextlib.asynccontextmanager
+async def trading_at(site: Place) -> AsyncIterator[Member]:
+    member = Member(site)
+    trading = asyncio.create_task(member.trade())
+    try:
+        yield member
+    finally:
+        trading.cancel()
+        await member.client.stop(0.5)
+
+
+async def statuses(site: Place) -> list[dict]:
+    own = {node: http for node, http in site.node_http.items() if f"node-{node}" in site.names}
+    return list((await node_statuses(own)).values())
+
+
+async def until_it_follows(site: Place) -> None:
+    async def follows() -> bool:
+        nodes = [http for node, http in site.node_http.items() if f"node-{node}" in site.names]
+        return all(await asyncio.gather(*map(is_ready, nodes)))
+
+    await wait_for(follows, f"site {site.name} follows", 90, poll_s=0.3)
+
+
+async def until_it_is_awaited(leading: Place) -> None:
+    async def waits() -> bool:
+        return sum(one["waits_for_second_site"] for one in await statuses(leading)) == 3
+
+    await wait_for(waits, "orders wait for the second site", 60, poll_s=0.3)
+
+
+async def run(site: Place, *words: str) -> str:
+    done = await site.verb(*words)
+    assert done.returncode == 0, f"{done}\n{site.log_tails(12)}"
+    if os.environ.get("SITE_OUTPUT") and "--json" not in words and "events" not in words:
+        print(f"$ exchange {' '.join(words)}\n{done.stderr}{done.stdout}")
+    return done.stdout
+
+
+async def until_it_has(site: Place, part: str, event_seq: int) -> None:
+    """Wait for a part of the post-trade process."""
+
+    async def has() -> bool:
+        with contextlib.suppress(aiohttp.ClientError, OSError):
+            parts = (await get_json(site.config.addresses.posttrade, "/status"))["parts"]
+            return parts[part]["event_seq"] >= event_seq and not parts[part]["problem"]
+        return False
+
+    await wait_for(has, f"{part} of site {site.name} has event {event_seq}", 60, poll_s=0.3)
+
+
+def report(line: str) -> None:
+    """The workers of pytest-xdist pass on only stderr."""
+    print(f"\n{line}", file=sys.stderr)
+
+
+def by_number(lines: str) -> dict[int, dict]:
+    return {row["event_seq"]: row for row in map(json.loads, lines.splitlines())}
+
+
+async def stop_old_site(east: Place) -> dict[int, dict]:
+    """Let its nodes learn of the promotion, and return the list."""
+    nodes = [name for name in east.names if name.startswith("node-")]
+    assert [await east.ended(name, 60) for name in nodes] == [1, 1, 1], east.log_tails()
+    await east.destroy()
+    await run(east, "lost")
+    return by_number(await run(east, "lost", "--json"))
+
+
+def check_list(member: Member, kept: dict[int, dict], lost: dict[int, dict]) -> list[str]:
+    """Each report that the member has is kept or listed. Return its orders that are lost."""
+    assert not kept.keys() & lost.keys()
+    both = kept | lost
+    for event_seq, order in member.reports.items():
+        assert both[event_seq]["event"]["cl_ord_id"] == order
+    (restored,) = (row for row in kept.values() if row["event"]["type"] == "ExchangeRestored")
+    last = restored["event"]["last_event_seq"]
+    assert list(lost) == list(range(last + 1, last + 1 + len(lost)))
+    certain = [row["committed"] for row in lost.values()]
+    assert certain == sorted(certain, reverse=True)
+    return [*{order: None for seq, order in member.reports.items() if seq in lost}]
+
+
+@pytest.mark.parametrize("trial", TRIALS)
+@pytest.mark.parametrize("wait_for_disk", ["never", "always"])
+def test_a_site_is_lost(tmp_path: Path, net: Network, wait_for_disk: str, trial: int) -> None:
+    async def drill() -> None:
+        changes = {"sites.wait_for_disk": f'"{wait_for_disk}"'}
+        async with two_sites(tmp_path, net, changes) as places:
+            east, west = places["east"], places["west"]
+            async with trading_at(east) as before, trading_at(west) as after:
+                await before.until_it_trades()
+                await until_it_follows(west)
+                if wait_for_disk == "always":
+                    await until_it_is_awaited(east)
+                await asyncio.sleep(1 + random.random())
+                net.cut(*ISOLATED)
+                await east.destroy()
+                lost_s = time.monotonic()
+                await run(west, "promote", "--yes")
+                await after.until_it_trades()
+                assert "already" in await run(west, "promote", "--yes")
+                net.cut()
+                await east.spawn_all()
+                lost = await stop_old_site(east)
+            kept = by_number(await run(west, "events", "read"))
+            orders = check_list(before, kept, lost)
+            times_ns = [row["time_ns"] for row in lost.values()] or [0]
+            span_s, resumed_s = (max(times_ns) - min(times_ns)) / 1e9, after.traded_s[0] - lost_s
+            report(
+                f"wait_for_disk {wait_for_disk}, trial {trial + 1}: orders taken after "
+                f"{min(after.accepted.values()) - lost_s:.1f} s, trading after {resumed_s:.1f} s; "
+                f"{len(orders)} reported orders lost, {len(lost)} events listed, of {span_s:.3f} s"
+            )
+            assert after.news[0].startswith("The exchange was restored")
+            assert not before.reports.keys() & after.reports.keys()
+            assert not orders or wait_for_disk == "never"
+            if "SITE_TRIALS" in os.environ:  # these need a machine that is not overloaded
+                assert resumed_s < 30
+                assert span_s < 1
+
+    asyncio.run(drill())
+
+
+@pytest.mark.parametrize("trial", TRIALS)
+def test_with_the_link_cut_only_one_site_takes_orders(tmp_path: Path, net: Network, trial: int):
+    async def drill() -> None:
+        async with two_sites(tmp_path, net, SHORT_WAITS) as places:
+            east, west = places["east"], places["west"]
+            async with trading_at(east) as before, trading_at(west) as after:
+                await before.until_it_trades()
+                await until_it_follows(west)
+                net.cut(("east", "west"))
+                await asyncio.sleep(1.3 * east.config.sites.lease_s)
+                await before.until_it_trades()  # on the witness's lease
+                assert not after.client.is_logged_on
+                await run(west, "promote", "--yes")
+                await after.until_it_trades()
+                assert len(await statuses(east)) == 3
+                idle_s = min(after.accepted.values()) - max(before.accepted.values())
+                report(f"link cut, trial {trial + 1}: neither site took orders for {idle_s:.1f} s")
+                assert idle_s > 0
+                net.cut()
+                lost = await stop_old_site(east)
+            assert check_list(before, by_number(await run(west, "events", "read")), lost)
+            # Only a killed leader can forget that it has committed an entry.
+            assert all(lost[each]["committed"] for each in before.reports.keys() & lost.keys())
+
+    asyncio.run(drill())
+
+
+async def check_archive(site: Place, kept: dict[int, dict], lost: dict[int, dict]) -> None:
+    """It has every event that counts, and marks the lost ones that it has."""
+    await run(site, "archive", "list")
+    listed = json.loads(await run(site, "archive", "list", "--json"))
+    parts = [part for day in listed["days"] for part in day["parts"]]
+    marked = [part for part in parts if part["lost_events"]]
+    assert sum(part["lost_events"] for part in marked) == marked[-1]["last_event"] - min(lost) + 1
+    assert marked[-1]["last_event"] in lost
+    assert sum(part["events"] - part["lost_events"] for part in parts) == sum(
+        event_seq <= parts[-1]["last_event"] for event_seq in kept
+    )
+    assert all(part["can_be_replayed"] for part in parts)
+    assert "signed checkpoints" in await run(site, "archive", "verify", "--replay")
+
+
+def check_topics(broker: str, kept: dict[int, dict], lost: dict[int, dict]) -> None:
+    """A consumer that follows the manual has each execution that counts once, and no other."""
+    sys.path.append(str(Path(__file__).parents[1] / "posttrade"))
+    from bus_lab import committed  # noqa: PLC0415
+    from test_bus_restores import without_the_lost  # noqa: PLC0415
+
+    records = committed(broker, "exchange")
+    assert any(each.value["event_seq"] in lost for each in records)
+    found = [
+        each.value["event_seq"]
+        for each in without_the_lost(records)
+        if each.value["type"] == "OrderExecuted" and each.topic == "orders"
+    ]
+    assert sorted(found) == [
+        n for n, row in kept.items() if row["event"]["type"] == "OrderExecuted"
+    ]
+
+
+def test_the_old_site_rejoins_and_both_hand_over(tmp_path: Path, net: Network, broker: str) -> None:
+    changes = SHORT_WAITS | {
+        "audit.checkpoint_s": "60",
+        "archive.folder": toml_text(str(tmp_path / "archive")),
+        "kafka.brokers": toml_text([broker] if broker else []),
+        "addresses.posttrade": '"THIS-SITE:8095"',
+    }
+    parts = ["store", "kafka"] if broker else ["store"]
+
+    async def drill() -> None:
+        async with two_sites(tmp_path, net, changes) as places:
+            east, west = places["east"], places["west"]
+            async with trading_at(east) as first, trading_at(west) as second:
+                await first.until_it_trades()
+                await until_it_follows(west)
+                refused = await west.verb("promote", "--yes")
+                assert "site east takes orders" in refused.stderr
+                net.cut(("east", "west"))  # all readers get events that will be lost
+                await first.until_it_trades()
+                await run(east, "archive", "flush")
+                for part in parts:
+                    await until_it_has(east, part, max(first.reports))
+                net.cut(*ISOLATED)
+                await run(west, "promote", "--yes")
+                await second.until_it_trades()
+                net.cut()
+                lost = await stop_old_site(east)
+                await run(east, "rejoin", "--yes")
+                await east.spawn_all()
+                await until_it_follows(east)
+                async with trading_at(east) as third:
+                    await run(east, "promote", "--planned")
+                    await third.until_it_trades()
+                    await until_it_has(east, "store", max(third.reports))
+                    await run(east, "archive", "flush")
+                    async with trading_at(west) as fourth:
+                        await until_it_follows(west)
+                        await run(west, "promote", "--planned")
+                        await fourth.until_it_trades()
+            await run(west, "archive", "flush")
+            kept = by_number(await run(west, "events", "read"))
+            traded = max(n for n, row in kept.items() if row["event"]["type"] == "OrderExecuted")
+            for part in parts:
+                await until_it_has(west, part, traded)
+            assert check_list(first, kept, lost)
+            for member in (second, third, fourth):
+                assert not check_list(member, kept, {})
+            assert "moved to this site" in third.news[0]
+            assert "moved to this site" in fourth.news[0]
+            await run(west, "hash")
+            await run(west, "status")
+
+            # The store of the old site has had the lost trades.
+            for site in (east, west):
+                with contextlib.closing(
+                    sqlite3.connect(site.config.data_dir / "store" / "store.db")
+                ) as store:
+                    assert store.execute("SELECT count(*) FROM restores").fetchone() == (1,)
+                    matches = {row[0] for row in store.execute("SELECT match_number FROM trades")}
+                assert matches
+                assert matches <= {row["event"].get("match_number") for row in kept.values()}
+            await run(west, "audit", "checkpoint")
+            await check_archive(west, kept, lost)
+            if broker:
+                check_topics(broker, kept, lost)
+
+    asyncio.run(drill())
