@@ -1,0 +1,69 @@
+"""The commands of operators with their outcomes, read from the events. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from cluster.replica import Action
+from oms.events import Event, EventKind, OperatorActed, TaskProgressed
+from oms.events.tasks import TaskStage
+from oms.operators.records import Record
+
+STARTING_KINDS: Final = frozenset({EventKind.OPERATOR_ACTED, EventKind.TASK_PROGRESSED})
+"""Events without one of these kinds among them add nothing."""
+
+
+class Numbered(NamedTuple):
+    """An action and the number of its OperatorActed; 0 for a grant that has no event."""
+
+    event_seq: int
+    action: Action
+
+
+class Actions:
+    """Collects the actions in consecutive events."""
+
+    def __init__(self) -> None:
+        self.found: list[Numbered] = []
+        self._waiting: dict[int, int] = {}
+        """The place in `found` of each open task."""
+
+    def add(self, time_ns: int, numbered: Sequence[tuple[int, Event]]) -> None:
+        """Take the events of one log entry."""
+        events = [event for _, event in numbered]
+        starts = [at for at, event in enumerate(events) if _starts_command(event)]
+        for start, end in zip(starts, [*starts[1:], len(events)], strict=False):
+            own = events[start:end]
+            if own[0][0] == EventKind.OPERATOR_ACTED:
+                acted, record = OperatorActed(*own[0]), Record().with_result(own)
+                if record.task:
+                    self._waiting[record.task] = len(self.found)
+                fields = acted.operator, acted.reason, acted.command, acted.certificate
+                action = Action(time_ns, *fields, tuple(record))
+                self.found.append(Numbered(numbered[start][0], action))
+            elif (place := self._waiting.pop(TaskProgressed(*own[0]).number, None)) is not None:
+                event_seq, action = self.found[place]
+                result = tuple(Record().with_result(own[1:]))
+                self.found[place] = Numbered(event_seq, action._replace(record=result))
+
+
+def _starts_command(event: Event) -> bool:
+    if event[0] == EventKind.TASK_PROGRESSED:
+        return TaskProgressed(*event).stage == TaskStage.STARTS
+    return bool(event[0] == EventKind.OPERATOR_ACTED)
+
+
+def with_details(found: Iterable[Numbered], of_nodes: Iterable[Action]) -> list[Numbered]:
+    """Replace each action by the nodes' own record of it, where they still have one. That also has
+    the rows and old values, which no event has. Adds the nodes' other actions."""
+    known: defaultdict[tuple[object, ...], deque[Action]] = defaultdict(deque)
+    for action in of_nodes:
+        known[action[:4]].append(action)
+    result = [
+        each._replace(action=same.popleft()) if (same := known.get(each.action[:4])) else each
+        for each in found
+    ]
+    result += [Numbered(0, one) for left in known.values() for one in left]
+    return sorted(result, key=lambda each: each.action.time_ns)

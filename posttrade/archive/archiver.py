@@ -1,0 +1,422 @@
+"""The part of the post-trade process that writes the archive.
+
+It follows the events into a draft. When the draft is due, it fetches the commands, the snapshot and
+the feed messages that belong to those events, uploads the part, and reports the new end to the
+nodes. The archive itself is the only record of the position.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import json
+import logging
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import datetime, tzinfo
+from pathlib import Path
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+
+from cluster.codec import LogFacts, Standing
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.gaps import Gaps
+from cluster.replica import Action
+from cluster.retention.client import ArchiveClient, Holding, NodeFailure
+from cluster.retention.keeper import Archived
+from cluster.server.small_files import write_file
+from posttrade.archive.actions import with_details
+from posttrade.archive.draft import Draft, add_checksums, completed, discard, upload
+from posttrade.archive.history import Span, cut_back, history
+from posttrade.archive.manifest import (
+    ACTIONS,
+    COMMANDS,
+    EVENTS,
+    MESSAGES,
+    OWN_FILES,
+    SNAPSHOT,
+    Manifest,
+)
+from posttrade.archive.reading import Archive
+from posttrade.consumer import Unavailable
+from posttrade.follower import FIRST_WAIT_S, LONGEST_WAIT_S
+
+Supplement: TypeAlias = Callable[[int, int], Awaitable[dict[str, bytes]]]
+"""Returns further files for the part with this first and last event. It may raise Unavailable."""
+
+_POLL_S: Final = 0.25
+_REPORT_EVERY_S: Final = 1.0
+_STAY_S: Final = 10.0
+"""How long the archive reads from a node that is no level follower, before it chooses again."""
+_REPLAY_BYTES: Final = 1 << 30
+"""A part gets a snapshot of its own when a replay would otherwise apply more commands than this."""
+_FEED: Final = "itch"
+_MESSAGES_PER_QUERY: Final = 2_000
+_OF_NODES: Final = (NodeFailure, ClientRefused, Unreachable, NoQuorum)
+_FAILOVER_S: Final = 3.0
+"""Failures of nodes are a problem only when they last longer."""
+
+_Result = TypeVar("_Result")
+
+logger = logging.getLogger(__name__)
+
+
+class ArchiverSettings(NamedTuple):
+    """`folder` is on the local disk, for the draft."""
+
+    folder: Path
+    zone: tzinfo
+    part_bytes: int
+    part_after_s: int
+    retention_days: int
+
+
+class Archiver:
+    """A posttrade.server.Part."""
+
+    name = "archive"
+
+    def __init__(
+        self,
+        settings: ArchiverSettings,
+        open_archive: Callable[[], Archive],
+        nodes: ArchiveClient,
+        supplements: Sequence[Supplement] = (),
+    ) -> None:
+        self.problem = ""
+        self._settings, self._open_archive, self._nodes = settings, open_archive, nodes
+        self._supplements = supplements
+        self._drafts, self._noted = settings.folder / "draft", settings.folder / "last-part.json"
+        self._thread = ThreadPoolExecutor(1, self.name)
+        self._last: Manifest | None = None
+        self._behind = self._drafted = self._failures = self._flush_through = 0
+        self._wait_s = FIRST_WAIT_S
+        self._reported_s = self._advanced_s = time.monotonic()
+
+    def facts(self) -> dict[str, Any]:
+        last = self._last
+        return {
+            "event_seq": last.last_event if last else 0,
+            "behind": self._behind,
+            "drafted": self._drafted,
+            "failures": self._failures,
+            "parts": last.number if last else 0,
+        }
+
+    async def run(self) -> None:
+        archive = None
+        while True:
+            try:
+                if archive is None:
+                    archive = await self._call(self._open)
+                await self._archive_part(archive)
+                continue
+            except _OF_NODES as error:
+                if time.monotonic() - self._advanced_s > _FAILOVER_S:
+                    self._note_problem(str(error))
+            except (Unavailable, OSError) as error:
+                archive = None
+                self._note_problem(str(error))
+            await asyncio.sleep(self._wait_s)
+            self._wait_s = min(2 * self._wait_s, LONGEST_WAIT_S)
+
+    async def close(self) -> None:
+        self._nodes.close()
+        await asyncio.to_thread(self._thread.shutdown)
+
+    async def _call(self, method: Callable[..., _Result], *arguments: Any) -> _Result:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, method, *arguments)
+
+    def _note_problem(self, sentence: str) -> None:
+        self._failures += 1
+        if sentence != self.problem:
+            logger.error("archive waits behind event %d: %s", self.facts()["event_seq"], sentence)
+        self.problem = sentence
+
+    def _note_progress(self) -> None:
+        if self.problem:
+            logger.info("archive continues")
+        self.problem, self._wait_s, self._advanced_s = "", FIRST_WAIT_S, time.monotonic()
+
+    # --- the storage; these methods run in the thread ---
+
+    def _open(self) -> Archive:
+        """Find the archive's end, and finish an upload that was interrupted."""
+        self._settings.folder.mkdir(parents=True, exist_ok=True)
+        archive = self._open_archive()
+        numbers = archive.numbers()
+        self._check_nothing_is_gone(archive.location, numbers)
+        archive.storage.prepare()
+        self._last = last = archive.part(numbers[-1]) if numbers else None
+        if last is not None:
+            add_checksums(self._drafts, last, archive.storage)
+            self._note_part(archive.location, last)
+        self._upload(archive)
+        return archive
+
+    def _check_nothing_is_gone(self, location: str, numbers: Sequence[int]) -> None:
+        """A disk that is not mounted looks like a new archive."""
+        with suppress(FileNotFoundError, ValueError):
+            noted_location, number = json.loads(self._noted.read_bytes())
+            if noted_location == location and number not in numbers:
+                raise Unavailable(
+                    f"{location} had {number} parts, and now lacks part {number}. Mount or restore "
+                    f"it. To continue without those parts, delete {self._noted}"
+                )
+
+    def _note_part(self, location: str, part: Manifest) -> None:
+        write_file(self._noted, json.dumps([location, part.number]).encode())
+
+    def _upload(self, archive: Archive) -> None:
+        """The disk can be unmounted at any time, also during the upload. The draft then stays."""
+        draft = completed(self._drafts)
+        if draft is not None and draft.previous == (self._last.sha256 if self._last else ""):
+            self._check_nothing_is_gone(archive.location, archive.numbers())
+            part = upload(self._drafts, draft, archive.storage)
+            self._check_nothing_is_gone(archive.location, archive.numbers())
+            self._last = part
+            self._note_part(archive.location, part)
+            text = "archived part %d of %s: events %d to %d, %d bytes"
+            logger.info(text, part.number, part.day, part.first_event, part.last_event, part.size)
+        discard(self._drafts)
+
+    # --- one part ---
+
+    async def _archive_part(self, archive: Archive) -> None:
+        leader, holdings = await self._nodes.holdings()
+        after = await self._continuation(archive, leader, holdings)
+        holding = _best(holdings, after + 1)
+        oldest = min((index for one in holdings for index in one.kept.snapshots), default=0)
+        until_index = 0 if self._nodes_with_next_commands(holdings) else oldest
+        _, zone, part_bytes, part_after_s, _ = self._settings
+        draft = await self._call(Draft, self._drafts, zone, part_bytes, part_after_s, until_index)
+        self._drafted = 0
+        try:
+            await self._gather(draft, leader, holding, max(after + 1, holding.facts.first))
+            await self._seal(archive, draft, leader, after)
+        finally:
+            self._thread.submit(draft.close)
+        await self._call(self._upload, archive)
+        self._note_progress()
+        await self._report()
+        if draft.ends_day or draft.day != _today(zone):
+            with suppress(NodeFailure):  # the next day then starts with fewer commands of this one
+                await self._nodes.mark(holding.node_id)
+
+    async def _continuation(
+        self, archive: Archive, leader: LogFacts, holdings: Sequence[Holding]
+    ) -> int:
+        """Return the last archived event that the exchange has, too."""
+        if (last := self._last) is None:
+            return 0
+        has_new_gap = leader.gaps != last.gaps
+        if last.exchange_id == leader.cluster_id:
+            parts = await self._call(archive.parts) if has_new_gap else [last]
+            spans = history(parts, Gaps(leader.gaps))
+            while spans and spans[-1].last_event <= leader.last:
+                if await self._is_on_nodes(spans[-1], holdings):
+                    return spans[-1].last_event
+                if not has_new_gap:
+                    break
+                # A rescue has kept the entries of a leader that had been replaced.
+                part, end = spans[-1]
+                cut_back(spans, max(first for first, _ in part.epochs if first <= end) - 1)
+            if has_new_gap and not spans and leader.gaps[-1][0] < parts[0].first_event:
+                return leader.gaps[-1][0]  # the backup is older than the archive
+            if leader.standing is not Standing.LEADS:
+                raise NodeFailure("the leader is not ready")
+        raise Unavailable(
+            f"{archive.location} holds another history: its event {last.last_event} of exchange "
+            f"{last.exchange_id} has not happened here. After a reset, give the exchange a new "
+            "archive in [archive]; the old one stays as it is"
+        )
+
+    async def _is_on_nodes(self, span: Span, holdings: Sequence[Holding]) -> bool:
+        part, event_seq = span
+        holding = _best(holdings, event_seq)
+        first = max(event_seq, holding.facts.first)
+        _, records = await self._nodes.records(holding.node_id, first)
+        if first > event_seq:  # it is deleted, so only the order of time can be checked
+            return all(one.time_ns >= part.first_time_ns for one in records if one.events)
+        if not records:
+            raise NodeFailure(f"node {holding.node_id} has not reached event {event_seq}")
+        same_time = event_seq < part.last_event or records[0].time_ns == part.last_time_ns
+        return same_time and records[0].term == part.epoch_of(event_seq)
+
+    async def _gather(self, draft: Draft, leader: LogFacts, holding: Holding, first: int) -> None:
+        """Fill a draft with events until it is due."""
+        node_id, chosen_s = holding.node_id, time.monotonic()
+        while True:
+            facts, records = await self._nodes.records(node_id, first)
+            is_same = (facts.cluster_id, facts.gaps) == (leader.cluster_id, leader.gaps)
+            if not is_same or facts.last < first - 1:
+                raise NodeFailure(f"node {node_id} is behind, or has been restored")
+            if records:
+                if not await self._call(draft.add_events, records):
+                    return
+                self._drafted += sum(one.events for one in records)
+                first = records[-1].first_event_seq + records[-1].events
+            self._behind = Gaps(facts.gaps).count(first - 1, facts.last)
+            self._note_progress()
+            if time.monotonic() - self._reported_s > _REPORT_EVERY_S:
+                await self._report()
+            if not self._behind:
+                is_wanted = draft.first and draft.first.first_event_seq <= self._flush_through
+                if is_wanted or draft.is_due(time.time_ns()):
+                    return
+                await asyncio.sleep(_POLL_S)
+            if facts.standing is not Standing.FOLLOWS and time.monotonic() - chosen_s > _STAY_S:
+                _, holdings = await self._nodes.holdings()
+                node_id, chosen_s = _best(holdings, first).node_id, time.monotonic()
+
+    async def _report(self) -> None:
+        end, last = Archived(), self._last
+        if last is not None:
+            end = Archived(
+                last.last_event, last.epochs[-1][1], last.last_time_ns, last.next_message
+            )
+        self._flush_through = await self._nodes.report(end)
+        self._reported_s = time.monotonic()
+
+    async def _seal(self, archive: Archive, draft: Draft, leader: LogFacts, after: int) -> None:
+        """Add everything else to a draft that has its events."""
+        first, last, before = draft.first, draft.last, self._last
+        assert first is not None, "a draft without events is never due"
+        assert last is not None
+        now_s, last_event = int(time.time()), last.first_event_seq + last.events - 1
+        part = Manifest(
+            number=before.number + 1 if before else 1,
+            previous=before.sha256 if before else "",
+            previous_kept_until_s=before.kept_until_s if before else 0,
+            exchange_id=leader.cluster_id,
+            made_s=now_s,
+            kept_until_s=now_s + self._settings.retention_days * 86_400,
+            day=draft.day,
+            time_zone=str(self._settings.zone),
+            ends_day=draft.ends_day,
+            after_event=after,
+            first_event=first.first_event_seq,
+            last_event=last_event,
+            first_time_ns=first.time_ns,
+            last_time_ns=last.time_ns,
+            epochs=tuple(draft.epochs),
+            gaps=leader.gaps,
+            last_index=last.log_index,
+        )
+        now, holdings = await self._nodes.holdings()
+        level = [one for one in holdings if one.facts.last >= last_event]
+        if now.gaps != leader.gaps or not level:
+            raise NodeFailure("the nodes have been restored")
+        level.sort(key=lambda one: one.facts.standing)
+        part, next_message = await self._add_commands(draft, part, first.log_index, level)
+        part = await self._add_messages(draft, part, next_message, level)
+        part = await self._add_actions(draft, part, level[0].node_id)
+        for supplement in self._supplements:
+            for name, data in (await supplement(part.first_event, last_event)).items():
+                assert name not in OWN_FILES, f"a supplement must not be called {name}"
+                await self._call(draft.write, name, data)
+        await self._call(draft.complete, part, archive.cipher)
+
+    def _nodes_with_next_commands(self, holdings: Sequence[Holding]) -> list[Holding]:
+        """The nodes whose commands continue those of the last part."""
+        last = self._last
+        if last is None or last.commands_after is None:
+            return []
+        return [one for one in holdings if one.kept.first_index <= last.last_index + 1]
+
+    async def _add_commands(
+        self, draft: Draft, part: Manifest, first_index: int, holdings: Sequence[Holding]
+    ) -> tuple[Manifest, int]:
+        """Add what replays the part. Also return the number of the feed message that follows it."""
+        before = self._last
+        follows = before is not None and before.last_event == part.first_event - 1
+        continuing = self._nodes_with_next_commands(holdings) if follows else []
+        bases = [(at, one) for one in holdings for at in one.kept.snapshots if at < first_index]
+        is_near = before and before.day == part.day and before.replay_bytes < _REPLAY_BYTES
+        if before and continuing and (is_near or not bases):
+            holding = continuing[0]
+            part = dataclasses.replace(
+                part, commands_after=before.last_index, replay_bytes=before.replay_bytes
+            )
+        elif bases:
+            index, holding = max(bases, key=lambda each: each[0])
+            part = dataclasses.replace(part, commands_after=index, starts_replay=True)
+            if index:
+                async for data in self._nodes.snapshot(holding.node_id, index):
+                    await self._call(draft.write, SNAPSHOT, data)
+        else:
+            return await self._without_commands(part, holdings)
+        assert part.commands_after is not None
+        end, wanted = (0, 0, 0), (part.last_index, part.epochs[-1][1])
+        async for piece in self._nodes.entries(holding.node_id, part.commands_after + 1, wanted[0]):
+            rows = [(one.log_index, one.term, one.payload) for one in piece]
+            await self._call(draft.write_frames, COMMANDS, rows)
+            end = piece[-1][:3]
+        if end[:2] != wanted:
+            raise NodeFailure(f"node {holding.node_id} lacks log entry {part.last_index}")
+        replay_bytes = part.replay_bytes + draft.size_of(COMMANDS)
+        return dataclasses.replace(part, replay_bytes=replay_bytes), end[2]
+
+    async def _without_commands(
+        self, part: Manifest, holdings: Sequence[Holding]
+    ) -> tuple[Manifest, int]:
+        """No node has the commands of events from before the archive was configured. The feed
+        messages up to the first kept command then go into these parts."""
+        holding = min(holdings, key=lambda one: one.kept.first_index)
+        if not holding.kept.snapshots:
+            await self._nodes.mark(holding.node_id)
+        lacks = ("the nodes no longer had its commands, so it cannot be replayed",)
+        return dataclasses.replace(part, lacks=lacks), holding.kept.first_message
+
+    async def _add_messages(
+        self, draft: Draft, part: Manifest, end: int, holdings: Sequence[Holding]
+    ) -> Manifest:
+        """Add the feed messages before number `end`."""
+        feeds = {
+            one.node_id: await self._nodes.query(one.node_id, _FEED, "status") for one in holdings
+        }
+        gaps = Gaps(next(iter(feeds.values()))["gaps"])
+        passed = gaps.at_or_before(self._last.next_message - 1) if self._last else 0
+        wanted = gaps.number_after(passed)
+        node_id, feed = min(
+            feeds.items(),
+            key=lambda each: (bool(each[1]["store_failed"]), max(wanted, each[1]["first"])),
+        )
+        number, count, lacks = max(wanted, feed["first"]), 0, part.lacks
+        if self._last and number > wanted:
+            lacks += (f"the nodes no longer had the feed messages {wanted} to {number - 1}",)
+        most_bytes = self._settings.part_bytes + 2 * draft.size_of(EVENTS)
+        while (number := gaps.number_after(number - 1)) < end:
+            if draft.size_of(MESSAGES) >= most_bytes:
+                break
+            request = feed["session"], number, min(end - number, _MESSAGES_PER_QUERY)
+            if not (messages := await self._nodes.query(node_id, _FEED, "messages", *request)):
+                raise NodeFailure(f"node {node_id} cannot read feed message {number}")
+            await self._call(draft.write_frames, MESSAGES, [(number, messages)])
+            number, count = number + len(messages), count + len(messages)
+        return dataclasses.replace(
+            part, feed_session=feed["session"], messages=count, next_message=number, lacks=lacks
+        )
+
+    async def _add_actions(self, draft: Draft, part: Manifest, node_id: int) -> Manifest:
+        since_ns = self._last.last_time_ns if self._last else 0
+        of_nodes = [Action(*each) for each in await self._nodes.actions(node_id)]
+        recent = (one for one in of_nodes if since_ns < one.time_ns <= part.last_time_ns)
+        actions = with_details(draft.actions.found, recent)
+        await self._call(draft.write_frames, ACTIONS, actions)
+        return dataclasses.replace(part, actions=len(actions))
+
+
+def _best(holdings: Sequence[Holding], event_seq: int) -> Holding:
+    """Prefer a node that has an event, or else the fewest after it are missing; then a follower."""
+
+    def rank(one: Holding) -> tuple[int, bool, Standing]:
+        facts = one.facts
+        return max(event_seq, facts.first), facts.last < event_seq - 1, facts.standing
+
+    return min(holdings, key=rank)
+
+
+def _today(zone: tzinfo) -> str:
+    return datetime.now(zone).date().isoformat()

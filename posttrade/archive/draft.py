@@ -1,0 +1,185 @@
+"""A part on the local disk, from its first event to its upload.
+
+Nothing reaches the archive before the draft is complete and synced. After a kill, a complete draft
+is uploaded again, which skips the objects that are there. Any other draft is read again from the
+nodes.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import shutil
+from collections.abc import Iterable
+from datetime import datetime, time, timedelta, tzinfo
+from pathlib import Path
+from typing import Any, BinaryIO, Final
+
+import zstandard
+
+from cluster.codec import embedded, event_heads, frame, unpack
+from cluster.server.small_files import write_file
+from cluster.storage.event_store import Record
+from oms.events import EventKind, Occasion, StatementEnded
+from posttrade.archive.actions import STARTING_KINDS, Actions
+from posttrade.archive.manifest import (
+    EVENTS,
+    Damaged,
+    Manifest,
+    Stored,
+    checksums_key,
+    decode_manifest,
+    file_key,
+    manifest_key,
+)
+from posttrade.archive.reading import Cipher
+from posttrade.archive.storage import Storage, sha256_of
+
+_COMPLETE: Final = "manifest.json"
+_NOTED_KINDS: Final = STARTING_KINDS | {EventKind.STATEMENT_ENDED}
+_NS: Final = 1_000_000_000
+
+
+class _Output:
+    """One compressed file."""
+
+    def __init__(self, path: Path) -> None:
+        self.path, self.size = path, 0
+        self.file: BinaryIO = zstandard.ZstdCompressor(write_checksum=True).stream_writer(
+            path.open("wb")
+        )
+
+
+class Draft:
+    """Replaces whatever `folder` has. The part ends before the first log entry that is beyond a
+    limit, of another date, or after `until_index`. Methods block, and raise OSError."""
+
+    def __init__(
+        self, folder: Path, zone: tzinfo, most_bytes: int, longest_s: int, until_index: int = 0
+    ) -> None:
+        discard(folder)
+        folder.mkdir(parents=True)
+        self.first: Record | None = None
+        self.last: Record | None = None
+        self.day = ""
+        self.ends_day = False
+        self.epochs: list[tuple[int, int]] = []
+        self.actions = Actions()
+        self._folder, self._zone = folder, zone
+        self._most_bytes, self._longest_s, self._until_index = most_bytes, longest_s, until_index
+        self._end_ns = 0
+        self._outputs: dict[str, _Output] = {}
+
+    def size_of(self, name: str) -> int:
+        """The bytes of a file before compression."""
+        return self._outputs[name].size if name in self._outputs else 0
+
+    def is_due(self, now_ns: int) -> bool:
+        """Whether a log entry of this time belongs to the next part."""
+        is_full = self.size_of(EVENTS) >= self._most_bytes
+        return self.last is not None and (self.ends_day or is_full or now_ns >= self._end_ns)
+
+    def add_events(self, records: Iterable[Record]) -> bool:
+        """Take the next records. Return False if one of them belongs to the next part."""
+        for record in records:
+            last = self.last
+            if last is not None and record.log_index != last.log_index:
+                is_beyond = last.log_index <= self._until_index < record.log_index
+                if not record.events or is_beyond or self.is_due(record.time_ns):
+                    return False
+            if record.events:  # else it is the gap of a restore
+                self._add_record(record)
+        return True
+
+    def _add_record(self, record: Record) -> None:
+        log_index, term, time_ns, first, _, packed = self.last = record
+        if self.first is None:
+            self.first, date = record, datetime.fromtimestamp(time_ns // _NS, self._zone).date()
+            midnight = datetime.combine(date + timedelta(days=1), time(), self._zone)
+            self.day = date.isoformat()
+            self._end_ns = min(int(midnight.timestamp()) * _NS, time_ns + self._longest_s * _NS)
+        if not self.epochs or self.epochs[-1][1] != term:
+            self.epochs.append((first, term))
+        self.write(EVENTS, frame((log_index, term, time_ns, first, embedded(packed))))
+        if not _NOTED_KINDS.isdisjoint([head.kind for head in event_heads(packed)]):
+            events = unpack(packed)
+            self.actions.add(time_ns, list(enumerate(events, first)))
+            ended = (StatementEnded(*one) for one in events if one[0] == EventKind.STATEMENT_ENDED)
+            self.ends_day |= any(one.occasion == Occasion.CLOSING for one in ended)
+
+    def write(self, name: str, data: bytes) -> None:
+        """Append bytes to a file of the part."""
+        if name not in self._outputs:
+            self._outputs[name] = _Output(self._folder / f"{len(self._outputs)}.tmp")
+        self._outputs[name].file.write(data)
+        self._outputs[name].size += len(data)
+
+    def write_frames(self, name: str, values: Iterable[Any]) -> None:
+        if data := b"".join(map(frame, values)):
+            self.write(name, data)
+
+    def complete(self, manifest: Manifest, cipher: Cipher | None) -> None:
+        """Encrypt and sync the files, and note them in the manifest beside them."""
+        manifest, files = dataclasses.replace(manifest, is_encrypted=cipher is not None), {}
+        for name, output in self._outputs.items():
+            output.file.close()
+            path = output.path if cipher is None else _encrypted(output.path, cipher)
+            with path.open("rb") as file:
+                os.fsync(file.fileno())
+            digest, size = sha256_of(path), path.stat().st_size
+            files[name] = Stored(file_key(manifest, name, digest), size, digest, output.size)
+            path.rename(self._folder / Path(files[name].key).name)
+        write_file(self._folder / _COMPLETE, dataclasses.replace(manifest, files=files).encode())
+
+    def close(self) -> None:
+        for output in self._outputs.values():
+            output.file.close()
+
+
+def _encrypted(path: Path, cipher: Cipher) -> Path:
+    target = path.with_suffix(".age")
+    with path.open("rb") as plain, target.open("wb") as file, cipher.writing(file.write) as into:
+        shutil.copyfileobj(plain, into)
+    path.unlink()
+    return target
+
+
+def discard(folder: Path) -> None:
+    (folder / _COMPLETE).unlink(missing_ok=True)
+    if folder.exists():
+        shutil.rmtree(folder)
+
+
+def completed(folder: Path) -> Manifest | None:
+    """The manifest of the complete and intact draft in a folder, if there is one."""
+    try:
+        manifest = decode_manifest((folder / _COMPLETE).read_bytes(), _COMPLETE)
+        files = manifest.files.values()
+        is_intact = all(sha256_of(folder / Path(one.key).name) == one.sha256 for one in files)
+    except (FileNotFoundError, Damaged):
+        return None
+    return manifest if is_intact else None
+
+
+def upload(folder: Path, draft: Manifest, storage: Storage) -> Manifest:
+    """Store a complete draft, and return the part. Raises Unavailable and OSError."""
+    files = {}
+    for name, file in draft.files.items():
+        version = storage.add(file.key, folder / Path(file.key).name, draft.kept_until_s)
+        files[name] = file._replace(version=version)
+    part = dataclasses.replace(draft, files=files)
+    _add_bytes(folder, storage, part, manifest_key(part.number), part.encode())
+    add_checksums(folder, part, storage)
+    return part
+
+
+def add_checksums(folder: Path, part: Manifest, storage: Storage) -> None:
+    """Store the last object of a part, unless it is there."""
+    _add_bytes(folder, storage, part, checksums_key(part.number), part.checksums())
+
+
+def _add_bytes(folder: Path, storage: Storage, part: Manifest, key: str, data: bytes) -> None:
+    folder.mkdir(parents=True, exist_ok=True)
+    path = folder / "outgoing.tmp"
+    path.write_bytes(data)
+    storage.add(key, path, part.kept_until_s)

@@ -1,0 +1,72 @@
+"""The order of the archived events after restores and rescues. Pure.
+
+A part never changes, so the archive also keeps events that a restore has lost. A later part takes
+them out of the history by naming an earlier event as the one that it follows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import groupby
+from operator import attrgetter
+from typing import NamedTuple
+
+from cluster.gaps import Gaps
+from posttrade.archive.manifest import Manifest
+
+
+class Span(NamedTuple):
+    """The events of a part up to `last_event`."""
+
+    part: Manifest
+    last_event: int
+
+
+class Day(NamedTuple):
+    """The parts of one date. It `is_complete` once its trading has ended or a later day follows."""
+
+    date: str
+    parts: tuple[Manifest, ...]
+    is_complete: bool
+
+    @property
+    def first_event(self) -> int:
+        return self.parts[0].first_event
+
+    @property
+    def last_event(self) -> int:
+        return self.parts[-1].last_event
+
+
+def days_of(parts: Sequence[Manifest]) -> list[Day]:
+    days = [(date, tuple(some)) for date, some in groupby(parts, attrgetter("day"))]
+    return [
+        Day(date, some, some[-1] is not parts[-1] or any(part.ends_day for part in some))
+        for date, some in days
+    ]
+
+
+def history(parts: Iterable[Manifest], gaps: Gaps | None = None) -> list[Span]:
+    """Return the events that count, ascending. `gaps` are those of the nodes, which may know of a
+    restore that the archive has not reached."""
+    spans: list[Span] = []
+    for part in parts:
+        cut_back(spans, part.after_event)
+        spans.append(Span(part, part.last_event))
+    while spans and gaps and (gap := gaps.around(spans[-1].last_event)):
+        cut_back(spans, gap.kept)
+    return spans
+
+
+def cut_back(spans: list[Span], last_event: int) -> None:
+    """Remove the events after this one."""
+    while spans and spans[-1].part.first_event > last_event:
+        spans.pop()
+    if spans and spans[-1].last_event > last_event:
+        spans[-1] = spans[-1]._replace(last_event=last_event)
+
+
+def counting(parts: Sequence[Manifest]) -> dict[int, int]:
+    """The last event of each part that counts, by the part's number. Later ones are lost."""
+    lost = {part.number: part.first_event - 1 for part in parts}
+    return lost | {span.part.number: span.last_event for span in history(parts)}

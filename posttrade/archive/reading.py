@@ -1,0 +1,199 @@
+"""Reads an archive. Every file is checked against its manifest before any of it is used."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from itertools import pairwise
+from pathlib import Path
+from typing import Any, BinaryIO, Final, Protocol
+
+import zstandard
+
+from cluster.codec import MAX_FRAME_BYTES, SHARD, CodecError, FrameReader, Position, Refusal, unpack
+from cluster.errors import ClientRefused
+from cluster.gaps import Gaps
+from cluster.reader import ReadBatch
+from cluster.replica import Action
+from cluster.service import Event
+from posttrade.archive.actions import Numbered
+from posttrade.archive.history import Day, Span, days_of, history
+from posttrade.archive.manifest import (
+    ACTIONS,
+    EVENTS,
+    MANIFESTS,
+    MESSAGES,
+    Damaged,
+    Manifest,
+    decode_manifest,
+    manifest_key,
+    number_in,
+)
+from posttrade.archive.storage import Storage, sha256_of
+from posttrade.consumer import Unavailable
+
+_CHUNK_BYTES: Final = 256 << 10
+_THREADS: Final = 16
+"""A bucket answers each request slowly, and many at once."""
+
+
+class Cipher(Protocol):
+    """Encrypts files. Both methods raise Unavailable and OSError."""
+
+    @property
+    def can_read(self) -> bool: ...
+    def writing(self, write: Callable[[bytes], object]) -> AbstractContextManager[BinaryIO]: ...
+    def reading(self, path: Path) -> AbstractContextManager[BinaryIO]: ...
+
+
+class Archive:
+    """Methods block, and raise Unavailable (Damaged) and OSError."""
+
+    def __init__(self, storage: Storage, cipher: Cipher | None = None) -> None:
+        self.storage, self.cipher = storage, cipher
+        self.location = storage.location
+        self._manifests: dict[int, Manifest] = {}
+
+    def numbers(self) -> list[int]:
+        """The numbers of the parts that have a manifest, ascending."""
+        keys = self.storage.keys(MANIFESTS)
+        return sorted(n for key in keys if (n := number_in(key)) and key == manifest_key(n))
+
+    def part(self, number: int) -> Manifest:
+        if number not in self._manifests:
+            key = manifest_key(number)
+            with self.storage.opened(key) as path:
+                manifest = decode_manifest(path.read_bytes(), key)
+            if manifest.number != number:
+                raise Damaged(f"{key} was replaced by the manifest of part {manifest.number}")
+            self._manifests[number] = manifest
+        return self._manifests[number]
+
+    def parts(self) -> list[Manifest]:
+        """All parts, oldest first. Raises Damaged unless they form one chain."""
+        with ThreadPoolExecutor(_THREADS) as threads:
+            parts = list(threads.map(self.part, self.numbers()))
+        for before, part in pairwise(parts):
+            if part.previous != before.sha256:
+                raise Damaged(
+                    f"part {part.number} of {self.location} does not follow part {before.number}: "
+                    "`exchange archive verify` shows what is missing or changed"
+                )
+        return parts
+
+    def days(self) -> list[Day]:
+        return days_of(self.parts())
+
+    # --- files ---
+
+    def can_read(self, part: Manifest) -> bool:
+        return not part.is_encrypted or (self.cipher is not None and self.cipher.can_read)
+
+    @contextmanager
+    def checked(self, part: Manifest, name: str) -> Iterator[Path]:
+        """Yield a file as it is stored."""
+        stored = part.files[name]
+        with self.storage.opened(stored.key, stored.version) as path:
+            if (path.stat().st_size, sha256_of(path)) != (stored.size, stored.sha256):
+                raise Damaged(f"{stored.key} was changed: its SHA-256 is not that of its manifest")
+            yield path
+
+    def chunks(self, part: Manifest, name: str) -> Iterator[bytes]:
+        """Yield the content of a file; nothing if the part has no such file."""
+        if name not in part.files:
+            return
+        if not self.can_read(part):
+            remedy = "name its file in archive.key or with --key"
+            if self.cipher is not None:
+                remedy = f"the given file has only public keys, so {remedy}"
+            raise Unavailable(
+                f"part {part.number} of {self.location} is encrypted, and reading needs the secret "
+                f"key: {remedy}"
+            )
+        with ExitStack() as stack:
+            path = stack.enter_context(self.checked(part, name))
+            cipher = self.cipher if part.is_encrypted else None
+            file = stack.enter_context(cipher.reading(path) if cipher else path.open("rb"))
+            try:
+                yield from zstandard.ZstdDecompressor().read_to_iter(file, write_size=_CHUNK_BYTES)
+            except zstandard.ZstdError as error:
+                raise Damaged(f"{part.files[name].key} cannot be decompressed: {error}") from error
+
+    def read(self, part: Manifest, name: str) -> bytes:
+        return b"".join(self.chunks(part, name))
+
+    def frames(self, part: Manifest, name: str) -> Iterator[Any]:
+        """Yield the values of a file; manifest.py has their fields."""
+        reader = FrameReader(MAX_FRAME_BYTES)
+        try:
+            for chunk in self.chunks(part, name):
+                yield from map(unpack, reader.feed(chunk))
+        except CodecError as error:
+            raise Damaged(f"{part.files[name].key} cannot be read: {error}") from error
+
+    # --- contents ---
+
+    def events(self, part: Manifest) -> Iterator[tuple[int, int, Event]]:
+        """Yield number, time and fields of all events of a part."""
+        for _, _, time_ns, first, events in self.frames(part, EVENTS):
+            for event_seq, event in enumerate(events, first):
+                yield event_seq, time_ns, event
+
+    def messages(self, part: Manifest) -> Iterator[tuple[int, bytes]]:
+        """Yield number and bytes of the part's ITCH messages."""
+        for first, messages in self.frames(part, MESSAGES):
+            yield from enumerate(messages, first)
+
+    def actions(self, part: Manifest) -> Iterator[Numbered]:
+        """Yield the part's commands of operators."""
+        return (Numbered(number, Action(*one)) for number, one in self.frames(part, ACTIONS))
+
+    def batches(
+        self, after: Position | None, kinds: Collection[int], gaps: Gaps | None = None
+    ) -> Iterator[ReadBatch]:
+        """Yield the events of these kinds that follow a position, as EventReader does, up to the
+        archive's end. None starts at the oldest event from which none is missing. Events that a
+        restore has lost are left out; `gaps` are those of the nodes. Raises ClientRefused rather
+        than skip an event."""
+        spans = history(self.parts(), gaps)
+        if after is None:
+            holes = (at for at, span in enumerate(spans) if span.part.missing_events)
+            spans = spans[max(holes, default=0) :]
+            after = Position(number=spans[0].part.first_event - 1 if spans else 0)
+        passed = after.number
+        for span in (span for span in spans if span.last_event >= after.number):
+            part = span.part
+            if passed >= part.first_event:
+                _check_epoch(after, part)
+            elif passed + 1 < part.first_event and (passed, part.first_event) not in part.gaps:
+                Gaps(part.gaps).check_event(passed)
+                text = f"event {passed + 1} is neither on the nodes nor in {self.location}"
+                raise ClientRefused(text, Refusal.NOT_KEPT)
+            if passed < span.last_event:
+                yield from self._batches(span, passed, frozenset(kinds), spans[-1].last_event)
+            passed = span.last_event
+
+    def batches_of(self, span: Span, kinds: Collection[int]) -> Iterator[ReadBatch]:
+        """Yield the events of these kinds in one span, whatever precedes it."""
+        return self._batches(span, span.part.first_event - 1, frozenset(kinds), span.last_event)
+
+    def _batches(
+        self, span: Span, passed: int, kinds: frozenset[int], end: int
+    ) -> Iterator[ReadBatch]:
+        for log_index, epoch, time_ns, first, events in self.frames(span.part, EVENTS):
+            last = min(first + len(events) - 1, span.last_event)
+            if last > passed:
+                numbered = zip(range(first, last + 1), events, strict=False)
+                wanted = [each for each in numbered if each[1][0] in kinds and each[0] > passed]
+                if wanted or last == span.last_event:
+                    position = Position(SHARD, epoch, last)
+                    yield ReadBatch(log_index, time_ns, wanted, position, end - last)
+            if last == span.last_event:
+                return
+
+
+def _check_epoch(after: Position, part: Manifest) -> None:
+    if after.epoch not in (0, epoch := part.epoch_of(after.number)):
+        text = f"event {after.number} has epoch {epoch} in the archive, not {after.epoch}"
+        raise ClientRefused(f"{text}: it is of another history", Refusal.OTHER_HISTORY)

@@ -1,0 +1,75 @@
+"""Rebuilds the state at any moment of an archive."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from cluster.codec import CodecError, decode_batch
+from cluster.interface import AppliedBatch
+from cluster.replica import Replica
+from cluster.service import Service
+from cluster.snapshots.rebuild import Rebuilt
+from cluster.snapshots.store import SnapshotError, decode_snapshot, restore
+from posttrade.archive.manifest import COMMANDS, SNAPSHOT, Damaged, Manifest
+from posttrade.archive.reading import Archive
+from posttrade.consumer import Unavailable
+
+NEVER = 1 << 63
+
+
+def start(service: type[Service], archive: Archive, part: Manifest) -> Rebuilt:
+    """Return the state from which the commands of a part with `starts_replay` start."""
+    if SNAPSHOT not in part.files:
+        return Rebuilt(Replica(service()), (b"", 0, 0), 0, 0)
+    try:
+        snapshot = decode_snapshot(archive.read(part, SNAPSHOT), Path(part.files[SNAPSHOT].key))
+        index, term = snapshot.header.log_index, snapshot.header.term
+        return Rebuilt(restore(service, snapshot), (b"", index, term), index, 0)
+    except SnapshotError as error:
+        raise Unavailable(str(error)) from error
+
+
+def advance(
+    rebuilt: Rebuilt, archive: Archive, part: Manifest, event_seq: int = NEVER, time_ns: int = NEVER
+) -> Iterator[AppliedBatch]:
+    """Apply the commands of a part, up to the entry with an event or the last one at a time."""
+    replica = rebuilt.replica
+    try:
+        for index, term, payload in archive.frames(part, COMMANDS):
+            is_later = decode_batch(payload, type(replica.service)).time_ns > time_ns
+            if is_later or replica.next_event_seq > event_seq:
+                return
+            yield replica.apply(index, term, payload)
+            rebuilt.entry, rebuilt.replayed = (b"", index, term), index - rebuilt.base_index
+    except CodecError as error:
+        raise Unavailable(f"part {part.number} cannot be replayed: {error}") from error
+    if replica.next_event_seq - 1 != part.last_event:
+        raise Damaged(
+            f"the replay of part {part.number} ends with event {replica.next_event_seq - 1}, and "
+            f"the part with event {part.last_event}"
+        )
+
+
+def replay(
+    service: type[Service],
+    archive: Archive,
+    parts: Sequence[Manifest],
+    event_seq: int = NEVER,
+    time_ns: int = NEVER,
+) -> Rebuilt:
+    """Rebuild the state at an event or a time within the last of these parts. Raises Unavailable
+    and OSError."""
+    first = len(parts) - 1
+    while first > 0 and parts[first].commands_after is not None and not parts[first].starts_replay:
+        first -= 1
+    if not parts[first].starts_replay:
+        raise Unavailable(
+            f"{parts[-1].day} cannot be replayed at this moment: the archive has its events, but "
+            "not the snapshot and the commands before them. Ask for a later moment"
+        )
+    rebuilt = start(service, archive, parts[first])
+    for part in parts[first:]:
+        for _ in advance(rebuilt, archive, part, event_seq, time_ns):
+            pass
+    return rebuilt

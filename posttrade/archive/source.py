@@ -1,0 +1,87 @@
+"""An EventSource that reads the archive wherever the nodes have deleted the next event."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Sequence
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Final
+
+from cluster.codec import Refusal
+from cluster.errors import ClientRefused
+from cluster.reader import EventReader, Position, ReadBatch
+from posttrade.archive.history import history
+from posttrade.consumer import Unavailable
+from posttrade.same_history import is_foreign
+
+if TYPE_CHECKING:
+    from posttrade.archive.manifest import Manifest
+    from posttrade.archive.reading import Archive
+
+_PIECE_EVENTS: Final = 2_000
+
+
+class ArchiveThenNodes:
+    """`kinds` are those that `reader` gets. The archive is opened only when it is needed, so its
+    outage does not stop a consumer that is up to date."""
+
+    def __init__(
+        self, open_archive: Callable[[], Archive], reader: EventReader, kinds: Collection[int]
+    ) -> None:
+        self._open_archive, self._reader, self._kinds = open_archive, reader, kinds
+
+    async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
+        """As EventReader.batches; also raises Unavailable and OSError."""
+        while True:
+            try:
+                async with aclosing(self._reader.batches(after or Position())) as of_nodes:
+                    async for batch in of_nodes:
+                        after = batch.position
+                        yield batch
+            except ClientRefused as refused:
+                if refused.code is not Refusal.NOT_KEPT:
+                    raise
+                before = after
+                async with aclosing(self._archived(after)) as archived:
+                    async for batch in archived:
+                        after = batch.position
+                        yield batch
+                if after is None:  # the archive is empty, and will start where the nodes do
+                    after = Position(number=(await self._reader.extent()).first - 1)
+                elif after == before:
+                    raise
+
+    async def _archived(self, after: Position | None) -> AsyncGenerator[ReadBatch, None]:
+        gaps, (_, end) = await self._reader.gaps(), await self._reader.extent()
+        archive = await asyncio.to_thread(self._open_archive)
+        await check_archive(self._reader, archive.location, await asyncio.to_thread(archive.parts))
+        batches = archive.batches(after, self._kinds, gaps)
+        while piece := await asyncio.to_thread(_take, batches):
+            for batch in piece:
+                yield batch._replace(behind=gaps.count(batch.position.number, end.number))
+
+
+async def check_archive(nodes: EventReader, location: str, parts: Sequence[Manifest]) -> None:
+    """Raise Unavailable for the archive of another exchange or history. It may have events that a
+    restore has lost."""
+    spans = history(parts, await nodes.gaps())
+    if parts and (found := parts[-1].exchange_id) != nodes.cluster_id:
+        raise Unavailable(
+            f"{location} is the archive of exchange {found}, not of {nodes.cluster_id}: "
+            "correct [archive]"
+        )
+    if spans and await is_foreign(nodes, spans[-1].last_event, spans[-1].part.last_time_ns):
+        raise Unavailable(
+            f"{location} holds another history than the nodes, as after `exchange reset`: give "
+            "the exchange a new archive in [archive]. `exchange audit` reads the old one with "
+            "--archive"
+        )
+
+
+def _take(batches: Iterator[ReadBatch]) -> list[ReadBatch]:
+    piece, events = [], 0
+    for batch in batches:
+        piece.append(batch)
+        if (events := events + len(batch.events)) >= _PIECE_EVENTS:
+            break
+    return piece

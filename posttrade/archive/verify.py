@@ -1,0 +1,178 @@
+"""Checks an archive: the chain of its manifests, every stored byte, and what the files contain."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from itertools import pairwise, zip_longest
+
+from cluster.codec import pack, unpack
+from cluster.service import Service
+from cluster.snapshots.rebuild import Rebuilt
+from posttrade.archive import replay
+from posttrade.archive.manifest import (
+    CHECKSUMS,
+    DAYS,
+    EVENTS,
+    MANIFESTS,
+    Damaged,
+    Manifest,
+    checksums_key,
+    manifest_key,
+    number_in,
+)
+from posttrade.archive.reading import Archive
+
+
+@dataclass
+class Findings:
+    """`head` is the SHA-256 of the last manifest."""
+
+    parts: int = 0
+    files: int = 0
+    size: int = 0
+    events: int = 0
+    replayed_events: int = 0
+    head: str = ""
+    problems: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+
+class Verifier:
+    """With a `service`, the commands are also replayed and their events compared. Methods raise
+    Unavailable and OSError if the archive cannot be read; damage is a finding."""
+
+    def __init__(self, archive: Archive, service: type[Service] | None = None) -> None:
+        self.findings = Findings()
+        self.readable: list[Manifest] = []
+        """The checked parts whose files are undamaged and can be decrypted."""
+        self._archive, self._service = archive, service
+        self._state: Rebuilt | None = None
+
+    @contextmanager
+    def _finding(self, day: str = "") -> Iterator[None]:
+        try:
+            yield
+        except Damaged as damage:
+            self._state = None
+            self.findings.problems.append(f"{day}: {damage}" if day else str(damage))
+
+    def check_chain(self, now_s: int, head: str = "") -> list[Manifest]:
+        """Check that no part is missing or changed, and return the readable manifests. `head` is
+        that of an earlier check."""
+        archive, findings = self._archive, self.findings
+        # In the reverse order of writing, so that a part that is just being written is no problem.
+        summed = {number_in(key) or 0 for key in archive.storage.keys(CHECKSUMS)} - {0}
+        numbers, parts = archive.numbers(), []
+        for number in numbers:
+            with self._finding():
+                parts.append(archive.part(number))
+        has_expired = bool(parts) and 0 < parts[0].previous_kept_until_s < now_s
+        oldest = parts[0].number if has_expired else 1
+        if has_expired:
+            findings.notes.append(f"the parts before {oldest} were deleted after their term")
+        present = sorted({oldest - 1, *numbers, max([0, *numbers, *summed]) + 1})
+        for before, after in pairwise(present):
+            if after > before + 1 >= oldest:
+                findings.problems.append(_missing_parts(before + 1, after - 1, parts))
+        for earlier, part in pairwise(parts):
+            if part.number == earlier.number + 1 and part.previous != earlier.sha256:
+                key = manifest_key(earlier.number)
+                findings.problems.append(f"{key} was changed: the next manifest names another")
+        if head and all(part.sha256 != head for part in parts):
+            findings.problems.append(
+                f"no manifest has the SHA-256 {head}: parts are gone or changed"
+            )
+        findings.head = parts[-1].sha256 if parts else ""
+        self._note_strangers(parts)
+        return parts
+
+    def _note_strangers(self, parts: Sequence[Manifest]) -> None:
+        storage = self._archive.storage
+        known = {file.key for part in parts for file in part.files.values()}
+        self.findings.notes += [
+            f"{key} belongs to no manifest; an upload may be under way, or was given up"
+            for key in storage.keys(DAYS)
+            if key not in known
+        ]
+        others = (key for prefix in (MANIFESTS, CHECKSUMS) for key in storage.keys(prefix))
+        self.findings.notes += [
+            f"{key} is no file of an archive" for key in others if not number_in(key)
+        ]
+        self.findings.notes += storage.remarks()
+
+    def check_part(self, part: Manifest) -> None:
+        """Check the files of a part. Call it for consecutive parts."""
+        archive, findings = self._archive, self.findings
+        findings.parts += 1
+        findings.notes += [f"{part.day}, part {part.number}: {each}" for each in part.lacks]
+        if hole := part.missing_events:
+            text = f"events {hole[0]} to {hole[-1]} were deleted before the archive had them"
+            findings.problems.append(f"{part.day}: {text}")
+        known = len(findings.problems)
+        for name, file in part.files.items():
+            findings.files, findings.size = findings.files + 1, findings.size + file.size
+            with self._finding(part.day):
+                self._check_file(part, name)
+        if len(findings.problems) == known and archive.can_read(part):
+            self.readable.append(part)
+            with self._finding(part.day):
+                self._check_replay(part)
+        with (
+            self._finding(part.day),
+            archive.storage.opened(key := checksums_key(part.number)) as path,
+        ):
+            if path.read_bytes() != part.checksums():
+                raise Damaged(f"{key} does not match its manifest: one of the two was changed")
+
+    def _check_file(self, part: Manifest, name: str) -> None:
+        archive, file = self._archive, part.files[name]
+        if not archive.can_read(part):
+            with archive.checked(part, name):
+                return
+        if name == EVENTS:
+            self._check_events(part)
+        elif (size := sum(map(len, archive.chunks(part, name)))) != file.plain_size:
+            raise Damaged(f"{file.key} has {size} bytes of content, not {file.plain_size}")
+
+    def _check_events(self, part: Manifest) -> None:
+        wanted, key = part.first_event, part.files[EVENTS].key
+        for _, _, _, first, events in self._archive.frames(part, EVENTS):
+            if first != wanted:
+                raise Damaged(f"{key} has event {first} in place of event {wanted}")
+            wanted += len(events)
+        if wanted != part.last_event + 1:
+            raise Damaged(f"{key} ends with event {wanted - 1}, not {part.last_event}")
+        self.findings.events += wanted - part.first_event
+
+    def _check_replay(self, part: Manifest) -> None:
+        if self._service is None or part.commands_after is None:
+            self._state = None
+        elif part.starts_replay:
+            self._state = replay.start(self._service, self._archive, part)
+        if self._state is not None:
+            self._compare(self._state, part)
+
+    def _compare(self, state: Rebuilt, part: Manifest) -> None:
+        replayed = (
+            (event_seq, batch.time_ns, event)
+            for batch in replay.advance(state, self._archive, part)
+            if batch.first_event_seq >= part.first_event
+            for event_seq, event in enumerate(
+                unpack(pack(list(batch.events))), batch.first_event_seq
+            )
+        )
+        for ours, stored in zip_longest(replayed, self._archive.events(part)):
+            if ours != stored:
+                number = (stored or ours)[0]
+                raise Damaged(f"the replay of part {part.number} gives another event {number}")
+            self.findings.replayed_events += 1
+
+
+def _missing_parts(first: int, last: int, parts: Sequence[Manifest]) -> str:
+    what = manifest_key(first) + (f" to {manifest_key(last)} are" if last > first else " is")
+    before = [part.day for part in parts if part.number < first][-1:]
+    after = [part.day for part in parts if part.number > last][:1]
+    around = [*(f"after {day}" for day in before), *(f"before {day}" for day in after)]
+    return f"{what} missing" + (f", {' and '.join(around)} or on that day" if around else "")

@@ -1,0 +1,1 @@
+"""A Merkle tree over the events, checkpoints that the nodes sign, and proofs (docs/proofs.md)."""

@@ -1,0 +1,226 @@
+"""A node's signer: it hashes the node's event files, and holds the node's key.
+
+It is a process of its own with a low priority, which the node starts when it first needs it
+(signing_node.py). It answers one request at a time, and ends with the node.
+
+    python -m posttrade.audit.signer       its stdin is the socket of the node
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import signal
+import socket
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+from cluster.access import EDGE_QUERY
+from cluster.codec import pack, unpack
+from cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
+from cluster.server.tls import TlsError, client_context
+from cluster.settings import Address, TlsSettings
+from cluster.storage.day_files import DayFileError
+from posttrade.audit.leaves import Tree
+from posttrade.audit.merkle import TILE_WIDTH, Edge, Tile, edge_tiles
+from posttrade.audit.notes import PrivateKey
+from posttrade.audit.own_tree import Contradicted, Lacking, OwnTree
+from posttrade.audit.questions import Answer, NodeClient, State, reasons, results
+from posttrade.audit.signer_link import LENGTH_BYTES, Progress, Situation, framed
+
+SLICE_S: Final = 2.0
+"""The longest time that one request hashes, so that other requests get their turn."""
+_PEERS_PATIENCE_S: Final = 3.0
+_NICENESS: Final = 10
+
+AskPeers: TypeAlias = Callable[[tuple[int | str, ...]], dict[int, Answer]]
+
+
+class _Waits(Exception):
+    """The request can succeed later."""
+
+
+class Signer:
+    """Carries out the requests of questions.py, and `grow`, which brings all trees up to date."""
+
+    def __init__(self, node_id: int, folder: Path, events: Path, ask_peers: AskPeers) -> None:
+        self._node_id, self._folder, self._events = node_id, folder, events
+        self._ask_peers = ask_peers
+        self._own: dict[str, OwnTree] = {}
+        self._lacking: set[str] = set()
+        self._nobody_has: set[str] = set()
+
+    def handle(self, situation: Situation, request: tuple[Any, ...]) -> tuple[Answer, Progress]:
+        try:
+            answer = Answer(State.DONE, self._carry_out(situation, request))
+        except _Waits as why:
+            answer = Answer(State.WAITS, str(why))
+        except Lacking as why:
+            answer = Answer(State.LACKS, str(why))
+        except (Contradicted, DayFileError, TlsError, OSError) as error:
+            self._own.clear()
+            answer = Answer(State.FAILED, str(error))
+        signed, needs_tree = 0, False
+        for tree in situation.trees[-1:]:
+            own, needs_tree = self._own.get(tree.name), tree.name in self._nobody_has
+            signed = tree.first_event + own.size - 1 if own and own.size else 0
+        return answer, Progress(signed, tuple(self._lacking), needs_tree)
+
+    def _carry_out(self, situation: Situation, request: tuple[Any, ...]) -> Any:
+        match request:
+            case ("key",):
+                return str(self._key().key)
+            case ("grow", bool(ends_day)):
+                return self._grow_all(situation, ends_day)
+            case ("sign", name, size):
+                return str(self._grown(situation, name, size, may_ask_peers=True).sign(size))
+            case ("tile", name, *numbers):
+                return self._grown(situation, name, Tile(*numbers).leaves).tile(Tile(*numbers))
+            case ("edge", name, size):
+                return self._grown(situation, name, size).edge_at(size)
+            case ("leaf", name, event_seq):
+                tree = _named(situation, name)
+                _check_size(situation, tree, event_seq - tree.first_event + 1)
+                return self._open(situation, tree).leaf(event_seq)
+        raise AssertionError(f"the node has passed on {request!r}")
+
+    def _key(self) -> PrivateKey:
+        path = self._folder / "key"
+        if is_missing_or_empty(path):
+            write_file(path, PrivateKey.new(f"node-{self._node_id}").text().encode(), PRIVATE)
+        try:
+            return PrivateKey.parse(path.read_text())
+        except ValueError as error:
+            raise OSError(
+                f"{path} is damaged. Put a copy there, or remove it and publish the node's new key"
+            ) from error
+
+    def _open(self, situation: Situation, tree: Tree) -> OwnTree:
+        folder = self._folder / "trees" / tree.name
+        own = self._own.get(tree.name)
+        if own is None or (own.size and not folder.exists()):
+            own = self._own[tree.name] = OwnTree(tree, folder, self._events, self._key())
+        own.oldest_event = situation.oldest_event
+        if tree.last_event and own.size > tree.size_through(tree.last_event):
+            own.cut_back(tree.size_through(tree.last_event))
+        return own
+
+    def _grow_all(self, situation: Situation, ends_day: bool) -> None:
+        """The newest tree goes first. An older one that the node lacks is no problem."""
+        for tree in reversed(situation.trees):
+            size = tree.size_through(situation.last_event)
+            if size and not tree.last_event:
+                own = self._grown(situation, tree.name, size, may_ask_peers=True)
+                if ends_day:
+                    own.sign(size)
+            elif tree.last_event >= situation.oldest_event and self._open(situation, tree).can_grow:
+                self._grown(situation, tree.name, size)
+
+    def _grown(
+        self, situation: Situation, name: str, size: int, *, may_ask_peers: bool = False
+    ) -> OwnTree:
+        """The tree with at least `size` leaves."""
+        tree = _named(situation, name)
+        present = _check_size(situation, tree, size)
+        own = self._open(situation, tree)
+        if own.size > present:  # the node has restarted, and is applying its log again
+            raise _Waits(f"its last event is {situation.last_event}")
+        if own.size >= size:
+            return own
+        if not own.can_grow:
+            self._lacking.add(name)
+            if not may_ask_peers:
+                raise Lacking(f"its oldest event is {situation.oldest_event}")
+            own.continue_from(self._edge_of_peers(tree, situation.oldest_event, present))
+        self._lacking.discard(name)
+        self._nobody_has.discard(name)
+        own.grow(present, SLICE_S)
+        if own.size < size:
+            raise _Waits(f"it has hashed the events up to {tree.first_event + own.size - 1}")
+        return own
+
+    def _edge_of_peers(self, tree: Tree, oldest_event: int, present: int) -> Edge:
+        """The hashes of the events before a tile that this node has: its first, or else its last.
+        All peers that have them must agree, and they must be a majority or the only ones."""
+        first = -(-(oldest_event - tree.first_event) // TILE_WIDTH) * TILE_WIDTH
+        last = (present - 1) // TILE_WIDTH * TILE_WIDTH
+        lacks = f"it lacks the events before {oldest_event}"
+        if first > last:
+            raise Lacking(f"{lacks}, and can sign from event {tree.first_event + first} on")
+        for size in dict.fromkeys((first, last)):
+            answers = self._ask_peers((EDGE_QUERY, tree.name, size))
+            edges = [tuple(each) for each in results(answers).values()]
+            if len(set(edges)) > 1:
+                raise _Waits(f"{lacks}, and the other nodes disagree about them")
+            is_final = all(each.state in (State.DONE, State.LACKS) for each in answers.values())
+            if edges and (is_final or 2 * len(edges) > len(answers) + 1):
+                return Edge(size, dict(zip(edge_tiles(size), edges[0], strict=True)).__getitem__)
+            if not is_final:
+                raise _Waits(f"{lacks}, and waits for their hashes ({'; '.join(reasons(answers))})")
+        self._nobody_has.add(tree.name)
+        raise Lacking(f"{lacks}, and no other node has their hashes")
+
+
+def _named(situation: Situation, name: str) -> Tree:
+    for tree in situation.trees:
+        if tree.name == name:
+            return tree
+    raise _Waits(f"it does not know the tree {name}")
+
+
+def _check_size(situation: Situation, tree: Tree, size: int) -> int:
+    """Return the number of the tree's events that the node has applied, which is `size` or more."""
+    present = tree.size_through(situation.last_event)
+    if size < 1 or (tree.last_event and size > tree.size_through(tree.last_event)):
+        raise Lacking(f"the tree {tree.name} has no event {tree.first_event + size - 1}")
+    if size > present:
+        raise _Waits(f"its last event is {situation.last_event}")
+    return present
+
+
+def _main() -> None:
+    os.nice(_NICENESS)
+    with suppress(PermissionError):  # only root may leave SCHED_IDLE
+        os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.SIG_IGN)  # this process ends with the node
+    node = socket.socket(fileno=os.dup(sys.stdin.fileno()))
+    stream = node.makefile("rb")
+
+    def receive() -> Any:
+        length = int.from_bytes(stream.read(LENGTH_BYTES))
+        if not length or len(message := stream.read(length)) < length:
+            sys.exit()
+        return unpack(message)
+
+    node_id, folder, events, peers, tls_files = receive()
+
+    def ask_peers(request: tuple[int | str, ...]) -> dict[int, Answer]:
+        tls = None
+        if tls_files:
+            certificate, key, authority = map(Path, tls_files)
+            tls = client_context(TlsSettings(certificate, key, authority))
+        client = NodeClient({peer: Address(*address) for peer, address in peers}, tls)
+        return client.ask(client.node_ids, request, _PEERS_PATIENCE_S)
+
+    try:
+        Path(folder).mkdir(mode=0o700, exist_ok=True)
+        # The signer of a killed node finishes its request first.
+        fcntl.flock(os.open(folder, os.O_RDONLY), fcntl.LOCK_EX)
+        signer = Signer(node_id, Path(folder), Path(events), ask_peers)
+        while True:
+            (trees, *extent), request = receive()
+            situation = Situation([Tree(*each) for each in trees], *extent)
+            node.sendall(framed(pack(signer.handle(situation, request))))
+    except ConnectionError:
+        return
+    except OSError as error:
+        receive()
+        node.sendall(framed(pack((Answer(State.FAILED, str(error)), Progress()))))
+
+
+if __name__ == "__main__":
+    _main()

@@ -1,0 +1,100 @@
+"""The node's end of the socket to its signer, and the messages on it."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import subprocess
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from cluster.build import run_module
+from cluster.codec import pack, unpack
+from cluster.cores import move_helper
+from cluster.member_view import configured_membership
+from cluster.membership import with_addresses
+from cluster.settings import NodeSettings
+from posttrade.audit.leaves import Tree
+from posttrade.audit.questions import Answer, State
+
+LENGTH_BYTES: Final = 4
+
+
+class Situation(NamedTuple):
+    """The node's trees, and the events that are in its files."""
+
+    trees: list[Tree]
+    oldest_event: int
+    last_event: int
+
+
+class Progress(NamedTuple):
+    """The signer's state after a request."""
+
+    signed_event: int = 0
+    lacking: tuple[str, ...] = ()
+    """The names of the trees that it cannot continue from its own files."""
+    needs_tree: bool = False
+    """No node can continue the newest tree."""
+
+
+def framed(message: bytes) -> bytes:
+    return len(message).to_bytes(LENGTH_BYTES) + message
+
+
+class SignerLink:
+    """Starts the process at the first request, and again after it has ended."""
+
+    def __init__(self, settings: NodeSettings, folder: Path, events: Path) -> None:
+        own, tls = settings.node_id, settings.tls
+        nodes = configured_membership(settings).nodes
+        if settings.learned is not None:
+            nodes = with_addresses(settings.learned, nodes).nodes
+        peers = [(each.id, each.client) for each in nodes if each.id != own]
+        files = (
+            [] if tls is None else [str(tls.certificate), str(tls.private_key), str(tls.authority)]
+        )
+        self._greeting = framed(pack((own, str(folder), str(events), peers, files)))
+        self._process: subprocess.Popen[bytes] | None = None
+        self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+
+    async def call(self, situation: Situation, request: tuple[Any, ...]) -> tuple[Answer, Progress]:
+        """One call at a time."""
+        try:
+            reader, writer = self._streams or await self._start()
+            writer.write(framed(pack((situation, request))))
+            length = int.from_bytes(await reader.readexactly(LENGTH_BYTES))
+            answer, progress = unpack(await reader.readexactly(length))
+        except (OSError, asyncio.IncompleteReadError) as error:
+            await asyncio.to_thread(self._end_process)
+            self.close()
+            why = f" ({error})" if isinstance(error, OSError) else ""
+            sentence = f"the process that signs has ended{why}; the next request starts another one"
+            return Answer(State.FAILED, sentence), Progress()
+        return Answer(*answer), Progress(*progress)
+
+    async def _start(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        ours, theirs = socket.socketpair()
+        with theirs:
+            self._streams = await asyncio.open_unix_connection(sock=ours)
+            # Popen uses vfork. The loop's own method would copy the page tables of the node.
+            self._process = subprocess.Popen(  # noqa: ASYNC220
+                run_module("posttrade.audit.signer"),
+                stdin=theirs.fileno(),
+                stdout=subprocess.DEVNULL,
+            )
+        move_helper(self._process.pid)
+        self._streams[1].write(self._greeting)
+        return self._streams
+
+    def _end_process(self) -> None:
+        process, self._process = self._process, None
+        if process is not None:
+            process.kill()
+            process.wait()
+
+    def close(self) -> None:
+        self._end_process()
+        if self._streams is not None:
+            self._streams[1].close()
+            self._streams = None

@@ -1,0 +1,1 @@
+"""The bridge to Apache Kafka (docs/kafka.md)."""

@@ -1,0 +1,189 @@
+"""The consumer that publishes to Kafka. It commits records and its position together."""
+
+from __future__ import annotations
+
+import logging
+import secrets
+import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import replace
+
+from cluster.reader import Position, ReadBatch
+from posttrade import DISTRIBUTION
+from posttrade.bus.bookmark import Bookmark, decode, encode
+from posttrade.bus.formats import Topic
+from posttrade.bus.nodes import History, Nodes
+from posttrade.bus.records import KINDS, Record, Recorder, skipped
+from posttrade.bus.settings import BusSettings
+from posttrade.consumer import Consumer, Unavailable
+
+if TYPE_CHECKING:
+    from posttrade.bus.broker import Broker
+
+_OTHER_TOPICS = "set another kafka.topic_prefix, or delete all five topics"
+
+logger = logging.getLogger(__name__)
+
+
+class Bridge(Consumer):
+    """A new bridge takes the topics over. The old one then waits, and never takes them back."""
+
+    name = "kafka"
+    kinds = KINDS
+    pause_s = 0.05
+
+    _recorder: Recorder
+
+    def __init__(self, settings: BusSettings, nodes: Nodes, timeout_s: float = 10.0) -> None:
+        self._settings, self._nodes, self._timeout_s = settings, nodes, timeout_s
+        self._id = secrets.token_hex(8)
+        self._has_written = False
+        self._broker: Broker | None = None
+        self._bookmark = Bookmark("")
+
+    def facts(self) -> dict[str, Any]:
+        return {"dead_letters": self._bookmark.dead_letters} if self._has_written else {}
+
+    def open(self) -> Position | None:
+        broker = self._broker = _connect(self._settings, self._timeout_s)
+        history = self._nodes.history()
+        created = broker.prepare_topics()
+        if created:
+            logger.info("kafka has created %s", ", ".join(created))
+        # A bridge that cannot continue must not fence one that can, so it looks twice.
+        if earlier := self._stored(broker, history, is_settled=False):
+            self._continuation(earlier, history)
+        broker.take_over()
+        stored = self._stored(broker, history, is_settled=True)
+        if stored is None:
+            self._check_without_position(broker, history)
+        elif created:
+            logger.warning(
+                "kafka does not publish the deleted records of %s again", ", ".join(created)
+            )
+        bookmark, records = self._continuation(stored or Bookmark(history.exchange_id), history)
+        self._recorder = Recorder(
+            broker.limits, self._nodes.symbols, bookmark.first_side, self._nodes.account_of
+        )
+        self._commit(records, replace(bookmark, bridge=self._id))
+        if stored and (old := stored.position) and (new := bookmark.position) and old != new:
+            why = "for kafka.first_event" if records else "because a restore has lost events"
+            logger.warning("kafka goes from event %d to %d %s", old.number, new.number, why)
+        return bookmark.position
+
+    def write(self, batches: Sequence[ReadBatch]) -> None:
+        records = self._recorder.records(batches)
+        dead = [record for record in records if record.topic is Topic.DEAD_LETTERS]
+        if dead:  # they cannot be taken back, and an operator may have repaired their cause
+            assert self._broker is not None
+            self._broker.confirm_limits()
+        bookmark = self._bookmark.advanced(batches, self._recorder.first_side, len(dead))
+        self._commit(records, bookmark)
+        if dead:
+            logger.error(
+                "kafka has published %d dead letters from event %d on: read %s.%s",
+                *(len(dead), dead[0].event_seq, self._settings.topic_prefix, Topic.DEAD_LETTERS),
+            )
+
+    def check(self) -> None:
+        """This also keeps the transactional id from expiring in a quiet week."""
+        self._commit([], self._bookmark)
+
+    def close(self) -> None:
+        broker, self._broker = self._broker, None
+        if broker is not None:
+            broker.close()
+
+    def on_lost_history(self, after: Position, sentence: str) -> None:
+        if self._nodes.history().gaps.around(after.number) is None:
+            raise Unavailable(self._other_history(after.number))
+
+    def _commit(self, records: list[Record], bookmark: Bookmark) -> None:
+        assert self._broker is not None
+        self._broker.commit(bookmark.exchange_id, records, encode(bookmark))
+        self._bookmark, self._has_written = bookmark, True
+
+    def _stored(self, broker: Broker, history: History, is_settled: bool) -> Bookmark | None:
+        """The last bookmark, if this bridge may continue behind it."""
+        prefix = self._settings.topic_prefix
+        if (data := broker.last_position(is_settled)) is None:
+            return None
+        try:
+            stored = decode(data)
+        except ValueError as error:
+            raise Unavailable(
+                f"the last record of {prefix}.position {error}: upgrade this process, or else "
+                "delete that topic (docs/kafka.md, Lost position)"
+            ) from None
+        self._check_exchange(stored.exchange_id, history)
+        if self._has_written and stored.bridge != self._id:
+            raise Unavailable(
+                f"another bridge has taken over the topics {prefix}.*: remove [kafka] from this "
+                "process, or restart it to take them back"
+            )
+        return stored
+
+    def _check_exchange(self, found: str, history: History) -> None:
+        if found != history.exchange_id:
+            raise Unavailable(
+                f"the topics {self._settings.topic_prefix}.* belong to exchange {found!r}, and "
+                f"this is {history.exchange_id!r}: {_OTHER_TOPICS}"
+            )
+
+    def _check_without_position(self, broker: Broker, history: History) -> None:
+        """Refuse to publish events that the topics have already."""
+        prefix, newest = self._settings.topic_prefix, 0
+        for headers in broker.last_headers():
+            number = headers.get("event_seq") or b""
+            if not number.isdigit():
+                raise Unavailable(f"another program writes the topics {prefix}.*: {_OTHER_TOPICS}")
+            self._check_exchange((headers.get("exchange_id") or b"").decode("latin-1"), history)
+            newest = max(newest, int(number))
+        if newest and self._settings.first_event <= newest:
+            gap = history.gaps.around(newest)
+            advice = _OTHER_TOPICS if gap else f"set kafka.first_event = {newest + 1} to continue"
+            raise Unavailable(
+                f"{prefix}.position is empty, but the topics have events up to {newest}: {advice}"
+            )
+
+    def _continuation(self, bookmark: Bookmark, history: History) -> tuple[Bookmark, list[Record]]:
+        """The bookmark in the nodes' present history, and the dead letter of a jump."""
+        while (position := bookmark.position) and (gap := history.gaps.around(position.number)):
+            bookmark = bookmark.rewound(gap.kept)
+        if bookmark.witness:
+            event_seq, time_ns = bookmark.witness
+            # The other bridge may have published events after `history` was taken.
+            end = self._nodes.history().last_event_seq
+            if event_seq > end or self._nodes.time_of(event_seq) not in (None, time_ns):
+                raise Unavailable(self._other_history(event_seq))
+        first, passed = self._settings.first_event, position.number if position else 0
+        if first == bookmark.first_event or first <= passed + 1:
+            return replace(bookmark, first_event=first), []
+        if first > history.last_event_seq + 1 or history.gaps.around(first - 1):
+            raise Unavailable(
+                f"kafka.first_event is {first}, and the exchange has no such event: choose one "
+                "that `exchange events read` shows"
+            )
+        if position is None:
+            return bookmark.moved(first), []
+        moved = replace(bookmark.moved(first), dead_letters=bookmark.dead_letters + 1)
+        return moved, [skipped(passed + 1, first - 1, time.time_ns())]
+
+    def _other_history(self, event_seq: int) -> str:
+        return (
+            f"the topics {self._settings.topic_prefix}.* have an event {event_seq} that this "
+            f"exchange has not, as after a reset: {_OTHER_TOPICS}"
+        )
+
+
+def _connect(settings: BusSettings, timeout_s: float) -> Broker:
+    try:
+        from posttrade.bus.broker import Broker  # noqa: PLC0415  it needs the extra
+    except ImportError:
+        raise Unavailable(
+            f"the bridge needs the package confluent-kafka, the extra [kafka] of {DISTRIBUTION}: "
+            "run `python -m pip install confluent-kafka` in the environment of `exchange`"
+        ) from None
+    return Broker(settings, timeout_s)

@@ -1,0 +1,94 @@
+"""Metrics of the business: orders, trades, rejections and the fill rate.
+
+They are counted in the events that the store reads anyway. So they cost nodes and gateways nothing,
+and an order counts once, whichever gateway took it and however many gateways report it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from contextlib import aclosing
+from typing import Final
+
+from prometheus_client.core import CounterMetricFamily, Metric
+
+from cluster.reader import Extent, Position, ReadBatch
+from oms.events import EventKind, OrderExecuted, OrderRejected, RejectReason
+from posttrade.consumer import EventSource
+
+_EXECUTED, _REJECTED = int(EventKind.ORDER_EXECUTED), int(EventKind.ORDER_REJECTED)
+_CUM_QTY, _LAST_QTY, _LAST_PRICE = map(
+    OrderExecuted._fields.index, ("cum_qty", "last_qty", "last_price")
+)
+_AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
+_REASON: Final = OrderRejected._fields.index("reason")
+_PRICE_UNITS: Final = 10_000
+_OF_KINDS: Final = {
+    EventKind.ORDER_CANCELED: ("order_cancels", "Orders canceled, for any reason"),
+    EventKind.ORDER_REPLACED: ("order_replaces", "Orders replaced"),
+    EventKind.CANCEL_REJECTED: ("cancel_rejections", "Cancels and replaces rejected"),
+    EventKind.TRADE_BUSTED: ("busted_trades", "Trades voided"),
+}
+
+
+class BusinessCounter:
+    """An EventSource that counts the events of `source` as they pass.
+
+    It counts only events beyond the end that `extent` gives at the first read, and each of them
+    once. A restart, a repeated read after a failure and a rebuild of the store count nothing again.
+    """
+
+    def __init__(self, source: EventSource, extent: Callable[[], Awaitable[Extent]]) -> None:
+        self._source, self._extent = source, extent
+        self._counted_through: int | None = None
+        self._kinds = [0] * (max(EventKind) + 1)
+        self._rejections = Counter(dict.fromkeys(map(int, RejectReason), 0))
+        self._first_executions = self._executed_shares = self._executed_value = 0
+
+    async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
+        if self._counted_through is None:
+            self._counted_through = (await self._extent()).end.number
+        async with aclosing(self._source.batches(after)) as batches:
+            async for batch in batches:
+                if batch.position.number > self._counted_through:
+                    self._count(batch, self._counted_through)
+                    self._counted_through = batch.position.number
+                yield batch
+
+    def _count(self, batch: ReadBatch, counted_through: int) -> None:
+        kinds = self._kinds
+        for number, event in batch.events:
+            if number > counted_through:
+                kind = event[0]
+                kinds[kind] += 1
+                if kind == _EXECUTED:
+                    shares = event[_LAST_QTY]
+                    self._first_executions += event[_CUM_QTY] == shares
+                    self._executed_shares += shares
+                    self._executed_value += shares * event[_LAST_PRICE]
+                elif kind == _AWAY:
+                    self._first_executions += event[_CUM_QTY] == event[_LAST_QTY]
+                elif kind == _REJECTED:
+                    self._rejections[event[_REASON]] += 1
+
+    def collect(self) -> Iterator[Metric]:
+        """For prometheus_client. A trade has two executions, one for each side."""
+        kinds, value = self._kinds, self._executed_value / 2 / _PRICE_UNITS
+        orders = CounterMetricFamily("exchange_orders", "New orders", labels=["outcome"])
+        orders.add_metric(["accepted"], kinds[EventKind.ORDER_ACCEPTED])
+        orders.add_metric(["rejected"], kinds[_REJECTED])
+        yield orders
+        reasons = CounterMetricFamily("exchange_rejections", "Orders rejected", labels=["reason"])
+        names = {int(reason): reason.name.lower() for reason in RejectReason}
+        for reason, count in self._rejections.items():
+            reasons.add_metric([names.get(reason, str(reason))], count)
+        yield reasons
+        for name, text, total in (
+            ("executed_orders", "Orders that had their first execution", self._first_executions),
+            ("trades", "Trades, including those of auctions", kinds[_EXECUTED] // 2),
+            ("traded_shares", "Shares traded", self._executed_shares // 2),
+            ("traded_value", "Price times quantity of all trades, in the currency", value),
+            *((name, text, kinds[kind]) for kind, (name, text) in _OF_KINDS.items()),
+        ):
+            yield CounterMetricFamily(f"exchange_{name}", text, value=total)

@@ -1,0 +1,1 @@
+"""The rules of clearing and settlement, without I/O and without a clock. See docs/clearing.md."""

@@ -1,0 +1,80 @@
+"""Movements without a trade, and the comparison with the balances that the exchange states."""
+
+from __future__ import annotations
+
+from sys import intern
+from typing import Final
+
+from oms.events import AccountBooked, BalancesStated, BookingReason
+from posttrade.clearing.dividends import claims_in
+from posttrade.clearing.ledger import CASH, Code, Kind
+from posttrade.clearing.state import Difference, Price, State, Stated
+
+_CONVERTING: Final = frozenset(
+    BookingReason[name]
+    for name in ("SPLIT", "MERGER", "SPIN_OFF", "EXPIRY", "RIGHTS_ISSUE", "BUST_ADJUSTMENT")
+)
+"""The action or the bust has placed these shares in the account's books already."""
+_WITH_THE_BANK: Final = frozenset(
+    BookingReason[name]
+    for name in ("OPENING_CASH", "DEPOSIT", "WITHDRAWAL", "TRANSFER", "REVERSAL", "CORRECTION")
+)
+_OF_AN_INPUT: Final = (BookingReason.BUY_IN, BookingReason.PENALTY, BookingReason.ALLOCATION)
+"""The event before these has booked them."""
+_OF_A_DIVIDEND: Final = (BookingReason.DIVIDEND, BookingReason.BUST_ADJUSTMENT)
+
+
+def take_booking(state: State, booked: AccountBooked) -> None:
+    ledger, reason = state.ledger, booked.reason
+    account, symbol = intern(booked.account), intern(booked.symbol)
+    if reason in _OF_AN_INPUT:
+        return
+    code = Code.BOOKING + reason
+    ledger.link(booked.number)
+    if reason == BookingReason.OPENING_CASH:
+        state.members.put(state.member(account)._replace(is_opened=True))
+    payer = Kind.BANK if reason in _WITH_THE_BANK else Kind.ISSUER
+    source = ledger.book(Kind.FEES if reason == BookingReason.FEE else payer, CASH)
+    claims = claims_in(state, symbol) if reason in _OF_A_DIVIDEND else None
+    ledger.move(code, account, source, claims or ledger.book(Kind.HELD, CASH), booked.amount)
+    if not booked.quantity:
+        return
+    issuer = ledger.book(Kind.ISSUER, symbol)
+    if reason in _CONVERTING:
+        ledger.move(code, account, issuer, ledger.book(Kind.CONVERSION, symbol), booked.quantity)
+    else:
+        ledger.move_held(code, account, issuer, booked.quantity)
+
+
+def take_balances(state: State, event_seq: int, event: BalancesStated) -> None:
+    """The first statement of an account without a first booking gives its opening balances, which
+    count as settled. Each later one is compared with the ledger."""
+    stated = {symbol: quantity for symbol, quantity, *_ in event.positions}
+    if not state.member(event.account).is_opened:
+        for symbol, _, _, mark, *_ in event.positions:
+            if state.prices.get(symbol) is None:  # its InstrumentAdded is among deleted events
+                state.prices.put(Price(symbol, mark))
+    if event.remaining:
+        for row in stated.items():
+            state.stated.put(Stated(*row))
+        return
+    for symbol, quantity in state.stated:
+        state.stated.drop(symbol)
+        stated[symbol] = quantity
+    stated[CASH] = event.cash
+    ledger, account = state.ledger, event.account
+    ours = {CASH: ledger.cash_of(account), **ledger.shares_of(account)}
+    for asset in state.differing.pop(account, ()):
+        state.differences.drop(account, asset)
+    member = state.member(account)
+    for asset in sorted(stated.keys() | ours.keys()) if ours != stated else ():
+        in_ledger, true = ours.get(asset, 0), stated.get(asset, 0)
+        if not member.is_opened:
+            source = ledger.book(Kind.ISSUER if asset else Kind.BANK, asset)
+            ledger.move_held(Code.OPENING, account, source, true - in_ledger)
+        elif in_ledger != true:
+            found = Difference(account, asset, event.date, event_seq, in_ledger, true)
+            state.differences.put(found)
+            state.differing.setdefault(account, []).append(asset)
+    if not member.is_opened:
+        state.members.put(member._replace(is_opened=True))

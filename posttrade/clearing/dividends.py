@@ -1,0 +1,58 @@
+"""Dividends with a record date and a payment date.
+
+The exchange credits a dividend on the ex-date, for each position as traded. With announced dates
+the amount waits as a claim. On the record date the part for the settled shares becomes a dividend
+of record. The rest is the market claim for shares that are not delivered, or lent.
+"""
+
+from __future__ import annotations
+
+from oms.accounts.cost import share
+from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
+from posttrade.clearing.ledger import CASH, Book, Code, Kind
+from posttrade.clearing.state import Dividend, Paying, State
+
+
+def note_action(state: State, event_seq: int, terms: ActionTerms) -> None:
+    """Call it before the action changes any shares."""
+    symbol = terms.symbol
+    state.paying.drop(symbol)
+    if terms.action == ActionKind.DIVIDEND:
+        if dates := state.announcements.get(symbol):
+            state.announcements.drop(symbol)
+            state.dividends.put(Dividend(event_seq, symbol, terms.cash, *dates[1:]))
+            state.paying.put(Paying(symbol, event_seq))
+    elif terms.action == ActionKind.SPLIT or terms.ends_instrument:
+        for dividend in state.dividends:  # its amount is per share of today
+            if dividend.symbol == symbol and not dividend.is_recorded:
+                record(state, dividend)
+
+
+def claims_in(state: State, symbol: str) -> Book | None:
+    """The book for the cash of the instrument's latest action, if that is an unpaid dividend."""
+    paying = state.paying.get(symbol)
+    return None if paying is None else state.ledger.book(Kind.DIVIDEND_CLAIM, CASH, *paying)
+
+
+def _books(state: State, dividend: Dividend) -> list[Book]:
+    kinds = Kind.DIVIDEND_CLAIM, Kind.DIVIDEND_OF_RECORD
+    return [state.ledger.book(kind, CASH, dividend.symbol, dividend.event_seq) for kind in kinds]
+
+
+def record(state: State, dividend: Dividend) -> None:
+    ledger, (claims, of_record) = state.ledger, _books(state, dividend)
+    for book in ledger.books(Kind.HELD, Kind.BORROWED, shares=dividend.symbol):
+        for account, quantity in book.rows():
+            amount = share(quantity, dividend.cash, CASH_PER_UNIT)
+            ledger.move(Code.RECORD_DATE, account, claims, of_record, amount)
+    state.dividends.put(dividend._replace(is_recorded=True))
+
+
+def pay(state: State, dividend: Dividend) -> None:
+    claims, of_record = _books(state, dividend)
+    for code, book in ((Code.DIVIDEND_PAID, of_record), (Code.CLAIM_PAID, claims)):
+        for account, amount in book.rows():
+            state.ledger.move_held(code, account, book, amount)
+    state.dividends.drop(dividend.event_seq)
+    if state.paying.get(dividend.symbol) == (dividend.symbol, dividend.event_seq):
+        state.paying.drop(dividend.symbol)

@@ -1,0 +1,105 @@
+"""Fails: their age, penalties, buy-ins, loans, and the restriction of short sales."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from posttrade.clearing.actions import finish_conversions
+from posttrade.clearing.deliveries import abilities, deliver, mark
+from posttrade.clearing.ledger import CASH, Code, Kind
+from posttrade.clearing.rounding import scaled
+from posttrade.clearing.state import BoughtIn, Fail, Failed, State
+
+MILLION: Final = 1_000_000
+CLOSE_OUT_DAYS: Final = 1
+LONG_CLOSE_OUT_DAYS: Final = 3
+"""For a fail from a long sale or from market making (Rule 204 of Regulation SHO)."""
+
+
+class OpenFail(NamedTuple):
+    """`quantity` is below 0 for shares to deliver. `lacking` are those of them that the account
+    cannot deliver or pay for; with 0 it only waits for others. A seller must have the shares by the
+    opening of `close_out_date`, which is 0 for all others."""
+
+    symbol: str
+    account: str
+    quantity: int
+    price: int
+    lacking: int
+    since: int
+    close_out_date: int
+
+
+def carry_over(state: State, symbol: str, date: int) -> None:
+    """Record the positions that a run leaves open, and charge those who are at fault. A fail is
+    charged once for each settlement day. The other side gets the penalties pro rata."""
+    ledger, value = state.ledger, state.price(symbol) * state.penalty_ppm(symbol)
+    rows = ledger.book(Kind.OPEN, symbol, symbol).rows()
+    accrued, ccp = ledger.book(Kind.PENALTY, CASH), ledger.book(Kind.CCP, CASH)
+    charged = {-1: 0, 1: 0}
+    days_since = {0: 1}
+    for (account, quantity), able in zip(rows, abilities(state, symbol, rows), strict=True):
+        sign = 1 if quantity > 0 else -1
+        fail = state.fails.get(symbol, account)
+        if fail is None:
+            is_long_sale = sign < 0 and ledger.position(account, symbol) >= 0
+            fail = Fail(symbol, account, sign, date, is_long_sale)
+        if fail.charged_on not in days_since:
+            days_since[fail.charged_on] = state.calendar.days_between(fail.charged_on, date)
+        penalty = (abs(quantity) - able) * value // MILLION * days_since[fail.charged_on]
+        ledger.move(Code.PENALTY, account, accrued, ccp, penalty)
+        charged[sign] += penalty
+        state.fails.put(fail._replace(charged_on=date))
+        facts = quantity, abs(quantity) - able, state.price(symbol), fail.since
+        state.records["failed"].append(Failed(ledger.event_seq, symbol, account, date, *facts))
+    for sign, total in charged.items():
+        others = [(account, abs(quantity)) for account, quantity in rows if quantity * sign < 0]
+        for account, amount in scaled(others, total, sum(n for _, n in others)) if total else ():
+            ledger.move(Code.PENALTY, account, ccp, accrued, amount)
+
+
+def open_fails(state: State) -> list[OpenFail]:
+    """All fails, by instrument and account. During a run the list is incomplete."""
+    found = []
+    for fail in state.fails:
+        symbol, account = fail[:2]
+        quantity = state.ledger.book(Kind.OPEN, symbol, symbol).of(account)
+        lacking = abs(quantity) - abilities(state, symbol, [(account, quantity)])[0]
+        deadline = 0
+        if quantity < 0 and lacking:
+            has_time = fail.is_long_sale or state.member(account).is_market_maker
+            days = LONG_CLOSE_OUT_DAYS if has_time else CLOSE_OUT_DAYS
+            deadline = state.calendar.after(fail.since, days)
+        price = state.price(symbol)
+        found.append(OpenFail(symbol, account, quantity, price, lacking, fail.since, deadline))
+    return found
+
+
+def restrictions(state: State, date: int) -> list[tuple[str, str]]:
+    """The pairs of (account, symbol) that have missed their close-out at the opening of `date`.
+    Such an account may sell the instrument short only with a locate."""
+    late = (each for each in open_fails(state) if 0 < each.close_out_date <= date)
+    return sorted((each.account, each.symbol) for each in late)
+
+
+def buy_in(state: State, account: str, symbol: str, quantity: int, price: int) -> None:
+    """Buy shares outside the exchange at the account's cost, and deliver them at once. The delivery
+    pays the mark, so the account bears the difference. Shares that no buyer can pay for go first in
+    the next run."""
+    ledger = state.ledger
+    state.records["buy_ins"].append(BoughtIn(ledger.event_seq, account, symbol, quantity, price))
+    finish_conversions(ledger, symbol)
+    ledger.move_held(Code.BUY_IN, account, ledger.book(Kind.ISSUER, symbol), quantity)
+    ledger.move_held(Code.BUY_IN, account, ledger.book(Kind.BANK, CASH), -quantity * price)
+    fail = state.fails.get(symbol, account)
+    if fail is not None and fail.sign < 0:
+        state.fails.put(fail._replace(is_bought_in=True))
+        mark(state, symbol)
+        deliver(state, symbol, only_seller=account)
+
+
+def lend(state: State, lender: str, borrower: str, symbol: str, quantity: int) -> None:
+    """Move held shares to another account without a change of either position."""
+    loans = state.ledger.book(Kind.LOAN, symbol)
+    state.ledger.move_held(Code.LOAN, lender, loans, -quantity)
+    state.ledger.move_held(Code.LOAN, borrower, loans, quantity)

@@ -1,0 +1,142 @@
+"""The settlement run of a date, in steps.
+
+A step handles one instrument or one dividend, and moves the cursor in the run's row. A store that
+saves the changes after any step can therefore continue from its rows, with the same transfers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from posttrade.clearing import dividends, venues
+from posttrade.clearing.actions import finish_conversions
+from posttrade.clearing.deliveries import deliver, mark
+from posttrade.clearing.fails import carry_over
+from posttrade.clearing.ledger import Book, Code, Kind
+from posttrade.clearing.state import CORRECTIONS, Batch, Netted, Run, Stage, State
+
+MOST_PASSES: Final = 20
+"""Two buyers who pay each other with the same little cash would need one pass for each share."""
+
+
+def start(state: State, event_seq: int, date: int) -> None:
+    finish_conversions(state.ledger)
+    state.runs.put(Run(event_seq, date))
+    state.last_run = event_seq
+
+
+def steps(state: State) -> Iterator[None]:
+    """Continue the latest run, and pause after each step. All that it needs is in the state."""
+    run = state.run
+    assert run is not None, "no run has started"
+    while run.stage != Stage.DONE:
+        for after in _STAGES[run.stage](state, run):
+            run = after
+            state.runs.put(run)
+            yield
+        if run.stage == Stage.DELIVER and run.has_moved and run.passes + 1 < MOST_PASSES:
+            run = run._replace(symbol="", passes=run.passes + 1, has_moved=False)
+        else:
+            run = run._replace(stage=run.stage + 1, symbol="")
+        if run.stage == Stage.DONE:
+            venues.hand_over(state, run.date)
+        state.runs.put(run)
+
+
+def _pay(state: State, run: Run) -> Iterator[Run]:
+    """Record the dividends whose record date has had no run, and pay those that are due."""
+    for dividend in state.dividends:
+        state.ledger.link(run.date)
+        if not dividend.is_recorded and dividend.record_date < run.date:
+            dividends.record(state, dividend)
+        if dividend.payment_date <= run.date:
+            dividends.pay(state, dividend)
+        yield run
+
+
+def _is_due(batch: Batch, date: int) -> bool:
+    return batch.day == CORRECTIONS or 0 < batch.date <= date
+
+
+def _net(state: State, run: Run) -> Iterator[Run]:
+    """Add the obligations that are due to the fails. A merger or a spin-off may have put other
+    shares into a batch."""
+    ledger, code = state.ledger, int(Code.NETTING)
+    books: dict[tuple[int, str], list[Book]] = {}
+    for book in ledger.books(Kind.DUE):
+        books.setdefault((book.key.serial, book.key.symbol), []).append(book)
+    for batch in state.batches:
+        if not _is_due(batch, run.date):
+            continue
+        ledger.link(run.date)
+        deliveries = 0
+        for book in books.pop(batch[:2], ()):
+            asset = book.key.asset
+            deliveries += len(book.balances) if asset else 0
+            netted = ledger.book(Kind.OPEN, asset, asset or batch.symbol)
+            failing = dict(netted.balances) if asset else {}
+            ledger.move_all(code, book, netted, book.rows())
+            for account, before in failing.items():
+                if before * netted.of(account) <= 0:
+                    state.fails.drop(asset, account)
+        state.batches.drop(*batch[:2])
+        netted_on = batch.date or run.date, run.date
+        state.records["netted"].append(Netted(run.event_seq, *batch[:2], *netted_on, batch.trades))
+        # Corrections, allocations and spin-offs add deliveries that are not those of a trade.
+        deliveries = min(deliveries, 2 * batch.trades)
+        run = run._replace(trades=run.trades + batch.trades, netted=run.netted + deliveries)
+        yield run
+
+
+def _open_symbols(state: State, run: Run) -> Iterator[str]:
+    """The instruments behind the cursor that have open shares or money, each with a new link."""
+    symbols = {book.key.symbol for book in state.ledger.books(Kind.OPEN)}
+    for symbol in sorted(symbols):
+        if symbol > run.symbol:
+            state.ledger.link(run.date)
+            yield symbol
+
+
+def _open_shares(state: State, symbol: str) -> dict[str, int]:
+    return state.ledger.book(Kind.OPEN, symbol, symbol).balances
+
+
+def _mark(state: State, run: Run) -> Iterator[Run]:
+    for symbol in _open_symbols(state, run):
+        mark(state, symbol)
+        count = len(_open_shares(state, symbol))
+        run = run._replace(symbol=symbol, obligations=run.obligations + count)
+        yield run
+
+
+def _deliver(state: State, run: Run) -> Iterator[Run]:
+    """One pass. The proceeds of an instrument pay for the others in this pass or in the next."""
+    for symbol in _open_symbols(state, run):
+        quantity = deliver(state, symbol)
+        has_moved = run.has_moved or quantity > 0
+        run = run._replace(symbol=symbol, has_moved=has_moved, delivered=run.delivered + quantity)
+        yield run
+
+
+def _fail(state: State, run: Run) -> Iterator[Run]:
+    for symbol in _open_symbols(state, run):
+        carry_over(state, symbol, run.date)
+        shares = _open_shares(state, symbol).values()
+        failed = run.failed + sum(quantity for quantity in shares if quantity > 0)
+        run = run._replace(symbol=symbol, fails=run.fails + len(shares), failed=failed)
+        yield run
+
+
+def _record(state: State, run: Run) -> Iterator[Run]:
+    """The holders of record are those at the end of the record date's first run."""
+    for dividend in state.dividends:
+        if not dividend.is_recorded and dividend.record_date <= run.date:
+            state.ledger.link(run.date)
+            dividends.record(state, dividend)
+            yield run
+
+
+_STAGES: Final = dict(
+    zip(map(int, Stage), (_pay, _net, _mark, _deliver, _fail, _record), strict=False)
+)

@@ -1,0 +1,130 @@
+"""Novation, busts, and the settlement dates of a day's trades."""
+
+from __future__ import annotations
+
+from collections import Counter
+from sys import intern
+from typing import Final
+
+from matching.types import BUY
+from oms.accounts.entitlements import ActionTerms
+from oms.events import Event, EventKind, ExecutionBusted, OrderExecuted
+from posttrade.clearing.actions import shares_after
+from posttrade.clearing.ledger import CASH, Code, Kind
+from posttrade.clearing.state import CORRECTIONS, Batch, Day, Side, State
+
+BUST_DAYS: Final = 2
+"""A bust reaches the trades of so many days that have ended: the last one, and at night also the
+one before it."""
+
+_EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
+_ACCOUNT, _SYMBOL, _SIDE, _QUANTITY, _PRICE, _MATCH_NUMBER, _FEE = map(
+    OrderExecuted._fields.index,
+    ("account", "symbol", "side", "last_qty", "last_price", "match_number", "fee"),
+)
+_FEE_OF_BUST: Final = ExecutionBusted._fields.index("fee")
+
+
+def take_side(state: State, event: Event) -> None:
+    """Take an OrderExecuted or an ExecutionBusted. Both sides are booked with the second one, so
+    that the central counterparty is always flat. Raises ValueError if a side is missing."""
+    is_trade = event[0] == _EXECUTED
+    fee_at = _FEE if is_trade else _FEE_OF_BUST
+    fee = event[fee_at] if len(event) > fee_at else 0
+    quantity = event[_QUANTITY] if event[_SIDE] == BUY else -event[_QUANTITY]
+    # Dictionaries find a shared text sooner, and a million balances do not each keep a copy.
+    account, symbol = intern(event[_ACCOUNT]), intern(event[_SYMBOL])
+    side = Side(event[_MATCH_NUMBER], account, symbol, quantity, event[_PRICE], fee)
+    first = state.first_side
+    if first is None:
+        state.first_side = side
+        return
+    if (first.match_number, first.quantity) != (side.match_number, -quantity):
+        raise ValueError(
+            f"trade {first.match_number} has only one side among the events: clearing needs the "
+            "events of all sessions, without a gap"
+        )
+    state.first_side = None
+    state.ledger.link(side.match_number)
+    (_novate if is_trade else _bust)(state, (first, side))
+
+
+def _novate(state: State, sides: tuple[Side, Side]) -> None:
+    buy, sale = sides if sides[0].quantity > 0 else sides[::-1]
+    day, symbol = state.day, buy.symbol
+    state.ledger.novate(day, buy, sale)
+    batch = state.batches.get(day, symbol)
+    state.batches.put(Batch(day, symbol, 0, batch.trades + 1 if batch else 1))
+    state.last_match = sides[0].match_number
+
+
+def _bust(state: State, sides: tuple[Side, Side]) -> None:
+    """Mirror the trade in its own batch, or in the corrections if that is netted already.
+
+    The exchange takes back the shares as they were traded, and books what corporate actions have
+    made of them separately. Both meet in the CONVERSION books, and the obligation changes by the
+    shares of today.
+    """
+    ledger, (match_number, _, symbol, quantity, _, _) = state.ledger, sides[0]
+    book, move = ledger.book, ledger.move
+    day = _day_of(state, match_number)
+    if day != CORRECTIONS and (batch := state.batches.get(day, symbol)):
+        state.batches.put(batch._replace(trades=batch.trades - 1))
+    else:
+        day = CORRECTIONS
+        state.batches.put(Batch(day, symbol, 0, 0))
+    traded = {symbol: abs(quantity)}
+    today = _after_actions(state, match_number, traded)
+    for side in sides:
+        account, sign = side.account, 1 if side.quantity > 0 else -1
+        taken_from = book(Kind.DUE, symbol, symbol, day)
+        if today != traded:
+            taken_from = book(Kind.CONVERSION, symbol)
+            for asset, shares in sorted(today.items()):
+                due = book(Kind.DUE, asset, symbol, day)
+                move(Code.BUST, account, due, book(Kind.CONVERSION, asset), sign * shares)
+        move(Code.BUST, account, taken_from, book(Kind.CCP, symbol), side.quantity)
+        money = book(Kind.DUE, CASH, symbol, day)
+        move(Code.BUST, account, book(Kind.CCP, CASH), money, side.quantity * side.price)
+        move(Code.FEE, account, book(Kind.FEES, CASH), book(Kind.HELD, CASH), side.fee)
+
+
+def _day_of(state: State, match_number: int) -> int:
+    """The trading day of a trade. One from before the start of clearing counts as settled."""
+    for day in range(state.day, 0, -1):
+        before = state.days.get(day - 1)
+        if before is not None and match_number > before.last_match:
+            return day
+    return CORRECTIONS
+
+
+def _after_actions(state: State, match_number: int, traded: dict[str, int]) -> dict[str, int]:
+    shares = Counter(traded)
+    for action in state.actions:
+        if action.last_match >= match_number and (quantity := shares[action.symbol]):
+            shares[action.symbol], received = shares_after(ActionTerms(*action[3:]), quantity)
+            shares[action.into_symbol] += received
+    return {asset: quantity for asset, quantity in shares.items() if quantity}
+
+
+def note_earlier_trade(state: State, event: Event) -> None:
+    """Take an OrderExecuted from before the start of clearing. Opening balances include it."""
+    state.last_match = event[_MATCH_NUMBER]
+    before = state.days.get(state.day - 1)
+    assert before is not None, f"day {state.day - 1} has no row"
+    state.days.put(before._replace(last_match=state.last_match))
+
+
+def end_day(state: State, date: int, number: int) -> None:
+    """Give the day's trades their settlement dates. Later changes of cycles or holidays do not
+    move them."""
+    cycles = state.cycles_on(date)
+    dates = {days: state.calendar.after(date, days) for days in set(cycles.values())}
+    for batch in state.batches:
+        if batch.day == state.day:
+            state.batches.put(batch._replace(date=dates[cycles.get(batch.symbol, cycles[""])]))
+    for action in state.actions:
+        if action.day <= state.day - BUST_DAYS:
+            state.actions.drop(action.event_seq)
+    state.days.put(Day(state.day, date, state.last_match, number))
+    state.day += 1

@@ -1,0 +1,1 @@
+"""Confirmations, and the daily and monthly statements of an account."""

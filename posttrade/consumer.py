@@ -1,0 +1,62 @@
+"""The contract between the post-trade process and anything that stores or forwards events."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncGenerator, Collection, Sequence
+from typing import Any, Protocol
+
+from cluster.reader import Position, ReadBatch
+from oms.events.table import RECORDED
+
+
+class Unavailable(Exception):
+    """The destination is away, full or unusable. The text says what to do, and has no secret."""
+
+
+class EventSource(Protocol):
+    """An EventReader, or the same with an archive behind it."""
+
+    def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]: ...
+
+
+class Consumer(ABC):
+    """A destination that keeps its own position. All methods run in one thread, and may block.
+
+    After Unavailable or OSError from any method, the process calls `close`, waits, and starts again
+    with `open`. So a consumer need not know whether a failed `write` has taken effect.
+    """
+
+    name: str
+    """For the log, /status and the label of metrics."""
+    categories: Collection[str] = RECORDED
+    kinds: Collection[int] | None = None
+    most_events = 10_000
+    """One `write` gets about this many events at most."""
+    pause_s = 0.1
+    """The least time between two writes while the consumer is up to date."""
+
+    @abstractmethod
+    def open(self) -> Position | None:
+        """Connect, and return the position of the last `write`; None: start at the oldest event."""
+
+    @abstractmethod
+    def write(self, batches: Sequence[ReadBatch]) -> None:
+        """Store the events and the position of the last batch, together or not at all."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """Release everything, also after a failed `open`."""
+
+    def check(self) -> None:  # noqa: B027
+        """Called every few seconds without events. Raise Unavailable if the destination is away,
+        or is no longer at the position of the last `write`."""
+
+    def facts(self) -> dict[str, Any]:
+        """Further entries in /status. Unlike the other methods, this runs on the event loop."""
+        return {}
+
+    def on_lost_history(self, after: Position, sentence: str) -> None:
+        """The source cannot continue behind `after`, because a restore has lost that event or the
+        exchange was reset. Return once `open` will give a position that it has."""
+        raise Unavailable(sentence)

@@ -1,0 +1,1 @@
+"""Order records for regulators, and the report on execution quality."""

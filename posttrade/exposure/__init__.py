@@ -1,0 +1,1 @@
+"""Exposure and historical value at risk. See docs/risk-report.md."""

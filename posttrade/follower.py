@@ -1,0 +1,180 @@
+"""Feeds one consumer with events. It never skips one: whatever goes wrong, it waits and alerts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Final, TypeVar
+
+from cluster.codec import Refusal
+from cluster.errors import ClientRefused
+from cluster.reader import Position, ReadBatch
+from posttrade.consumer import Consumer, EventSource, Unavailable
+
+FIRST_WAIT_S: Final = 0.1
+LONGEST_WAIT_S: Final = 5.0
+STUCK_S: Final = 20.0
+"""A consumer that has not returned for this long is reported."""
+_LOST_HISTORY: Final = (Refusal.OTHER_HISTORY, Refusal.NOT_YET)
+
+_Result = TypeVar("_Result")
+
+logger = logging.getLogger(__name__)
+
+
+class Follower:
+    """Reads the next events while the consumer writes, and holds at most two writes' worth."""
+
+    def __init__(self, consumer: Consumer, source: EventSource) -> None:
+        self.name = consumer.name
+        self.position: Position | None = None
+        self.behind = self.failures = 0
+        self._consumer, self._source = consumer, source
+        self._thread = ThreadPoolExecutor(1, consumer.name)
+        self._problem = ""
+        self._busy_since_s: float | None = None
+        self._wait_s = FIRST_WAIT_S
+
+    @property
+    def problem(self) -> str:
+        """Why the consumer does not advance; "" if it does."""
+        since_s = self._busy_since_s
+        if since_s is not None and time.monotonic() - since_s > STUCK_S:
+            return (
+                f"its destination has not answered for {STUCK_S:.0f} s: check that server or disk, "
+                "and whether another program holds a lock there"
+            )
+        return self._problem
+
+    def facts(self) -> dict[str, Any]:
+        """The consumer's entry in /status."""
+        event_seq = self.position.number if self.position else 0
+        facts = {"event_seq": event_seq, "behind": self.behind, "failures": self.failures}
+        return facts | self._consumer.facts()
+
+    async def run(self) -> None:
+        """Follow until canceled. Raises what the consumer raises, but for its outages."""
+        while True:
+            try:
+                await self._follow()
+            except* (Unavailable, OSError, ClientRefused) as errors:
+                self._note_problem(str(errors.exceptions[0]))
+            await self._close_consumer()
+            await asyncio.sleep(self._wait_s)
+            self._wait_s = min(2 * self._wait_s, LONGEST_WAIT_S)
+
+    async def close(self) -> None:
+        """Wait for a write that is under way, and close the consumer."""
+        await self._close_consumer()
+        self._thread.shutdown()
+
+    async def _close_consumer(self) -> None:
+        with contextlib.suppress(Unavailable, OSError):
+            await self._call(self._consumer.close)
+
+    async def _follow(self) -> None:
+        self.position = await self._call(self._consumer.open)
+        waiting = _Waiting(self._consumer.most_events)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._write(waiting))
+            refused = await self._read(waiting)
+            waiting.finish()
+        if refused.code not in _LOST_HISTORY or self.position is None:
+            raise refused
+        await self._call(self._consumer.on_lost_history, self.position, str(refused))
+
+    async def _read(self, waiting: _Waiting) -> ClientRefused:
+        try:
+            async with contextlib.aclosing(self._source.batches(self.position)) as batches:
+                async for batch in batches:
+                    await waiting.put(batch)
+        except ClientRefused as refused:
+            return refused
+        raise AssertionError("a source follows the log for ever")
+
+    async def _write(self, waiting: _Waiting) -> None:
+        pause_s = self._consumer.pause_s
+        while (batches := await waiting.take(timeout_s=LONGEST_WAIT_S)) is not None:
+            if batches:
+                self.behind = batches[-1].behind + sum(len(each.events) for each in batches)
+                await self._call(self._consumer.write, batches)
+                self.position, self.behind = batches[-1].position, batches[-1].behind
+            else:
+                await self._call(self._consumer.check)
+            self._note_progress()
+            await waiting.pause(pause_s)
+
+    @property
+    def _number(self) -> int:
+        return self.position.number if self.position else 0
+
+    async def _call(self, method: Callable[..., _Result], *arguments: Any) -> _Result:
+        self._busy_since_s = time.monotonic()
+        try:
+            return await asyncio.get_running_loop().run_in_executor(
+                self._thread, method, *arguments
+            )
+        finally:
+            self._busy_since_s = None
+
+    def _note_problem(self, sentence: str) -> None:
+        self.failures += 1
+        if sentence != self._problem:
+            logger.error("%s waits behind event %d: %s", self.name, self._number, sentence)
+        self._problem = sentence
+
+    def _note_progress(self) -> None:
+        if self._problem:
+            logger.info("%s continues", self.name)
+        self._problem, self._wait_s = "", FIRST_WAIT_S
+
+
+class _Waiting:
+    """The batches between reader and writer. An empty batch counts as one event."""
+
+    def __init__(self, most_events: int) -> None:
+        self._most_events = most_events
+        self._batches: list[ReadBatch] = []
+        self._events = 0
+        self._is_finished = False
+        self._has_some, self._is_full, self._has_room = (asyncio.Event() for _ in range(3))
+
+    async def put(self, batch: ReadBatch) -> None:
+        self._batches.append(batch)
+        self._events += len(batch.events) or 1
+        self._has_some.set()
+        if self._events >= self._most_events:
+            self._has_room.clear()
+            self._is_full.set()
+            await self._has_room.wait()
+
+    def finish(self) -> None:
+        self._is_finished = True
+        self._has_some.set()
+        self._is_full.set()
+
+    async def take(self, timeout_s: float) -> list[ReadBatch] | None:
+        """All waiting batches; [] after the timeout; None after the last one."""
+        if not self._is_finished:
+            await _wait(self._has_some, timeout_s)
+        batches, self._batches, self._events = self._batches, [], 0
+        if self._is_finished:
+            return batches or None
+        self._has_some.clear()
+        self._is_full.clear()
+        self._has_room.set()
+        return batches
+
+    async def pause(self, seconds: float) -> None:
+        """Let batches accumulate, unless enough wait."""
+        await _wait(self._is_full, seconds)
+
+
+async def _wait(event: asyncio.Event, timeout_s: float) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await event.wait()

@@ -1,0 +1,133 @@
+"""The port at which web gateways send the requests of their users to the post-trade process.
+
+A gateway has checked the user's login, so routes trust the user and the account that it names. The
+port therefore admits only web gateways: by their certificates, or without TLS by a shared key.
+The routes below FOR_OPERATORS are the exception. With TLS they admit only operators and their page.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+import json
+import ssl
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, NamedTuple
+
+from cluster.access import Names
+from cluster.server.http_library import web
+from cluster.server.http_server import HttpServer
+from cluster.server.tls import Listener, PeerRefused, is_client, names_of
+from cluster.settings import Address
+from posttrade.gateway_roles import GatewayRoles
+
+FOR_OPERATORS: Final = "/operators/"
+_CONNECTIONS_MAX: Final = 800
+"""A quarter of them may come from one machine."""
+_IDLE_S: Final = 75.0
+"""Longer than gateways keep idle connections."""
+_BODY_BYTES_MAX: Final = 1 << 20
+
+
+class Refusal(Exception):
+    """A route refuses a request. The user reads the sentence. `status` is 400 (invalid), 403 (not
+    allowed), 404 (not found), 429 (too often) or 503 (try again)."""
+
+    def __init__(self, status: int, sentence: str) -> None:
+        super().__init__(sentence)
+        self.status = status
+
+
+class Certificates(NamedTuple):
+    """Admission with TLS."""
+
+    context: ssl.SSLContext
+    gateways: Names
+    """The names in the certificates of the web gateways."""
+    is_operator: Callable[[Names], Awaitable[bool]]
+    """Whether a certificate has the role of an operator or a page now. May raise Refusal."""
+    roles: GatewayRoles | None = None
+
+
+class GatewayPort:
+    """Serves routes to peers that show one of the certificates, or else the key."""
+
+    def __init__(
+        self,
+        bind: Address,
+        http_names: Sequence[str],
+        admission: Certificates | str,
+        routes: Sequence[web.AbstractRouteDef],
+    ) -> None:
+        self._bind, self._admission = bind, admission
+        application = web.Application(middlewares=[self._guard], client_max_size=_BODY_BYTES_MAX)
+        application.add_routes(routes)
+        self._http = HttpServer(application, http_names, _CONNECTIONS_MAX, _IDLE_S)
+        context = admission.context if isinstance(admission, Certificates) else None
+        self._listener = Listener("the port for web gateways", self._admit, context)
+
+    @property
+    def address(self) -> Address:
+        """Where it listens, after start()."""
+        return self._listener.address
+
+    async def start(self) -> None:
+        """Listen. Raises OSError if the port is taken."""
+        await self._http.set_up()
+        await self._listener.start(self._bind)
+
+    async def close(self) -> None:
+        self._listener.close()
+        await self._http.close()
+
+    def _admit(self, names: Names | None) -> asyncio.Protocol:
+        if names is not None and not is_client(names):
+            raise PeerRefused(f"{', '.join(sorted(names))} is not the name of a client")
+        return self._http.connection()
+
+    @web.middleware
+    async def _guard(
+        self, request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
+    ) -> web.StreamResponse:
+        if isinstance(self._admission, str):
+            shown = request.headers.get("Authorization", "").encode(errors="replace")
+            if not hmac.compare_digest(shown, f"Bearer {self._admission}".encode()):
+                return _refused(401, "this port is for web gateways with the same web-logins.key")
+        else:
+            try:
+                await _check_certificate(self._admission, request)
+            except Refusal as refusal:
+                return _refused(refusal.status, str(refusal))
+        return await answer_refusals(request, handler)
+
+
+@web.middleware
+async def answer_refusals(
+    request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
+) -> web.StreamResponse:
+    """Turn a route's Refusal into its answer."""
+    try:
+        return await handler(request)
+    except Refusal as refusal:
+        return _refused(refusal.status, str(refusal))
+
+
+async def _check_certificate(admission: Certificates, request: web.Request) -> None:
+    names = names_of(request.transport) if request.transport else Names()
+    found, route = ", ".join(sorted(names)), request.match_info.route.resource
+    if (route.canonical if route else request.path).startswith(FOR_OPERATORS):
+        if not await admission.is_operator(names):
+            raise Refusal(401, f"{found} is not an operator: `exchange access grant` makes one")
+    elif not admission.gateways & names:
+        raise Refusal(401, f"{found} is not the name of a web gateway in exchange.toml")
+    elif admission.roles is not None:
+        is_allowed = await admission.roles.allows(names)
+        if is_allowed is None:
+            raise Refusal(503, "the post-trade process cannot reach the exchange: try again")
+        if not is_allowed:
+            raise Refusal(401, "this certificate lacks the role web: `exchange access list`")
+
+
+def _refused(status: int, sentence: str) -> web.Response:
+    body = json.dumps({"error": sentence})
+    return web.Response(status=status, text=body, content_type="application/json")

@@ -1,0 +1,40 @@
+"""Whether the certificate of a web gateway still has a role (`exchange access`)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+from cluster.access import EVERYBODY, Names, names_in
+from cluster.errors import ClientRefused
+
+FRESH_S: Final = 5.0
+_PATIENCE_S: Final = 2.0
+
+
+class GatewayRoles:
+    """Asks the nodes when a request needs it. While they are away, their last answer applies: a
+    role cannot change without them."""
+
+    def __init__(self, ask: Callable[..., Awaitable[tuple[Any, Any]]], gateways: Names) -> None:
+        """`ask` is that of an EventReader."""
+        self._ask, self._gateways = ask, names_in(gateways)
+        self._allowed: frozenset[str] | None = None
+        self._asked_s = float("-inf")
+        self._turn = asyncio.Lock()
+
+    async def allows(self, certificate: Names) -> bool | None:
+        """None if the nodes have never answered."""
+        async with self._turn:
+            if time.monotonic() - self._asked_s >= FRESH_S:
+                with contextlib.suppress(TimeoutError, ClientRefused, ValueError):
+                    async with asyncio.timeout(_PATIENCE_S):
+                        _, found = await self._ask("web_gateways", EVERYBODY, *self._gateways)
+                    self._allowed = frozenset(found)
+                self._asked_s = time.monotonic()
+        if self._allowed is None:
+            return None
+        return not self._allowed.isdisjoint(names_in(certificate))

@@ -1,0 +1,1 @@
+"""The public market data of past days: files, and pages of trades and quotes (docs/history.md)."""

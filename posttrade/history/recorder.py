@@ -1,0 +1,348 @@
+"""Events to the ITCH messages, trades and quotes of each date. Pure.
+
+The feed has one sequence for all days, and without a schedule a single endless day. A file must
+stand alone, so the recorder frames each date as Nasdaq does:
+
+* It opens a date with O, S, the directory, the trading states and all resting orders. It drops the
+  messages with which the feed repeats these.
+* Between two trading days, a date opens with the next day. Until then cancels change only the
+  books, and Broken Trade messages wait.
+* It drops the feed's C, because corrections may follow. `closing_messages` ends a date.
+* Timestamps are the time of day at the exchange.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import astuple, dataclass, field
+from datetime import datetime, tzinfo
+from typing import Any, Final, Protocol
+
+from cluster.interface import AppliedBatch
+from cluster.reader import ReadBatch
+from oms.events import Event, EventKind, SystemEventCode
+from oms.events.table import Category, decode, kinds_of
+from posttrade.history.rows import Bust, Day
+from protocols import itch50
+from protocols.binaryfile import frame, unframe
+from protocols.itch50_messages import SystemEvent
+
+KINDS: Final = kinds_of([Category.MARKET]) | {int(EventKind.ORDER_EXECUTED)}
+"""The events that the feed is made of."""
+
+_NS_PER_S: Final = 1_000_000_000
+_A, _B, _C, _D, _E, _H, _P, _Q, _R, _S, _U, _V, _X, _Y = b"ABCDEHPQRSUVXY"
+_STANDING: Final = (_R, _H, _Y, _V)
+"""Messages that hold until the next one of their type and instrument, in the opening's order."""
+_OF_THE_NIGHT: Final = (_D, _X, _B, _S, *_STANDING)
+_STATE_AT: Final = 19
+_FIELDS_AT: Final = 11
+_add, _executed, _executed_with_price, _cancel, _delete, _replace, _trade, _cross = map(
+    itch50.body_decoder, "AECXDUPQ"
+)
+
+
+class Feed(Protocol):
+    """marketdata.feed.ItchFeed, which this package may not import."""
+
+    def messages(self, batch: AppliedBatch) -> Sequence[bytes]: ...
+    def snapshot(self) -> dict[str, Any]: ...
+    def restore(self, state: Any) -> None: ...
+
+
+class Orders(Protocol):
+    """marketdata.feed_orders.FeedOrders. A side is twice the stock locate, plus 1 for a sell."""
+
+    def add_side(self, side: int, stock: bytes, trades: bytearray, /) -> None: ...
+    def enter(self, side: int, reference: int, shares: int, price: int, /) -> None: ...
+    def remove(self, locate: int, reference: int, /) -> int: ...
+    def take_off(self, locate: int, reference: int, shares: int, /) -> int: ...
+    def find(self, reference: int, /) -> object | None: ...
+    def in_sequence(self) -> Iterable[tuple[int, int, int, int]]: ...
+    def levels(self, side: int, depth: int | None, /) -> list[tuple[int, int, int]]: ...
+
+
+@dataclass(slots=True)
+class Recorded:
+    """New rows. Trades and quotes are by symbol, with the fields of all rows in one list."""
+
+    messages: list[bytes] = field(default_factory=list)
+    trades: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
+    quotes: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
+    busts: list[Bust] = field(default_factory=list)
+
+
+class Recorder:
+    """Takes batches in order. Events before the first start of a day are ignored, because the books
+    are unknown. The caller must `drain` before it passes a batch for which `changes_date` holds."""
+
+    def __init__(self, zone: tzinfo, feed: Feed, orders: Orders, state: bytes = b"") -> None:
+        """`feed` and `orders` are new. `state` is a result of `snapshot`."""
+        self.day: Day | None = None
+        """The newest date with messages."""
+        self.date = ""
+        """The date of the last batch."""
+        self._zone, self._feed, self._orders = zone, feed, orders
+        self._new = Recorded()
+        self._time_ns = 0
+        self._second, self._local = -1, ("", 0)
+        self._phase = ""
+        """The code of the feed's last System Event; "" before the first start of a day."""
+        self._standing: dict[int, dict[int, bytes]] = {kind: {} for kind in _STANDING}
+        self._symbols: dict[int, str] = {}
+        self._waiting_breaks: list[bytes] = []
+        self._quoted: dict[int, tuple[int, ...]] = {}
+        self._changed: set[int] = set()
+        if state:
+            self._restore(state)
+
+    def changes_date(self, batch: ReadBatch) -> bool:
+        return self._date_and_time(batch.time_ns)[0] > self.date
+
+    def take(self, batch: ReadBatch) -> None:
+        """Record a batch. Raises ValueError if its events contradict the books."""
+        self._time_ns = max(self._time_ns, batch.time_ns)
+        date, timestamp = self._date_and_time(self._time_ns)
+        self.date = date = max(self.date, date)
+        events = [event for _, event in batch.events]
+        if not self._phase:
+            events = _from_start_of_day(events)
+        if not events:
+            return
+        day = self.day if self.day and self.day.date == date else None
+        if day:  # the clock goes back when daylight saving time ends
+            timestamp = max(timestamp, day.timestamp)
+        applied = AppliedBatch(batch.log_index, 0, timestamp, batch.events[0][0], events)
+        if not (messages := self._feed.messages(applied)):
+            return
+        if any(message[0] == _B for message in messages):
+            self._note_busts(batch)
+        if day is None:
+            messages = self._pass_the_night(messages)
+            if not messages:
+                return
+            day = self._open(date, timestamp, is_new_day=_starts_day(messages[0]))
+        self._write(day, messages)
+        day.last_ns, day.timestamp, day.revision = self._time_ns, timestamp, batch.position.number
+        if not day.first_match:
+            executions = (each for each in events if each[0] == EventKind.ORDER_EXECUTED)
+            day.first_match = next((decode(each).match_number for each in executions), 0)
+
+    def drain(self) -> Recorded:
+        """Return the rows since the last call. All belong to `day`, except for busts."""
+        new, self._new = self._new, Recorded()
+        return new
+
+    def snapshot(self) -> bytes:
+        """The state after `drain`. O(resting orders)."""
+        facts: dict[str, Any] = {
+            "day": self.day and astuple(self.day),
+            "date": self.date,
+            "time_ns": self._time_ns,
+            "phase": self._phase,
+            "feed": self._feed.snapshot() | {"dates": []},
+            "breaks": [each.hex() for each in self._waiting_breaks],
+            "quoted": list(self._quoted.items()),
+        }
+        return b"%b\n%b" % (json.dumps(facts).encode(), frame(self._books(bytes(6))))
+
+    def _restore(self, state: bytes) -> None:
+        head, _, books = state.partition(b"\n")
+        facts = json.loads(head)
+        self._apply(unframe(books), Recorded(), 0)
+        self._changed.clear()
+        self.day, self.date = facts["day"] and Day(*facts["day"]), facts["date"]
+        self._time_ns, self._phase = facts["time_ns"], facts["phase"]
+        self._feed.restore(facts["feed"])
+        self._waiting_breaks = [bytes.fromhex(each) for each in facts["breaks"]]
+        self._quoted = {locate: tuple(quote) for locate, quote in facts["quoted"]}
+
+    def _date_and_time(self, time_ns: int) -> tuple[str, int]:
+        second, rest_ns = divmod(time_ns, _NS_PER_S)
+        if second != self._second:
+            local = datetime.fromtimestamp(second, self._zone)
+            of_day_s = local.hour * 3_600 + local.minute * 60 + local.second
+            self._second, self._local = second, (local.date().isoformat(), of_day_s * _NS_PER_S)
+        return self._local[0], self._local[1] + rest_ns
+
+    def _note_busts(self, batch: ReadBatch) -> None:
+        for event_seq, event in batch.events:
+            if event[0] == EventKind.TRADE_BUSTED:
+                it = decode(event)
+                self._new.busts.append(
+                    Bust(event_seq, it.symbol, it.match_number, it.quantity, it.price)
+                )
+
+    # --- the frame of a date ---
+
+    def _pass_the_night(self, messages: Sequence[bytes]) -> Sequence[bytes]:
+        """Apply the messages that precede the next trading day, and return the others."""
+        if self._phase not in ("E", "C"):
+            return messages
+        start = next(
+            (
+                place
+                for place, message in enumerate(messages)
+                if message[0] not in _OF_THE_NIGHT or _starts_day(message)
+            ),
+            len(messages),
+        )
+        self._waiting_breaks += [each for each in messages[:start] if each[0] == _B]
+        self._apply(messages[:start], Recorded(), 0)
+        return messages[start:]
+
+    def _open(self, date: str, timestamp: int, *, is_new_day: bool) -> Day:
+        if is_new_day:
+            self._on_system_event("O")
+        stamp, in_market_hours = itch50.timestamp_field(timestamp), self._phase == "Q"
+        opening = [
+            *_system_events("OS", timestamp),
+            *self._books(stamp),
+            *(_stamped(each, stamp) for each in self._waiting_breaks),
+            *_system_events("Q" * in_market_hours, timestamp),
+        ]
+        self._new.messages += opening
+        self._waiting_breaks, self._quoted, self._changed = [], {}, set(self._symbols)
+        last_code = "Q" if in_market_hours else "S"
+        self.day = Day(date, self._time_ns, self._time_ns, timestamp, last_code, len(opening))
+        self._quote(self.day.messages)
+        return self.day
+
+    def _books(self, stamp: bytes) -> list[bytes]:
+        """The messages that build the present books."""
+        stocks = {locate: itch50.stock_field(symbol) for locate, symbol in self._symbols.items()}
+        pack, codes = itch50.pack_add_order, (b"B", b"S")
+        return [
+            _stamped(each, stamp) for kind in _STANDING for each in self._standing[kind].values()
+        ] + [
+            pack(b"A", side >> 1, stamp, order, codes[side & 1], shares, stocks[side >> 1], price)
+            for side, order, price, shares in self._orders.in_sequence()
+        ]
+
+    def _write(self, day: Day, messages: Sequence[bytes]) -> None:
+        def is_written(code: str) -> bool:
+            if code in ("O", "C", day.system_event):
+                return False
+            day.system_event = code
+            return True
+
+        day.messages = self._apply(messages, self._new, day.messages, is_written)
+        self._quote(day.messages)
+
+    # --- messages ---
+
+    def _apply(
+        self,
+        messages: Sequence[bytes],
+        new: Recorded,
+        number: int,
+        is_written: Callable[[str], bool] = lambda _: False,
+    ) -> int:
+        """Update the books, and add the messages and their trades to `new`, after message `number`.
+        Returns the number of the last one. `is_written` selects System Events."""
+        orders, symbols, changed = self._orders, self._symbols, self._changed.add
+        time_ns, keep, trades = self._time_ns, new.messages.append, new.trades
+        for message in messages:
+            kind = message[0]
+            if kind == _A:
+                locate, order, side, shares, _, price = _add(message)
+                if orders.find(order) is not None:  # carried over, and part of the opening
+                    continue
+                orders.enter(locate << 1 | (side == b"S"), order, shares, price)
+                changed(locate)
+            elif kind == _D:
+                locate, order = _delete(message)
+                orders.remove(locate, order)
+                changed(locate)
+            elif kind == _E:
+                locate, order, shares, match = _executed(message)
+                price = orders.take_off(locate, order, shares)
+                trades[symbols[locate]] += (time_ns, number + 1, price, shares, match, _E)
+                changed(locate)
+            elif kind == _U:
+                locate, order, new_order, shares, price = _replace(message)
+                orders.enter(orders.remove(locate, order), new_order, shares, price)
+                changed(locate)
+            elif kind in (_X, _C):  # the trade of C is part of the auction's Q
+                locate, order, shares, *_ = (_cancel if kind == _X else _executed_with_price)(
+                    message
+                )
+                orders.take_off(locate, order, shares)
+                changed(locate)
+            elif kind == _P:
+                locate, _, _, shares, _, price, match = _trade(message)
+                trades[symbols[locate]] += (time_ns, number + 1, price, shares, match, _P)
+            elif kind == _Q:
+                locate, shares, _, price, match, cross = _cross(message)
+                if shares:
+                    trades[symbols[locate]] += (time_ns, number + 1, price, shares, match, cross[0])
+            elif kind == _S:
+                self._on_system_event(code := chr(message[-1]))
+                if not is_written(code):
+                    continue
+            elif kind in _STANDING and not self._is_news(message):
+                continue
+            number += 1
+            keep(message)
+        return number
+
+    def _on_system_event(self, code: str) -> None:
+        self._phase = code
+        if code == "O":  # the feed publishes these again
+            self._standing[_Y].clear()
+            self._standing[_V].clear()
+
+    def _is_news(self, message: bytes) -> bool:
+        """Note a standing message; False if it repeats the last one."""
+        kind, locate = message[0], itch50.stock_locate_of(message)
+        if locate and locate not in self._symbols:
+            stock = message[_FIELDS_AT : _FIELDS_AT + 8]
+            self._symbols[locate] = stock.decode().rstrip(" ")
+            for side in (locate << 1, locate << 1 | 1):
+                self._orders.add_side(side, stock, bytearray())
+        last, self._standing[kind][locate] = self._standing[kind].get(locate, b""), message
+        if kind == _H:
+            self._changed.add(locate)
+        return last[_FIELDS_AT:] != message[_FIELDS_AT:]
+
+    def _quote(self, number: int) -> None:
+        """Add a quote for each instrument whose best prices or state have changed. An instrument's
+        first quote of a date has an order."""
+        levels, states = self._orders.levels, self._standing[_H]
+        for locate in self._changed:
+            bids, asks = levels(locate << 1, 1), levels(locate << 1 | 1, 1)
+            bid, bid_size, _ = bids[0] if bids else (0, 0, 0)
+            ask, ask_size, _ = asks[0] if asks else (0, 0, 0)
+            state = states[locate][_STATE_AT] if locate in states else _H
+            quote, last = (bid, bid_size, ask, ask_size, state), self._quoted.get(locate)
+            if quote != last and (last or bids or asks):
+                self._quoted[locate] = quote
+                self._new.quotes[self._symbols[locate]] += (self._time_ns, number, *quote)
+        self._changed.clear()
+
+
+def closing_messages(day: Day) -> list[bytes]:
+    """The System Events that end the file of a date that is over."""
+    return _system_events({"Q": "MEC", "E": "C"}.get(day.system_event, "EC"), day.timestamp)
+
+
+def _system_events(codes: str, timestamp: int) -> list[bytes]:
+    return [itch50.encode(SystemEvent(0, 0, timestamp, code)) for code in codes]
+
+
+def _stamped(message: bytes, stamp: bytes) -> bytes:
+    return message[:5] + stamp + message[_FIELDS_AT:]
+
+
+def _starts_day(message: bytes) -> bool:
+    return message[0] == _S and message[-1:] == b"O"
+
+
+def _from_start_of_day(events: list[Event]) -> list[Event]:
+    for place, event in enumerate(events):
+        is_system_event = event[0] == EventKind.SYSTEM_EVENT
+        if is_system_event and decode(event).code == SystemEventCode.START_OF_MESSAGES:
+            return events[place:]
+    return []

@@ -1,0 +1,142 @@
+"""The consumer that records the history.
+
+The recorder's state has all resting orders, so it is too large to be stored with each write. It is
+stored from time to time as a checkpoint. `open` deletes what follows the last one, and the same
+events then give the same rows.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import re
+import time
+from collections.abc import Callable, Sequence
+from datetime import date
+from pathlib import Path
+from typing import Final
+
+from cluster.reader import Position, ReadBatch
+from cluster.storage.database import open_database
+from posttrade.consumer import Consumer, Unavailable
+from posttrade.history.database import FILE_NAME, MIGRATIONS, Database, explained
+from posttrade.history.files import Files
+from posttrade.history.recorder import KINDS, Recorder
+
+CHECKPOINT_S: Final = 10.0
+CHECKPOINT_SHARE: Final = 0.02
+"""Large books lengthen the interval, so that checkpoints take at most this share of the time."""
+_KEPT_EVENT: Final = re.compile(r"follows event (\d+)")
+"""In cluster.gaps.Gap.describe."""
+
+logger = logging.getLogger(__name__)
+
+
+class HistoryWriter(Consumer):
+    """`new_recorder` makes a recorder from a snapshot, or from b"". The newest day is kept whatever
+    the limits."""
+
+    name = "history"
+    kinds = KINDS
+    pause_s = 1.0
+
+    def __init__(
+        self,
+        folder: Path,
+        new_recorder: Callable[[bytes], Recorder],
+        kept_days: int,
+        max_bytes: int,
+    ) -> None:
+        self._folder, self._path = folder, folder / FILE_NAME
+        self._new_recorder = new_recorder
+        self._kept_days, self._max_bytes = kept_days, max_bytes
+        self._database: Database | None = None
+        self._recorder: Recorder | None = None
+        """None unless it is level with the file."""
+        self._position = Position()
+        self._due_s = 0.0
+
+    def open(self) -> Position | None:
+        self._folder.mkdir(parents=True, exist_ok=True)
+        with explained(self._path):
+            self._database = database = Database(open_database(self._path, MIGRATIONS))
+            database.connection.execute(f"PRAGMA journal_size_limit = {64 << 20}")
+            self._position, state = database.checkpoint() or (Position(), b"")
+            recorder = self._new_recorder(state)
+            with database.connection:
+                database.cut_back(self._position.number, recorder.day)
+            self._expire(database, recorder.date)
+        self._recorder = recorder
+        return self._position if self._position.number else None
+
+    def write(self, batches: Sequence[ReadBatch]) -> None:
+        database, recorder, self._recorder = self._database, self._recorder, None
+        assert database is not None and recorder is not None, "open() comes first"  # noqa: PT018
+        is_due = time.monotonic() >= self._due_s
+        with explained(self._path):
+            with database.connection:
+                for batch in batches:
+                    if recorder.changes_date(batch):
+                        database.add(recorder.drain(), recorder.day, self._position.number)
+                        database.add_checkpoint(self._position, recorder.snapshot(), is_daily=True)
+                        is_due = True
+                    self._take(recorder, batch)
+                database.add(recorder.drain(), recorder.day, self._position.number)
+                if is_due:
+                    self._checkpoint(database, recorder)
+            if is_due:
+                self._expire(database, recorder.date)
+        self._recorder = recorder
+
+    def close(self) -> None:
+        database, recorder = self._database, self._recorder
+        self._database = self._recorder = None
+        if database is not None:
+            with explained(self._path), contextlib.closing(database.connection):
+                if recorder is not None:
+                    with database.connection:
+                        self._checkpoint(database, recorder)
+
+    def on_lost_history(self, after: Position, sentence: str) -> None:
+        database, kept = self._database, _KEPT_EVENT.search(sentence)
+        assert database is not None, "open() comes first"
+        with explained(self._path), database.connection:
+            if kept is None or database.checkpoint(int(kept[1])) is None:
+                raise Unavailable(
+                    f"{self._folder} has days that this exchange does not continue ({sentence}). "
+                    "Stop the post-trade process and move that folder away"
+                )
+            logger.warning("the history is cut back: %s", sentence)
+            self._recorder = None
+            database.drop_checkpoints_after(int(kept[1]))
+
+    def _take(self, recorder: Recorder, batch: ReadBatch) -> None:
+        try:
+            recorder.take(batch)
+        except (ValueError, LookupError) as error:  # the other parts of the process continue
+            raise Unavailable(
+                f"the events up to {batch.position.number} contradict the recorded books "
+                f"({error!r}). Stop the post-trade process and move the folder {self._folder} away"
+            ) from error
+        self._position = batch.position
+
+    def _checkpoint(self, database: Database, recorder: Recorder) -> None:
+        started_s = time.monotonic()
+        database.add_checkpoint(self._position, recorder.snapshot(), is_daily=False)
+        now_s = time.monotonic()
+        self._due_s = now_s + max(CHECKPOINT_S, (now_s - started_s) / CHECKPOINT_SHARE)
+
+    def _expire(self, database: Database, today: str) -> None:
+        files = Files(self._folder)
+        sizes = {day.date: files.size_of(day.date) for day in database.days()}
+        for day in database.days()[:-1]:
+            age = date.fromisoformat(today) - date.fromisoformat(day.date)
+            is_old = age.days >= self._kept_days
+            if not is_old and database.used_bytes() + sum(sizes.values()) <= self._max_bytes:
+                return
+            key = "kept_days" if is_old else "max_bytes"
+            logger.info("the history of %s is deleted, because of history.%s", day.date, key)
+            with database.connection:
+                database.drop_oldest(day)
+            files.remove(day.date)
+            del sizes[day.date]

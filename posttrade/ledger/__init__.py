@@ -1,0 +1,1 @@
+"""The ledger of clearing in the store: its tables, its writer and its readers."""

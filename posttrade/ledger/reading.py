@@ -1,0 +1,176 @@
+"""Reads the ledger from the store. All functions run in the caller's transaction."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator
+from typing import Any, Final
+
+from oms.settlement_dates import Calendar
+from posttrade.clearing.ledger import Balance, Kind, Transfer
+from posttrade.clearing.state import LAYOUTS, RECORDS, State
+from posttrade.consumer import Unavailable
+from posttrade.ledger import schema
+from posttrade.ledger.schema import LedgerPosition
+from posttrade.store.database import Database, Parameters
+from posttrade.store.values import storable
+
+ALL_KINDS: Final = tuple(Kind)
+LAST_DAY: Final = 9999_12_31
+_BOOK: Final = "kind, asset, symbol, serial, account"
+
+
+def saved_position(database: Database) -> LedgerPosition | None:
+    """None if the store has no ledger. Refuses that of another release."""
+    if not database.has_table(schema.POSITION.name):
+        return None
+    row = database.one(f"SELECT * FROM {schema.POSITION.name}") or (0,)
+    if row[0] != schema.VERSION:
+        raise Unavailable(
+            f"the ledger in {database.location} has version {row[0]}, and this program knows "
+            f"{schema.VERSION}: update the program, or run `exchange clearing rebuild --force`"
+        )
+    return LedgerPosition(*row)
+
+
+def position(database: Database) -> LedgerPosition:
+    """Raises Unavailable if the store has no ledger."""
+    if (found := saved_position(database)) is None:
+        raise Unavailable(
+            f"{database.location} has no ledger yet: the post-trade process creates it when it "
+            "starts. See `exchange status`"
+        )
+    return found
+
+
+def rows_of(database: Database, name: str, end: str = "", *values: int | str) -> Iterator[Any]:
+    """The rows of a table of LAYOUTS or RECORDS as named tuples. `end` follows its name in SQL."""
+    make = (LAYOUTS.get(name) or RECORDS[name]).row._make
+    return map(make, database.rows(f"SELECT * FROM clearing_{name} {end}", values))
+
+
+def state_rows(database: Database) -> dict[str, list[Any]]:
+    """The tables of the state, without the balances."""
+    return {name: list(rows_of(database, name)) for name in LAYOUTS}
+
+
+def read_state(
+    database: Database,
+    kinds: Collection[int] = ALL_KINDS,
+    account: str = "",
+    symbol: str = "",
+    condition: str = "",
+) -> State:
+    """The state of clearing, with the balances that `balances` selects."""
+    position(database)
+    found = balances(database, kinds, account, symbol, condition=condition)
+    try:
+        return State({**state_rows(database), "balances": found})
+    except ValueError as error:
+        raise Unavailable(f"{database.location} cannot be used: {error}") from error
+
+
+def calendar_of(database: Database) -> Calendar:
+    position(database)
+    closed = {name: list(rows_of(database, name)) for name in ("progress", "closed_days")}
+    return State(closed).calendar
+
+
+def balances(
+    database: Database,
+    kinds: Collection[int] = ALL_KINDS,
+    account: str = "",
+    symbol: str = "",
+    at: int | None = None,
+    condition: str = "",
+) -> Iterator[Balance]:
+    """The balances that are not 0, in no order. `symbol` selects the books of that instrument, and
+    those of cash that belong to none. With `at` they are the balances after that event, which takes
+    time for each later transfer. `condition` is further SQL on the fields of a Balance."""
+    where = position(database)
+    if not kinds:
+        return
+    chosen, values = f"kind IN ({', '.join(str(int(kind)) for kind in kinds)})", list[str]()
+    if account:
+        chosen, values = f"{chosen} AND account = ?", [storable(account)]
+    if symbol:
+        chosen += " AND asset IN ('', ?) AND (asset <> '' OR symbol IN ('', ?))"
+        values += [storable(symbol)] * 2
+    chosen += condition and f" AND {condition}"
+    changes: Counter[tuple[Any, ...]] = Counter()
+
+    def add(sign: int, page: int, first: tuple[int, int]) -> None:
+        pages, names = _pages(f"page >= {page}", account)
+        halves = schema.halves(f"{pages} AND (event_seq, number) >= {first}")
+        query = f"SELECT {_BOOK}, sum(amount) FROM ({halves}) AS h WHERE {chosen} GROUP BY {_BOOK}"
+        for row in database.rows(query, (*names, *names, *values)):
+            changes[row[:5]] += sign * row[5]
+
+    add(1, where.saved_page, (where.saved_seq, where.saved_number))
+    if at is not None:
+        add(-1, page_after(database, at), (at + 1, 0))
+    query = f"SELECT * FROM {schema.BALANCES.name} WHERE {chosen}"
+    for row in database.rows(query, values):
+        if not changes or row[:5] not in changes:
+            yield Balance._make(row)
+        else:
+            changes[row[:5]] += row[5]
+    yield from (Balance._make((*key, amount)) for key, amount in changes.items() if amount)
+
+
+def unsaved_keys(database: Database) -> Iterator[Any]:
+    """The books and accounts whose saved balances lack transfers."""
+    where = position(database)
+    first = where.saved_seq, where.saved_number
+    halves = schema.halves(f"page >= {where.saved_page} AND (event_seq, number) >= {first}")
+    return database.rows(f"SELECT {_BOOK} FROM ({halves}) AS h")
+
+
+def _pages(condition: str, account: str) -> tuple[str, Parameters]:
+    """A condition for the transfers of some pages, in a form that uses their key."""
+    among = f"page IN (SELECT page FROM {schema.PAGES.name} WHERE {condition})"
+    return (f"{among} AND account = ?", (storable(account),)) if account else (condition, ())
+
+
+def page_after(database: Database, event_seq: int) -> int:
+    """No earlier page has a transfer of a later event."""
+    query = (
+        f"SELECT page FROM {schema.PAGES.name} WHERE event_seq <= ? "
+        "ORDER BY event_seq DESC, page DESC LIMIT 1"
+    )
+    return int((database.one(query, (event_seq,)) or (0,))[0])
+
+
+def last_event_of(database: Database, day: int) -> int:
+    """The number after which the balances are those at the end of a day of the store's zone."""
+    query = f"SELECT min(event_seq) FROM {schema.PAGES.name} WHERE day > ?"
+    last = position(database).event_seq
+    (following,) = database.one(query, (day,)) or (None,)
+    return last if following is None else int(following) - 1
+
+
+def transfers(
+    database: Database,
+    account: str = "",
+    first_day: int = 0,
+    last_day: int = LAST_DAY,
+    after: int = 0,
+    codes: Collection[int] = (),
+) -> Iterator[tuple[int, int, Transfer]]:
+    """(day, time_ns, transfer) in the order of the ledger, for the events behind `after`. `codes`
+    selects reasons."""
+    position(database)
+    days = f"page >= {page_after(database, after)} AND day BETWEEN {first_day:d} AND {last_day:d}"
+    query = f"SELECT page, day FROM {schema.PAGES.name} WHERE {days}"
+    day_of: dict[int, int] = dict(database.rows(query))
+    if not day_of:
+        return
+    pages, names = _pages(f"page BETWEEN {min(day_of)} AND {max(day_of)}", account)
+    if codes:
+        pages += f" AND code IN ({', '.join(str(int(code)) for code in codes)})"
+    query = (
+        f"SELECT * FROM {schema.TRANSFERS.name} WHERE {pages} AND event_seq > ? "
+        "ORDER BY page, event_seq, number"
+    )
+    for row in database.rows(query, (*names, after)):
+        yield day_of[row[0]], row[-1], Transfer._make(row[1:])

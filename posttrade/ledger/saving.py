@@ -1,0 +1,164 @@
+"""Changes to the ledger's tables. A function that takes a database runs in its transaction."""
+
+from __future__ import annotations
+
+import json
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
+from contextlib import closing
+from datetime import time, timedelta, tzinfo
+from operator import itemgetter
+from typing import Any, Final
+
+from oms.local_time import local_date, local_time_ns
+from oms.settlement_dates import as_number
+from posttrade.clearing.ledger import BookChanges, Transfer, TransferRow
+from posttrade.clearing.state import Changes
+from posttrade.ledger import reading, schema
+from posttrade.ledger.schema import LedgerPosition, Page
+from posttrade.store.connect import connect
+from posttrade.store.database import Database, Location, Row
+from posttrade.store.schema import Dialect, Table
+
+CHECKPOINTS_KEPT: Final = 60
+_NAMES_PER_DELETE: Final = 500
+_ACCOUNT, _TIME = (itemgetter(Transfer._fields.index(name)) for name in ("account", "time_ns"))
+
+
+def prepare(database: Database) -> None:
+    """Create the tables if they are missing."""
+    if reading.saved_position(database) is None:
+        for statement in schema.creation(database.dialect):
+            database.execute(statement)
+        save_position(database, LedgerPosition())
+
+
+def save_position(database: Database, position: LedgerPosition) -> None:
+    places = ", ".join("?" * len(position))
+    database.execute(f"DELETE FROM {schema.POSITION.name}")
+    database.execute(f"INSERT INTO {schema.POSITION.name} VALUES ({places})", position)
+
+
+def save_transfers(
+    database: Database, position: LedgerPosition, transfers: Sequence[TransferRow], zone: tzinfo
+) -> LedgerPosition:
+    """Append transfers. Their pages do not depend on how they are divided into transactions."""
+    page, day, count = position.page, position.page_day, position.page_transfers
+    start = 0
+    while start < len(transfers):
+        date = local_date(_TIME(transfers[start]), zone)
+        if as_number(date) > day or count == schema.PAGE_TRANSFERS:
+            page, day, count = page + 1, max(day, as_number(date)), 0
+            database.insert(schema.PAGES, [Page(page, day, transfers[start][0])])
+        midnight_ns = local_time_ns(date + timedelta(days=1), time(0), zone)
+        full = min(start + schema.PAGE_TRANSFERS - count, len(transfers))
+        end = bisect_left(transfers, midnight_ns, start + 1, full, key=_TIME)
+        rows = sorted(transfers[start:end], key=_ACCOUNT)
+        database.insert(schema.TRANSFERS, map((page,).__add__, rows))
+        count, start = count + end - start, end
+    return position._replace(page=page, page_day=day, page_transfers=count)
+
+
+def save_tables(database: Database, changes: Changes) -> None:
+    for name, (saved, dropped) in changes.tables.items():
+        table = schema.OF_STATE[name]
+        found_by = " AND ".join(f"{column} = ?" for column in table.key)
+        for key in dropped:
+            database.execute(f"DELETE FROM {table.name} WHERE {found_by}", key)
+        if saved:
+            _merge(database, table, _plain(saved))
+    for name, rows in changes.records.items():
+        database.insert(schema.OF_HISTORY[name], _plain(rows))
+
+
+def _plain(rows: Iterable[Iterable[Any]]) -> list[Row]:
+    """Without flags and enumerations, which each database would store in its own way."""
+    return [tuple(each if isinstance(each, str) else int(each) for each in row) for row in rows]
+
+
+def _merge(database: Database, table: Table, rows: Iterable[Row]) -> None:
+    others = table.columns[len(table.key) :] or table.key
+    database.merge(table, rows, ", ".join(f"{name} = excluded.{name}" for name in others))
+
+
+def save_books(database: Database, books: Sequence[BookChanges]) -> None:
+    table = schema.BALANCES
+    delete = f"DELETE FROM {table.name} WHERE kind = ? AND asset = ? AND symbol = ? AND serial = ?"
+    for key, is_whole, amounts in books:
+        if is_whole:
+            database.execute(delete, key)
+        gone = [account for account, amount in amounts.items() if not amount]
+        for start in range(0, len(gone), _NAMES_PER_DELETE):
+            some = gone[start : start + _NAMES_PER_DELETE]
+            among = f"account IN ({', '.join('?' * len(some))})"
+            database.execute(f"{delete} AND {among}", (*key, *some))
+    if books:
+        rows = (
+            (kind, asset, symbol, serial, account, amounts[account])
+            for (kind, asset, symbol, serial), _, amounts in sorted(books, key=itemgetter(0))
+            for account in sorted(amounts)
+            if amounts[account]
+        )
+        _merge(database, table, rows)
+
+
+def save_checkpoint(database: Database, position: LedgerPosition) -> None:
+    """Keep a copy of the state, to which `cut_back` can return. It needs no balances, because they
+    follow from the transfers."""
+    assert not position.is_settling, "a run is undone as a whole"
+    name, content = schema.CHECKPOINTS.name, json.dumps([position, reading.state_rows(database)])
+    _merge(database, schema.CHECKPOINTS, [(position.event_seq, content)])
+    newest = f"SELECT event_seq FROM {name} ORDER BY event_seq DESC LIMIT {CHECKPOINTS_KEPT}"
+    database.execute(f"DELETE FROM {name} WHERE event_seq NOT IN ({newest})")
+
+
+def cut_back(database: Database, latest: int) -> int:
+    """Return to the last checkpoint up to this event, or else to the start. Return its number."""
+    query = f"SELECT * FROM {schema.CHECKPOINTS.name} WHERE event_seq <= ? ORDER BY event_seq DESC"
+    if (found := database.one(f"{query} LIMIT 1", (latest,))) is None:
+        empty(database)
+        return 0
+    kept, (saved, tables) = int(found[0]), json.loads(found[1])
+    position = LedgerPosition(*saved)
+    balances = sorted(reading.balances(database, at=kept))
+    database.execute(
+        f"DELETE FROM {schema.TRANSFERS.name} WHERE page >= ? AND event_seq > ?",
+        (position.page, kept),
+    )
+    for table in (schema.PAGES, schema.CHECKPOINTS, *schema.OF_HISTORY.values()):
+        database.execute(f"DELETE FROM {table.name} WHERE event_seq > ?", (kept,))
+    replaced = {schema.OF_STATE[name]: rows for name, rows in tables.items()}
+    for table, rows in (replaced | {schema.BALANCES: balances}).items():
+        database.execute(f"DELETE FROM {table.name}")
+        database.insert(table, rows)
+    all_saved = {"saved_page": position.page, "saved_seq": kept + 1, "saved_number": 0}
+    save_position(database, position._replace(**all_saved))
+    return kept
+
+
+def empty(database: Database) -> None:
+    """Remove all rows. The tables stay, and with them the grants and the views of their users."""
+    names = [table.name for table in schema.TABLES]
+    if database.dialect is Dialect.POSTGRES:
+        database.execute(f"TRUNCATE {', '.join(names)}")
+    else:
+        for name in names:
+            database.execute(f"DELETE FROM {name}")
+    save_position(database, LedgerPosition())
+
+
+def discard(location: Location) -> None:
+    """Remove the ledger of any release, in a transaction of its own. A running writer then starts
+    again."""
+    if not location.postgres and not location.path.exists():
+        return
+    with closing(connect(location, writes=True)) as database:
+        database.begin()
+        if not database.has_table(schema.POSITION.name):
+            return
+        if database.one(f"SELECT version FROM {schema.POSITION.name}") == (schema.VERSION,):
+            empty(database)
+        else:
+            for statement in schema.removal(database.dialect):
+                database.execute(statement)
+        database.commit()

@@ -1,0 +1,161 @@
+"""The tables of the ledger in the store's database. See docs/clearing.md.
+
+Transfers lie in *pages*, and within a page in the order of the accounts. So the writer appends to
+one small part of the table, and a reader finds an account with one step for each page.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple, get_type_hints
+
+from oms.events import BookingReason
+from posttrade.clearing.ledger import Balance, Code, Kind, Transfer
+from posttrade.clearing.state import LAYOUTS, RECORDS
+from posttrade.store.schema import Dialect, Table, create_table
+
+VERSION: Final = 1
+PAGE_TRANSFERS: Final = 1 << 14
+
+
+class LedgerPosition(NamedTuple):
+    """The row of clearing_position. The ledger has the events from `first_event_seq` to
+    `event_seq`; the last of them may be a settlement run that `is_settling`."""
+
+    version: int = VERSION
+    shard: int = 0
+    epoch: int = 0
+    event_seq: int = 0
+    time_ns: int = 0
+    first_event_seq: int = 0
+    is_settling: int = 0
+    page: int = 0
+    page_day: int = 0
+    page_transfers: int = 0
+    saved_page: int = 0
+    saved_seq: int = 0
+    saved_number: int = 0
+    """The saved balances include the transfers before (saved_seq, saved_number). All others are in
+    `saved_page` or later pages."""
+
+
+class Page(NamedTuple):
+    """Up to PAGE_TRANSFERS transfers of one day, from one of this event on."""
+
+    page: int
+    day: int
+    event_seq: int
+
+
+class Checkpoint(NamedTuple):
+    """The position and the tables of the state after an event, in JSON."""
+
+    event_seq: int
+    content: str
+
+
+@dataclass(frozen=True, eq=False)
+class _Table(Table):
+    texts: frozenset[str]
+
+    @property
+    def types(self) -> list[str]:
+        return ["text" if name in self.texts else "bigint" for name in self.columns]
+
+
+def _table(name: str, row: type[Any], key: int | str, *indexes: str, before: str = "") -> Table:
+    """A table with the fields of a named tuple. `key` counts its columns, or names them."""
+    columns = (*before.split(), *row._fields)
+    texts = frozenset(field for field, kind in get_type_hints(row).items() if kind is str)
+    keys = columns[:key] if isinstance(key, int) else tuple(key.split())
+    return _Table(f"clearing_{name}", columns, keys, indexes, False, texts)
+
+
+_INDEXES: Final = {"netted": ("day, symbol",), "failed": ("account",), "buy_ins": ("account",)}
+
+POSITION: Final = _table("position", LedgerPosition, 1)
+PAGES: Final = _table("pages", Page, 1, "day", "event_seq")
+TRANSFERS: Final = _table("journal", Transfer, "page account event_seq number", before="page")
+BALANCES: Final = _table("saved_balances", Balance, 5)
+CHECKPOINTS: Final = _table("checkpoints", Checkpoint, 1)
+OF_STATE: Final = {name: _table(name, *layout) for name, layout in LAYOUTS.items()}
+OF_HISTORY: Final = {
+    name: _table(name, *layout, *_INDEXES.get(name, ())) for name, layout in RECORDS.items()
+}
+TABLES: Final = (
+    *(POSITION, PAGES, TRANSFERS, BALANCES, CHECKPOINTS),
+    *OF_STATE.values(),
+    *OF_HISTORY.values(),
+)
+
+KIND_NAMES: Final = {int(kind): kind.name.lower() for kind in Kind}
+CODE_NAMES: Final = {int(code): code.name.lower() for code in Code if code is not Code.BOOKING} | {
+    Code.BOOKING + reason: f"booking_{reason.name.lower()}" for reason in BookingReason
+}
+
+
+def halves(condition: str) -> str:
+    """A query with two rows in the form of a Balance for each transfer that meets a condition."""
+    return " UNION ALL ".join(
+        f"SELECT {side}_kind AS kind, asset, {side}_symbol AS symbol, {side}_serial AS serial, "
+        f"CASE WHEN {side}_kind < {Kind.BANK:d} THEN account ELSE '' END AS account, "
+        f"{sign}amount AS amount FROM {TRANSFERS.name} WHERE {condition}"
+        for side, sign in (("debit", "-"), ("credit", ""))
+    )
+
+
+def _named(column: str, names: dict[int, str]) -> str:
+    cases = " ".join(f"WHEN {code} THEN '{name}'" for code, name in names.items())
+    return f"CASE {column} {cases} ELSE CAST({column} AS TEXT) END"
+
+
+def _views(dialect: Dialect) -> dict[str, str]:
+    book = "kind, asset, symbol, serial, account"
+    saved = {name: f"(SELECT {name} FROM {POSITION.name})" for name in LedgerPosition._fields}
+    unsaved = (
+        f"page >= {saved['saved_page']} "
+        f"AND (event_seq, number) >= ({saved['saved_seq']}, {saved['saved_number']})"
+    )
+    money = "amount / 1e4" if dialect is Dialect.SQLITE else "amount * 0.0001"
+    decimal = f"CASE asset WHEN '' THEN {money} ELSE amount END AS amount"
+    asset = "CASE asset WHEN '' THEN 'cash' ELSE asset END AS asset"
+    fields = ", ".join(f"t.{name}" for name in Transfer._fields)
+    return {
+        "clearing_transfers": (
+            f"SELECT p.day, {fields} FROM {PAGES.name} AS p CROSS JOIN {TRANSFERS.name} AS t "
+            "WHERE t.page = p.page"
+        ),
+        "clearing_balances": (
+            f"SELECT {book}, CAST(sum(amount) AS BIGINT) AS amount FROM (SELECT * FROM "
+            f"{BALANCES.name} UNION ALL {halves(unsaved)}) AS parts GROUP BY {book} "
+            "HAVING sum(amount) <> 0"
+        ),
+        "clearing_transfers_view": (
+            f"SELECT day, event_seq, number, link, {_named('code', CODE_NAMES)} AS code, account, "
+            f"{asset}, {_named('debit_kind', KIND_NAMES)} AS debit, "
+            f"{_named('credit_kind', KIND_NAMES)} AS credit, {decimal}, reference "
+            "FROM clearing_transfers"
+        ),
+        "clearing_balances_view": (
+            f"SELECT account, {asset}, {_named('kind', KIND_NAMES)} AS book, symbol, serial, "
+            f"{decimal} FROM clearing_balances"
+        ),
+    }
+
+
+def creation(dialect: Dialect) -> Iterator[str]:
+    """The statements that create all tables and views."""
+    for table in TABLES:
+        yield from create_table(table, dialect)
+    for name, query in _views(dialect).items():
+        yield f"CREATE VIEW {name} AS {query}"
+
+
+def removal(dialect: Dialect) -> Iterator[str]:
+    """The statements that remove them."""
+    end = " CASCADE" if dialect is Dialect.POSTGRES else ""
+    for name in reversed(_views(dialect)):
+        yield f"DROP VIEW IF EXISTS {name}{end}"
+    for table in TABLES:
+        yield f"DROP TABLE IF EXISTS {table.name}{end}"

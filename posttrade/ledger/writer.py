@@ -1,0 +1,235 @@
+"""The consumer that keeps the ledger: transfers, state and position in one transaction."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from datetime import UTC, tzinfo
+from typing import Any, Final
+from zoneinfo import ZoneInfo
+
+from cluster.gaps import Gaps
+from cluster.reader import Position, ReadBatch
+from oms.events import EventKind
+from oms.state.snapshot import without_collector
+from posttrade.clearing.fails import OpenFail, open_fails
+from posttrade.clearing.house import KINDS, ClearingHouse
+from posttrade.clearing.state import Member
+from posttrade.consumer import Consumer, Unavailable
+from posttrade.ledger import reading, saving
+from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition
+from posttrade.store import upkeep
+from posttrade.store.connect import connect, read_store
+from posttrade.store.database import Database, Location, StoreState
+
+TRANSFERS_PER_COMMIT: Final = 1 << 16
+"""Of a settlement run. The store's writer gets its turn between two commits."""
+UNSAVED_TRANSFERS_MAX: Final = 8_000_000
+"""While the writer is behind it saves transfers at once, and balances only after so many, because
+each trade changes rows all over that table. Readers add the later transfers themselves."""
+EVENTS_PER_CHECKPOINT: Final = 10_000_000
+"""Besides the checkpoint of each close, for an exchange that never closes."""
+_EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
+
+logger = logging.getLogger(__name__)
+
+
+class LedgerWriter(Consumer):
+    """`zone` is that of a new store. `members` are the accounts of the configuration, for a ledger
+    whose first events are deleted. posttrade/store/source.py uses the first three attributes."""
+
+    name = "clearing"
+    kinds = KINDS
+    most_events = 20_000
+    pause_s = 0.2
+
+    def __init__(
+        self, location: Location, zone: tzinfo = UTC, members: Sequence[Member] = ()
+    ) -> None:
+        self.gaps = Gaps()
+        self.lacks_start = False
+        self.last_event: tuple[int, int] | None = None
+        self.open_fails: tuple[int, list[OpenFail]] | None = None
+        """A saved event outside of a run, and the fails after it. Any thread may read this."""
+        self.last_run = 0
+        """The event of the latest run up to `open_fails`."""
+        self._location, self._zone, self._members = location, zone, members
+        self._database: Database | None = None
+        self._store = StoreState(0, "", "")
+        self._house = ClearingHouse()
+        self._position = LedgerPosition()
+        self._unsaved = 0
+        self._checkpoint = 0, 0
+        """The event and the trading day of the last checkpoint, or of the start of this writer."""
+        self._facts: dict[str, Any] = {}
+        self._fails_may_differ = True
+
+    def open(self) -> Position | None:
+        database = self._database = connect(self._location, writes=True)
+        database.begin()
+        self._store = upkeep.prepare(database, str(self._zone))
+        saving.prepare(database)
+        database.commit()
+        zone = self._store.time_zone
+        self._zone = UTC if zone == str(UTC) else ZoneInfo(zone)
+        with self._failures():
+            self._load()
+            position = self._position
+            if self._house.is_settling:
+                logger.info("the settlement run of event %d continues", position.event_seq)
+                self._settle(position)
+        self._note_facts()
+        return Position(*position[1:4]) if position.event_seq else None
+
+    def _load(self) -> None:
+        """A large ledger takes seconds, during which the store's writer must not wait."""
+        with read_store(self._location) as reader:
+            position = self._position = reading.position(reader)
+            state = reading.read_state(reader)
+            state.ledger.mark_changed(reading.unsaved_keys(reader))
+        self._house, self._fails_may_differ = ClearingHouse(state), True
+        self._unsaved = (position.page - position.saved_page) * PAGE_TRANSFERS + 1
+        self._checkpoint = position.event_seq, state.day
+
+    def expect_exchange(self, exchange_id: str) -> None:
+        self._store.check_exchange(self._location._replace(exchange_id=exchange_id))
+
+    def write(self, batches: Sequence[ReadBatch]) -> None:
+        house, take = self._house, self._house.take
+        if self.lacks_start and not self._position.event_seq:
+            for member in self._members:
+                house.state.members.put(member)
+        with self._failures(), without_collector():
+            for _, time_ns, events, place, _ in batches:
+                for event_seq, event in events:
+                    take(event_seq, event, time_ns)
+                    if event[0] == _EXECUTED:
+                        continue
+                    self._fails_may_differ = True
+                    if house.is_settling:
+                        self._settle(self._at(batches, place._replace(number=event_seq), time_ns))
+            last = batches[-1]
+            self._save(self._at(batches, last.position, last.time_ns), with_books=not last.behind)
+
+    def _at(self, batches: Sequence[ReadBatch], place: Position, time_ns: int) -> LedgerPosition:
+        """The next position, while these batches are written."""
+        before, (_, _, events, first, _) = self._position, batches[0]
+        oldest = (events[0][0] if events else first.number + 1) if self.lacks_start else 1
+        return before._replace(
+            shard=place.shard,
+            epoch=place.epoch,
+            event_seq=place.number,
+            time_ns=max(time_ns, before.time_ns),
+            first_event_seq=before.first_event_seq or oldest,
+        )
+
+    def _settle(self, position: LedgerPosition) -> None:
+        """Finish the run. Each commit has its cursor, so a later writer continues behind it."""
+        house = self._house
+        self._save(position, with_books=False)
+        while house.is_settling:
+            house.step()
+            if not house.is_settling or house.state.ledger.new_transfers >= TRANSFERS_PER_COMMIT:
+                self._save(self._position, with_books=not house.is_settling)
+
+    def _save(self, position: LedgerPosition, *, with_books: bool) -> None:
+        state, is_settling = self._house.state, self._house.is_settling
+        changes, ledger = state.take_changes(), state.ledger
+        database = self._begin()
+        position = saving.save_transfers(database, position, changes.transfers, self._zone)
+        position = position._replace(is_settling=int(is_settling))
+        saving.save_tables(database, changes)
+        self._unsaved += len(changes.transfers)
+        if with_books or self._unsaved > UNSAVED_TRANSFERS_MAX:
+            saving.save_books(database, ledger.take_books())
+            self._unsaved = 0
+            position = position._replace(
+                saved_page=position.page, saved_seq=ledger.event_seq, saved_number=ledger.count
+            )
+        event_seq, day = self._checkpoint
+        is_due = day != state.day or position.event_seq > event_seq + EVENTS_PER_CHECKPOINT
+        if is_due and not is_settling:
+            saving.save_checkpoint(database, position)
+            self._checkpoint = position.event_seq, state.day
+        saving.save_position(database, position)
+        database.commit()
+        self._position = position
+        self._note_facts()
+
+    def check(self) -> None:
+        if self._unsaved:
+            with self._failures():
+                self._save(self._position, with_books=True)
+        else:
+            self._begin().commit()
+
+    def _begin(self) -> Database:
+        """Start a transaction in a ledger that is where this writer has left it."""
+        database = self._database
+        assert database is not None, "the ledger is not open"
+        database.begin()
+        if (found := reading.saved_position(database)) != self._position:
+            raise Unavailable(
+                f"another program has moved the ledger in {self._location} from event "
+                f"{self._position.event_seq} to {found.event_seq if found else 0}, and this "
+                "process continues there. Unless that was a rebuild, stop the second post-trade "
+                "process"
+            )
+        return database
+
+    @contextmanager
+    def _failures(self) -> Iterator[None]:
+        """Events that the ledger cannot take stop this part, and not the whole process."""
+        try:
+            yield
+        except (ValueError, OverflowError) as error:
+            raise Unavailable(
+                f"the ledger cannot book the events up to {self._house.state.ledger.event_seq} "
+                f"({error}): see docs/clearing.md, Failures"
+            ) from error
+
+    def _note_facts(self) -> None:
+        state = self._house.state
+        differences = len(state.differences)
+        facts: dict[str, Any] = {"differences": differences, "fails": len(state.fails)}
+        if differences:
+            facts["alert"] = (
+                f"the ledger differs from the accounts in {differences:,} "
+                f"{'balance' if differences == 1 else 'balances'}: run `exchange clearing check`"
+            )
+            if differences != self._facts.get("differences"):
+                logger.error("%s", facts["alert"])
+        self._facts = facts
+        if self._fails_may_differ and not self._house.is_settling:
+            self.open_fails = self._position.event_seq, open_fails(state)
+            self.last_run = state.last_run
+            self._fails_may_differ = False
+        ledger = state.ledger
+        self.last_event = (ledger.event_seq, ledger.time_ns) if ledger.event_seq else None
+
+    def facts(self) -> dict[str, Any]:
+        return self._facts
+
+    def on_lost_history(self, after: Position, sentence: str) -> None:
+        """If the checkpoint is lost too, as after a rescue, the source says so again."""
+        gap = self.gaps.around(after.number)
+        if gap is None and not any(each.kept >= after.number for each in self.gaps):
+            raise Unavailable(
+                f"the ledger in {self._location} has events that this exchange never had, as "
+                f"after `exchange reset` ({sentence}). Copy what you need of it, and run "
+                "`exchange store rebuild --force`"
+            )
+        database = self._begin()
+        kept = saving.cut_back(database, gap.kept if gap else after.number - 1)
+        database.commit()
+        logger.warning(
+            "a restore or a rescue has lost event %d: the ledger continues behind event %d",
+            *(after.number, kept),
+        )
+
+    def close(self) -> None:
+        database, self._database = self._database, None
+        self._house, self.open_fails = ClearingHouse(), None
+        if database is not None:
+            database.close()

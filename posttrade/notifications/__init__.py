@@ -1,0 +1,1 @@
+"""Notifications of fills, margin calls and price alerts (docs/notifications.md)."""

@@ -1,0 +1,177 @@
+"""The file with what users have entered, the notifications that wait, and the position in the log.
+
+It is not derived from the log, and it is the only place that has mail addresses and secrets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sqlite3
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final, TypeVar
+
+from cluster.reader import Position
+from cluster.server.small_files import PRIVATE
+from cluster.storage.database import NewerFormat, is_damage, open_database, version_of
+from posttrade.consumer import Unavailable
+
+MIGRATIONS: Final = (
+    """
+CREATE TABLE state (
+    id INTEGER PRIMARY KEY CHECK (id = 1),
+    shard INTEGER, epoch INTEGER, number INTEGER,  -- NULL: start at the end of the log
+    doubts INTEGER NOT NULL  -- above 0: nothing is sent until the users are checked
+);
+INSERT INTO state VALUES (1, NULL, NULL, NULL, 0);
+CREATE TABLE users (name TEXT PRIMARY KEY, account TEXT NOT NULL, generation INTEGER NOT NULL);
+CREATE INDEX users_by_account ON users (account);
+CREATE TABLE destinations (
+    id TEXT PRIMARY KEY,
+    user TEXT NOT NULL REFERENCES users ON DELETE CASCADE,
+    channel TEXT NOT NULL, address TEXT NOT NULL, topics TEXT NOT NULL, status TEXT NOT NULL,
+    created_ms INTEGER NOT NULL, key_id TEXT NOT NULL,
+    secret TEXT NOT NULL DEFAULT '',  -- of an unconfirmed mail address: its code
+    old_secret TEXT NOT NULL DEFAULT '',
+    valid_until_ms INTEGER NOT NULL DEFAULT 0,  -- of the code, or of the old secret
+    wrong_codes INTEGER NOT NULL DEFAULT 0,
+    due_ms INTEGER,  -- the next attempt, or NULL if nothing waits
+    paused_until_ms INTEGER NOT NULL DEFAULT 0,
+    fills_after_ms INTEGER NOT NULL DEFAULT 0,
+    failures INTEGER NOT NULL DEFAULT 0,  -- attempts since the last success
+    error TEXT NOT NULL DEFAULT '',
+    sent_ms INTEGER NOT NULL DEFAULT 0,
+    skipped INTEGER NOT NULL DEFAULT 0,
+    first_skipped INTEGER NOT NULL DEFAULT 0, last_skipped INTEGER NOT NULL DEFAULT 0
+);
+CREATE INDEX destinations_by_user ON destinations (user);
+CREATE INDEX destinations_due ON destinations (due_ms) WHERE due_ms IS NOT NULL;
+CREATE TABLE alerts (
+    id TEXT PRIMARY KEY,
+    user TEXT NOT NULL REFERENCES users ON DELETE CASCADE,
+    symbol TEXT NOT NULL, direction TEXT NOT NULL, price INTEGER NOT NULL, note TEXT NOT NULL,
+    status TEXT NOT NULL, created_ms INTEGER NOT NULL,
+    ended_seq INTEGER, ended_ns INTEGER, trade_price INTEGER
+);
+CREATE INDEX alerts_by_user ON alerts (user);
+CREATE INDEX alerts_active ON alerts (symbol, direction, price) WHERE status = 'ACTIVE';
+CREATE TABLE prices_before_splits (  -- a restore can undo a split
+    alert TEXT NOT NULL REFERENCES alerts ON DELETE CASCADE,
+    event_seq INTEGER NOT NULL, price INTEGER NOT NULL,
+    PRIMARY KEY (alert, event_seq)
+);
+CREATE TABLE notices (
+    number INTEGER PRIMARY KEY AUTOINCREMENT,
+    id TEXT NOT NULL UNIQUE,
+    destination TEXT NOT NULL REFERENCES destinations ON DELETE CASCADE,
+    type TEXT NOT NULL, body TEXT NOT NULL, event_seq INTEGER NOT NULL, is_urgent INTEGER NOT NULL,
+    queued_ms INTEGER NOT NULL, due_ms INTEGER NOT NULL,
+    attempts INTEGER NOT NULL DEFAULT 0,
+    mail_id TEXT,  -- the mail that has listed it, and lists it again in each attempt
+    has_failed INTEGER NOT NULL DEFAULT 0,  -- due_ms is then the time of the failure
+    error TEXT NOT NULL DEFAULT ''
+);
+CREATE INDEX notices_in_turn ON notices (destination, has_failed, is_urgent, due_ms);
+CREATE INDEX notices_by_mail ON notices (mail_id) WHERE mail_id IS NOT NULL;
+CREATE INDEX notices_failed ON notices (due_ms) WHERE has_failed;
+CREATE TABLE recent_requests (key TEXT NOT NULL, time_ms INTEGER NOT NULL);
+CREATE INDEX recent_requests_by_key ON recent_requests (key, time_ms)
+""",
+)
+
+_Result = TypeVar("_Result")
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def position_of(db: sqlite3.Connection) -> Position | None:
+    row = db.execute("SELECT shard, epoch, number FROM state").fetchone()
+    return None if row[2] is None else Position(*row)
+
+
+def check_notifications(db: sqlite3.Connection) -> int:
+    """For `exchange verify`: the last event that the file has seen. Raises sqlite3.Error."""
+    position = position_of(db) if version_of(db, MIGRATIONS) else None
+    return position.number if position else 0
+
+
+class Database:
+    """One connection, which threads use in turn. It is opened when it is needed."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._connection: sqlite3.Connection | None = None
+        self._lock = threading.Lock()
+        self._thread = ThreadPoolExecutor(1, "notifications-database")
+
+    @contextmanager
+    def transaction(self, *, is_durable: bool = False) -> Iterator[sqlite3.Connection]:
+        """Raises Unavailable. A power failure may undo a transaction unless it `is_durable`."""
+        with self._opened() as db:
+            db.execute(f"PRAGMA synchronous = {'FULL' if is_durable else 'NORMAL'}")
+            with db:
+                db.execute("BEGIN IMMEDIATE")
+                yield db
+
+    async def run(
+        self, work: Callable[[sqlite3.Connection], _Result], *, is_durable: bool = False
+    ) -> _Result:
+        """Run `work` as a transaction in a thread. Raises Unavailable."""
+
+        def in_transaction() -> _Result:
+            with self.transaction(is_durable=is_durable) as db:
+                return work(db)
+
+        return await asyncio.get_running_loop().run_in_executor(self._thread, in_transaction)
+
+    def wipe_log(self) -> None:
+        """Remove the copies of deleted rows from the write-ahead log. Raises Unavailable."""
+        with self._opened() as db:
+            db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+
+    def close(self) -> None:
+        self._thread.shutdown()
+        with self._lock:
+            self._disconnect()
+
+    @contextmanager
+    def _opened(self) -> Iterator[sqlite3.Connection]:
+        with self._lock:
+            try:
+                self._connection = self._connection or self._connect()
+                yield self._connection
+            except (sqlite3.Error, OSError) as error:
+                self._disconnect()
+                raise Unavailable(self._sentence(error)) from error
+
+    def _connect(self) -> sqlite3.Connection:
+        self._path.parent.mkdir(0o700, parents=True, exist_ok=True)
+        os.chmod(self._path.parent, 0o700)  # a restore creates it with the usual mode
+        db = open_database(self._path, MIGRATIONS)
+        os.chmod(self._path, PRIVATE)
+        db.row_factory = sqlite3.Row
+        db.execute("PRAGMA foreign_keys = ON")
+        db.execute("PRAGMA secure_delete = ON")
+        return db
+
+    def _disconnect(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+
+    def _sentence(self, error: Exception) -> str:
+        if isinstance(error, NewerFormat):
+            return str(error)
+        if is_damage(error):
+            return (
+                f"{self._path} is damaged ({error}). Stop the post-trade process, move the folder "
+                "away, and run `exchange restore BACKUP --process notifications`"
+            )
+        return f"{self._path} cannot be written ({error}): check its disk and its permissions"

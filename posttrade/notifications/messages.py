@@ -1,0 +1,205 @@
+"""The content of notifications. Pure: the same event always gives the same text.
+
+Names and formats of fields are those of /v1.
+"""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from enum import StrEnum
+from typing import Any, Final, NamedTuple
+
+from cluster.server.plain_text import plain
+from matching.types import Side
+from oms.accounts.call_texts import call_text
+from oms.accounts.calls import CallReason
+from oms.events import (
+    AccountCalled,
+    CallEnded,
+    ExchangeRestored,
+    ExecutionBusted,
+    Liquidity,
+    OrderExecuted,
+    OrderExecutedAway,
+)
+from oms.price import format_price
+
+CODE_MINUTES: Final = 30
+
+
+class Topic(StrEnum):
+    """What a destination subscribes to."""
+
+    FILLS = "FILLS"
+    MARGIN_CALLS = "MARGIN_CALLS"
+    PRICE_ALERTS = "PRICE_ALERTS"
+
+
+class Type(StrEnum):
+    """`type` of a notification."""
+
+    FILL = "fill.executed"
+    BUST = "fill.busted"
+    CALL = "margin_call.started"
+    CALL_ENDED = "margin_call.ended"
+    ALERT = "price_alert.triggered"
+    ALERT_ENDED = "price_alert.ended"
+    RESTORED = "exchange.restored"
+    OVERFLOW = "queue.overflowed"
+    TEST = "test"
+    CODE = "code"
+
+    @property
+    def is_urgent(self) -> bool:
+        """Whether it overtakes the fills that wait."""
+        return self not in (Type.FILL, Type.BUST, Type.OVERFLOW)
+
+
+class Alert(NamedTuple):
+    """A price alert that is active."""
+
+    id: str
+    user: str
+    symbol: str
+    direction: str
+    price: int
+    note: str
+
+
+class Message(NamedTuple):
+    """`key` is unique among the notifications of one destination. `event_seq` is 0 if no event has
+    caused it."""
+
+    type: Type
+    key: str
+    event_seq: int
+    time_ns: int
+    text: str
+    data: dict[str, Any]
+
+    def body(self, notice_id: str) -> str:
+        """The JSON of a webhook."""
+        head = {"id": notice_id, "type": self.type, "timestamp": time_text(self.time_ns)}
+        rest = {"sequence": self.event_seq or None, "message": plain(self.text), "data": self.data}
+        return json.dumps(head | rest, separators=(",", ":"))
+
+
+def time_text(time_ns: int) -> str:
+    """RFC 3339, UTC, with nanoseconds."""
+    second, rest = divmod(time_ns, 1_000_000_000)
+    return f"{datetime.fromtimestamp(second, UTC):%Y-%m-%dT%H:%M:%S}.{rest:09d}Z"
+
+
+def _money(value: int) -> str:
+    return f"{'-' if value < 0 else ''}{format_price(abs(value))}"
+
+
+def _trade(
+    event: OrderExecuted | OrderExecutedAway | ExecutionBusted,
+) -> tuple[str, dict[str, Any]]:
+    verb = "bought" if event.side == Side.BUY else "sold"
+    price = format_price(event.last_price)
+    text = f"{event.account} {verb} {event.last_qty:,} {event.symbol} at {price}"
+    venue = event.venue if isinstance(event, OrderExecutedAway) else ""
+    where = f"venue {venue}" if venue else f"trade {event.match_number}"
+    return f"{text} (order {event.order_id}, {where})", {
+        "account": event.account,
+        "tradeId": str(event.match_number or ""),
+        "orderId": str(event.order_id),
+        "clientOrderId": event.cl_ord_id,
+        "symbol": event.symbol,
+        "side": Side(event.side).name,
+        "quantity": event.last_qty,
+        "price": price,
+        "fee": _money(event.fee),
+        "filledQty": event.cum_qty,
+        "leavesQty": event.leaves_qty,
+        **({"venue": venue} if venue else {}),
+    }
+
+
+def fill(seq: int, time_ns: int, event: OrderExecuted | OrderExecutedAway) -> Message:
+    text, data = _trade(event)
+    kind = Liquidity(event.liquidity).name.partition("_")[0]
+    data["liquidity"] = kind if kind in ("ADDED", "REMOVED") else "AUCTION"
+    return Message(Type.FILL, str(seq), seq, time_ns, f"{text}.", data)
+
+
+def bust(seq: int, time_ns: int, event: ExecutionBusted) -> Message:
+    text, data = _trade(event)
+    data["fillSequence"] = event.execution_seq
+    return Message(Type.BUST, str(seq), seq, time_ns, f"This fill is void: {text}.", data)
+
+
+def call(seq: int, time_ns: int, event: AccountCalled) -> Message:
+    data = {
+        "account": event.account,
+        "reason": CallReason(event.reason).name,
+        "equity": _money(event.equity),
+        "maintenanceMargin": _money(event.maintenance),
+        "amount": _money(event.amount),
+        "since": time_text(event.since_ns),
+        "deadline": time_text(event.deadline_ns) if event.deadline_ns else None,
+    }
+    text = f"{event.account} has a margin call. {call_text(event)}"
+    return Message(Type.CALL, str(seq), seq, time_ns, text, data)
+
+
+def call_ended(seq: int, time_ns: int, event: CallEnded) -> Message:
+    text = f"The margin call of {event.account} has ended."
+    return Message(Type.CALL_ENDED, str(seq), seq, time_ns, text, {"account": event.account})
+
+
+def _of_alert(alert: Alert) -> tuple[str, dict[str, Any]]:
+    price = format_price(alert.price)
+    text = f"alert for {alert.symbol} at or {alert.direction.lower()} {price}"
+    data = {"alertId": alert.id, "symbol": alert.symbol, "direction": alert.direction}
+    text += f' ("{alert.note}")' if alert.note else ""
+    return text, data | {"price": price, "note": alert.note}
+
+
+def alert_triggered(seq: int, time_ns: int, alert: Alert, trade_price: int) -> Message:
+    text, data = _of_alert(alert)
+    data["tradePrice"] = price = format_price(trade_price)
+    text = f"A trade at {price} has triggered your {text}."
+    return Message(Type.ALERT, f"{seq}_{alert.id}", seq, time_ns, text, data)
+
+
+def alert_ended(seq: int, time_ns: int, alert: Alert) -> Message:
+    text, data = _of_alert(alert)
+    text = f"Your {text} has ended, because the instrument is no longer listed."
+    return Message(Type.ALERT_ENDED, f"end_{alert.id}", seq, time_ns, text, data)
+
+
+def restored(seq: int, time_ns: int, event: ExchangeRestored) -> Message:
+    last = event.last_event_seq
+    text = (
+        f"The exchange was restored to an earlier state. Notifications with a sequence above {last}"
+        f" and below {seq} are void. Check your orders and positions."
+    )
+    return Message(Type.RESTORED, str(seq), seq, time_ns, text, {"lastKeptSequence": last})
+
+
+def overflow(time_ns: int, count: int, first_seq: int, last_seq: int) -> Message:
+    text = (
+        f"Too many notifications were waiting, or the destination was paused, so {count:,} with a "
+        f"sequence from {first_seq} to {last_seq} were not sent. The trading page and "
+        "/v1/portfolio/history have all fills."
+    )
+    data = {"count": count, "firstSequence": first_seq, "lastSequence": last_seq}
+    return Message(Type.OVERFLOW, f"{first_seq}_{last_seq}_{count}", 0, time_ns, text, data)
+
+
+def test(time_ns: int, key: str, user: str) -> Message:
+    text = f"This is a test that user {user} has asked for."
+    return Message(Type.TEST, f"test_{key}", 0, time_ns, text, {"user": user})
+
+
+def code(time_ns: int, key: str, user: str, digits: str) -> Message:
+    text = (
+        f"Your code is {digits}. User {user} wants the exchange to send notifications to this "
+        f"address. Enter the code within {CODE_MINUTES} minutes to confirm that. If you are not "
+        "this user, ignore this mail: without the code, the address gets no notifications."
+    )
+    return Message(Type.CODE, f"code_{key}", 0, time_ns, text, {})

@@ -1,0 +1,165 @@
+"""Compares stored users and instruments with the state of the exchange.
+
+No event reports a delisting, or the users that a restore has lost. An answer of the nodes is used
+only when the events up to its position are processed, so earlier trades still trigger alerts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sqlite3
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final
+
+from cluster.access import EVERYBODY
+from cluster.errors import ClientRefused
+from cluster.reader import EventReader
+from oms.trading.standing import NAMES_PER_QUERY
+from posttrade.consumer import Unavailable
+from posttrade.follower import Follower
+from posttrade.gateway_port import Refusal
+from posttrade.notifications.database import Database, now_ms
+from posttrade.notifications.outbox import Outbox
+from posttrade.notifications.settings import NotificationSettings
+from posttrade.notifications.watcher import Reactions
+
+PATIENCE_S: Final = 8.0
+_POLL_S: Final = 0.02
+_LOOK_S: Final = 0.5
+_INSTRUMENTS_S: Final = 5.0
+_USERS_S: Final = 60.0
+"""Rules before version 5 do not report revocations."""
+
+
+class Standing:
+    """A part of the post-trade process. It owns the database, and closes it."""
+
+    name = "notifications-checks"
+
+    def __init__(
+        self,
+        database: Database,
+        settings: NotificationSettings,
+        reader: EventReader,
+        follower: Follower,
+        on_queued: Callable[[], object],
+    ) -> None:
+        self._database, self._settings, self._on_queued = database, settings, on_queued
+        self._reader, self._follower = reader, follower
+        self.problem = ""
+
+    def facts(self) -> dict[str, Any]:
+        return {}
+
+    async def run(self) -> None:
+        users_s = instruments_s = float("-inf")
+        while True:
+            now_s = time.monotonic()
+            try:
+                doubts = await self._column("SELECT doubts FROM state")
+                if doubts[0] or now_s - users_s >= _USERS_S:
+                    await self.check_users()
+                    users_s = now_s
+                if now_s - instruments_s >= _INSTRUMENTS_S:
+                    await self.check_instruments()
+                    instruments_s = now_s
+                self.problem = ""
+            except TimeoutError:
+                pass  # the nodes or the follower report why
+            except (Unavailable, ClientRefused, ValueError) as error:
+                self.problem = f"users and instruments cannot be checked: {error}"
+                await asyncio.sleep(_INSTRUMENTS_S)
+            await asyncio.sleep(_LOOK_S)
+
+    async def close(self) -> None:
+        self._database.close()
+
+    # --- for the requests of users ---
+
+    async def admit(self, user: str, account: str, generation: int, *, adds: bool) -> None:
+        """Return when no data of an earlier user of this name is left. If the request `adds`
+        something, the past is processed, too, so it is not sent. Raises Refusal and what `_ask`
+        raises."""
+        known = await self._column("SELECT generation FROM users WHERE name = ?", user)
+        if not adds and known in ([], [generation]):
+            return
+        if adds:  # a revocation from now on deletes this row, and the request then fails
+            await self._database.run(partial(_note_user, user, account, generation))
+        _, found = await self._ask("active_users", EVERYBODY, user)
+        if [tuple(each) for each in found] != [(user, account, generation)]:
+            raise Refusal(403, f"the login of {user} has ended: log in again")
+        await self._database.run(partial(_renew_user, user, account, generation))
+        if adds and not await self._column("SELECT 1 FROM users WHERE name = ?", user):
+            await self.admit(user, account, generation, adds=True)  # it was the earlier user's row
+
+    async def is_live(self, symbol: str) -> bool:
+        return bool((await self._ask("live_instruments", symbol))[1])
+
+    # --- all rows ---
+
+    async def check_users(self) -> None:
+        """Erase the users that the exchange no longer has."""
+        (doubts,) = await self._column("SELECT doubts FROM state")
+        rows = await self._database.run(
+            lambda db: db.execute("SELECT name, account, generation FROM users").fetchall()
+        )
+        for some in _pieces(rows):
+            _, found = await self._ask("active_users", EVERYBODY, *(row[0] for row in some))
+            active = {(name, account) for name, account, _ in found}
+            if gone := [tuple(row) for row in some if (row[0], row[1]) not in active]:
+                await self._database.run(partial(_erase_users, gone))
+                await asyncio.to_thread(self._database.wipe_log)
+        if doubts:
+            query = "UPDATE state SET doubts = max(0, doubts - ?)"
+            await self._database.run(lambda db: db.execute(query, (doubts,)).rowcount)
+            self._on_queued()
+
+    async def check_instruments(self) -> None:
+        """End the alerts of instruments that are no longer listed."""
+        symbols = await self._column("SELECT DISTINCT symbol FROM alerts WHERE status = 'ACTIVE'")
+        for some in _pieces(symbols):
+            seq, live = await self._ask("live_instruments", *some)
+            if ended := sorted(set(some) - set(live)):
+                await self._database.run(partial(self._end_alerts, seq, ended))
+                self._on_queued()
+
+    def _end_alerts(self, seq: int, symbols: list[str], db: sqlite3.Connection) -> None:
+        outbox = Outbox(db, self._settings, now_ms())
+        for symbol in symbols:
+            Reactions(db, outbox).end_alerts(seq, time.time_ns(), symbol)
+        outbox.schedule()
+
+    async def _ask(self, question: str, *values: str) -> tuple[int, Any]:
+        """Raises TimeoutError, ClientRefused, and ValueError if the nodes refuse the question."""
+        async with asyncio.timeout(PATIENCE_S):
+            position, answer = await self._reader.ask(question, *values)
+            while not self._has_processed(position.number):  # noqa: ASYNC110
+                await asyncio.sleep(_POLL_S)
+        return position.number, answer
+
+    def _has_processed(self, event_seq: int) -> bool:
+        position = self._follower.position
+        return position is not None and position.number >= event_seq
+
+    async def _column(self, query: str, *values: str) -> list[Any]:
+        return await self._database.run(lambda db: [row[0] for row in db.execute(query, values)])
+
+
+def _pieces(items: Sequence[Any]) -> list[Sequence[Any]]:
+    return [items[at : at + NAMES_PER_QUERY] for at in range(0, len(items), NAMES_PER_QUERY)]
+
+
+def _note_user(user: str, account: str, generation: int, db: sqlite3.Connection) -> None:
+    db.execute("INSERT OR IGNORE INTO users VALUES (?, ?, ?)", (user, account, generation))
+
+
+def _renew_user(user: str, account: str, generation: int, db: sqlite3.Connection) -> None:
+    """A new password changes the generation. A user never changes the account."""
+    db.execute("DELETE FROM users WHERE name = ? AND account != ?", (user, account))
+    db.execute("UPDATE users SET generation = ? WHERE name = ?", (generation, user))
+
+
+def _erase_users(rows: list[tuple[Any, ...]], db: sqlite3.Connection) -> None:
+    db.executemany("DELETE FROM users WHERE name = ? AND account = ? AND generation = ?", rows)

@@ -1,0 +1,236 @@
+"""Turns events into queued notifications, in the transaction that stores the position."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import aclosing
+from functools import cache
+from typing import Any, Final
+
+from cluster.codec import Refusal
+from cluster.errors import ClientRefused
+from cluster.reader import EventReader, Position, ReadBatch
+from oms.accounts.entitlements import ActionKind
+from oms.events import (
+    CorporateActionApplied,
+    EventKind,
+    ExchangeRestored,
+    OrderExecuted,
+    UserRevoked,
+)
+from oms.events.table import decode
+from oms.price import HIGHEST_PRICE
+from posttrade.consumer import Consumer, EventSource
+from posttrade.notifications import messages
+from posttrade.notifications.database import Database, now_ms, position_of
+from posttrade.notifications.messages import Alert, Message, Topic
+from posttrade.notifications.outbox import Outbox
+from posttrade.notifications.settings import NotificationSettings
+
+_OF_ACCOUNTS: Final[dict[int, tuple[Topic, Callable[[int, int, Any], Message]]]] = {
+    EventKind.ORDER_EXECUTED: (Topic.FILLS, messages.fill),
+    EventKind.ORDER_EXECUTED_AWAY: (Topic.FILLS, messages.fill),
+    EventKind.EXECUTION_BUSTED: (Topic.FILLS, messages.bust),
+    EventKind.ACCOUNT_CALLED: (Topic.MARGIN_CALLS, messages.call),
+    EventKind.CALL_ENDED: (Topic.MARGIN_CALLS, messages.call_ended),
+}
+_EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
+_ACCOUNT, _SYMBOL, _PRICE = map(OrderExecuted._fields.index, ("account", "symbol", "last_price"))
+_ACTIVE: Final = "status = 'ACTIVE' AND symbol = ?"
+_CONFIRMED: Final = "status IN ('ACTIVE', 'PAUSED')"
+_SKIP: Final = "To continue with new events only, run `exchange notifications skip`"
+
+
+def price_after_split(alert: Alert, new_shares: int, old_shares: int) -> int:
+    """Rounded away from the market, so that the split alone triggers nothing."""
+    value = alert.price * old_shares
+    price = -(-value // new_shares) if alert.direction == "ABOVE" else value // new_shares
+    return min(max(price, 1), HIGHEST_PRICE)
+
+
+class Reactions:
+    """The effects of events, within one transaction."""
+
+    def __init__(self, db: sqlite3.Connection, outbox: Outbox) -> None:
+        self._db, self._outbox = db, outbox
+        self._subscribers = cache(self._read_subscribers)
+        self._quiet_range = cache(self._read_quiet_range)
+        self.has_erased = False
+
+    def take(self, batch: ReadBatch) -> None:
+        time_ns = batch.time_ns
+        for seq, event in batch.events:
+            if event[0] == _EXECUTED:  # most concern nobody, and are not decoded
+                if self._subscribers(event[_ACCOUNT], Topic.FILLS):
+                    self._notify_account(seq, time_ns, decode(event))
+                low, high = self._quiet_range(event[_SYMBOL])
+                if not low < event[_PRICE] < high:
+                    self._trigger(seq, time_ns, event[_SYMBOL], event[_PRICE])
+                continue
+            match decoded := decode(event):
+                case CorporateActionApplied(action=ActionKind.SPLIT):
+                    self._split(seq, decoded)
+                case UserRevoked():
+                    self.erase(decoded.name)
+                case ExchangeRestored():
+                    self._restore(seq, time_ns, decoded)
+                case _ if decoded.kind in (
+                    EventKind.EXECUTION_BUSTED,
+                    EventKind.ORDER_EXECUTED_AWAY,
+                ):
+                    self._notify_account(seq, time_ns, decoded)
+                case _ if decoded.kind in _OF_ACCOUNTS and not decoded.owner:  # sessions get copies
+                    self._notify_account(seq, time_ns, decoded)
+
+    def erase(self, user: str) -> None:
+        """Delete everything about a user."""
+        if self._db.execute("DELETE FROM users WHERE name = ?", (user,)).rowcount:
+            self.has_erased = True
+            self._subscribers.cache_clear()
+
+    def end_alerts(self, seq: int, time_ns: int, symbol: str) -> None:
+        """The instrument is no longer listed."""
+        for alert in self._alerts(_ACTIVE, symbol):
+            self._end(alert, "ENDED", None, messages.alert_ended(seq, time_ns, alert))
+
+    def _notify_account(self, seq: int, time_ns: int, event: Any) -> None:
+        topic, message_of = _OF_ACCOUNTS[event.kind]
+        if destinations := self._subscribers(event.account, topic):
+            message = message_of(seq, time_ns, event)
+            for destination in destinations:
+                self._outbox.add(destination, message)
+
+    def _trigger(self, seq: int, time_ns: int, symbol: str, price: int) -> None:
+        for reached in ("direction = 'ABOVE' AND price <= ?", "direction = 'BELOW' AND price >= ?"):
+            for alert in self._alerts(f"{_ACTIVE} AND {reached}", symbol, price):
+                message = messages.alert_triggered(seq, time_ns, alert, price)
+                self._end(alert, "TRIGGERED", price, message)
+        self._quiet_range.cache_clear()
+
+    def _end(self, alert: Alert, status: str, trade_price: int | None, message: Message) -> None:
+        self._db.execute(
+            "UPDATE alerts SET status = ?, ended_seq = ?, ended_ns = ?, trade_price = ? "
+            "WHERE id = ?",
+            (status, message.event_seq, message.time_ns, trade_price, alert.id),
+        )
+        for destination in self._destinations("user = ?", alert.user, Topic.PRICE_ALERTS):
+            self._outbox.add(destination, message)
+
+    def _split(self, seq: int, split: CorporateActionApplied) -> None:
+        db = self._db
+        for alert in self._alerts(_ACTIVE, split.symbol):
+            price = price_after_split(alert, split.new_shares, split.old_shares)
+            db.execute(
+                "REPLACE INTO prices_before_splits VALUES (?,?,?)", (alert.id, seq, alert.price)
+            )
+            db.execute("UPDATE alerts SET price = ? WHERE id = ?", (price, alert.id))
+        self._quiet_range.cache_clear()
+
+    def _restore(self, seq: int, time_ns: int, restored: ExchangeRestored) -> None:
+        """Undo what the lost events have done. They may have added users, too."""
+        db, kept = self._db, (restored.last_event_seq,)
+        db.execute("DELETE FROM notices WHERE event_seq > ?", kept)
+        db.execute("UPDATE destinations SET skipped = 0 WHERE first_skipped > ?", kept)
+        db.execute(
+            "UPDATE alerts SET status = 'ACTIVE', ended_seq = NULL, ended_ns = NULL, trade_price = "
+            "NULL WHERE ended_seq > ?",
+            kept,
+        )
+        lost = "FROM prices_before_splits WHERE event_seq > ?"
+        for row in db.execute(
+            f"SELECT price, alert {lost} ORDER BY event_seq DESC", kept
+        ).fetchall():
+            db.execute("UPDATE alerts SET price = ? WHERE id = ?", tuple(row))
+        db.execute(f"DELETE {lost}", kept)
+        db.execute("UPDATE state SET doubts = doubts + 1")
+        message = messages.restored(seq, time_ns, restored)
+        for row in db.execute(f"SELECT id FROM destinations WHERE {_CONFIRMED}").fetchall():
+            self._outbox.add(row[0], message)
+        self._quiet_range.cache_clear()
+
+    def _read_subscribers(self, account: str, topic: Topic) -> list[str]:
+        return self._destinations(
+            "user IN (SELECT name FROM users WHERE account = ?)", account, topic
+        )
+
+    def _destinations(self, condition: str, value: str, topic: Topic) -> list[str]:
+        query = f"SELECT id FROM destinations WHERE {condition} AND {_CONFIRMED}"
+        return [row[0] for row in self._db.execute(f"{query} AND instr(topics, ?)", (value, topic))]
+
+    def _read_quiet_range(self, symbol: str) -> tuple[int, int]:
+        """Trades between these two prices trigger no alert."""
+        low, high = self._db.execute(
+            f"SELECT (SELECT max(price) FROM alerts WHERE {_ACTIVE} AND direction = 'BELOW'), "
+            f"(SELECT min(price) FROM alerts WHERE {_ACTIVE} AND direction = 'ABOVE')",
+            (symbol, symbol),
+        ).fetchone()
+        return low or 0, high or HIGHEST_PRICE + 1
+
+    def _alerts(self, condition: str, *values: str | int) -> list[Alert]:
+        query = f"SELECT {', '.join(Alert._fields)} FROM alerts WHERE {condition}"
+        return [Alert(*row) for row in self._db.execute(query, values)]
+
+
+class Watcher(Consumer):
+    """`on_queued` is called in the consumer's thread when there is something new to send."""
+
+    name = "notifications"
+    kinds = (
+        *map(int, _OF_ACCOUNTS),
+        int(EventKind.CORPORATE_ACTION_APPLIED),
+        int(EventKind.USER_REVOKED),
+        int(EventKind.EXCHANGE_RESTORED),
+    )
+    most_events = 2_000
+    """Senders and users' requests wait for each transaction."""
+
+    def __init__(
+        self, database: Database, settings: NotificationSettings, on_queued: Callable[[], object]
+    ) -> None:
+        self._database, self._settings, self._on_queued = database, settings, on_queued
+
+    def open(self) -> Position | None:
+        with self._database.transaction() as db:
+            return position_of(db)
+
+    def write(self, batches: Sequence[ReadBatch]) -> None:
+        with self._database.transaction() as db:
+            outbox = Outbox(db, self._settings, now_ms())
+            reactions = Reactions(db, outbox)
+            for batch in batches:
+                reactions.take(batch)
+            outbox.schedule()
+            db.execute("UPDATE state SET shard = ?, epoch = ?, number = ?", batches[-1].position)
+        if outbox.changed:
+            self._on_queued()
+        if reactions.has_erased:
+            self._database.wipe_log()
+
+    def close(self) -> None:
+        """The senders still need the database."""
+
+
+class NewEvents:
+    """A source that starts at the end of the log, and passes over what a restore has lost."""
+
+    def __init__(self, source: EventSource, reader: EventReader) -> None:
+        self._source, self._reader = source, reader
+
+    async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
+        if after is None:
+            after = (await self._reader.extent()).end
+            yield ReadBatch(0, 0, [], after, 0)
+        while True:
+            try:
+                async with aclosing(self._source.batches(after)) as batches:
+                    async for batch in batches:
+                        after = batch.position
+                        yield batch
+            except ClientRefused as refused:
+                if refused.code not in (Refusal.OTHER_HISTORY, Refusal.NOT_YET, Refusal.NOT_KEPT):
+                    raise
+                gap = (await self._reader.gaps()).around(after.number)
+                if gap is None:
+                    raise ClientRefused(f"{refused}. {_SKIP}", refused.code) from refused
+                after = Position(number=gap.kept)  # ExchangeRestored follows

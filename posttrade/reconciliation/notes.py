@@ -1,0 +1,89 @@
+"""Statements and notes on breaks as the texts of the command NoteClearing, and back.
+
+A text is a JSON object with `version` and `type`. The differences of a statement may need several.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from oms.settlement_dates import is_date
+from posttrade.reconciliation.breaks import Break, Breaks, Compared
+from posttrade.reconciliation.comparison import Difference
+
+VERSION: Final = 1
+PART_CHARACTERS: Final = 30_000
+"""Of differences in one text. With one more row and the head it stays below the command's limit."""
+
+
+def _text(kind: str, **values: Any) -> str:
+    return json.dumps({"version": VERSION, "type": kind, **values}, separators=(",", ":"))
+
+
+def digest_of(*values: Any) -> str:
+    return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:32]
+
+
+def statement_texts(statement: Compared, differences: Sequence[Difference]) -> list[str]:
+    parts: list[list[Difference]] = [[]]
+    size = 0
+    for each in differences:
+        if size > PART_CHARACTERS:
+            parts.append([])
+            size = 0
+        parts[-1].append(each)
+        size += len(json.dumps(each))
+    head = {"statement": statement, "digest": digest_of(statement, differences)}
+    return [
+        _text("statement", **head, part=number, parts=len(parts), differences=rows)
+        for number, rows in enumerate(parts, 1)
+    ]
+
+
+def break_text(of: Break, owner: str, note: str) -> str:
+    """An empty `owner` or `note` stays as it is."""
+    return _text("break", key=of[:3], owner=owner, note=note)
+
+
+def breaks_of(notes: Iterable[tuple[int, str, int]]) -> Breaks:
+    """From the date, the text and the booked amount of each note. A statement counts with its last
+    part, if all are there. Texts of other programs are skipped. Raises ValueError for one of a
+    later release."""
+    found = Breaks()
+    unfinished: dict[str, dict[int, list[Difference]]] = {}
+    for date, text, booked in notes:
+        try:
+            note = json.loads(text)
+            if (version := note["version"]) == VERSION and note["type"] == "statement":
+                _take_part(found, unfinished, note)
+            elif version == VERSION and note["type"] == "break":
+                source, account, asset = _typed(note["key"], str, str, str)
+                owner, said = _typed([note["owner"], note["note"]], str, str)
+                found.take_note(date, source, (account, asset), owner, said, booked)
+            is_later = version > VERSION
+        except (ValueError, KeyError, TypeError):
+            continue
+        if is_later:
+            raise ValueError("a later release has recorded a reconciliation: update this program")
+    return found
+
+
+def _take_part(
+    found: Breaks, unfinished: dict[str, dict[int, list[Difference]]], note: dict[str, Any]
+) -> None:
+    statement = Compared._make(_typed(note["statement"], str, int, bool, bool, int, str, str))
+    rows = [Difference._make(_typed(row, str, str, int, int, str)) for row in note["differences"]]
+    parts = unfinished.setdefault(note["digest"], {})
+    parts[note["part"]] = rows
+    if note["part"] == note["parts"] == len(parts) and is_date(statement.date):
+        del unfinished[note["digest"]]
+        found.take_statement(statement, [row for part in sorted(parts) for row in parts[part]])
+
+
+def _typed(values: list[Any], *types: type) -> list[Any]:
+    if tuple(map(type, values)) != types:
+        raise TypeError(values)
+    return values

@@ -1,0 +1,1 @@
+"""Everything that reads the reporting store: reports, searches, statements (docs/reports.md)."""

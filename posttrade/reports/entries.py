@@ -1,0 +1,158 @@
+"""The trades, allocations and busts of one account, from the store."""
+
+from __future__ import annotations
+
+import heapq
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
+from functools import cache
+from itertools import chain
+from typing import Final, NamedTuple
+
+from matching.types import BUY
+from oms.events import BookingReason, EventKind
+from posttrade.clearing.state import Day
+from posttrade.ledger import reading
+from posttrade.reports.selection import NEVER_NS, Store, Where
+
+TRADE: Final = "trade"
+ALLOCATION: Final = "allocation"
+BUST: Final = "bust"
+NEVER_SEQ: Final = NEVER_NS
+MILLIONTHS: Final = 100
+"""In one unit of money."""
+
+_SHARES: Final = f"CASE WHEN side = {BUY:d} THEN quantity ELSE -quantity END"
+_NAMES: Final = "match_number, order_id, cl_ord_id"
+_SOURCES: Final = {
+    "executions": f"'{TRADE}', symbol, {_SHARES}, -price * {_SHARES}, fee, {_NAMES}",
+    "busts": f"'{BUST}', symbol, -{_SHARES}, price * {_SHARES}, -fee, {_NAMES}",
+    "bookings": f"'{ALLOCATION}', symbol, quantity, amount, 0, 0, 0, note",
+}
+
+
+def average_price(amount: int, quantity: int) -> int:
+    """In millionths, rounded half up."""
+    return (abs(amount) * 2 * MILLIONTHS + abs(quantity)) // (2 * abs(quantity))
+
+
+class Entry(NamedTuple):
+    """`quantity` is added to the position and `amount` to the cash, and `fee` is taken off it.
+    `name` is that of the order or of the allocation."""
+
+    event_seq: int
+    day: int  # of the calendar
+    time_ns: int
+    kind: str
+    symbol: str
+    quantity: int
+    amount: int
+    fee: int
+    match_number: int
+    order_id: int
+    name: str
+    venue: str = ""  # of a fill elsewhere, whose match number is 0
+
+    @property
+    def price(self) -> int:
+        return average_price(self.amount, self.quantity)
+
+
+def _first_events(store: Store) -> dict[int, int]:
+    """By day of the calendar. The store itself has no row for a day with nothing but clearing."""
+    runs = store.rows("SELECT time_ns, event_seq FROM clearing_inputs WHERE name = 'Settle'")
+    found: dict[int, int] = {}
+    for day, event_seq in chain(
+        ((store.day_of(time_ns), event_seq) for time_ns, event_seq in runs),
+        store.rows("SELECT day, min(event_seq) FROM clearing_pages GROUP BY day"),
+        store.rows("SELECT day, event_seq FROM days"),
+    ):
+        found[day] = min(event_seq, found.get(day, event_seq))
+    return found
+
+
+class Entries:
+    """Reads by event numbers, and knows the days of the calendar and the trading days."""
+
+    def __init__(self, store: Store, account: str) -> None:
+        self._store, self._account = store, account
+        days = sorted(_first_events(store).items())
+        self._dates = [day for day, _ in days]
+        self._starts = [seq for _, seq in days]
+        self._ended: list[Day] = list(reading.rows_of(store.database, "days", "ORDER BY day"))
+        self._last_matches = [day.last_match for day in self._ended]
+        closes: dict[int, int] = dict(store.rows("SELECT number, event_seq FROM closes"))
+        self._ends = [closes.get(day.number, 0) if day.day else 0 for day in self._ended]
+        """The event that has ended each trading day; 0 if it is older than the store."""
+        self._first_trade = cache(self._read_first_trade)
+
+    def seqs_of(self, first_day: int, last_day: int) -> range:
+        """The event numbers of these days of the calendar."""
+        starts = [*self._starts, NEVER_SEQ]
+        first = starts[bisect_left(self._dates, first_day)]
+        stop = starts[bisect_right(self._dates, last_day)]
+        return range(max(first, self._store.state.first_event_seq), stop)
+
+    def days_of(self, seqs: range) -> list[int]:
+        """The days of the calendar that have these events."""
+        first = max(bisect_right(self._starts, seqs.start) - 1, 0)
+        return self._dates[first : bisect_left(self._starts, seqs.stop)] if seqs else []
+
+    def within(self, seqs: range, days: list[int] | None = None) -> Where:
+        """Selects the account's rows in executions, busts or bookings."""
+        among = ", ".join(map(str, days or self.days_of(seqs) or [0]))
+        where = Where().add(f"day IN ({among}) AND account = ?", self._account)
+        return where.add("event_seq >= ? AND event_seq < ?", seqs.start, seqs.stop)
+
+    def read(
+        self, seqs: range, symbol: str = "", *, step: int = 1, has_trades: bool = True
+    ) -> Iterator[Entry]:
+        """The oldest first; with `step` -1, the newest."""
+        order = f"ORDER BY event_seq {'DESC' if step < 0 else 'ASC'}"
+
+        def rows(table: str, days: list[int] | None = None) -> Iterator[Entry]:
+            where = self.within(seqs, days).equal(symbol=symbol)
+            if table == "bookings":
+                where.add(f"reason = {BookingReason.ALLOCATION:d} AND quantity <> 0")
+            venue = self._store.venue if table == "executions" else "''"
+            sql = f"SELECT event_seq, day, time_ns, {_SOURCES[table]}, {venue} "
+            sql += f"FROM {table} WHERE {where}"
+            return map(Entry._make, self._store.rows(f"{sql} {order}", where.parameters))
+
+        days = self.days_of(seqs)[::step] if has_trades else []
+        trades = (each for day in days for each in rows("executions", [day]))
+        return heapq.merge(trades, rows("busts"), rows("bookings"), reverse=step < 0)
+
+    def trading_day(self, entry: Entry) -> int:
+        """The ledger's number of the day of a trade, of a busted trade, or of an allocation."""
+        if entry.venue:
+            return bisect_left(self._ends, entry.event_seq)
+        if entry.kind != ALLOCATION:
+            return bisect_left(self._last_matches, entry.match_number)
+        days = range(1, len(self._ended) + 1)
+        return bisect_left(days, entry.event_seq, key=self.first_seq)
+
+    def has_ended(self, day: int) -> bool:
+        return day < len(self._ended)
+
+    def date(self, day: int, entry: Entry | None = None) -> int:
+        """The date of a trading day. Until its end, that is the date of its first trade."""
+        if self.has_ended(day):
+            return self._ended[day].date or (entry.day if entry else 0)
+        return self._first_trade(day)[1] or (entry.day if entry else self._dates[-1])
+
+    def first_seq(self, day: int) -> int:
+        """The event of the first trade of a trading day, or of a later one."""
+        return self._first_trade(day)[0]
+
+    def _read_first_trade(self, day: int) -> tuple[int, int]:
+        sql = "SELECT event_seq, day FROM trades WHERE match_number > ? ORDER BY match_number"
+        before = self._last_matches[day - 1] if day else 0
+        seq, date = self._store.one(f"{sql} LIMIT 1", (before,)) or (NEVER_SEQ, 0)
+        if self._store.has_routes and day:
+            sql = (
+                f"SELECT event_seq, day FROM routes WHERE kind = {EventKind.ORDER_EXECUTED_AWAY:d}"
+            )
+            sql += " AND event_seq > ? AND event_seq < ? ORDER BY event_seq LIMIT 1"
+            seq, date = self._store.one(sql, (self._ends[day - 1], seq)) or (seq, date)
+        return seq, date

@@ -1,0 +1,71 @@
+"""Asks the post-trade process, for an operator who cannot open the store (routes.py)."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import socket
+import ssl
+from collections.abc import Generator, Mapping
+from contextlib import closing
+from typing import Any, Final, NamedTuple
+
+from cluster.server.tls import reason
+from cluster.settings import Address
+from posttrade.consumer import Unavailable
+
+PATH: Final = "/operators/reports/"
+ALERTS_PATH: Final = "/operators/alerts/"
+_SWITCHED_OFF: Final = {
+    PATH: "it writes no store: see store.enabled",
+    ALERTS_PATH: "it raises no alerts: see surveillance.enabled",
+}
+_CONNECT_S: Final = 3.0
+
+
+class Remote(NamedTuple):
+    """The port, and either a certificate or the key of web gateways."""
+
+    address: Address
+    tls: ssl.SSLContext | None = None
+    name_in_certificate: str = ""
+    key: str = ""
+
+    def __str__(self) -> str:
+        return f"the post-trade process at {self.address}"
+
+
+def ask(
+    remote: Remote, question: str, values: Mapping[str, Any], silence_s: float, path: str = PATH
+) -> Generator[Any, None, None]:
+    """As questions.answer. An answer that breaks off raises Unavailable, and never just ends."""
+    host, port = remote.address
+    host = "127.0.0.1" if host == "0.0.0.0" else host
+    headers = {} if remote.tls else {"Authorization": f"Bearer {remote.key}"}
+    try:
+        with closing(http.client.HTTPConnection(host, port)) as connection:
+            link = connection.sock = socket.create_connection((host, port), _CONNECT_S)
+            if remote.tls is not None:
+                name = remote.name_in_certificate
+                link = connection.sock = remote.tls.wrap_socket(link, server_hostname=name)
+            link.settimeout(2 * _CONNECT_S)
+            connection.request("POST", path + question, json.dumps(values), headers)
+            with connection.getresponse() as response:
+                if response.status != 200:
+                    raise Unavailable(f"{remote} refuses: {_refusal(response, path)}")
+                link.settimeout(silence_s)
+                while isinstance(items := json.loads(response.readline()), list):
+                    yield from items
+    except (OSError, http.client.HTTPException, json.JSONDecodeError) as error:
+        cause = reason(error) if isinstance(error, OSError) else "its answer broke off"
+        raise Unavailable(f"{remote} cannot be read ({cause}): check that it runs") from error
+    if items:
+        raise (ValueError if items["is_invalid"] else Unavailable)(items["error"])
+
+
+def _refusal(response: http.client.HTTPResponse, path: str) -> str:
+    text = response.read(2_000).decode(errors="replace")
+    try:
+        return str(json.loads(text)["error"])
+    except ValueError:
+        return _SWITCHED_OFF[path] if response.status == 404 else text.strip()

@@ -1,0 +1,157 @@
+"""The risk report: positions and prices out of the store. See docs/risk-report.md."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from itertools import islice
+from typing import Any, NamedTuple
+
+from oms.events import Occasion
+from posttrade.exposure.report import WINDOW, Level, Portfolio, Position, Scenarios, portfolios
+from posttrade.exposure.returns import Action, Close, Returns, daily_returns
+from posttrade.reports.selection import Store, Where
+
+
+class _Day(NamedTuple):
+    """A row of the table `closes`."""
+
+    event_seq: int
+    day: int
+    trading_date: int
+    accounts: int
+
+
+class _Records:
+    """The closes up to a trading date, and the selected positions at each of them. `sectors` has
+    the symbols of each sector."""
+
+    def __init__(
+        self,
+        store: Store,
+        *,
+        date: int = 0,
+        sectors: Mapping[str, Sequence[str]] | None = None,
+        firm: str = "",
+        account: str = "",
+        sector: str = "",
+    ) -> None:
+        self._store, self._firm, self._account, self._sector = store, firm, account, sector
+        self._sectors = {each: name for name, all_ in (sectors or {}).items() for each in all_}
+        sql = f"SELECT {', '.join(_Day._fields)} FROM closes WHERE trading_date <= ?"
+        rows = store.rows(
+            f"{sql} ORDER BY event_seq DESC LIMIT {2 * WINDOW + 1}", (date or 9999_12_31,)
+        )
+        self.days = sorted(map(_Day._make, rows))
+        self._actions: defaultdict[str, list[Action]] = defaultdict(list)
+        sql = "SELECT symbol, event_seq, action, new_shares, old_shares, price_before, price_after"
+        for symbol, *terms in store.rows(f"{sql} FROM corporate_actions"):
+            self._actions[symbol].append(Action(*terms))
+        self._firms: defaultdict[str, list[tuple[int, str]]] = defaultdict(list)
+        sql = "SELECT account, event_seq, firm FROM account_history ORDER BY event_seq DESC"
+        for name, event_seq, its_firm in store.rows(sql):
+            self._firms[name].append((event_seq, its_firm))
+        ends = [each.event_seq for each in self.days]
+        self.scenarios = Scenarios(len(self.days), partial(self._returns, ends))
+
+    def _returns(self, ends: Sequence[int], symbol: str) -> Returns:
+        price = "CASE WHEN trade_count > 0 THEN close_price ELSE 0 END"
+        sql = f"SELECT event_seq, {price} FROM instrument_days WHERE symbol = ? AND"
+        first, last = self.days[0].day, self.days[-1].day
+        rows = [*self._store.rows(f"{sql} day BETWEEN ? AND ?", (symbol, first, last))]
+        rows += self._store.rows(
+            f"{sql} day < ? AND trade_count > 0 ORDER BY day DESC, event_seq DESC LIMIT 1",
+            (symbol, first),
+        )
+        return daily_returns([*map(Close._make, rows), *self._actions[symbol]], ends)
+
+    def _stated(self, index: int) -> Where:
+        """The rows `b` of the table `balances` that belong to a close."""
+        day, after = self.days[index], self.days[index - 1].event_seq if index else 0
+        where = Where().add("b.day = ? AND b.occasion = ?", day.trading_date, int(Occasion.CLOSING))
+        where.add("b.event_seq > ? AND b.event_seq < ?", after, day.event_seq)
+        return where.add("b.account = ?", self._account) if self._account else where
+
+    def _firm_of(self, account: str, index: int) -> str:
+        """A store that starts after an account was defined has its firm only in its trades."""
+        end, firms = self.days[index].event_seq, self._firms[account]
+        if not firms or firms[-1][0] >= end:
+            sql = "SELECT firm FROM executions WHERE day IN (SELECT day FROM days) AND account = ?"
+            (firm,) = self._store.one(f"{sql} LIMIT 1", (account,)) or ("",)
+            firms.append((0, firm))
+        return next(firm for event_seq, firm in firms if event_seq < end)
+
+    def positions(self, index: int) -> Iterator[Position]:
+        where = self._stated(index)
+        for account, symbol, quantity, mark in self._store.rows(
+            "SELECT b.account, p.symbol, p.quantity, p.mark FROM balances AS b JOIN positions AS p "
+            f"ON p.account = b.account AND p.event_seq = b.event_seq WHERE {where}",
+            where.parameters,
+        ):
+            firm, sector = self._firm_of(account, index), self._sectors.get(symbol, "")
+            if self._firm in ("", firm) and self._sector in ("", sector):
+                yield Position(account, firm, sector, symbol, quantity * mark)
+
+    def equities(self, index: int, level: Level) -> Counter[str]:
+        """By account or by firm; none for sectors."""
+        sums, where = Counter[str](), self._stated(index)
+        sql = f"SELECT account, equity FROM balances AS b WHERE {where}"
+        for account, equity in self._store.rows(sql, where.parameters):
+            if self._firm in ("", firm := self._firm_of(account, index)):
+                sums[account if level is Level.ACCOUNT else firm] += equity
+        return Counter() if level is Level.SECTOR else sums
+
+    def head(self) -> dict[str, Any]:
+        """`date` is 0 before the first close."""
+        last = self.days[-1] if self.days else _Day(0, 0, 0, 0)
+        known = min(max(len(self.days) - 1, 0), WINDOW)
+        return {"date": last.trading_date, "is_counted": last.accounts > 0, "history_days": known}
+
+
+def risk(
+    store: Store, levels: Sequence[str], limit: int = 0, **selected: Any
+) -> Iterator[dict[str, Any]]:
+    """First the `date`, and the `totals` of the portfolios of each level. Then those portfolios,
+    up to `limit` of each level, with the largest gross exposure first."""
+    records = _Records(store, **selected)
+    last = len(records.days) - 1
+    positions = list(records.positions(last)) if records.days else []
+    grouped = {level: portfolios(positions, level) for level in map(Level, levels)}
+    yield records.head() | {"totals": {str(level): len(each) for level, each in grouped.items()}}
+    for level, by_name in grouped.items() if positions else ():
+        equities = records.equities(last, level)
+        for name, each in islice(by_name.items(), limit or None):
+            found = records.scenarios.risk_of(each.values)
+            yield {
+                "level": str(level),
+                "name": name,
+                "equity": equities.get(name),
+                "long": each.long,
+                "short": each.short,
+                "net": each.long - each.short,
+                "gross": each.long + each.short,
+                "var": found.var,
+                "worst_loss": found.worst_loss,
+                "history_days": found.history_days,
+                "without_history": found.without_history,
+                "backtest_days": found.backtest.days,
+                "exceedances": found.backtest.exceedances,
+                "zone": found.backtest.zone,
+            }
+
+
+def risk_backtest(store: Store, **selected: Any) -> Iterator[dict[str, Any]]:
+    """First the `date`. Then each of the last 250 days that follows an evening with a VaR: that VaR
+    of the selected positions as they were held, and their loss on this day."""
+    records = _Records(store, **selected)
+    yield records.head()
+    for day in range(WINDOW + 1, len(records.days)):
+        held = Portfolio()
+        for position in records.positions(day - 1):
+            held.add(position)
+        var = records.scenarios.var_on(held.values, day - 1)
+        if var is not None and held.values:
+            (loss,) = records.scenarios.losses(held.values, day, day + 1)
+            figures = {"gross": held.long + held.short, "var": var, "loss": loss}
+            yield {"date": records.days[day].trading_date, **figures, "is_exceeded": loss > var}

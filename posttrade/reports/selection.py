@@ -1,0 +1,151 @@
+"""The filters of reports, and the days of the store, as conditions of SQL."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final, NamedTuple
+from zoneinfo import ZoneInfo
+
+from matching.types import Side
+from oms.local_time import local_date
+from posttrade.store.database import Database, StoreState
+from posttrade.store.schema import Dialect
+from posttrade.store.values import storable
+
+NEVER_NS: Final = 2**63 - 1
+SIDES: Final = {
+    "buy": (Side.BUY,),
+    "sell": (Side.SELL, Side.SELL_SHORT, Side.SELL_SHORT_EXEMPT),
+    "short": (Side.SELL_SHORT, Side.SELL_SHORT_EXEMPT),
+}
+
+
+class Selection(NamedTuple):
+    """The rows from `from_ns` until before `to_ns` that fit all filters. "" and 0 select all."""
+
+    from_ns: int = 0
+    to_ns: int = NEVER_NS
+    firm: str = ""
+    account: str = ""
+    session: str = ""
+    symbol: str = ""
+    side: str = ""
+    status: str = ""
+    order_id: int = 0
+    name: str = ""
+
+    @property
+    def selects_sides(self) -> bool:
+        """Whether a filter may fit one side of a trade, and not the other."""
+        return any((self.firm, self.account, self.session, self.side, self.order_id, self.name))
+
+
+class Where:
+    """Conditions that must all hold, and their parameters. Text is never part of the SQL."""
+
+    def __init__(self) -> None:
+        self._conditions: list[str] = []
+        self.parameters: list[int | str] = []
+
+    def add(self, condition: str, *values: int | str) -> Where:
+        self._conditions.append(condition)
+        self.parameters += (storable(each) if isinstance(each, str) else each for each in values)
+        return self
+
+    def equal(self, **values: int | str) -> Where:
+        """Compare columns with the values that are given, which "" and 0 are not."""
+        for column, value in values.items():
+            if value:
+                self.add(f"{column} = ?", value)
+        return self
+
+    def one_of(self, column: str, values: Collection[str]) -> Where:
+        return self.add(f"{column} IN ({', '.join('?' * len(values)) or 'NULL'})", *values)
+
+    def during(self, from_ns: int, to_ns: int) -> Where:
+        return self.add("time_ns >= ? AND time_ns < ?", from_ns, to_ns)
+
+    def __str__(self) -> str:
+        return " AND ".join(self._conditions) or "1 = 1"
+
+
+class Store:
+    """One moment of the store, with its days."""
+
+    def __init__(self, database: Database) -> None:
+        state = database.state()
+        assert state is not None, "read_store refuses an empty database"
+        self.state: StoreState = state
+        self.database = database
+        self.rows, self.one = database.rows, database.one
+        self._zone = ZoneInfo(state.time_zone)
+        self._has_partitions = database.dialect is Dialect.POSTGRES
+
+    def day_of(self, time_ns: int) -> int:
+        """The value of the column `day` at a time."""
+        day = local_date(time_ns, self._zone)
+        return day.year * 10_000 + day.month * 100 + day.day
+
+    def days(self, from_ns: int, to_ns: int) -> list[int]:
+        """The days that may have rows of this period, the oldest first."""
+        if to_ns <= from_ns:
+            return []
+        sql = "SELECT day FROM days WHERE day BETWEEN ? AND ? ORDER BY day"
+        return [day for (day,) in self.rows(sql, (self.day_of(from_ns), self.day_of(to_ns - 1)))]
+
+    @property
+    def has_routes(self) -> bool:
+        """False until the post-trade process has brought the store of an earlier release up to
+        date."""
+        return self.state.version >= 4
+
+    @property
+    def venue(self) -> str:
+        """The SQL for the venue of a row of `executions`."""
+        return "venue" if self.has_routes else "''"
+
+    def by_key(self, column: str, day: int, comparison: str = "=") -> str:
+        """A condition on the day of rows that a key or an order number finds. PostgreSQL needs it
+        to skip partitions. In SQLite it would only make a worse index look better."""
+        return f"{column} {comparison} {day:d}" if self._has_partitions else "1 = 1"
+
+    def account_of(self, session: str) -> str:
+        """The indexes are by account. "" if the store started after the session was defined."""
+        sql = "SELECT account FROM sessions WHERE session = ? LIMIT 1"
+        return str((self.one(sql, (storable(session),)) or ("",))[0])
+
+    def number(self, sql: str, *values: int | str) -> int:
+        """The first value of a query with at most one row; 0 without one."""
+        return int((self.one(sql, values) or (0,))[0] or 0)
+
+
+def among(column: str, codes: Collection[int]) -> str:
+    return f"{column} IN ({', '.join(str(int(each)) for each in codes)})"
+
+
+def of_sides(selection: Selection, day: int) -> Where:
+    """The conditions that the tables `orders` and `executions` have in common."""
+    _, _, firm, account, session, symbol, side, _, order_id, _ = selection
+    where = Where().add("day = ?", day).during(selection.from_ns, selection.to_ns)
+    where.equal(firm=firm, account=account, session=session, symbol=symbol, order_id=order_id)
+    return where.add(among("side", SIDES[side])) if side else where
+
+
+def of_executions(selection: Selection, day: int) -> Where:
+    """`name` is that of the order when it traded."""
+    return of_sides(selection, day).equal(cl_ord_id=selection.name)
+
+
+def of_orders(selection: Selection, day: int) -> Where:
+    """`name` is any name that the order has had."""
+    where = of_sides(selection, day)
+    if not (selection.order_id or selection.name):
+        where.add("is_whole = 1")  # the others were entered before the store's first event
+    if selection.name:
+        # The index of the later names has only the events of this kind.
+        where.add(
+            "order_id IN (SELECT order_id FROM orders WHERE day = ? AND first_cl_ord_id = ? "
+            "UNION SELECT order_id FROM order_events WHERE kind = 4 AND cl_ord_id = ?)",
+            *(day, selection.name, selection.name),
+        )
+    return where

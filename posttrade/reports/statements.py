@@ -1,0 +1,193 @@
+"""The movements and the balances of one account.
+
+The rows become events again, so that the fold of oms/accounts/statement.py makes every line.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterator
+from itertools import islice
+from operator import itemgetter
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from matching.types import BUY
+from oms.accounts.statement import CASH, Line, Statement, trade_note, with_opening
+from oms.events import BookingReason, Event, EventKind, ExecutionBusted, OrderExecuted
+from posttrade.reports.selection import NEVER_NS, Store, Where
+from posttrade.store.database import Row
+
+Numbered: TypeAlias = tuple[int, int, Event]
+"""The number and the time of an event, and the fields of it that a statement reads."""
+
+_OF_SIDES: Final = "event_seq, time_ns, cl_ord_id, symbol, side, quantity, price, match_number, fee"
+_SIDE_FIELDS: Final = "cl_ord_id", "symbol", "side", "last_qty", "last_price", "match_number", "fee"
+_OF_BOOKINGS: Final = (
+    "event_seq, time_ns, number, account, reason, amount, symbol, quantity, cost, cash, position, "
+    "reference, note"
+)
+_BOUGHT: Final = f"CASE WHEN side = {BUY:d} THEN quantity ELSE -quantity END"
+_CHANGES: Final = {
+    "executions": f"sum({_BOUGHT}), -sum({_BOUGHT} * price + fee)",
+    "busts": f"-sum({_BOUGHT}), sum({_BOUGHT} * price + fee)",
+    "bookings": "sum(quantity), sum(amount)",
+}
+"""By table: the changes of the position and of the cash."""
+
+
+class Place(NamedTuple):
+    event_seq: int
+    time_ns: int
+
+
+class Stated(NamedTuple):
+    """Balances that the exchange has stated, without their positions."""
+
+    event_seq: int
+    time_ns: int
+    occasion: int
+    cash: int
+
+
+class Account:
+    """The rows of one account."""
+
+    def __init__(self, store: Store, name: str) -> None:
+        self._store, self._name = store, name
+
+    def origin(self) -> Place | None:
+        """The event from which on the store explains the balances: the account's first booking, or
+        else the first balances that it has. None if it has neither."""
+        # Bookings and balances stay when the trades of their days are removed.
+        asked = self._name, self._store.state.first_event_seq
+        own = "WHERE account = ? AND event_seq >= ?"
+        sql = f"SELECT event_seq, time_ns, reason FROM bookings {own} ORDER BY day, event_seq"
+        first = self._store.one(f"{sql} LIMIT 1", asked)
+        if first is None or first[2] != BookingReason.OPENING_CASH:
+            sql = f"SELECT event_seq, time_ns FROM balances {own} ORDER BY event_seq"
+            first = self._store.one(f"{sql} LIMIT 1", asked)
+        return None if first is None else Place(*first[:2])
+
+    def stated(self) -> list[Stated]:
+        """One for each trading day, the oldest first."""
+        sql = "SELECT event_seq, time_ns, occasion, cash FROM balances WHERE account = ?"
+        return [Stated(*row) for row in self._store.rows(f"{sql} ORDER BY event_seq", [self._name])]
+
+    def positions(self, stated: Stated) -> list[Row]:
+        """Symbol, quantity, cost and mark."""
+        sql = (
+            "SELECT symbol, quantity, cost, mark FROM positions WHERE account = ? AND event_seq = ?"
+        )
+        return list(self._store.rows(sql, (self._name, stated.event_seq)))
+
+    def during(self, from_ns: int, to_ns: int) -> Where:
+        """Selects the account's rows of a period in executions, busts or bookings."""
+        days = self._store.days(from_ns, to_ns) or [0]
+        where = Where().add(f"day IN ({', '.join(map(str, days))}) AND account = ?", self._name)
+        return where.during(from_ns, to_ns)
+
+    def changes(self, where: Where, period: str = "0") -> Iterator[Row]:
+        """Latest time, symbol, shares and cash of the movements, summed by the SQL `period`."""
+        for table, sums in _CHANGES.items():
+            rows = f"SELECT *, {period} AS part FROM {table} WHERE {where}"
+            sql = f"SELECT max(time_ns), symbol, {sums} FROM ({rows}) AS m GROUP BY part, symbol"
+            yield from self._store.rows(sql, where.parameters)
+
+    def balances_before(self, place: Place, origin: Place) -> dict[str, int]:
+        """The cash and the positions. The cost grows with the movements since the last close."""
+        start, sums = origin, {CASH: 0}
+        for stated in [each for each in self.stated() if each.event_seq < place.event_seq][-1:]:
+            start = Place(*stated[:2])
+            sums = {CASH: stated.cash} | {row[0]: row[1] for row in self.positions(stated)}
+        where = self.during(start.time_ns, place.time_ns + 1)
+        where.add("event_seq >= ? AND event_seq < ?", start.event_seq, place.event_seq)
+        for _, symbol, shares, amount in self.changes(where):
+            sums[symbol] = sums.get(symbol, 0) + shares
+            sums[CASH] += amount
+        return sums
+
+    def events(self, from_ns: int, to_ns: int, seqs: range, *, step: int = 1) -> Iterator[Numbered]:
+        """The events of a period with numbers in `seqs`. With `step` -1, the newest is first."""
+        order = f"ORDER BY event_seq {'DESC' if step < 0 else 'ASC'}"
+        in_range = "event_seq >= ? AND event_seq < ?", seqs.start, seqs.stop
+
+        def of_table(table: str, columns: str) -> Iterator[Row]:
+            sql = f"SELECT {columns} FROM {table} WHERE"
+            if table != "executions":  # the only one whose rows are too many to be sorted at once
+                where = self.during(from_ns, to_ns).add(*in_range)
+                if table == "bookings":  # those of earlier releases explain no balance
+                    where.add("number > 0")
+                yield from self._store.rows(f"{sql} {where} {order}", where.parameters)
+                return
+            for day in self._store.days(from_ns, to_ns)[::step]:
+                where = Where().add("day = ? AND account = ?", day, self._name).add(*in_range)
+                where.during(from_ns, to_ns)
+                yield from self._store.rows(f"{sql} {where} {order}", where.parameters)
+
+        of_fills = f"{_OF_SIDES}, {self._store.venue}"
+        booked = int(EventKind.ACCOUNT_BOOKED), ""
+        stated = (
+            each
+            for each in self.stated()[::step]
+            if each.event_seq in seqs and from_ns <= each.time_ns < to_ns
+        )
+        return heapq.merge(
+            self._sides(EventKind.ORDER_EXECUTED, of_table("executions", of_fills)),
+            self._sides(EventKind.EXECUTION_BUSTED, of_table("busts", f"{_OF_SIDES}, ''")),
+            ((row[0], row[1], booked + row[2:]) for row in of_table("bookings", _OF_BOOKINGS)),
+            map(self._balances, stated),
+            key=itemgetter(0),
+            reverse=step < 0,
+        )
+
+    def _sides(self, kind: EventKind, rows: Iterator[Row]) -> Iterator[Numbered]:
+        fields = (OrderExecuted if kind == EventKind.ORDER_EXECUTED else ExecutionBusted)._fields
+        blank = dict.fromkeys(fields, 0) | {"kind": int(kind), "owner": "", "account": self._name}
+        for *row, venue in rows:
+            values = blank | dict(zip(_SIDE_FIELDS, row[2:], strict=True))
+            values["cl_ord_id"] = trade_note(row[2], venue)
+            yield row[0], row[1], tuple(values.values())
+
+    def _balances(self, stated: Stated) -> Numbered:
+        head = int(EventKind.BALANCES_STATED), "", stated.occasion, 0, self._name
+        return stated.event_seq, stated.time_ns, (*head, stated.cash, 0, self.positions(stated))
+
+
+def account_events(store: Store, account: str, from_ns: int) -> Iterator[Numbered]:
+    """All that a statement needs from a time on, the oldest first."""
+    return Account(store, account).events(
+        from_ns, NEVER_NS, range(store.state.first_event_seq, NEVER_NS)
+    )
+
+
+def statement_page(
+    store: Store, account: str, from_ns: int, to_ns: int, before_seq: int, limit: int
+) -> Iterator[dict[str, Any]]:
+    """One item: `since_ns`, from which on the store has all lines (None: it has none), the `lines`
+    of each of the newest `limit` events before `before_seq`, and whether it `has_more`."""
+    rows = Account(store, account)
+    origin = rows.origin()
+    if origin is None or not limit:
+        yield {"since_ns": origin and origin.time_ns, "lines": [], "has_more": False}
+        return
+    following = store.one(  # the days after the cursor need not be read
+        "SELECT min(time_ns) FROM days WHERE event_seq > ?", (before_seq,)
+    )
+    to_ns = min(to_ns, (following and following[0]) or NEVER_NS)
+    seqs = range(origin.event_seq, before_seq)
+    newest = (
+        each
+        for each in rows.events(max(from_ns, origin.time_ns), to_ns, seqs, step=-1)
+        # Later balances only repeat the sum of the lines.
+        if each[2][0] != EventKind.BALANCES_STATED or each[0] == origin.event_seq
+    )
+    events = list(islice(newest, limit + 1))[::-1]
+    statement = Statement(account)
+    if events and events[0][0] != origin.event_seq:
+        before = rows.balances_before(Place(*events[0][:2]), origin)
+        statement = Statement(account, *origin, is_whole=True, opening=before)
+    found: list[list[Line]] = []
+    for each in events:
+        if lines := statement.take(*each):
+            found.append([with_opening(line, statement.opening or {}) for line in lines])
+    yield {"since_ns": origin.time_ns, "lines": found[::-1][:limit], "has_more": len(found) > limit}

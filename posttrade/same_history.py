@@ -1,0 +1,62 @@
+"""Whether a store or an archive has the events of the running nodes.
+
+An exchange that was reset has the same id, and uses the same epochs and numbers again. Only the
+time shows the difference: each of its events is later than all events of the earlier history.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing, suppress
+from typing import Final
+
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.reader import EventReader, Position
+from posttrade.consumer import Unavailable
+
+_COMPARED_EVENTS: Final = 200
+"""A reader does not get every event, so the check looks at several."""
+
+
+async def check_store(nodes: EventReader, store: object, event_seq: int, time_ns: int) -> None:
+    """Raise Unavailable if the nodes do not have the event with which a store ends."""
+    if (await nodes.gaps()).around(event_seq):
+        raise Unavailable(
+            f"{store} has events that a restore or a rescue has lost: start the post-trade "
+            "process, which removes them"
+        )
+    if await is_foreign(nodes, event_seq, time_ns):
+        raise foreign_store(store)
+
+
+def foreign_store(store: object, cause: str = "") -> Unavailable:
+    return Unavailable(
+        f"{store} has events that this exchange never had, as after `exchange reset`"
+        f"{cause and f' ({cause})'}. Copy what you need of it, and run `exchange store rebuild "
+        "--force`"
+    )
+
+
+async def is_foreign(nodes: EventReader, event_seq: int, time_ns: int) -> bool:
+    """Whether the nodes lack this event, or have it with a later time. False if it is deleted."""
+    gaps, (first, end) = await nodes.gaps(), await nodes.extent()
+    if event_seq > end.number:
+        return True
+    after = Position(number=max(first - 1, gaps.at_or_before(max(event_seq - _COMPARED_EVENTS, 0))))
+    with suppress(ClientRefused):  # the nodes have just deleted it
+        async with aclosing(nodes.batches(after, Position(number=event_seq))) as batches:
+            async for batch in batches:
+                if batch.events and batch.time_ns > time_ns:
+                    return True
+    return False
+
+
+def if_nodes_answer(check: Coroutine[None, None, None]) -> bool:
+    """Run a check, and return whether the nodes have answered it. This blocks, also in a thread
+    that has an event loop."""
+    with ThreadPoolExecutor(1) as thread, suppress(ClientRefused, NoQuorum, Unreachable):
+        thread.submit(asyncio.run, check).result()
+        return True
+    return False

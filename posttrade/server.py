@@ -1,0 +1,123 @@
+"""The post-trade process: runs its parts, and reports their state over HTTP."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from typing import Any, Protocol
+
+from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from cluster import process_metrics
+from cluster.metrics import CONTENT_TYPE
+from cluster.server.failures import handle_failures, report_failure
+from cluster.server.http_library import web
+from cluster.server.http_server import HttpServer
+from cluster.settings import Address
+from posttrade.gateway_port import GatewayPort, answer_refusals
+
+
+class Part(Protocol):
+    """A Follower, or other work of the process. One part's outage does not hold up the others."""
+
+    name: str
+
+    @property
+    def problem(self) -> str:
+        """A sentence while the part cannot work; else ""."""
+
+    def facts(self) -> dict[str, Any]:
+        """Its entry in /status. Each number is also the metric exchange_posttrade_KEY."""
+
+    async def run(self) -> None:
+        """Work until canceled. An exception stops the process."""
+
+    async def close(self) -> None: ...
+
+
+class PostTradeServer:
+    """The service of exchange/wiring.py. `routes` are further pages of its port, and
+    `collectors` have further metrics."""
+
+    def __init__(
+        self,
+        bind: Address,
+        http_names: Sequence[str],
+        parts: Sequence[Part],
+        routes: Sequence[web.AbstractRouteDef] = (),
+        gateway_port: GatewayPort | None = None,
+        collectors: Sequence[Collector] = (),
+    ) -> None:
+        self._gateway_port = gateway_port
+        self._bind, self._parts = bind, parts
+        self._registry = CollectorRegistry()
+        for collector in (self, *collectors):
+            self._registry.register(collector)
+        application = web.Application(middlewares=[answer_refusals])
+        application.add_routes(
+            [
+                web.get("/healthz", self._health),
+                web.get("/readyz", self._readiness),
+                web.get("/status", self._status),
+                web.get("/metrics", self._metrics),
+                *routes,
+            ]
+        )
+        self._http = HttpServer(application, http_names)
+        self._tasks: list[asyncio.Task[None]] = []
+
+    async def start(self) -> None:
+        """Listen. Raises OSError if the port is taken."""
+        await self._http.start(self._bind)
+        if self._gateway_port is not None:
+            await self._gateway_port.start()
+
+    async def run(self) -> None:
+        """Serve until a part fails, and raise its exception."""
+        loop = asyncio.get_running_loop()
+        failure: asyncio.Future[None] = loop.create_future()
+        handle_failures(
+            loop, lambda error: None if failure.done() else failure.set_exception(error)
+        )
+        for part in self._parts:
+            self._tasks.append(asyncio.create_task(part.run(), name=part.name))
+            self._tasks[-1].add_done_callback(report_failure)
+        await failure
+
+    async def close(self) -> None:
+        if self._gateway_port is not None:
+            await self._gateway_port.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await asyncio.gather(self._http.close(), *(part.close() for part in self._parts))
+
+    def collect(self) -> Iterator[Metric]:
+        """For prometheus_client."""
+        families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {}
+        for part in self._parts:
+            for key, value in (part.facts() | {"waits": bool(part.problem)}).items():
+                if isinstance(value, int | float):
+                    if key not in families:
+                        counts = key == "failures" or key.endswith("_total")
+                        kind = CounterMetricFamily if counts else GaugeMetricFamily
+                        families[key] = kind(f"exchange_posttrade_{key}", key, labels=["part"])
+                    families[key].add_metric([part.name], value)
+        return iter(families.values())
+
+    async def _health(self, request: web.Request) -> web.Response:
+        return web.Response(text="ok\n")
+
+    async def _readiness(self, request: web.Request) -> web.Response:
+        problems = "".join(f"{each.name}: {each.problem}\n" for each in self._parts if each.problem)
+        return web.Response(status=503 if problems else 200, text=problems or "ready\n")
+
+    async def _status(self, request: web.Request) -> web.Response:
+        parts = {each.name: each.facts() | {"problem": each.problem} for each in self._parts}
+        return web.json_response({"parts": parts})
+
+    async def _metrics(self, request: web.Request) -> web.Response:
+        page = generate_latest(self._registry) + process_metrics.page()
+        return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})

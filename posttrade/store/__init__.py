@@ -1,0 +1,1 @@
+"""The reporting store: orders, trades, bookings and balances in SQL tables (docs/store.md)."""

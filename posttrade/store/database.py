@@ -1,0 +1,136 @@
+"""One connection to the store, for SQL that is the same in SQLite and PostgreSQL."""
+
+from __future__ import annotations
+
+import json
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple, TypeAlias
+
+from posttrade.consumer import Unavailable
+from posttrade.store.schema import STORE, VERSION, Dialect, Table
+
+Row: TypeAlias = tuple[Any, ...]
+Parameters: TypeAlias = Sequence[int | str]
+
+
+class Location(NamedTuple):
+    """Where a store is: in the PostgreSQL database of the URL `postgres`, or else in `path`."""
+
+    path: Path
+    postgres: str = ""
+    password_file: Path | None = None
+    exchange_id: str = ""
+    """A store of another exchange is refused. "": any store is accepted."""
+
+    def __str__(self) -> str:
+        return f"the store {self.postgres or self.path}"
+
+
+class StoreState(NamedTuple):
+    """The row of the table `store`. The store has exactly the events from `first_event_seq` to
+    `event_seq`; both are 0 before the first write."""
+
+    version: int
+    exchange_id: str
+    time_zone: str
+    shard: int = 0
+    epoch: int = 0
+    event_seq: int = 0
+    time_ns: int = 0
+    first_event_seq: int = 0
+    first_time_ns: int = 0
+    carry: str = ""
+    """The writer's notes, in JSON."""
+
+    @property
+    def is_foreign(self) -> bool:
+        """The writer has found that the nodes have another history. Its next write ends this."""
+        return "is_foreign" in json.loads(self.carry or "{}")
+
+    def check_exchange(self, location: Location) -> None:
+        if location.exchange_id and self.exchange_id not in ("", location.exchange_id):
+            raise Unavailable(
+                f"{location} belongs to exchange {self.exchange_id}, but this is exchange "
+                f"{location.exchange_id}: give each exchange a database of its own, or replace the "
+                "content with `exchange store rebuild --force`"
+            )
+
+
+class Database(ABC):
+    """SQL has `?` for each parameter, and nowhere else. Every failure is raised as Unavailable.
+
+    Use it in one thread at a time. Closing it discards a transaction that is not committed.
+    """
+
+    dialect: Dialect
+    location: Location
+
+    @abstractmethod
+    def rows(self, sql: str, parameters: Parameters = ()) -> Iterator[Row]:
+        """The rows of a query, which are fetched in pieces as they are used."""
+
+    @abstractmethod
+    def execute(self, sql: str, parameters: Parameters = ()) -> None: ...
+
+    @abstractmethod
+    def has_table(self, name: str) -> bool: ...
+
+    @abstractmethod
+    def size_bytes(self) -> int:
+        """The size of the whole database."""
+
+    @abstractmethod
+    def begin(self) -> None:
+        """Start a transaction. That of a writer excludes all other writers. That of a reader sees
+        one moment of the store, and does not hold up the writer."""
+
+    @abstractmethod
+    def commit(self) -> None: ...
+
+    @abstractmethod
+    def insert(self, table: Table, rows: Iterable[Row]) -> None: ...
+
+    @abstractmethod
+    def merge(self, table: Table, rows: Iterable[Row], changes: str) -> None:
+        """Insert rows with different keys. For a key that exists, make the `changes` of an SQL SET
+        clause instead, in which `excluded` is the new row."""
+
+    @abstractmethod
+    def add_day(self, day: int) -> None:
+        """Prepare the daily tables for the rows of a day."""
+
+    @abstractmethod
+    def drop_days(self, table: Table, before: int, *, only_empty: bool) -> None:
+        """Remove the earlier days of a daily table: all of them, or those without rows."""
+
+    @abstractmethod
+    def advise_planner(self) -> None:
+        """Give the query planner what it needs to know of new indexes."""
+
+    @abstractmethod
+    def interrupt(self) -> None:
+        """End a running query with Unavailable. Another thread may call this."""
+
+    @abstractmethod
+    def close(self) -> None: ...
+
+    def one(self, sql: str, parameters: Parameters = ()) -> Row | None:
+        """The row of a query that has at most one."""
+        found = list(self.rows(sql, parameters))
+        return found[0] if found else None
+
+    def state(self) -> StoreState | None:
+        """None for an empty database. Refuses the store of another exchange or a newer release."""
+        if not self.has_table(STORE.name):
+            return None
+        (version,) = self.one("SELECT max(version) FROM store") or (0,)
+        if not version or version > VERSION:
+            raise Unavailable(
+                f"{self.location} has version {version} of the schema, and this program knows "
+                f"1 to {VERSION}: update the program, or run `exchange store rebuild --force`"
+            )
+        state = StoreState(*self.one(f"SELECT {', '.join(STORE.columns)} FROM store") or ())
+        state.check_exchange(self.location)
+        return state

@@ -1,0 +1,504 @@
+"""Turns events into rows. Pure: the same events give the same rows, however they are divided."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import time, timedelta, tzinfo
+from typing import Any, Final
+
+from cluster.reader import ReadBatch
+from matching.types import BUY, SELL
+from oms import events as e
+from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
+from oms.accounts.limits import clamped
+from oms.attribution import FIX_MEMO
+from oms.events import BookingReason, Event, EventKind, Liquidity, OrdStatus
+from oms.events.marks import MarkRulesSet
+from oms.events.routing import ChildEnded, ChildRecalled, OrderRouted, VenueReportRefused
+from oms.events.table import EVENT_TYPES
+from oms.local_time import local_date, local_time_ns
+from oms.sources import EXCHANGE, source_of
+from posttrade.store import schema as tables
+from posttrade.store.database import Row
+from posttrade.store.schema import Table
+from posttrade.store.values import (
+    LONGEST_TEXT,
+    attributes_in,
+    capacity_and_parties,
+    detail,
+    storable,
+    terms_text,
+)
+
+_ACCEPTED: Final = int(EventKind.ORDER_ACCEPTED)
+_EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
+_AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
+_CANCELED: Final = int(EventKind.ORDER_CANCELED)
+_REPLACED: Final = int(EventKind.ORDER_REPLACED)
+_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
+_REDUCED: Final = int(EventKind.ORDER_REDUCED)
+SELF_TRADE_PREVENTION: Final = "self-trade prevention"
+"""The `detail` of a reduction that the member has not requested."""
+WITH_ITS_LIST: Final = "with its list"
+"""The same for an exit that follows another order of its bracket, OCO or OTO."""
+NEW_PRIORITY: Final = "new priority"
+"""The `detail` of a replace over OUCH, which never keeps the order's place."""
+_CHANGED_QTY: Final = {
+    _ACCEPTED: "",
+    _EXECUTED: "last_qty",
+    _AWAY: "last_qty",
+    _CANCELED: "canceled_qty",
+    _REPLACED: "",
+    _BUSTED: "last_qty",
+    _REDUCED: "canceled_qty",
+    int(EventKind.ORDER_MODIFIED): "canceled_qty",
+    int(EventKind.ORDER_TRIGGERED): "",
+    int(EventKind.ORDER_ACTIVATED): "",
+    int(EventKind.ORDER_RESTATED): "shown_qty",
+    int(EventKind.ORDER_DELAYED): "",
+    int(EventKind.ORDER_RELEASED): "",
+}
+"""The events that state an order again, and the field of each that is `changed_qty`."""
+
+
+def _place(kind: int, name: str) -> int:
+    return int(EVENT_TYPES[kind].tuple_class._fields.index(name)) if name else 0
+
+
+_PLACES: Final = {
+    kind: (_place(kind, name), _place(kind, "terms")) for kind, name in _CHANGED_QTY.items()
+}
+_FEE: Final = _place(_EXECUTED, "fee")
+_REMOVES: Final = frozenset({Liquidity.REMOVED, Liquidity.REMOVED_AT_MIDPOINT})
+_NO_LOGON: Final = ("", "")
+_NOT_KNOWN: Final = ("", "", "", "", "", 0)
+"""The columns from `gateway` to `is_whole` of an order whose entry the store has not seen."""
+
+
+@dataclass(slots=True)
+class Carry:
+    """What one event leaves for the next ones of its log entry, which may come in the next write.
+    The store keeps it in JSON."""
+
+    first_side: Row = ()
+    """The row of an execution that waits for the other side of its trade."""
+    bust_reason: str = ""
+    liquidation: Row = ()
+    """The session and the name of the order that the exchange enters next."""
+    balances: Row = ()
+    """The account, the first event and the market value of balances that come in parts."""
+    summary_seq: int = 0
+    """The last CashAdjusted or SharesConverted."""
+
+
+@dataclass(slots=True)
+class Memory:
+    """What the mapping needs to know of earlier events. It grows with the accounts, the sessions
+    and the days, and not with the orders."""
+
+    firms: dict[str, str] = field(default_factory=dict)
+    accounts: dict[str, str] = field(default_factory=dict)
+    """The account of each session."""
+    logons: dict[str, tuple[str, str]] = field(default_factory=dict)
+    """The gateway and the source address of each session."""
+    first_day: int = 0
+    day: int = 0
+    first_order_ids: list[int] = field(default_factory=list)
+    order_days: list[int] = field(default_factory=list)
+    """The days on which `first_order_ids` were entered. Order ids only rise."""
+    carry: Carry = field(default_factory=Carry)
+
+
+@dataclass(slots=True)
+class Changes:
+    """The effect of some events on the tables, to be applied in the order of the fields."""
+
+    rows: defaultdict[Table, list[Row]] = field(default_factory=lambda: defaultdict(list))
+    earlier_orders: list[Row] = field(default_factory=list)
+    """Orders that were entered before these events; ORDER_CHANGES updates those that exist."""
+    statements: list[tuple[str, Row]] = field(default_factory=list)
+    last_event: tuple[int, int] | None = None
+    """The number and the time of the last event that the store reads."""
+
+
+ORDER_CHANGES: Final = ", ".join(
+    [
+        *(f"{name} = excluded.{name}" for name in tables.ORDER_STATE.split()),
+        "reason = coalesce(nullif(excluded.reason, 0), orders.reason)",
+        "terms = coalesce(nullif(excluded.terms, ''), orders.terms)",
+        "last_event_seq = excluded.last_event_seq, last_time_ns = excluded.last_time_ns",
+    ]
+)
+
+
+class Mapper:
+    """Takes the batches in their order. A day is a date in `zone`. `firms` serves for accounts that
+    no event has defined yet, as in the history of an earlier release."""
+
+    def __init__(self, zone: tzinfo, memory: Memory, firms: Mapping[str, str]) -> None:
+        self.memory = memory
+        self._zone = zone
+        self._firms = {**firms, **memory.firms}
+        self._midnight_ns = 0
+        self._changes = Changes()
+
+    def changes_of(self, batches: Iterable[ReadBatch]) -> Changes:
+        """Events of other kinds than KINDS are ignored."""
+        changes = self._changes = Changes()
+        heads: dict[int, Row] = {}  # the columns up to `is_whole`
+        latest: dict[int, Row] = {}  # rows of order_events
+        reasons: dict[int, int] = {}
+        all_terms: dict[int, str] = {}
+        add_event = changes.rows[tables.ORDER_EVENTS].append
+        day, last_seq, last_ns = self.memory.day, 0, 0
+        for _, time_ns, events, _, _ in batches:
+            for seq, event in events:
+                kind = event[0]
+                if kind not in KINDS:
+                    continue
+                last_seq, last_ns = seq, time_ns
+                if time_ns >= self._midnight_ns:
+                    day = self._start_day(seq, time_ns)
+                if kind not in _PLACES:
+                    _OTHERS[kind](self, (seq, day, time_ns), _named(event))
+                    continue
+                # Nearly all events pass here, so their fields are read by index.
+                name, order_id = event[2], event[3]
+                if not name.isprintable() or len(name) > LONGEST_TEXT:
+                    name = storable(name)
+                changed_at, terms_at = _PLACES[kind]
+                former_name, reason, cause, terms = "", 0, "", ""
+                if len(event) > terms_at and event[terms_at]:
+                    has_link = len(event) > terms_at + 1 and kind != _AWAY
+                    link = tuple(_named(event).link) if has_link else ()
+                    terms = all_terms[order_id] = terms_text(tuple(event[terms_at]), link)
+                if kind == _ACCEPTED:
+                    heads[order_id] = self._entered(seq, day, time_ns, event, name)
+                elif order_id not in heads:
+                    heads[order_id] = self._entered_earlier(seq, time_ns, event)
+                if kind == _EXECUTED:
+                    self._executed(seq, day, time_ns, event, name)
+                elif kind == _CANCELED:
+                    former_name = storable(event[16])
+                    reason = reasons[order_id] = event[18]
+                elif kind == _REPLACED:
+                    former_name = storable(event[16])
+                    if len(event) > 17 and event[17][:1] == b"U":  # the memo of an OUCH Replace
+                        cause = NEW_PRIORITY
+                elif kind == _AWAY:
+                    self._executed_away((seq, day, time_ns), _named(event), name)
+                elif kind == _BUSTED:
+                    self._busted((seq, day, time_ns), _named(event), name)
+                elif kind == _REDUCED and _named(event).prevented:
+                    cause = SELF_TRADE_PREVENTION
+                elif kind == _REDUCED and _named(event).link:
+                    cause = WITH_ITS_LIST
+                row = latest[order_id] = (
+                    seq, day, time_ns, order_id, kind, event[4], event[5], name, *event[6:15],
+                    changed_at and event[changed_at], former_name, reason, cause, terms,
+                )  # fmt: skip
+                add_event(row)
+        new_orders = changes.rows[tables.ORDERS]
+        for order_id, head in heads.items():
+            row = latest[order_id]
+            # The event of a requested cancel has the name of the request.
+            name = row[18] or row[7] if row[4] == _CANCELED else row[7]
+            end = reasons.get(order_id, 0), all_terms.get(order_id, ""), row[0], row[2]
+            order = head + (name,) + row[8:17] + end  # noqa: RUF005
+            (new_orders if head[-1] else changes.earlier_orders).append(order)
+        changes.last_event = (last_seq, last_ns) if last_seq else None
+        return changes
+
+    def _start_day(self, seq: int, time_ns: int) -> int:
+        memory, date = self.memory, local_date(time_ns, self._zone)
+        self._midnight_ns = local_time_ns(date + timedelta(days=1), time(0), self._zone)
+        if (day := date.year * 10_000 + date.month * 100 + date.day) > memory.day:
+            memory.day, memory.first_day = day, memory.first_day or day
+            self._add(tables.DAYS, day, seq, time_ns)
+        return memory.day
+
+    def _add(self, table: Table, *row: int | str) -> None:
+        self._changes.rows[table].append(_safe(*row))
+
+    # --- orders ---
+
+    def _entered(self, seq: int, day: int, time_ns: int, event: Event, name: str) -> Row:
+        memory, session, order_id, account = self.memory, event[1], event[3], event[4]
+        if not memory.order_days or memory.order_days[-1] != day:
+            memory.order_days.append(day)
+            memory.first_order_ids.append(order_id)
+            self._add(tables.ORDER_DAYS, day, seq, order_id)
+        firm = self._firms.get(account, "")
+        memo = event[16] if len(event) > 16 else b""
+        origin = self._origin(session, event[2], memo)
+        if memo:
+            self._attributes((seq, day, time_ns), memo)
+        return (order_id, day, seq, time_ns, session, firm, account, event[5], name, *origin, 1)
+
+    def _attributes(self, at: Row, memo: bytes) -> None:
+        if memo[:1] == FIX_MEMO and (found := attributes_in(memo)) is not None:
+            self._add(tables.ORDER_ATTRIBUTES, *at, *found)
+
+    def _origin(self, session: str, name: str, memo: bytes) -> Row:
+        """The columns from `gateway` to `parties`."""
+        carry = self.memory.carry
+        if carry.liquidation:
+            liquidation, carry.liquidation = carry.liquidation, ()
+            if tuple(liquidation) == (session, name):
+                return (*EXCHANGE, "", "")
+        logon = self.memory.logons.get(session, _NO_LOGON)
+        if not memo:
+            return (*logon, "", "", "")
+        if (source := source_of(memo)) is not None:
+            return (*map(storable, source), *capacity_and_parties(memo))
+        return (*logon, "", *capacity_and_parties(memo))
+
+    def _entered_earlier(self, seq: int, time_ns: int, event: Event) -> Row:
+        """The row is inserted only if the order is older than the store, in its first day."""
+        memory, order_id, account = self.memory, event[3], event[4]
+        place = bisect_right(memory.first_order_ids, order_id)
+        day = memory.order_days[place - 1] if place else memory.first_day
+        name = storable(event[16] or event[2] if event[0] in (_CANCELED, _REPLACED) else event[2])
+        firm = self._firms.get(account, "")
+        return (order_id, day, seq, time_ns, event[1], firm, account, event[5], name, *_NOT_KNOWN)
+
+    def _rejected(self, at: Row, order: e.OrderRejected) -> None:
+        """The event of a duplicate describes the original order, which must not change."""
+        seq, day, time_ns = at
+        name = order.cl_ord_id
+        if order.order_id and isinstance(order.found, str):
+            name = order.found or name
+        asked = order.side, order.order_type, order.time_in_force, order.quantity, order.price
+        state = name, *asked, 0, 0, 0, OrdStatus.REJECTED
+        terms = terms_text(tuple(order.terms), tuple(order.link))
+        names = order.account, order.symbol
+        why = order.reason, detail(order.found, order.limit)
+        self._add(tables.ORDER_EVENTS, *at, -seq, order.kind, *names, *state, 0, "", *why, terms)
+        # The event has the account that the client has sent: perhaps none, or that of another.
+        account = self.memory.accounts.get(order.owner, order.account)
+        whose = order.owner, self._firms.get(account, ""), account
+        head = _safe(-seq, day, seq, time_ns, *whose, order.symbol, name)
+        origin = self._origin(order.owner, order.cl_ord_id, order.memo)
+        self._attributes(at, order.memo)
+        row = (*head, *origin, 1, *_safe(*state, order.reason), terms, seq, time_ns)
+        self._changes.rows[tables.ORDERS].append(row)
+
+    def _cancel_rejected(self, at: Row, event: e.CancelRejected) -> None:
+        whose = event.order_id, event.owner, event.account, event.symbol
+        asked = event.cl_ord_id, event.orig_cl_ord_id, event.response_to
+        why = event.reason, detail(event.found, event.limit)
+        self._add(tables.CANCEL_REJECTS, *at, *whose, *asked, *why)
+
+    def _liquidation_ordered(self, at: Row, event: e.LiquidationOrdered) -> None:
+        self.memory.carry.liquidation = event.owner, event.cl_ord_id
+
+    # --- other venues ---
+
+    def _routed(self, at: Row, child: OrderRouted) -> None:
+        asked = child.order_id, child.symbol, child.quantity, child.price
+        self._add(tables.ROUTES, *at, child.kind, child.child_id, child.venue, *asked, "", "")
+
+    def _executed_away(self, at: Row, fill: e.OrderExecutedAway, name: str) -> None:
+        """An execution without a trade."""
+        whose = fill.order_id, fill.owner, self._firms.get(fill.account, ""), fill.account
+        shares = fill.last_qty, fill.last_price
+        rest = fill.symbol, name, fill.side, *shares, fill.liquidity, fill.fee, 0, fill.venue
+        self._changes.rows[tables.EXECUTIONS].append((*at, 0, *whose, *rest))
+        child = fill.kind, fill.child_id, fill.venue, fill.order_id, fill.symbol
+        self._add(tables.ROUTES, *at, *child, *shares, fill.exec_id, "")
+
+    def _recalled(self, at: Row, child: ChildRecalled) -> None:
+        self._add(tables.ROUTES, *at, child.kind, child.child_id, child.venue, 0, "", 0, 0, "", "")
+
+    def _child_ended(self, at: Row, child: ChildEnded) -> None:
+        rest = child.order_id, "", child.returned_qty, 0, "", ""
+        self._add(tables.ROUTES, *at, child.kind, child.child_id, child.venue, *rest)
+
+    def _report_refused(self, at: Row, report: VenueReportRefused) -> None:
+        rest = 0, "", report.quantity, report.price, report.exec_id, report.problem
+        self._add(tables.ROUTES, *at, report.kind, report.child_id, report.venue, *rest)
+
+    # --- trades ---
+
+    def _executed(self, seq: int, day: int, time_ns: int, event: Event, name: str) -> None:
+        _, session, _, order_id, account, symbol, side = event[:7]
+        quantity, price, number, liquidity = event[16:20]
+        fee, firm = event[_FEE] if len(event) > _FEE else 0, self._firms.get(account, "")
+        row = (
+            seq, day, time_ns, number, order_id, session, firm, account, symbol, name, side,
+            quantity, price, liquidity, fee, 0, "",
+        )  # fmt: skip
+        rows, carry = self._changes.rows, self.memory.carry
+        rows[tables.EXECUTIONS].append(row)
+        first = carry.first_side
+        if not first or first[3] != number:
+            carry.first_side = row
+            return
+        carry.first_side = ()
+        buy, sell = (row, first) if side == BUY else (first, row)
+        aggressor = BUY if buy[13] in _REMOVES else SELL if sell[13] in _REMOVES else 0
+        trade = (
+            number, day, first[0], time_ns, symbol, quantity, price, int(aggressor),
+            buy[0], buy[4], buy[7], sell[0], sell[4], sell[7], 0,
+        )  # fmt: skip
+        rows[tables.TRADES].append(trade)
+
+    def _trade_busted(self, at: Row, event: e.TradeBusted) -> None:
+        self.memory.carry.bust_reason = storable(event.reason)
+        self._changes.statements += bust_marks(event.match_number, is_busted=True)
+
+    def _busted(self, at: Row, side: e.ExecutionBusted, name: str) -> None:
+        trade = side.match_number, side.execution_seq
+        order = side.order_id, side.owner, side.account, side.symbol, name, side.side
+        amounts = side.last_qty, side.last_price, side.fee
+        self._add(tables.BUSTS, *at, *trade, *order, *amounts, self.memory.carry.bust_reason)
+
+    def _instrument_day_ended(self, at: Row, day: e.InstrumentDayEnded) -> None:
+        prices = day.open_price, day.high_price, day.low_price, day.last_price
+        sums = day.volume, day.value, day.trade_count
+        self._add(tables.INSTRUMENT_DAYS, *at, day.symbol, *prices, *sums)
+
+    def _trading_action(self, at: Row, event: e.TradingAction) -> None:
+        self._add(tables.PHASES, *at, event.symbol, event.trading_state)
+
+    def _auction_indicated(self, at: Row, event: e.AuctionIndicated) -> None:
+        result = event.auction, event.paired_qty, event.price
+        self._add(tables.INDICATIONS, *at, event.symbol, *result)
+
+    # --- money and shares ---
+
+    def _booked(self, at: Row, booking: e.AccountBooked) -> None:
+        self._drop_summary(at, tables.BOOKINGS)
+        self._add(tables.BOOKINGS, *at, *booking[2:])
+
+    def _cash_adjusted(self, at: Row, event: e.CashAdjusted) -> None:
+        reason = BookingReason.DEPOSIT if event.amount > 0 else BookingReason.WITHDRAWAL
+        booking = 0, event.account, reason, event.amount, "", 0, 0, event.cash, 0, 0, ""
+        self._add(tables.BOOKINGS, *at, *booking)
+        self.memory.carry.summary_seq = at[0]
+
+    def _action_applied(self, at: Row, action: e.CorporateActionApplied) -> None:
+        self._drop_summary(at, tables.CORPORATE_ACTIONS)
+        terms = action.into, action.new_shares, action.old_shares, action.cash
+        effect = action.price_before, action.price_after, action.paid
+        self._add(tables.CORPORATE_ACTIONS, *at, action.symbol, action.action, *terms, *effect)
+
+    def _shares_converted(self, at: Row, event: e.SharesConverted) -> None:
+        keeping = ActionKind.SPIN_OFF if event.new_shares else ActionKind.DIVIDEND
+        action = keeping if event.keeps else ActionKind.MERGER
+        terms = event.into, event.new_shares, event.old_shares, event.cash * CASH_PER_UNIT
+        self._add(tables.CORPORATE_ACTIONS, *at, event.symbol, action, *terms, 0, 0, event.paid)
+        self.memory.carry.summary_seq = at[0]
+
+    def _drop_summary(self, at: Row, table: Table) -> None:
+        """Rules 3 and 4 have only CashAdjusted and SharesConverted. Under later rules the exact
+        event directly follows them, and replaces their row."""
+        if (seq := at[0] - 1) == self.memory.carry.summary_seq:
+            is_summary = "number = 0" if table is tables.BOOKINGS else "price_before = 0"
+            drop = f"DELETE FROM {table.name} WHERE event_seq = ? AND {is_summary}"
+            self._changes.statements.append((drop, (seq,)))
+
+    def _balances_stated(self, at: Row, part: e.BalancesStated) -> None:
+        carry, (seq, _, time_ns), value = self.memory.carry, at, 0
+        if carry.balances and carry.balances[0] == part.account:
+            _, seq, value = carry.balances
+        rows = self._changes.rows[tables.POSITIONS]
+        for symbol, quantity, cost, mark in part.positions:
+            rows.append((seq, part.date, part.account, symbol, quantity, cost, mark))
+            value += quantity * mark
+        carry.balances = (part.account, seq, value) if part.remaining else ()
+        if not part.remaining:
+            sums = part.cash, value, part.cash + value
+            self._add(tables.BALANCES, seq, part.date, time_ns, part.account, part.occasion, *sums)
+
+    def _statement_ended(self, at: Row, event: e.StatementEnded) -> None:
+        if event.occasion == e.Occasion.CLOSING:
+            self._add(tables.CLOSES, *at, event.date, event.day, event.accounts)
+
+    def _clearing_noted(self, at: Row, note: e.ClearingNoted) -> None:
+        """Unlike other texts, the content is not cut."""
+        head = _safe(*at, note.subject, note.operator, note.account, note.asset, note.amount)
+        content = note.text if note.text.isprintable() else storable(note.text)
+        self._changes.rows[tables.NOTES].append((*head, content))
+
+    # --- members and the exchange ---
+
+    def _accounts_defined(self, at: Row, event: e.AccountsDefined) -> None:
+        types = {account: (firm, kind) for account, firm, kind, *_ in event.accounts}
+        for account, (firm, kind) in types.items():
+            self._firms[account] = storable(firm)
+            self._add(tables.ACCOUNT_HISTORY, *at, account, firm, kind)
+
+    def _sessions_defined(self, at: Row, event: e.SessionsDefined) -> None:
+        for session, account in dict(event.sessions).items():
+            self.memory.accounts[session] = account
+            self._add(tables.SESSIONS, *at, session, account)
+
+    def _session_opened(self, at: Row, event: e.SessionOpened) -> None:
+        logon = storable(event.gateway_id), storable(event.address)
+        self.memory.logons[event.owner] = logon
+        self._add(tables.LOGONS, *at, event.owner, *logon)
+
+    def _mark_rules_set(self, at: Row, event: MarkRulesSet) -> None:
+        self._add(tables.MARK_RULES, *at, event.min_value)
+
+    def _identifiers_set(self, at: Row, event: e.IdentifiersSet) -> None:
+        for key, value in {tuple(row[:3]): row[3] for row in event.rows}.items():
+            self._add(tables.IDENTIFIERS, *at, event.date, *key, value)
+
+    def _restored(self, at: Row, event: e.ExchangeRestored) -> None:
+        self._add(tables.RESTORES, *at, event.is_rescue, event.last_event_seq)
+
+
+def bust_marks(match_number: int, *, is_busted: bool) -> list[tuple[str, Row]]:
+    """The statements that set the flag of a trade and of its executions."""
+    trade, flag = "FROM trades WHERE match_number = ?", f"SET is_busted = {is_busted:d}"
+    sides = f"(SELECT buy_event_seq {trade}), (SELECT sell_event_seq {trade})"
+    return [
+        (f"UPDATE trades {flag} WHERE match_number = ?", (match_number,)),
+        (f"UPDATE executions {flag} WHERE event_seq IN ({sides})", (match_number, match_number)),
+    ]
+
+
+def _safe(*row: int | str) -> Row:
+    """For rare rows, whose values may have passed no rule."""
+    return tuple(storable(each) if isinstance(each, str) else clamped(int(each)) for each in row)
+
+
+def _named(event: Event) -> Any:
+    """Unlike `decode`, this drops the fields that a later release has added."""
+    kind = EVENT_TYPES[event[0]].tuple_class
+    return kind(*event[: len(kind._fields)])
+
+
+_OTHERS: Final[dict[int, Callable[[Mapper, Row, Any], None]]] = {
+    EventKind.ORDER_REJECTED: Mapper._rejected,
+    EventKind.CANCEL_REJECTED: Mapper._cancel_rejected,
+    EventKind.LIQUIDATION_ORDERED: Mapper._liquidation_ordered,
+    EventKind.TRADE_BUSTED: Mapper._trade_busted,
+    EventKind.INSTRUMENT_DAY_ENDED: Mapper._instrument_day_ended,
+    EventKind.ACCOUNT_BOOKED: Mapper._booked,
+    EventKind.CASH_ADJUSTED: Mapper._cash_adjusted,
+    EventKind.CORPORATE_ACTION_APPLIED: Mapper._action_applied,
+    EventKind.SHARES_CONVERTED: Mapper._shares_converted,
+    EventKind.BALANCES_STATED: Mapper._balances_stated,
+    EventKind.STATEMENT_ENDED: Mapper._statement_ended,
+    EventKind.CLEARING_NOTED: Mapper._clearing_noted,
+    EventKind.ACCOUNTS_DEFINED: Mapper._accounts_defined,
+    EventKind.SESSIONS_DEFINED: Mapper._sessions_defined,
+    EventKind.SESSION_OPENED: Mapper._session_opened,
+    EventKind.MARK_RULES_SET: Mapper._mark_rules_set,
+    EventKind.IDENTIFIERS_SET: Mapper._identifiers_set,
+    EventKind.TRADING_ACTION: Mapper._trading_action,
+    EventKind.AUCTION_INDICATED: Mapper._auction_indicated,
+    EventKind.EXCHANGE_RESTORED: Mapper._restored,
+    EventKind.ORDER_ROUTED: Mapper._routed,
+    EventKind.CHILD_RECALLED: Mapper._recalled,
+    EventKind.CHILD_ENDED: Mapper._child_ended,
+    EventKind.VENUE_REPORT_REFUSED: Mapper._report_refused,
+}
+KINDS: Final = frozenset(map(int, (*_PLACES, *_OTHERS)))
+"""The events that the store reads."""

@@ -1,0 +1,257 @@
+"""The tables of the store, which are the same in SQLite and PostgreSQL. See docs/store.md.
+
+All numbers have 64 bits, and no column is NULL. Every row names the event that made it, so the
+rows of events that a restore has lost can be found again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import Final
+
+
+class Dialect(StrEnum):
+    SQLITE = "sqlite"
+    POSTGRES = "postgres"
+
+
+_TEXT_COLUMNS: Final = frozenset(
+    """
+    account capacity cl_ord_id detail exchange_id firm first_cl_ord_id gateway into_symbol name note
+    orig_cl_ord_id parties session source_address symbol terms time_zone bust_reason
+    buy_account sell_account field user_name carry subject operator asset content
+    scope setting restrictions attributes venue exec_id
+    """.split()  # noqa: SIM905
+)
+
+
+@dataclass(frozen=True, eq=False)
+class Table:
+    """A table. In PostgreSQL a table `is_daily` has one partition for each day, and the day is part
+    of its key. An index is its columns, and optionally " WHERE " and a condition."""
+
+    name: str
+    columns: tuple[str, ...]
+    key: tuple[str, ...]
+    indexes: tuple[str, ...]
+    is_daily: bool
+
+    @property
+    def types(self) -> list[str]:
+        return ["text" if name in _TEXT_COLUMNS else "bigint" for name in self.columns]
+
+    def key_in(self, dialect: Dialect) -> str:
+        adds_day = dialect is Dialect.POSTGRES and self.is_daily and "day" not in self.key
+        return ", ".join((*self.key, "day") if adds_day else self.key)
+
+
+def _table(name: str, columns: str, key: str, *indexes: str, is_daily: bool = False) -> Table:
+    return Table(name, tuple(columns.split()), tuple(key.split()), indexes, is_daily)
+
+
+STORE: Final = _table(
+    "store",
+    "version exchange_id time_zone shard epoch event_seq time_ns first_event_seq first_time_ns "
+    "carry",
+    "version",
+)
+DAYS: Final = _table("days", "day event_seq time_ns", "day")
+ORDER_DAYS: Final = _table("order_days", "day event_seq first_order_id", "day")
+EPOCHS: Final = _table("epochs", "event_seq epoch event_seq_before", "event_seq")
+ORDER_STATE: Final = (
+    "cl_ord_id side order_type time_in_force quantity price cum_qty leaves_qty cum_value ord_status"
+)
+"""The columns of an order that each of its events states again."""
+ORDERS: Final = _table(
+    "orders",
+    "order_id day event_seq time_ns session firm account symbol first_cl_ord_id gateway "
+    "source_address user_name capacity parties is_whole "
+    f"{ORDER_STATE} reason terms last_event_seq last_time_ns",
+    "order_id",
+    "day, account",
+    "day, first_cl_ord_id",
+    is_daily=True,
+)
+ORDER_EVENTS: Final = _table(
+    "order_events",
+    f"event_seq day time_ns order_id kind account symbol {ORDER_STATE} "
+    "changed_qty orig_cl_ord_id reason detail terms",
+    "event_seq",
+    "order_id",
+    "cl_ord_id WHERE kind = 4",
+    is_daily=True,
+)
+CANCEL_REJECTS: Final = _table(
+    "cancel_rejects",
+    "event_seq day time_ns order_id session account symbol cl_ord_id orig_cl_ord_id response_to "
+    "reason detail",
+    "event_seq",
+    "day, account",
+    is_daily=True,
+)
+EXECUTIONS: Final = _table(
+    "executions",
+    "event_seq day time_ns match_number order_id session firm account symbol cl_ord_id side "
+    "quantity price liquidity fee is_busted venue",
+    "event_seq",
+    "day, account",
+    is_daily=True,
+)
+TRADES: Final = _table(
+    "trades",
+    "match_number day event_seq time_ns symbol quantity price aggressor_side buy_event_seq "
+    "buy_order_id buy_account sell_event_seq sell_order_id sell_account is_busted",
+    "match_number",
+    "day, symbol",
+    is_daily=True,
+)
+BUSTS: Final = _table(
+    "busts",
+    "event_seq day time_ns match_number execution_seq order_id session account symbol cl_ord_id "
+    "side quantity price fee bust_reason",
+    "event_seq",
+    "account, day",
+    "match_number",
+)
+BOOKINGS: Final = _table(
+    "bookings",
+    "event_seq day time_ns number account reason amount symbol quantity cost cash position "
+    "reference note",
+    "event_seq",
+    "account, day",
+)
+BALANCES: Final = _table(
+    "balances",
+    "event_seq day time_ns account occasion cash market_value equity",
+    "account event_seq",
+    "day",
+)
+POSITIONS: Final = _table(
+    "positions",
+    "event_seq day account symbol quantity cost mark",
+    "account event_seq symbol",
+    "day",
+)
+INSTRUMENT_DAYS: Final = _table(
+    "instrument_days",
+    "event_seq day time_ns symbol open_price high_price low_price close_price volume value "
+    "trade_count",
+    "event_seq",
+    "symbol, day",
+    "day",
+)
+CORPORATE_ACTIONS: Final = _table(
+    "corporate_actions",
+    "event_seq day time_ns symbol action into_symbol new_shares old_shares cash_per_share "
+    "price_before price_after paid",
+    "event_seq",
+)
+ACCOUNT_HISTORY: Final = _table(
+    "account_history", "event_seq day time_ns account firm account_type", "account event_seq"
+)
+LOGONS: Final = _table(
+    "logons", "event_seq day time_ns session gateway source_address", "session event_seq"
+)
+RESTORES: Final = _table("restores", "event_seq day time_ns is_rescue last_event_seq", "event_seq")
+SESSIONS: Final = _table("sessions", "event_seq day time_ns session account", "session event_seq")
+MARK_RULES: Final = _table("mark_rules", "event_seq day time_ns min_value", "event_seq")
+CODES: Final = _table("codes", "field code name", "field code")
+CLOSES: Final = _table("closes", "event_seq day time_ns trading_date number accounts", "event_seq")
+NOTES: Final = _table(
+    "notes", "event_seq day time_ns subject operator account asset amount content", "event_seq"
+)
+IDENTIFIERS: Final = _table(
+    "identifiers",
+    "event_seq day time_ns from_date scope name field setting",
+    "event_seq scope name field",
+)
+ORDER_ATTRIBUTES: Final = _table(
+    "order_attributes", "event_seq day time_ns restrictions origination attributes", "event_seq"
+)
+PHASES: Final = _table(
+    "phases", "event_seq day time_ns symbol trading_state", "event_seq", "symbol, event_seq"
+)
+INDICATIONS: Final = _table(
+    "indications", "event_seq day time_ns symbol trading_state quantity price", "event_seq"
+)
+ROUTES: Final = _table(
+    "routes",
+    "event_seq day time_ns kind child_id venue order_id symbol quantity price exec_id detail",
+    "event_seq",
+    "child_id",
+    "order_id",
+    "day, kind",
+)
+
+_OF_VERSION_2: Final = (CLOSES, NOTES)
+_OF_VERSION_3: Final = (IDENTIFIERS, ORDER_ATTRIBUTES, PHASES, INDICATIONS)
+OF_EVENTS: Final = (
+    *(DAYS, ORDERS, ORDER_EVENTS, CANCEL_REJECTS, EXECUTIONS, TRADES, BUSTS, BOOKINGS, BALANCES),
+    *(POSITIONS, INSTRUMENT_DAYS, CORPORATE_ACTIONS, ACCOUNT_HISTORY, LOGONS, RESTORES),
+    *(ORDER_DAYS, EPOCHS, SESSIONS, MARK_RULES),
+    *_OF_VERSION_2,
+    *_OF_VERSION_3,
+    ROUTES,
+)
+"""The tables whose rows come from events. Each has the column event_seq."""
+TABLES: Final = (STORE, CODES, *OF_EVENTS)
+
+
+def create_table(table: Table, dialect: Dialect) -> Iterator[str]:
+    """The statements that create a table and its indexes."""
+    is_sqlite = dialect is Dialect.SQLITE
+    # Only a key of the type INTEGER, which has 64 bits too, needs no index of its own in SQLite.
+    types = {"bigint": "INTEGER", "text": "TEXT"} if is_sqlite else {"text": 'text COLLATE "C"'}
+    columns = ", ".join(
+        f"{name} {types.get(kind, kind)} NOT NULL"
+        for name, kind in zip(table.columns, table.types, strict=True)
+    )
+    if is_sqlite:
+        end = " WITHOUT ROWID" if len(table.key) > 1 else ""
+    else:
+        end = " PARTITION BY RANGE (day)" if table.is_daily else ""
+    yield f"CREATE TABLE {table.name} ({columns}, PRIMARY KEY ({table.key_in(dialect)})){end}"
+    for index in table.indexes:
+        names, where, condition = index.partition(" WHERE ")
+        if not is_sqlite and table.is_daily:
+            names = names.removeprefix("day, ")  # a partition has one day
+        name = f"{table.name}_by_{names.replace(', ', '_')}"
+        yield f"CREATE INDEX {name} ON {table.name} ({names}){where}{condition}"
+
+
+def _first_tables(dialect: Dialect) -> Iterator[str]:
+    for table in TABLES:
+        if table is EXECUTIONS:
+            yield from create_table(replace(table, columns=table.columns[:-1]), dialect)
+        elif table not in (*_OF_VERSION_2, *_OF_VERSION_3, ROUTES):
+            yield from create_table(table, dialect)
+
+
+def _tables_of_version_2(dialect: Dialect) -> Iterator[str]:
+    for table in _OF_VERSION_2:
+        yield from create_table(table, dialect)
+
+
+def _tables_of_version_3(dialect: Dialect) -> Iterator[str]:
+    for table in _OF_VERSION_3:
+        yield from create_table(table, dialect)
+
+
+def _venues_of_version_4(dialect: Dialect) -> Iterator[str]:
+    text = "TEXT" if dialect is Dialect.SQLITE else 'text COLLATE "C"'
+    yield f"ALTER TABLE executions ADD COLUMN venue {text} NOT NULL DEFAULT ''"
+    yield from create_table(ROUTES, dialect)
+
+
+MIGRATIONS: Final[tuple[Callable[[Dialect], Iterator[str]], ...]] = (
+    _first_tables,
+    _tables_of_version_2,
+    _tables_of_version_3,
+    _venues_of_version_4,
+)
+"""Entry N gives the statements that make version N + 1 of version N. The writer runs the missing
+ones in one transaction, and then creates the views again. The statements of a released entry never
+change, so a later table or column gets an entry of its own."""
+VERSION: Final = len(MIGRATIONS)

@@ -1,0 +1,80 @@
+"""The events for the store, after a check that they continue the history that it has."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from typing import Final, Protocol
+
+from cluster.codec import Refusal
+from cluster.errors import ClientRefused
+from cluster.gaps import Gaps
+from cluster.reader import EventReader, Position, ReadBatch
+from posttrade.consumer import EventSource, Unavailable
+
+_CANNOT_CONTINUE: Final = (
+    "the store cannot continue ({}). Configure the archive that has these events, or start again "
+    "at the oldest event with `exchange store rebuild --force`"
+)
+
+
+class Writer(Protocol):
+    """The side of a StoreWriter that its source uses. The ledger's writer has it too."""
+
+    gaps: Gaps
+    lacks_start: bool
+    last_event: tuple[int, int] | None
+
+    def expect_exchange(self, exchange_id: str) -> None: ...
+
+
+class StoreSource:
+    """A store in PostgreSQL outlives the data folder. An exchange that was reset has the same id,
+    and uses the same epochs and numbers again, so only the time of an event shows the difference.
+
+    `source` gives the events, and `nodes` answers the questions. `cannot_continue` is the sentence
+    for deleted events, with `{}` for the cause.
+    """
+
+    def __init__(
+        self,
+        source: EventSource,
+        nodes: EventReader,
+        writer: Writer,
+        cannot_continue: str = _CANNOT_CONTINUE,
+    ) -> None:
+        self._cannot_continue = cannot_continue
+        self._source, self._nodes, self._writer = source, nodes, writer
+
+    async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
+        writer = self._writer
+        writer.gaps = await self._nodes.gaps()
+        writer.expect_exchange(self._nodes.cluster_id)
+        if writer.last_event is not None:
+            await self._compare(*writer.last_event)
+        writer.lacks_start = False
+        is_empty, start = after is None, after or Position()
+        for position in (start, None):
+            try:
+                async with aclosing(self._source.batches(position)) as batches:
+                    async for batch in batches:
+                        is_empty = False
+                        yield batch
+                return
+            except ClientRefused as refused:
+                if refused.code is not Refusal.NOT_KEPT:
+                    writer.gaps = await self._nodes.gaps()
+                    raise
+                if not is_empty or position is None:
+                    raise Unavailable(self._cannot_continue.format(refused)) from None
+                writer.lacks_start = True
+
+    async def _compare(self, number: int, time_ns: int) -> None:
+        """Refuse a history in which the event has another time, or is none that the store reads."""
+        times = None
+        with suppress(ClientRefused):  # it is deleted, or the source is about to say the same
+            batches = self._nodes.batches(Position(number=number - 1), Position(number=number))
+            times = [batch.time_ns async for batch in batches if batch.events]
+        if times is not None and times != [time_ns]:
+            problem = f"event {number} of the nodes is not the one that the store has"
+            raise ClientRefused(problem, Refusal.OTHER_HISTORY)

@@ -1,0 +1,142 @@
+"""The store in a file of SQLite, in WAL mode, so that readers work beside the writer."""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from functools import reduce
+from itertools import islice
+from operator import iadd
+from typing import Final
+
+from posttrade.consumer import Unavailable
+from posttrade.store.database import Database, Location, Parameters, Row
+from posttrade.store.schema import Dialect, Table
+
+LOCK_WAIT_S: Final = 10.0
+_ROWS_PER_FETCH: Final = 2_000
+_ROWS_PER_INSERT: Final = 100
+_OPENING: Final = threading.Lock()
+"""SQLite does not wait for a lock while another connection switches a new file to WAL mode."""
+_WRITER_SETTINGS: Final = (
+    "page_size = 8192",
+    "journal_mode = WAL",
+    "synchronous = NORMAL",  # a power failure loses rows together with their position
+    "cache_size = -65536",  # KiB
+    "wal_autocheckpoint = 8192",  # pages
+    f"journal_size_limit = {128 << 20}",
+)
+_DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+
+
+class Sqlite(Database):
+    dialect = Dialect.SQLITE
+
+    def __init__(self, location: Location, *, writes: bool) -> None:
+        self.location, self._writes = location, writes
+        if writes:
+            location.path.parent.mkdir(parents=True, exist_ok=True)
+        address = f"{location.path.absolute().as_uri()}?mode={'rwc' if writes else 'ro'}"
+        with self._failures():
+            self._db = sqlite3.connect(
+                address, LOCK_WAIT_S, isolation_level=None, check_same_thread=False, uri=True
+            )
+            try:
+                for setting in _WRITER_SETTINGS if writes else ():
+                    with _OPENING:
+                        self._db.execute(f"PRAGMA {setting}")
+            except sqlite3.Error:
+                self._db.close()
+                raise
+        self._opened_inode = self._inode()
+
+    def _inode(self) -> int | None:
+        try:
+            return self.location.path.stat().st_ino
+        except FileNotFoundError:
+            return None
+
+    def rows(self, sql: str, parameters: Parameters = ()) -> Iterator[Row]:
+        with self._failures():
+            cursor = self._db.execute(sql, parameters)
+            while found := cursor.fetchmany(_ROWS_PER_FETCH):
+                yield from found
+
+    def execute(self, sql: str, parameters: Parameters = ()) -> None:
+        with self._failures():
+            self._db.execute(sql, parameters)
+
+    def has_table(self, name: str) -> bool:
+        return self.one("SELECT 1 FROM sqlite_master WHERE name = ?", (name,)) is not None
+
+    def size_bytes(self) -> int:
+        query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
+        return sum(size for (size,) in self.rows(query))
+
+    def begin(self) -> None:
+        if self._writes and self._inode() != self._opened_inode:
+            raise Unavailable(f"{self.location} was deleted or replaced, and is opened again")
+        self.execute("BEGIN IMMEDIATE" if self._writes else "BEGIN")
+
+    def commit(self) -> None:
+        self.execute("COMMIT")
+
+    def insert(self, table: Table, rows: Iterable[Row]) -> None:
+        self._insert(table, rows, "")
+
+    def merge(self, table: Table, rows: Iterable[Row], changes: str) -> None:
+        self._insert(table, rows, f" ON CONFLICT DO UPDATE SET {changes}")
+
+    def _insert(self, table: Table, rows: Iterable[Row], end: str) -> None:
+        """A statement with many rows takes two thirds of the time of one for each row."""
+        places, remaining = f"({', '.join('?' * len(table.columns))})", iter(rows)
+        # OR FAIL spares the journal of each statement. A failure ends the whole transaction.
+        start = f"INSERT OR FAIL INTO {table.name} VALUES "
+        of_many = f"{start}{', '.join([places] * _ROWS_PER_INSERT)}{end}"
+        with self._failures():
+            while len(some := list(islice(remaining, _ROWS_PER_INSERT))) == _ROWS_PER_INSERT:
+                self._db.execute(of_many, reduce(iadd, some, []))
+            self._db.executemany(f"{start}{places}{end}", some)
+
+    def add_day(self, day: int) -> None:
+        """One table holds all days."""
+
+    def drop_days(self, table: Table, before: int, *, only_empty: bool) -> None:
+        if not only_empty:
+            self.execute(f"DELETE FROM {table.name} WHERE day < ?", (before,))
+
+    def advise_planner(self) -> None:
+        """Fixed statistics of a large store, since ANALYZE would read all of it. With them, a query
+        that names no day still uses an index that starts with the day, once for each day."""
+        self.execute("ANALYZE sqlite_master")  # creates sqlite_stat1
+        indexes = list(self.rows("SELECT tbl_name, name FROM sqlite_master WHERE type = 'index'"))
+        for table, index in indexes:
+            if "_by_day_" in index:
+                rows = f"10000000 100000 {1 if index.endswith('cl_ord_id') else 100}"
+                self.execute("DELETE FROM sqlite_stat1 WHERE idx = ?", (index,))
+                self.execute("INSERT INTO sqlite_stat1 VALUES (?, ?, ?)", (table, index, rows))
+        self.execute("ANALYZE sqlite_master")  # reads it
+
+    def interrupt(self) -> None:
+        self._db.interrupt()
+
+    def close(self) -> None:
+        with self._failures():
+            self._db.close()
+
+    @contextmanager
+    def _failures(self) -> Iterator[None]:
+        try:
+            yield
+        except sqlite3.Error as error:
+            code = getattr(error, "sqlite_errorcode", 0) & 0xFF
+            remedy = "check the file's permissions and its disk"
+            if code in _DAMAGED:
+                remedy = "run `exchange store rebuild --force`"
+            elif code == sqlite3.SQLITE_FULL:
+                remedy = "free disk space, or remove old days with `exchange store prune`"
+            elif code == sqlite3.SQLITE_BUSY:
+                remedy = "end the transaction of the other program that writes to it"
+            raise Unavailable(f"{self.location} has failed ({error}): {remedy}") from error

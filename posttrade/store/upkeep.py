@@ -1,0 +1,143 @@
+"""Changes to the store as a whole. A function that takes a database runs in its transaction."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+from posttrade.consumer import Unavailable
+from posttrade.store import schema as tables
+from posttrade.store.connect import connect
+from posttrade.store.database import Database, Location, StoreState
+from posttrade.store.mapping import bust_marks
+from posttrade.store.schema import MIGRATIONS, OF_EVENTS, ORDER_STATE, TABLES, VERSION, Dialect
+from posttrade.store.views import code_rows, views
+
+
+def prepare(database: Database, time_zone: str) -> StoreState:
+    """Create the store in an empty database, or bring its schema up to date."""
+    state = database.state()
+    version = state.version if state else 0
+    if version < VERSION:
+        for name in views(database.dialect) if state else ():
+            database.execute(f"DROP VIEW IF EXISTS {name}")
+        for migration in MIGRATIONS[version:]:
+            for statement in migration(database.dialect):
+                database.execute(statement)
+        for name, query in views(database.dialect).items():
+            database.execute(f"CREATE VIEW {name} AS {query}")
+        database.advise_planner()
+    if state is None or version < VERSION:
+        state = state or StoreState(VERSION, database.location.exchange_id, time_zone)
+        save_state(database, state := state._replace(version=VERSION))
+    if sorted(database.rows("SELECT * FROM codes")) != sorted(code_rows()):
+        database.execute("DELETE FROM codes")
+        database.insert(tables.CODES, code_rows())
+    return state
+
+
+def save_state(database: Database, state: StoreState) -> None:
+    database.execute("DELETE FROM store")
+    database.execute(f"INSERT INTO store VALUES ({', '.join('?' * len(state))})", state)
+
+
+def empty(database: Database, time_zone: str) -> None:
+    """Remove all rows. The tables stay, and with them the grants and the views of their users."""
+    names = [table.name for table in OF_EVENTS]
+    if database.dialect is Dialect.POSTGRES:
+        database.execute(f"TRUNCATE {', '.join(names)}")
+    else:
+        for name in names:
+            database.execute(f"DELETE FROM {name}")
+    save_state(database, StoreState(VERSION, database.location.exchange_id, time_zone))
+
+
+def discard(location: Location, time_zone: str) -> None:
+    """Remove all rows, whatever the store holds, in a transaction of its own. A
+    running writer then starts again."""
+    if not location.postgres:
+        try:
+            for suffix in ("-wal", "-shm", ""):
+                Path(f"{location.path}{suffix}").unlink(missing_ok=True)
+        except OSError as error:
+            raise Unavailable(f"{location} cannot be deleted: {error.strerror}") from error
+        return
+    with closing(connect(location, writes=True)) as database:
+        database.begin()
+        if not database.has_table("store"):
+            return
+        if database.one("SELECT version FROM store") == (VERSION,):
+            empty(database, time_zone)
+        else:
+            names = ", ".join(table.name for table in TABLES)
+            database.execute(f"DROP TABLE IF EXISTS {names} CASCADE")
+        database.commit()
+
+
+def cut_back(database: Database, state: StoreState, kept: int) -> None:
+    """Undo all events after number `kept`, which ends a log entry."""
+    # The store has no event between two epochs, so it cannot know the epoch of a number there.
+    between = "SELECT min(event_seq_before) FROM epochs WHERE event_seq > ?"
+    (before,) = database.one(between, (kept,)) or (None,)
+    kept = kept if before is None else min(kept, before)
+    if kept < state.first_event_seq:
+        empty(database, state.time_zone)
+        return
+    lost_busts = "SELECT DISTINCT match_number FROM busts WHERE event_seq > ?"
+    for (match_number,) in list(database.rows(lost_busts, (kept,))):
+        for statement, parameters in bust_marks(match_number, is_busted=False):
+            database.execute(statement, parameters)
+    database.execute("DELETE FROM orders WHERE event_seq > ?", (kept,))
+    for table in (each.name for each in OF_EVENTS if each is not tables.ORDERS):
+        database.execute(f"DELETE FROM {table} WHERE event_seq > ?", (kept,))
+    database.execute(_RESTATE_ORDERS, (kept,))
+    (epoch,) = database.one("SELECT epoch FROM epochs ORDER BY event_seq DESC LIMIT 1") or (0,)
+    latest = "SELECT time_ns FROM order_events ORDER BY event_seq DESC LIMIT 1"
+    (time_ns,) = database.one(latest) or (state.first_time_ns,)
+    save_state(database, state._replace(epoch=epoch, event_seq=kept, time_ns=time_ns, carry=""))
+
+
+def _last(columns: str, condition: str = "") -> str:
+    return (
+        f"(SELECT {columns} FROM order_events AS e WHERE e.order_id = orders.order_id "
+        f"AND e.day >= orders.day {condition} ORDER BY e.event_seq DESC LIMIT 1)"
+    )
+
+
+_NAME = "CASE WHEN kind = 3 AND orig_cl_ord_id <> '' THEN orig_cl_ord_id ELSE cl_ord_id END"
+_STATE = ORDER_STATE.split()[1:]
+_HAS_TERMS = "AND terms <> ''"
+_RESTATE_ORDERS = f"""
+    UPDATE orders SET (cl_ord_id, {", ".join(_STATE)}, last_event_seq, last_time_ns) =
+            {_last(f"{_NAME}, {', '.join(_STATE)}, event_seq, time_ns")},
+        reason = coalesce({_last("reason", "AND reason <> 0")}, 0),
+        terms = coalesce({_last("terms", _HAS_TERMS)}, '')
+    WHERE last_event_seq > ?"""
+
+
+def remove_days(database: Database, before: int) -> None:
+    """Remove the earlier days from the daily tables. `before` must be in the table `days`. An order
+    stays with all its events while it is open, and until the day of its last event is removed."""
+    first = database.one("SELECT event_seq, time_ns FROM days WHERE day = ?", (before,))
+    state = database.state()
+    if first is None or state is None:
+        raise Unavailable(f"{database.location} no longer has day {before}: run the command again")
+    first_seq, first_ns = first
+    ended = f"FROM orders WHERE day < {before} AND leaves_qty = 0 AND last_event_seq < {first_seq}"
+    database.execute(
+        f"DELETE FROM order_events WHERE day < {before} AND order_id IN (SELECT order_id {ended})"
+    )
+    database.execute(f"DELETE {ended}")
+    for table in (tables.ORDERS, tables.ORDER_EVENTS):
+        database.drop_days(table, before, only_empty=True)
+    for table in (tables.CANCEL_REJECTS, tables.EXECUTIONS, tables.TRADES):
+        database.drop_days(table, before, only_empty=False)
+    for table in (tables.INDICATIONS, tables.ROUTES):
+        database.execute(f"DELETE FROM {table.name} WHERE event_seq < ?", (first_seq,))
+    database.execute(
+        "DELETE FROM order_attributes WHERE event_seq < ? AND event_seq NOT IN "
+        "(SELECT event_seq FROM orders WHERE day < ?)",
+        (first_seq, before),
+    )
+    if first_seq > state.first_event_seq:
+        save_state(database, state._replace(first_event_seq=first_seq, first_time_ns=first_ns))

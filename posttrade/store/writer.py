@@ -1,0 +1,176 @@
+"""The consumer that writes the store: the rows and the position in one transaction."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict
+from datetime import UTC, tzinfo
+from zoneinfo import ZoneInfo
+
+from cluster.gaps import Gaps
+from cluster.reader import Position, ReadBatch
+from posttrade.consumer import Consumer, Unavailable
+from posttrade.same_history import foreign_store
+from posttrade.store import schema as tables
+from posttrade.store import upkeep
+from posttrade.store.connect import connect
+from posttrade.store.database import Database, Location, Row, StoreState
+from posttrade.store.mapping import KINDS, ORDER_CHANGES, Carry, Mapper, Memory
+from posttrade.store.values import compact_json
+
+logger = logging.getLogger(__name__)
+
+
+class StoreWriter(Consumer):
+    """A new store divides its days in `zone`. `firms` has the firm of each account of the
+    configuration. posttrade/store/source.py sets and reads the public attributes."""
+
+    name = "store"
+    kinds = KINDS
+    most_events = 20_000
+
+    def __init__(
+        self, location: Location, zone: tzinfo = UTC, firms: Mapping[str, str] | None = None
+    ) -> None:
+        self.gaps = Gaps()
+        """The events that restores and rescues have lost."""
+        self.lacks_start = False
+        """The source of an empty store no longer has event 1."""
+        self.last_event: tuple[int, int] | None = None
+        """The number and the time of the last event that was stored, if known."""
+        self._location, self._zone, self._firms = location, zone, firms or {}
+        self._exchange_id = location.exchange_id
+        self._database: Database | None = None
+        self._state = StoreState(0, "", "")
+        self._mapper = Mapper(zone, Memory(), {})
+        self._days: set[int] = set()
+
+    def open(self) -> Position | None:
+        database = self._database = connect(self._location, writes=True)
+        database.begin()
+        state = self._state = upkeep.prepare(database, str(self._zone))
+        carried = json.loads(state.carry or "{}")
+        self.last_event = tuple(carried.pop("last_event", None) or ()) or None
+        carried.pop("is_foreign", None)
+        memory = _memory_in(database, Carry(**carried))
+        database.commit()
+        zone = UTC if state.time_zone == str(UTC) else ZoneInfo(state.time_zone)
+        if state.time_zone != str(self._zone):
+            logger.warning(
+                "%s divides its days in %s, and the exchange in %s: `exchange store rebuild` "
+                "divides them again",
+                *(self._location, zone, self._zone),
+            )
+        self._mapper, self._days = Mapper(zone, memory, self._firms), set()
+        return Position(state.shard, state.epoch, state.event_seq) if state.event_seq else None
+
+    def expect_exchange(self, exchange_id: str) -> None:
+        """Learn the id from the nodes, for a configuration that has none."""
+        self._state.check_exchange(self._location._replace(exchange_id=exchange_id))
+        self._exchange_id = exchange_id
+
+    def write(self, batches: Sequence[ReadBatch]) -> None:
+        changes = self._mapper.changes_of(batches)
+        database, state = self._begin()
+        changes.rows[tables.EPOCHS] = _new_epochs(state, batches)
+        days = {row[0] for row in changes.rows[tables.DAYS]}
+        for day in sorted((days | {row[1] for row in changes.earlier_orders}) - self._days):
+            database.add_day(day)
+            self._days.add(day)
+        for table, rows in changes.rows.items():
+            if rows:
+                database.insert(table, rows)
+        if changes.earlier_orders:
+            database.merge(tables.ORDERS, changes.earlier_orders, ORDER_CHANGES)
+        for statement, parameters in changes.statements:
+            database.execute(statement, parameters)
+        if not state.event_seq:
+            first = batches[0]
+            oldest = first.events[0][0] if first.events else first.position.number + 1
+            first_seq = oldest if self.lacks_start else 1
+            state = state._replace(first_event_seq=first_seq, first_time_ns=first.time_ns)
+        self.last_event = changes.last_event or self.last_event
+        shard, epoch, event_seq = batches[-1].position
+        self._state = state._replace(
+            exchange_id=state.exchange_id or self._exchange_id,
+            shard=shard,
+            epoch=epoch,
+            event_seq=event_seq,
+            time_ns=max(state.time_ns, batches[-1].time_ns),
+            carry=compact_json(asdict(self._mapper.memory.carry) | {"last_event": self.last_event}),
+        )
+        upkeep.save_state(database, self._state)
+        database.commit()
+
+    def check(self) -> None:
+        self._begin()[0].commit()
+
+    def _begin(self) -> tuple[Database, StoreState]:
+        """Start a transaction in a store that is where this writer has left it."""
+        database, ours = self._database, self._state
+        assert database is not None, "the store is not open"
+        database.begin()
+        state = database.state()
+        if state is None or (state.epoch, state.event_seq) != (ours.epoch, ours.event_seq):
+            raise Unavailable(
+                f"another program has moved {self._location} from event {ours.event_seq} to "
+                f"{state.event_seq if state else 0}, and this process continues there. Unless "
+                "that was a rebuild, stop the second post-trade process"
+            )
+        if state.first_event_seq != ours.first_event_seq:  # old days were removed
+            self._days.clear()
+        return database, state
+
+    def on_lost_history(self, after: Position, sentence: str) -> None:
+        database, state = self._begin()
+        if (gap := self.gaps.around(after.number)) is not None:
+            kept = gap.kept
+        elif any(each.kept >= after.number for each in self.gaps):
+            # A rescue has kept a replaced leader's entries in place of those of its successor.
+            start = "SELECT event_seq_before FROM epochs ORDER BY event_seq DESC LIMIT 1"
+            (kept,) = database.one(start) or (0,)
+        else:
+            # The mark makes every reader refuse the store, also while the nodes are stopped.
+            marked = json.loads(state.carry or "{}") | {"is_foreign": True}
+            upkeep.save_state(database, state._replace(carry=compact_json(marked)))
+            database.commit()
+            raise foreign_store(self._location, sentence)
+        upkeep.cut_back(database, state, kept)
+        database.commit()
+        logger.warning(
+            "%s has discarded its events after %d up to %d, which a restore or a rescue has lost",
+            *(self._location, kept, after.number),
+        )
+
+    def close(self) -> None:
+        database, self._database = self._database, None
+        if database is not None:
+            database.close()
+
+
+def _memory_in(database: Database, carry: Carry) -> Memory:
+    firms = database.rows("SELECT account, firm FROM account_history ORDER BY account, event_seq")
+    memory = Memory(dict(firms), carry=carry)
+    memory.accounts.update(database.rows("SELECT session, account FROM sessions"))
+    for session, gateway, address in database.rows(
+        "SELECT session, gateway, source_address FROM logons WHERE (session, event_seq) IN "
+        "(SELECT session, max(event_seq) FROM logons GROUP BY session)"
+    ):
+        memory.logons[session] = gateway, address
+    first, last = database.one("SELECT min(day), max(day) FROM days") or (0, 0)
+    memory.first_day, memory.day = first or 0, last or 0
+    for day, order_id in database.rows("SELECT day, first_order_id FROM order_days ORDER BY day"):
+        memory.order_days.append(day)
+        memory.first_order_ids.append(order_id)
+    return memory
+
+
+def _new_epochs(state: StoreState, batches: Sequence[ReadBatch]) -> list[Row]:
+    rows, last_epoch, last_number = [], state.epoch, state.event_seq
+    for _, _, events, (_, epoch, number), _ in batches:
+        if epoch != last_epoch and number > last_number:
+            rows.append((events[0][0] if events else number, epoch, last_number))
+        last_epoch, last_number = epoch, number
+    return rows

@@ -1,0 +1,1 @@
+"""Alerts about market abuse and money laundering (docs/surveillance.md)."""

@@ -1,0 +1,80 @@
+"""An alert, and the finding of a rule from which it is made."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+from oms.price import format_amount
+
+VERSION: Final = 1
+"""Of the rules. A change that gives other alerts for the same events needs the next one."""
+STEPS_MAX: Final = 200
+JOINED: Final = "another party joins"
+"""The note of a step whose account is not suspected."""
+
+
+class Step(NamedTuple):
+    """One event of the evidence."""
+
+    event_seq: int
+    time_ns: int
+    what: str
+    account: str
+    order_id: int = 0
+    side: str = ""
+    quantity: int = 0
+    price: int = 0
+    amount: int = 0
+    note: str = ""
+
+
+class Finding(NamedTuple):
+    """`anchor` is the number of an event that belongs to this finding alone among those of its
+    rule. `until` is the event and the time of the book after it, if that is not the last step."""
+
+    rule: str
+    anchor: int
+    symbol: str
+    summary: str
+    metrics: dict[str, int | float | str]
+    steps: list[Step]
+    until: tuple[int, int] = (0, 0)
+
+
+class Alert(NamedTuple):
+    """`details` has the parameters, the evidence and the books, ready for JSON. `raised_seq` is the
+    last event that surveillance had read when it raised the alert."""
+
+    id: str
+    rule: str
+    event_seq: int
+    start_ns: int
+    time_ns: int
+    symbol: str
+    accounts: list[str]
+    summary: str
+    details: dict[str, Any]
+    raised_seq: int
+
+    def as_summary(self) -> dict[str, Any]:
+        return dict(zip(self._fields[:-2], self, strict=False))
+
+
+def in_order(steps: Iterable[Step]) -> list[Step]:
+    """By event. Of too many, the first and the last ones stay."""
+    ordered = sorted(set(steps))
+    del ordered[STEPS_MAX // 2 : -STEPS_MAX // 2]
+    return ordered
+
+
+def side_name(is_buy: bool) -> str:
+    return "buy" if is_buy else "sell"
+
+
+def money(amount: int) -> str:
+    return format_amount(round(amount, -2))
+
+
+def percent(part: int, whole: int) -> float:
+    return round(100 * part / whole, 1) if whole else 0.0

@@ -1,0 +1,73 @@
+"""The file with the alerts, their closings and the checkpoints. All of it follows from the log."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+import zlib
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from cluster.storage.database import NewerFormat, is_damage
+from posttrade.consumer import Unavailable
+from posttrade.surveillance.alerts import Alert
+
+MIGRATIONS: Final = (
+    """
+CREATE TABLE progress (
+    id INTEGER PRIMARY KEY CHECK (id = 1),
+    exchange_id TEXT NOT NULL, event_seq INTEGER NOT NULL,
+    last_seq INTEGER NOT NULL, last_ns INTEGER NOT NULL  -- the last event that a rule has read
+);
+INSERT INTO progress VALUES (1, '', 0, 0, 0);
+CREATE TABLE alerts (
+    id TEXT PRIMARY KEY, rule TEXT NOT NULL, event_seq INTEGER NOT NULL,
+    start_ns INTEGER NOT NULL, time_ns INTEGER NOT NULL, symbol TEXT NOT NULL,
+    accounts TEXT NOT NULL,  -- a JSON list
+    summary TEXT NOT NULL,
+    raised_seq INTEGER NOT NULL,
+    is_early INTEGER NOT NULL,  -- raised in a silent market: the next event confirms it
+    details BLOB NOT NULL  -- JSON, compressed with zlib, which has a checksum
+);
+CREATE INDEX alerts_in_order ON alerts (event_seq, id);
+CREATE INDEX alerts_early ON alerts (is_early) WHERE is_early;
+CREATE TABLE notes (
+    event_seq INTEGER PRIMARY KEY, time_ns INTEGER NOT NULL,
+    topic TEXT NOT NULL, subject TEXT NOT NULL, text TEXT NOT NULL, operator TEXT NOT NULL
+);
+CREATE INDEX notes_by_subject ON notes (topic, subject, event_seq);
+CREATE TABLE checkpoints (
+    number INTEGER PRIMARY KEY, shard INTEGER NOT NULL, epoch INTEGER NOT NULL,
+    time_ns INTEGER NOT NULL, memory BLOB NOT NULL
+)
+""",
+)
+
+REBUILD: Final = (
+    "Stop the post-trade process and move the folder {folder} away. The next start raises the "
+    "alerts of all events that the nodes and the archive have"
+)
+
+
+@contextmanager
+def explained(path: Path) -> Iterator[None]:
+    """Turn the errors of the file into Unavailable."""
+    try:
+        yield
+    except NewerFormat as error:
+        raise Unavailable(f"{path} cannot be used: {error}") from error
+    except (sqlite3.Error, zlib.error) as error:
+        remedy = "Check the free space and the permissions of its disk"
+        if is_damage(error) or isinstance(error, zlib.error):
+            remedy = REBUILD.format(folder=path.parent)
+        raise Unavailable(f"{path} cannot be used ({error}). {remedy}") from error
+
+
+def add_alerts(db: sqlite3.Connection, alerts: Iterable[Alert], *, is_early: bool = False) -> None:
+    """Events that are read again raise the same alerts, which the file has already."""
+    for alert in alerts:
+        details = zlib.compress(json.dumps(alert.details, separators=(",", ":")).encode())
+        row = *alert[:6], json.dumps(alert.accounts), alert.summary, alert.raised_seq
+        db.execute(f"INSERT OR IGNORE INTO alerts VALUES ({'?,' * 10}?)", (*row, is_early, details))

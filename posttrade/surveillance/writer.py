@@ -1,0 +1,194 @@
+"""The consumer that stores the alerts.
+
+The memory of the rules is too large for each write, so it is stored from time to time as a
+checkpoint. A start continues at the last one. The same events then raise the same alerts.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import sqlite3
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from cluster.gaps import Gaps
+from cluster.reader import Position, ReadBatch
+from cluster.storage.database import open_database
+from oms.state.snapshot import without_collector
+from posttrade.consumer import Consumer, Unavailable
+from posttrade.surveillance import checkpoints, questions
+from posttrade.surveillance.database import MIGRATIONS, REBUILD, add_alerts, explained
+from posttrade.surveillance.memory import Memory
+from posttrade.surveillance.monitor import KINDS, Monitor
+from posttrade.surveillance.parameters import DAY_NS
+
+CHECKPOINT_S: Final = 10.0
+CHECKPOINT_SHARE: Final = 0.02
+"""A large memory lengthens the interval, so checkpoints take at most this share of the time."""
+CHECKPOINT_DAYS: Final = 7
+"""The first checkpoint of so many days stays, for a restore."""
+CANNOT_CONTINUE: Final = (
+    "surveillance cannot continue ({}). Configure the archive that has these events, or start "
+    "again at the oldest event: stop the post-trade process and move DATA/surveillance away"
+)
+
+logger = logging.getLogger(__name__)
+
+
+class AlertWriter(Consumer):
+    """`firms` are those of the configuration's accounts, for a log whose first events are deleted.
+    posttrade/store/source.py uses the first three attributes."""
+
+    name = "surveillance"
+    kinds = KINDS
+    pause_s = 0.2
+
+    def __init__(self, path: Path, firms: Mapping[str, str] | None = None) -> None:
+        self.gaps = Gaps()
+        self.lacks_start = False
+        self.last_event: tuple[int, int] | None = None
+        self._path, self._firms = path, dict(firms or {})
+        self._db: sqlite3.Connection | None = None
+        self._monitor: Monitor | None = None
+        """None unless it is level with `_position`."""
+        self._position = self._saved = Position()
+        self._exchange_id = ""
+        self._due_s = 0.0
+        self._facts: dict[str, Any] = {}
+
+    def open(self) -> Position | None:
+        self._path.parent.mkdir(parents=True, exist_ok=True)
+        with explained(self._path):
+            db = self._db = open_database(self._path, MIGRATIONS)
+            db.execute(f"PRAGMA journal_size_limit = {64 << 20}")
+            progress = db.execute("SELECT exchange_id, last_seq, last_ns FROM progress").fetchone()
+            self._exchange_id = progress[0]
+            self.last_event = (progress[1], progress[2]) if progress[1] else None
+            self._position, memory = self._load(db)
+            self._saved, self._monitor = self._position, Monitor(memory)
+            self._facts = {"open_alerts": questions.count_open(db)}
+        return self._position if self._position.number else None
+
+    def _load(self, db: sqlite3.Connection) -> tuple[Position, Memory]:
+        newest_first = "SELECT shard, epoch, number, memory FROM checkpoints ORDER BY number DESC"
+        with contextlib.closing(db.execute(newest_first)) as rows:
+            for *position, data in rows:
+                if memory := checkpoints.decode(data):
+                    return Position(*position), memory
+                logger.warning("the checkpoint of event %d is unusable: it is skipped", position[2])
+        return Position(), Memory(firms=dict(self._firms))
+
+    def expect_exchange(self, exchange_id: str) -> None:
+        if self._exchange_id not in ("", exchange_id):
+            raise Unavailable(
+                f"{self._path} belongs to exchange {self._exchange_id}, but this is exchange "
+                f"{exchange_id}. {REBUILD.format(folder=self._path.parent)}"
+            )
+        self._exchange_id = exchange_id
+
+    def write(self, batches: Sequence[ReadBatch]) -> None:
+        db, monitor, self._monitor = self._db, self._monitor, None
+        assert db is not None and monitor is not None, "open() comes first"  # noqa: PT018
+        with explained(self._path), db:
+            if self.lacks_start and not self._position.number:
+                # The file may have notes whose events the nodes have deleted.
+                monitor.use(questions.settings_before(db, batches[0].position.number))
+            notes = self._take(monitor, batches)
+            self._position, memory = batches[-1].position, monitor.memory
+            db.executemany("INSERT OR IGNORE INTO notes VALUES (?, ?, ?, ?, ?, ?)", notes)
+            is_new = db.execute(
+                "UPDATE progress SET exchange_id = ?, event_seq = ? WHERE event_seq <= ?",
+                (self._exchange_id, self._position.number, self._position.number),
+            ).rowcount
+            if is_new and (last := next((each for each in reversed(batches) if each.events), None)):
+                self.last_event = last.events[-1][0], last.time_ns
+                db.execute("UPDATE progress SET last_seq = ?, last_ns = ?", self.last_event)
+            early = db.execute("SELECT id FROM alerts WHERE is_early").fetchall() if is_new else []
+            if early or monitor.alerts or notes:
+                self._store_alerts(db, monitor, {row[0] for row in early})
+            self._facts = self._facts | {"forgotten_total": memory.forgotten}
+            if time.monotonic() >= self._due_s:
+                self._checkpoint(db, memory)
+        self._monitor = monitor
+
+    def _take(self, monitor: Monitor, batches: Sequence[ReadBatch]) -> list[tuple[Any, ...]]:
+        """Pass the events to the rules, and return the rows of the notes among them."""
+        take = monitor.take
+        try:
+            with without_collector():
+                for _, time_ns, events, _, _ in batches:
+                    take(time_ns, events)
+        except (ValueError, LookupError, ArithmeticError) as error:  # the other parts continue
+            logger.exception("surveillance has failed at event %d", monitor.memory.event_seq)
+            raise Unavailable(
+                f"the rules cannot read event {monitor.memory.event_seq} ({error!r}): update the "
+                "program to the release of the nodes"
+            ) from error
+        notes, monitor.notes = monitor.notes, []
+        return notes
+
+    def _store_alerts(self, db: sqlite3.Connection, monitor: Monitor, early: set[str]) -> None:
+        """An early alert gives way to the real one. It stays while its case is still open."""
+        ids = early | {alert.id for alert in monitor.alerts}
+        db.executemany("DELETE FROM alerts WHERE is_early AND id = ?", [(each,) for each in ids])
+        add_alerts(db, monitor.alerts)
+        monitor.alerts.clear()
+        if early:
+            add_alerts(db, (each for each in monitor.pending() if each.id in early), is_early=True)
+        self._facts = self._facts | {"open_alerts": questions.count_open(db)}
+
+    def check(self) -> None:
+        """Some rules wait a moment for the party's next order, and only an event ends that wait. In
+        a silent market their alerts are stored early."""
+        db, monitor = self._db, self._monitor
+        if db is not None and monitor is not None and (pending := monitor.pending()):
+            with explained(self._path), db:
+                add_alerts(db, pending, is_early=True)
+                self._facts = self._facts | {"open_alerts": questions.count_open(db)}
+
+    def facts(self) -> dict[str, Any]:
+        return self._facts
+
+    def _checkpoint(self, db: sqlite3.Connection, memory: Memory) -> None:
+        started_s = time.monotonic()
+        shard, epoch, number = self._position
+        with without_collector():
+            row = number, shard, epoch, memory.time_ns, checkpoints.encode(memory)
+        db.execute(
+            "DELETE FROM checkpoints WHERE number > ? OR number NOT IN (SELECT min(number) "
+            "FROM checkpoints GROUP BY time_ns / ? ORDER BY 1 DESC LIMIT ?)",
+            (number, DAY_NS, CHECKPOINT_DAYS),
+        )
+        db.execute("REPLACE INTO checkpoints VALUES (?, ?, ?, ?, ?)", row)
+        now_s, self._saved = time.monotonic(), self._position
+        self._due_s = now_s + max(CHECKPOINT_S, (now_s - started_s) / CHECKPOINT_SHARE)
+
+    def on_lost_history(self, after: Position, sentence: str) -> None:
+        """Remove the alerts, notes and checkpoints of the events that a restore has lost."""
+        db, self._monitor = self._db, None
+        assert db is not None, "open() comes first"
+        with explained(self._path), db:
+            (end,) = db.execute("SELECT event_seq FROM progress").fetchone()
+            if (gap := self.gaps.around(end)) is None:
+                raise Unavailable(
+                    f"{self._path} has events that this exchange never had, as after `exchange "
+                    f"reset` ({sentence}). {REBUILD.format(folder=self._path.parent)}"
+                )
+            db.execute("DELETE FROM alerts WHERE raised_seq > ?", (gap.kept,))
+            db.execute("DELETE FROM notes WHERE event_seq > ?", (gap.kept,))
+            db.execute("DELETE FROM checkpoints WHERE number > ?", (gap.kept,))
+            db.execute("UPDATE progress SET event_seq = ?, last_seq = 0", (gap.kept,))
+        logger.warning(
+            "a restore or a rescue has lost the events after %d, and their alerts", gap.kept
+        )
+
+    def close(self) -> None:
+        db, monitor = self._db, self._monitor
+        self._db = self._monitor = None
+        if db is not None:
+            with explained(self._path), contextlib.closing(db), db:
+                if monitor is not None and self._position != self._saved:
+                    self._checkpoint(db, monitor.memory)

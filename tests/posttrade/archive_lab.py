@@ -1,0 +1,137 @@
+"""Three nodes and a post-trade process with an archive. Verbs run in the process of the test."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from contextlib import asynccontextmanager
+from itertools import count
+from urllib.request import urlopen
+
+from click.testing import CliRunner
+
+from cluster import admin
+from cluster.client import ClusterClient
+from cluster.reader import EventReader
+from exchange.archive_location import open_archive
+from exchange.cli import cli
+from exchange.commands.options import ExitWith
+from exchange.config.file import load
+from exchange.config.settings import client_tls, node_addresses
+from exchange.http_client import get_json
+from harness.deadlines import scaled
+from harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
+from oms.commands import CloseSession, CommandKind, EnterOrder, OpenSession
+
+NODES = ("node-1", "node-2", "node-3")
+
+
+def invoke(*words):
+    """Exit code, and the JSON or else the error."""
+    result = CliRunner().invoke(cli, [*map(str, words), "--json"], standalone_mode=False)
+    if isinstance(result.exception, ExitWith):
+        return result.exception.code, str(result.exception)
+    if hasattr(result.exception, "format_message"):
+        return 2, result.exception.format_message()
+    if result.exception is not None:
+        raise result.exception
+    return result.return_value or 0, json.loads(result.stdout)
+
+
+class Lab:
+    def __init__(self, local):
+        self.local = local
+        self._numbers = count(1)
+
+    @property
+    def config(self):
+        return self.local.config
+
+    @property
+    def archive(self):
+        return open_archive(self.config)
+
+    def configure(self, table):
+        """Replace [archive]."""
+        path = self.config.source
+        text = re.sub(r"(?ms)^\[archive\].*?(?=^\[|\Z)", "", path.read_text())
+        path.write_text(f"{text}\n[archive]\n{table}\n")
+        self.local.config = load(path)
+
+    async def start(self, *names):
+        await asyncio.gather(*map(self.local.restart, names or (*NODES, "posttrade")))
+        await self.local.wait_until_whole()
+
+    async def stop(self):
+        running = [name for name in ("posttrade", *NODES) if self.local.pid(name)]
+        await asyncio.gather(*map(self.local.terminate, running))
+
+    async def attempt(self, *words):
+        return await asyncio.to_thread(invoke, *words, "--config", self.config.source)
+
+    async def verb(self, *words):
+        code, facts = await self.attempt(*words)
+        assert code == 0, (facts, self.local.log_tails())
+        return facts
+
+    async def flush(self):
+        return (await self.verb("archive", "flush", "--timeout", int(scaled(30))))["event_seq"]
+
+    async def trade(self, orders):
+        """Every third order rests, and the others trade with each other."""
+        tls = client_tls(self.config, "gateway-fix")
+        client = ClusterClient("fix-1", node_addresses(self.config), on_batch=len, tls=tls)
+        await client.start()
+        client.submit(OpenSession(CommandKind.OPEN_SESSION, "CLIENT1", "fix-1", False, True))
+        client.submit(OpenSession(CommandKind.OPEN_SESSION, "CLIENT2", "fix-1", False, True))
+        for place in range(orders):
+            side, price = ((1, 99_0000), (1, 100_0000), (2, 100_0000))[place % 3]
+            name = f"o{next(self._numbers)}"
+            fields = f"CLIENT{side}", place + 2, "", name, "AAPL", side, 2, 0, 1, price
+            client.submit(EnterOrder(CommandKind.ENTER_ORDER, *fields))
+            if place % 10 == 9 or place == orders - 1:
+                await wait_for(lambda: not client.pending, "the orders are answered", 30, 0.001)
+        for session in "CLIENT1", "CLIENT2":  # else the leader closes them at some later moment
+            client.submit(CloseSession(CommandKind.CLOSE_SESSION, session, "fix-1"))
+        await wait_for(lambda: not client.pending, "the sessions are closed", 30, 0.001)
+        await client.close()
+
+    async def snapshots(self):
+        await self.local.wait_until_level()
+        for node_id, address in node_addresses(self.config).items():
+            await admin.take_snapshot(address, node_id, tls=client_tls(self.config))
+
+    async def events(self, **options):
+        """(number, time, event) of all that the nodes give to an operator."""
+        tls = client_tls(self.config)
+        reader = EventReader(admin.tool_name(), node_addresses(self.config), tls=tls, **options)
+        batches = reader.batches(until=(await reader.extent()).end)
+        return [(n, one.time_ns, event) async for one in batches for n, event in one.events]
+
+    async def part_status(self, name):
+        status = await get_json(self.config.addresses.posttrade, "/status")
+        return status["parts"][name] if status else {}
+
+    async def problem(self, words):
+        async def found():
+            return words in (await self.part_status("archive")).get("problem", "")
+
+        await wait_for(found, f"the archive reports {words!r}", 30)
+
+    async def node_metrics(self):
+        with await asyncio.to_thread(urlopen, f"http://{self.local.node_http[1]}/metrics") as page:
+            return page.read().decode()
+
+    async def warning(self):
+        return (await self.local.statuses())[1]["archive"]["warning"]
+
+
+@asynccontextmanager
+async def archive_lab(folder, changes=None, tls=False):
+    changes = WITH_POST_TRADE | {"history.enabled": "false"} | (changes or {})
+    lab = Lab(new_local_exchange(folder, changes, tls=tls))
+    try:
+        yield lab
+    finally:
+        await lab.local.stop()

@@ -1,0 +1,350 @@
+"""Clearing as plain sums, after docs/clearing.md. It has no transfers, steps or saved state, and
+shares no code with the package."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from datetime import datetime, timedelta
+from fractions import Fraction
+from math import floor
+
+MONEY = ""
+SPLIT, DIVIDEND, SPIN_OFF, MERGER, EXPIRY, RIGHTS = range(1, 7)
+
+
+def next_day(date: int) -> int:
+    return int(f"{datetime.strptime(str(date), '%Y%m%d') + timedelta(1):%Y%m%d}")
+
+
+def whole(exact: dict) -> dict:
+    """Round fractions by their largest remainders."""
+    result = {name: floor(each) for name, each in exact.items()}
+    by_rest = sorted(exact, key=lambda name: (result[name] - exact[name], name))
+    for name in by_rest[: int(sum(exact.values()) - sum(result.values()))]:
+        result[name] += 1
+    return result
+
+
+def whole_shares(exact: dict) -> dict:
+    """Drop the fractions, and add shares to the smaller side until both are equal."""
+    result = {name: int(each) for name, each in exact.items()}
+    while excess := sum(result.values()):
+        sign = 1 if excess < 0 else -1
+        name = min(exact, key=lambda name: (sign * (result[name] - exact[name]), name))
+        result[name] += sign
+    return result
+
+
+def becomes(action) -> dict:
+    """What one share turns into."""
+    ratio = Fraction(action.new_shares, action.old_shares)
+    return {
+        SPLIT: {action.symbol: ratio},
+        DIVIDEND: {action.symbol: 1},
+        SPIN_OFF: {action.symbol: 1, action.into: ratio},
+        MERGER: {action.into: ratio},
+        EXPIRY: {},
+        RIGHTS: {action.symbol: 1, action.into: 1},
+    }[action.action]
+
+
+class Model:
+    def __init__(self) -> None:
+        # Each of these has a Counter of accounts for each asset.
+        self.settled, self.open, self.open_money, self.loans = (
+            defaultdict(Counter) for _ in range(4)
+        )
+        self.due = defaultdict(lambda: defaultdict(Counter))  # by day and traded instrument
+        self.penalties, self.fees, self.outside = Counter(), 0, Counter()
+        self.dividends = []
+        self.day, self.dates, self.prices = 1, {}, {}
+        self.trades = {}  # day, and the shares that the trade has become
+        self.since, self.charged, self.bought_in = {}, {}, set()
+        self.on_margin, self.credit, self.announced, self.paying = set(), Counter(), {}, {}
+        self.holidays, self.cycles, self.rates = set(), [], {"": 100}
+
+    def take(self, event) -> None:
+        getattr(self, f"on_{type(event).__name__}", lambda event: None)(event)
+
+    apply = take
+
+    def settles_on(self, date: int) -> bool:
+        return date not in self.holidays and datetime.strptime(str(date), "%Y%m%d").weekday() < 5
+
+    # ---- events ----
+
+    def on_AccountsDefined(self, event) -> None:
+        for name, _, kind, *_ in event.accounts:
+            (self.on_margin.add if kind == 2 else self.on_margin.discard)(name)
+
+    def on_InstrumentAdded(self, event) -> None:
+        self.prices.setdefault(event.symbol, event.reference_price)
+
+    def on_InstrumentDayEnded(self, event) -> None:
+        if event.trade_count:
+            self.prices[event.symbol] = event.last_price
+
+    def on_OrderExecuted(self, event) -> None:
+        bought = event.last_qty * (1 if event.side == 1 else -1)
+        due = self.due[self.day, event.symbol]
+        due[event.symbol][event.account] += bought
+        due[MONEY][event.account] -= bought * event.last_price
+        self.settled[MONEY][event.account] -= event.fee
+        self.fees += event.fee
+        self.trades[event.match_number] = self.day, Counter({event.symbol: event.last_qty})
+
+    def on_ExecutionBusted(self, event) -> None:
+        sign, (day, shares) = 1 if event.side == 1 else -1, self.trades[event.match_number]
+        due = self.due[day if (day, event.symbol) in self.due else 0, event.symbol]
+        for symbol, quantity in shares.items():
+            due[symbol][event.account] -= sign * quantity
+            self.settled[symbol][event.account] += sign * quantity
+        self.settled[event.symbol][event.account] -= sign * event.last_qty
+        due[MONEY][event.account] += sign * event.last_qty * event.last_price
+        self.settled[MONEY][event.account] += event.fee
+        self.fees -= event.fee
+
+    def on_SharesAllocated(self, event) -> None:
+        due = self.due[event.day if (event.day, event.symbol) in self.due else 0, event.symbol]
+        for name, quantity, amount in event.shares:
+            for asset, moved in ((event.symbol, quantity), (MONEY, amount)):
+                due[asset][name] += moved
+                due[asset][event.account] -= moved
+
+    def on_AccountBooked(self, event) -> None:
+        if event.reason in (19, 20, 21):  # of a buy-in, a penalty or an allocation
+            return
+        dividend = self.paying.get(event.symbol) if event.reason in (9, 14) else None
+        (dividend["all"] if dividend else self.settled[MONEY])[event.account] += event.amount
+        self.settled[event.symbol][event.account] += event.quantity
+        self.outside[MONEY] -= event.amount
+        self.outside[event.symbol] -= event.quantity
+
+    def on_StatementEnded(self, event) -> None:
+        if event.occasion != 2:
+            return
+        for day, symbol in self.due:
+            if day == self.day:
+                rules = [
+                    row for row in self.cycles if row[0] in (symbol, "") and row[1] <= event.date
+                ]
+                days = max(rules, default=(0, 0, 1))[2]
+                date = event.date
+                for _ in range(days):
+                    date = next_day(date)
+                    while not self.settles_on(date):
+                        date = next_day(date)
+                while not self.settles_on(date):
+                    date = next_day(date)
+                self.dates[day, symbol] = date
+        self.day += 1
+
+    def on_CorporateActionApplied(self, event) -> None:
+        symbol, into, ratios = event.symbol, event.into, becomes(event)
+        self.paying.pop(symbol, None)
+        if event.action == DIVIDEND and (dates := self.announced.pop(symbol, None)):
+            dividend = {"terms": dates, "cash": event.cash, "all": Counter(), "of record": None}
+            self.dividends.append(dividend)
+            self.paying[symbol] = dividend
+        if event.action in (SPLIT, MERGER, EXPIRY):
+            self.record(lambda terms: terms.symbol == symbol)
+        self.reprice(event, ratios)
+        for _, shares in self.trades.values():
+            quantity = shares.pop(symbol, 0)
+            shares.update({each: floor(quantity * ratio) for each, ratio in ratios.items()})
+        failing = dict(self.open[symbol])
+        signs = {each: Counter(self.open[each]) for each in ratios}
+        for sums in (self.open, self.loans, *self.due.values()):
+            old = sums.pop(symbol, Counter())
+            self.settled[symbol].update(old)
+            for each, ratio in ratios.items():
+                new = whole_shares({name: quantity * ratio for name, quantity in old.items()})
+                sums[each].update(new)
+                self.settled[each].subtract(new)
+        for name in (name for name, quantity in failing.items() if quantity):
+            if into and self.open[into][name] * signs[into][name] <= 0:
+                self.forget(into, name)
+                if self.open[into][name]:
+                    self.since[into, name] = self.since[symbol, name]
+                    self.charged[into, name] = self.charged[symbol, name]
+                    if (symbol, name) in self.bought_in:
+                        self.bought_in.add((into, name))
+            if not self.open[symbol][name]:
+                self.forget(symbol, name)
+        if event.action == MERGER:
+            self.open_money[into].update(self.open_money.pop(symbol, {}))
+
+    def reprice(self, event, ratios) -> None:
+        stays = event.symbol in ratios
+        if event.into and event.into not in self.prices:
+            cash = 0 if event.action == RIGHTS else event.cash // 10_000
+            value = event.price_before - stays * event.price_after - cash
+            self.prices[event.into] = max(floor(value / Fraction(ratios[event.into])), 1)
+        if stays:
+            close = self.prices.get(event.symbol, event.price_before)
+            self.prices[event.symbol] = max(close * event.price_after // event.price_before, 1)
+
+    # ---- inputs ----
+
+    def on_SetCycle(self, given) -> None:
+        self.cycles = [row for row in self.cycles if row[:2] != (given.symbol, given.first_date)]
+        self.cycles.append((given.symbol, given.first_date, given.days))
+
+    def on_SetHolidays(self, given) -> None:
+        self.holidays = self.holidays - set(given.removed) | set(given.added)
+
+    def on_SetPenaltyRate(self, given) -> None:
+        self.rates[given.symbol] = given.ppm
+
+    def on_SetCredit(self, given) -> None:
+        self.credit[given.account] = given.amount
+
+    def on_AnnounceDividend(self, given) -> None:
+        self.announced[given.symbol] = given
+
+    def on_Lend(self, given) -> None:
+        moved = {given.lender: given.quantity, given.borrower: -given.quantity}
+        self.loans[given.symbol].update(moved)
+        self.settled[given.symbol].subtract(moved)
+
+    def on_CollectPenalty(self, given) -> None:
+        self.penalties[given.account] -= given.amount
+        self.settled[MONEY][given.account] += given.amount
+
+    def on_BuyIn(self, given) -> None:
+        name, symbol = given.account, given.symbol
+        for asset, amount in ((symbol, given.quantity), (MONEY, -given.quantity * given.price)):
+            self.settled[asset][name] += amount
+            self.outside[asset] -= amount
+        if self.open[symbol][name] < 0:
+            self.bought_in.add((symbol, name))
+            self.mark(symbol)
+            self.deliver(symbol, [name])
+
+    def on_Settle(self, given) -> None:
+        date = given.date
+        self.record(lambda terms: terms.record_date < date)
+        for dividend in [each for each in self.dividends if each["terms"].payment_date <= date]:
+            self.settled[MONEY].update(dividend["all"])
+            self.dividends = [each for each in self.dividends if each is not dividend]
+            self.paying = {key: each for key, each in self.paying.items() if each is not dividend}
+        for day, traded in sorted(self.due):
+            if day == 0 or self.dates.get((day, traded), date + 1) <= date:
+                due = self.due.pop((day, traded))
+                self.open_money[traded].update(due.pop(MONEY, {}))
+                for symbol, sums in due.items():
+                    for name, quantity in sums.items():
+                        before = self.open[symbol][name]
+                        self.open[symbol][name] += quantity
+                        if before * (before + quantity) <= 0:
+                            self.forget(symbol, name)
+        symbols = sorted({*self.open, *self.open_money} & set(self.prices))
+        for symbol in symbols:
+            self.mark(symbol)
+        for _ in range(20):
+            if not sum(self.deliver(symbol, list(self.open[symbol])) for symbol in symbols):
+                break
+        for symbol in symbols:
+            self.charge(symbol, date)
+        self.record(lambda terms: terms.record_date <= date)
+
+    # ---- the parts of a run ----
+
+    def record(self, is_due) -> None:
+        for each in self.dividends:
+            if each["of record"] is None and is_due(each["terms"]):
+                held = self.settled[each["terms"].symbol].items()
+                each["of record"] = {
+                    name: int(Fraction(quantity * each["cash"], 10_000)) for name, quantity in held
+                }
+
+    def forget(self, symbol: str, name: str) -> None:
+        self.since.pop((symbol, name), None)
+        self.charged.pop((symbol, name), None)
+        self.bought_in.discard((symbol, name))
+
+    def mark(self, symbol: str) -> None:
+        marked = {name: -each * self.prices[symbol] for name, each in self.open[symbol].items()}
+        self.settled[MONEY].update(self.open_money[symbol])
+        self.settled[MONEY].subtract(marked)
+        self.open_money[symbol] = Counter(marked)
+
+    def able(self, symbol: str, name: str) -> int:
+        quantity = self.open[symbol][name]
+        means = (self.settled[MONEY][name] + self.credit[name]) // self.prices[symbol]
+        most = means if quantity > 0 else self.settled[symbol][name]
+        return abs(quantity) if name in self.on_margin else max(min(abs(quantity), most), 0)
+
+    def deliver(self, symbol: str, sellers: list) -> int:
+        """Match the first seller with the first buyer, until one of the queues is empty."""
+        quantities = self.open[symbol]
+
+        def queue(names) -> list:
+            def rank(name):
+                key = symbol, name
+                return key not in self.bought_in, self.since.get(key, 10**9), name
+
+            return [name for name in sorted(names, key=rank) if self.able(symbol, name)]
+
+        sellers = queue(name for name in sellers if quantities[name] < 0)
+        buyers = queue(name for name in quantities if quantities[name] > 0)
+        total = 0
+        while sellers and buyers:
+            total += (quantity := min(self.able(symbol, each[0]) for each in (sellers, buyers)))
+            for names, shares in ((sellers, -quantity), (buyers, quantity)):
+                name, value = names[0], shares * self.prices[symbol]
+                quantities[name] -= shares
+                self.settled[symbol][name] += shares
+                self.open_money[symbol][name] += value
+                self.settled[MONEY][name] -= value
+                if not quantities[name]:
+                    self.forget(symbol, name)
+                if not self.able(symbol, name):
+                    names.pop(0)
+        return total
+
+    def charge(self, symbol: str, date: int) -> None:
+        rate = Fraction(self.rates.get(symbol, self.rates[""]), 10**6)
+        failing = {name: each for name, each in self.open[symbol].items() if each}
+        for sign in (1, -1):
+            total = 0
+            for name in (name for name, each in failing.items() if each * sign > 0):
+                self.since.setdefault((symbol, name), date)
+                last, days = self.charged.get((symbol, name)), 0
+                while last is not None and last < date:
+                    days += self.settles_on(last := next_day(last))
+                lacking = abs(failing[name]) - self.able(symbol, name)
+                penalty = floor(lacking * self.prices[symbol] * rate) * (days if last else 1)
+                self.charged[symbol, name] = date
+                self.penalties[name] -= penalty
+                total += penalty
+            others = {name: abs(each) for name, each in failing.items() if each * sign < 0}
+            parts = {name: Fraction(total * n, sum(others.values())) for name, n in others.items()}
+            self.penalties.update(whole(parts))
+
+    def balances(self) -> dict:
+        """By (book, asset, instrument, day, account)."""
+        sums = Counter({("fees", MONEY, "", 0, ""): self.fees})
+
+        def add(head: tuple, amounts: dict, sign: int = 1) -> None:
+            sums.update({(*head, name): sign * amount for name, amount in amounts.items()})
+
+        for asset, amount in self.outside.items():
+            sums["outside", asset, "", 0, ""] = amount
+        for name, each in (("settled", self.settled), ("loan", self.loans)):
+            for asset, amounts in each.items():
+                add((name, asset, "", 0), amounts)
+        for symbol, amounts in self.open.items():
+            add(("open", symbol, symbol, 0), amounts)
+        for symbol, amounts in self.open_money.items():
+            add(("open", MONEY, symbol, 0), amounts)
+        for (day, symbol), due in self.due.items():
+            for asset, amounts in due.items():
+                add(("due", asset, symbol, day), amounts)
+        add(("penalty", MONEY, "", 0), self.penalties)
+        for each in self.dividends:
+            symbol, of_record = each["terms"].symbol, each["of record"] or {}
+            add(("claim", MONEY, symbol, 0), each["all"])
+            add(("claim", MONEY, symbol, 0), of_record, -1)
+            add(("of record", MONEY, symbol, 0), of_record)
+        return {key: amount for key, amount in sums.items() if amount}

@@ -1,0 +1,71 @@
+"""The bridge of a real exchange that is restored and then reset, and the manual's consumer."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from collections import Counter, defaultdict
+
+from bus_lab import ROOT, check_records, committed, validate
+from day_lab import PARTITIONS, a_day
+
+from harness.deadlines import scaled
+from oms.events import EventKind
+from oms.events.table import decode
+
+
+def without_the_lost(records):
+    """The rule of the manual, for each partition."""
+    kept = defaultdict(list)
+    for record in records:
+        earlier = kept[record.topic, record.partition]
+        if last := record.value.get("last_event_seq"):
+            earlier[:] = [each for each in earlier if each.value["event_seq"] <= last]
+        earlier.append(record)
+    return [record for partition in kept.values() for record in partition]
+
+
+def output_of_the_example(*arguments):
+    page = (ROOT / "docs" / "kafka.md").read_text()
+    (program,) = re.findall(r"^```python\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
+    line = [sys.executable, "-c", program, *arguments]
+    return subprocess.run(line, stdout=subprocess.PIPE, check=True, timeout=scaled(60)).stdout
+
+
+async def test_a_restore_is_announced_and_a_reset_is_refused(tmp_path, kafka_server):
+    prefix = kafka_server.new_prefix()
+    async with a_day(tmp_path / "x", kafka_server, prefix, {"store.enabled": False}) as day:
+        await day.trade(150)
+        await day.operate("bust", 1)
+        await day.operate("backup", tmp_path / "backup")
+        await day.trade(100)
+        await day.caught_up("kafka")
+        await day.stop()
+        await day.operate("reset", "--yes")
+        await day.operate("restore", tmp_path / "backup", "--yes")
+        await day.start()
+        await day.trade(100)
+        await day.caught_up("kafka")
+        batches, records = await day.batches(), committed(kafka_server.address, prefix)
+        validate(records)
+        check_records(without_the_lost(records), batches, PARTITIONS)
+        assert len(records) > len(without_the_lost(records)) + 100
+
+        volume = Counter()
+        for event in (decode(event) for batch in batches for _, event in batch.events):
+            if event.kind == EventKind.ORDER_EXECUTED and event.side == 1:
+                volume[event.symbol] += event.last_qty
+            elif event.kind == EventKind.TRADE_BUSTED:
+                volume[event.symbol] -= event.quantity
+        lines = (
+            output_of_the_example(kafka_server.address, f"{prefix}.trades").decode().splitlines()
+        )
+        assert lines == [f"{symbol} {shares}" for symbol, shares in sorted(volume.items())]
+        assert lines
+
+        await day.stop()
+        await day.operate("reset", "--yes")
+        await day.start()
+        await day.until("kafka", lambda status: "after a reset" in status["problem"], "refuses")
+        assert len(committed(kafka_server.address, prefix)) == len(records)

@@ -1,0 +1,132 @@
+"""A consumer gets every event once, whatever fails."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+import threading
+
+import pytest
+
+from cluster.codec import Refusal
+from cluster.errors import ClientRefused
+from cluster.reader import Position, ReadBatch
+from harness.local import wait_for
+from posttrade import follower as module
+from posttrade.consumer import Consumer, Unavailable
+from posttrade.follower import Follower
+
+
+class Log:
+    """Has the events `first` to `last`, and refuses positions beyond them."""
+
+    def __init__(self, last, first=1):
+        self.first, self.last, self.given = first, last, 0
+
+    async def batches(self, after=None):
+        start = after.number + 1 if after else self.first
+        if start > self.last + 1:
+            raise ClientRefused("beyond the end", Refusal.NOT_YET)
+        if start < self.first:
+            raise ClientRefused("deleted", Refusal.NOT_KEPT)
+        for number in range(start, self.last + 1):
+            self.given = number
+            yield ReadBatch(number, 0, [(number, ())], Position(0, 1, number), self.last - number)
+        await asyncio.Event().wait()
+
+
+class Rows(Consumer):
+    name, most_events, pause_s = "rows", 10, 0.001
+
+    def __init__(self, rows=(), fail=lambda: None):
+        self.rows, self.fail, self.is_open = list(rows), fail, False
+
+    def open(self):
+        assert not self.is_open
+        self.is_open = True
+        self.fail()
+        return Position(0, 1, self.rows[-1]) if self.rows else None
+
+    def write(self, batches):
+        self.fail()
+        self.rows += [number for batch in batches for number, _ in batch.events]
+        self.fail()  # the commit has succeeded, and its answer is lost
+
+    def close(self):
+        self.is_open = False
+
+
+@contextlib.asynccontextmanager
+async def following(consumer, log):
+    follower = Follower(consumer, log)
+    task = asyncio.create_task(follower.run())
+    try:
+        yield follower
+        assert not task.done()
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+        await follower.close()
+    assert not consumer.is_open
+
+
+@pytest.fixture(autouse=True)
+def short_waits(monkeypatch):
+    monkeypatch.setattr(module, "FIRST_WAIT_S", 0.001)
+    monkeypatch.setattr(module, "LONGEST_WAIT_S", 0.01)
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+async def test_failures_before_and_after_a_commit_lose_and_double_nothing(seed):
+    chance = random.Random(seed)
+
+    def fail():
+        if chance.random() < 0.2:
+            raise chance.choice([Unavailable("away"), OSError("full")])
+
+    consumer = Rows(fail=fail)
+    async with following(consumer, Log(300)) as follower:
+        await wait_for(lambda: len(consumer.rows) >= 300 and not follower.problem, "all", 10)
+    assert consumer.rows == list(range(1, 301))
+    assert follower.failures > 5
+
+
+async def test_a_slow_consumer_stops_the_reading_and_is_reported(monkeypatch):
+    monkeypatch.setattr(module, "STUCK_S", 0.05)
+    free, log = threading.Event(), Log(1_000)
+    consumer = Rows(fail=lambda: consumer.rows and free.wait())
+    async with following(consumer, log) as follower:
+        try:
+            await wait_for(lambda: consumer.rows and follower.problem, "it is reported", 10)
+            assert log.given <= 20
+            assert follower.facts()["behind"] == 1_000
+        finally:
+            free.set()
+        await wait_for(lambda: follower.facts()["event_seq"] == 1_000, "all", 10)
+
+
+@pytest.mark.parametrize(("log", "problem"), [(Log(9, 5), "deleted"), (Log(1), "beyond the end")])
+async def test_a_position_that_the_nodes_lack_is_never_skipped(log, problem):
+    consumer = Rows([1, 2])
+    async with following(consumer, log) as follower:
+        await wait_for(lambda: follower.failures > 2, "it tries again", 10)
+        assert follower.problem == problem
+    assert consumer.rows == [1, 2]
+
+
+async def test_a_consumer_may_go_back_after_lost_history():
+    consumer = Rows([1, 2, 3, 4, 5])
+    consumer.on_lost_history = lambda after, sentence: consumer.rows.clear()
+    async with following(consumer, Log(3)):
+        await wait_for(lambda: consumer.rows == [1, 2, 3], "it has started again", 10)
+
+
+async def test_a_bug_is_not_taken_for_an_outage():
+    consumer = Rows()
+    consumer.write = lambda batches: {}["bug"]
+    follower = Follower(consumer, Log(3))
+    with pytest.raises(ExceptionGroup) as raised:
+        await follower.run()
+    assert raised.group_contains(KeyError)
+    await follower.close()

@@ -1,0 +1,103 @@
+"""Linked, delayed and routed orders in one random history, and the readers of its events."""
+
+import json
+from collections import Counter
+from random import Random
+
+import pytest
+from bus_lab import accounts_of, check_records
+from export_lab import ISIN
+from store_check import assert_equals_events
+from store_lab import DAY_NS, batches_of, events_of, select, write
+from test_bus_records import ROOMY, seen
+from test_linked_runs import CountedLists
+from test_routed_runs import VENUES, _of_a_router, _with_routing
+from twins import in_a_log
+
+from oms.accounts.statement import UNEXPLAINED, Statement
+from oms.commands import CommandKind as Kind
+from oms.events import EventKind
+from oms.state.identifiers import Identifiers
+from oms.state_machine import ExchangeStateMachine
+from posttrade.bus.records import Recorder
+from posttrade.clearing import views
+from posttrade.clearing.house import ClearingHouse
+from posttrade.exports.cat import Cat
+from posttrade.exports.parties import Directory
+from posttrade.exports.rts24 import Rts24
+from posttrade.reports.questions import answer
+from posttrade.reports.selection import Selection
+from posttrade.store.database import Location
+from posttrade.surveillance import monitor
+
+MUST_HAPPEN = ("ORDER_ACTIVATED", "ORDER_RELEASED", "ORDER_EXECUTED_AWAY", "CANCEL_PENDING")
+
+
+@pytest.fixture(
+    scope="module", params=[1, *(pytest.param(seed, marks=pytest.mark.long) for seed in (3, 5))]
+)
+def history(request):
+    """The batches, and the state machine after them."""
+    random, source = Random(request.param), CountedLists(request.param, 0, 0.2)
+    machine, entries, count = ExchangeStateMachine(), [], 0
+    start = [*source.start, (Kind.SET_ROUTING, False, 5_000, VENUES)]
+    for number in range(3_000):
+        if number < len(start):
+            command = start[number]
+        elif number % 500 == 250:
+            command = Kind.SET_ACCESS_RULES, (("AAPL", 3 * (number % 1_000 == 250), 0),)
+        elif random.random() < 0.1:
+            command = Kind.RELEASE_ORDERS, b"", False
+        elif random.random() < 0.25:
+            command = _of_a_router(random, machine.state)
+        else:
+            command = _with_routing(random, source.next())
+        while command is not None:
+            entries.append(machine.apply(in_a_log(command), source.time_of(number), count + 1))
+            count, command = count + len(entries[-1]), machine.continuation()
+    kinds = Counter(EventKind(event[0]).name for events in entries for event in events)
+    assert [name for name in MUST_HAPPEN if not kinds[name]] == []
+    return batches_of(entries, 3 * DAY_NS), machine
+
+
+def test_the_store_and_the_exports(history, tmp_path):
+    location = write(Location(tmp_path / "store.db"), history[0])
+    assert_equals_events(location, events_of(history[0]))
+    _, *records = answer(location, "order_records", {"selection": Selection()})
+    symbols = {each.symbol for each in records if each.kind == EventKind.ORDER_ACCEPTED}
+    rows = [("instrument", symbol, "isin", 1, ISIN) for symbol in symbols]
+    directory = Directory(Identifiers([*rows, ("exchange", "", "mic", 1, "XMPL")]), lambda *_: None)
+    assert len([*Rts24(directory).lines(records)]) == sum(r.symbol in symbols for r in records)
+    types = Counter(json.loads(line)["type"] for line in Cat(directory).lines(records))
+    routed = f"SELECT count(*) FROM routes WHERE kind = {EventKind.ORDER_ROUTED:d}"
+    assert [(types["MEOR"],)] == select(location, routed)
+
+
+def test_the_ledger_and_the_statements_equal_the_accounts(history):
+    events, house = events_of(history[0]), ClearingHouse()
+    for seq, time_ns, event in events:
+        house.take(seq, event, time_ns)
+        while house.is_settling:
+            house.step()
+    assert (views.broken_invariants(house.state), list(house.state.differences)) == ([], [])
+    for name, account in history[1].state.ledger.accounts.items():
+        statement = Statement(name)
+        lines = [line for each in events for line in statement.take(*each)]
+        assert UNEXPLAINED not in {line.reason for line in lines}
+        assert statement.cash == account.cash == house.state.ledger.cash_of(name)
+        assert statement.positions == house.state.ledger.shares_of(name)
+
+
+def test_kafka(history):
+    accounts = accounts_of(history[1])
+    recorder = Recorder(ROOMY, dict, None, lambda session: accounts.get(session, ""))
+    check_records(seen(history[0], recorder), history[0], accounts=accounts)
+
+
+def test_surveillance_keeps_no_order_that_has_ended(history):
+    watching = monitor.Monitor()
+    for batch in history[0]:
+        watching.take(0, [each for each in batch.events if each[1][0] in monitor.KINDS])
+    listings = history[1].state.listings.values()
+    open_ids = {order.order_id for each in listings for order in each.open_orders()}
+    assert watching.memory.orders.keys() <= open_ids

@@ -1,0 +1,124 @@
+"""The replicated state and the ledger compute settled cash and fails independently."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab
+
+from matching.types import SELL
+from oms.commands import CommandKind, SetClearingRules
+from oms.events import EventKind
+from oms.settlement_dates import plus_days
+from oms.trading.settled_cash import unsettled_cash
+from posttrade.clearing import fails, views
+from posttrade.clearing.house import ClearingHouse
+from posttrade.clearing.inputs import Lend
+from posttrade.clearing.ledger import CASH
+from posttrade.ledger import fail_statements
+
+SYMBOLS = ("ACME", "BOLT", "CORE")
+MONDAY = 2027_01_04
+
+
+def least_settled_cash(lab, name, today):
+    """The lowest balance that the ledger's obligations give the account on any date."""
+    state = lab.house.state
+    balance = lowest = views.settled_balances(state).get((name, CASH), 0)
+    due = views.obligations(state, today, name)
+    for date in sorted({each.date for each in due}):
+        balance += sum(each.amount for each in due if each.date == date)
+        lowest = min(lowest, balance)
+    return lowest
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_settled_cash_is_the_lowest_balance_that_the_ledger_expects(seed):
+    chance, names = Random(seed), ("A", "B", "C")
+    lab = Lab(dict.fromkeys(names, (MARGIN, 10**6)), dict.fromkeys(SYMBOLS, 10))
+    cycles = tuple((symbol, 0, chance.randrange(3)) for symbol in SYMBOLS)
+    holiday = plus_days(MONDAY, chance.randrange(1, 5))
+    lab.do(*SetClearingRules(CommandKind.SET_CLEARING_RULES, cycles, (holiday,), settled_cash=True))
+    state, withheld = lab.machine.state, 0
+
+    def compare(today):
+        for name in names:
+            account = state.ledger.accounts[name]
+            unsettled = unsettled_cash(state, account)
+            assert account.cash - unsettled == least_settled_cash(lab, name, today)
+            yield unsettled
+
+    for date in (plus_days(MONDAY, days) for days in (0, 1, 2, 3, 4, 7)):
+        lab.open(date)
+        numbers = []
+        for _ in range(6):
+            price, symbol = f"{chance.uniform(9.5, 10.5):.2f}", chance.choice(SYMBOLS)
+            numbers.append(
+                lab.trade(*chance.sample(names, 2), chance.randint(1, 99), price, symbol)
+            )
+            withheld += sum(compare(date))
+        assert lab.bust(chance.choice(numbers))
+        lab.close()
+        withheld += sum(compare(date))
+        if date != holiday:
+            lab.settle(date)
+        withheld += sum(compare(date))
+    assert withheld > 0
+
+
+def test_the_ledgers_fails_restrict_an_account_until_it_has_borrowed(monkeypatch):
+    monkeypatch.setattr(fail_statements, "ROWS_TOGETHER", 1)
+    accounts = {
+        "B": (CASH_ACCOUNT, 10**4),
+        "L": (CASH_ACCOUNT, 0),
+        "X": (HOUSE, 0),
+        "Y": (HOUSE, 0),
+    }
+    lab = Lab(accounts, {"ACME": 10})
+    lab.do(*SetClearingRules(CommandKind.SET_CLEARING_RULES, restrict_fails=True))
+    lab.give("L", 100)
+
+    def restricted():
+        rows = fail_statements.rows_of(fails.open_fails(lab.house.state))
+        for command in fail_statements.statements(len(lab.log), rows):
+            lab.do(*command)
+        answers = {name: lab.order(name, "ACME", SELL, 1, 12_0000)[0] for name in "XY"}
+        return [name for name, each in answers.items() if each.kind == EventKind.ORDER_REJECTED]
+
+    lab.open(MONDAY)
+    lab.trade("X", "B", 40, "10")
+    lab.trade("Y", "B", 30, "10")
+    lab.close()
+    lab.open(MONDAY + 1)
+    lab.settle(MONDAY + 1)
+    assert restricted() == []
+    lab.close()
+    lab.open(MONDAY + 2)
+    assert restricted() == ["X", "Y"]
+    lab.must(Lend("L", "Y", "ACME", 30))
+    assert restricted() == ["X"]
+    lab.must(Lend("L", "X", "ACME", 40))
+    lab.settle(MONDAY + 2)
+    assert (restricted(), lab.machine.state.clearing.fails) == ([], {})
+
+
+@pytest.mark.parametrize("changes", [1, 99])
+def test_a_ledger_without_the_first_events_gets_the_rules_with_the_next_close(changes):
+    lab = Lab({"A": (HOUSE, 0), "B": (HOUSE, 0)}, dict.fromkeys(SYMBOLS, 10))
+    cycles = tuple((s, plus_days(MONDAY, n), n % 3) for s in ("", *SYMBOLS) for n in range(changes))
+    rules = {"holidays": (MONDAY + 1,), "weekend": (5, 6), "penalty_rates": (("", 7), ("ACME", 9))}
+    lab.do(*SetClearingRules(CommandKind.SET_CLEARING_RULES, cycles, **rules))
+    lab.do(CommandKind.SET_CLEARING_MEMBER, "A", 500, True, None)
+    lab.open(MONDAY)
+    deleted, recorded = len(lab.log), len(lab.house.state.records["inputs"])
+    lab.close()
+    late, whole = ClearingHouse(), lab.house.state
+    for batch in lab.batches()[deleted:]:
+        for event_seq, event in batch.events:
+            late.take(event_seq, event)
+    state, member = late.state, late.state.member("A")
+    assert (len(state.cycles), member.credit, member.is_market_maker) == (4 * changes, 500, True)
+    assert (list(state.cycles), state.calendar) == (list(whole.cycles), whole.calendar)
+    assert [state.penalty_ppm(symbol) for symbol in SYMBOLS] == [9, 7, 7]
+    assert len(whole.records["inputs"]) == recorded
