@@ -33,7 +33,9 @@ DEFAULT_BARS: Final = 1_000
 MAX_BARS: Final = 10_000
 _LAST_S: Final = 2**63 // 1_000_000_000
 _KINDS: Final = {kind.name.lower().replace("_", "-"): kind for kind in AdjustmentKind}
-_PARTS: Final = ("quote", "trade", "minute", "days")
+# The interval and the number of the bars in these parts of a snapshot.
+_BAR_PARTS: Final = {"minute": ("1m", 1), "days": ("1d", 2)}
+_PARTS: Final = ("quote", "trade", *_BAR_PARTS)
 
 T = TypeVar("T")
 
@@ -73,11 +75,10 @@ class BarPages:
             for book in books:
                 quote = {**top_of_book(book), "timestamp": time_text(view.time_ns)}
                 found[book.symbol]["quote"] = quote
-        for part, interval, count in (("minute", "1m", 1), ("days", "1d", 2)):
-            if part in parts:
-                last = await self._read(partial(_last_bars, list(found), interval, count))
-                for symbol, bars in last.items():
-                    found[symbol][part] = bars
+        if of_bars := [part for part in _BAR_PARTS if part in parts]:
+            last = await self._read(partial(_last_bars, list(found), of_bars))
+            for symbol, bars in last.items():
+                found[symbol] |= bars
         if "trade" in parts:  # read last, so that it is not older than the bars
             for symbol, trade in (await self._last_trades(books)).items():
                 found[symbol]["trade"] = None if trade is None else _trade_as_json(trade)
@@ -130,15 +131,17 @@ def _page_of_bars(request: BarRequest, store: CandleStore) -> bytes:
 
 
 def _last_bars(
-    symbols: list[str], interval: str, count: int, store: CandleStore
-) -> dict[str, list[dict[str, Any]]]:
-    found = {}
-    for symbol in symbols:
+    symbols: list[str], parts: list[str], store: CandleStore
+) -> dict[str, dict[str, list[dict[str, Any]]]]:
+    """All parts come from one turn of the store's thread, so they contain the same trades."""
+
+    def bars(symbol: str, interval: str, count: int) -> list[dict[str, Any]]:
         candles, _ = store.candles(symbol, interval, None, None, count)
         if interval == "1d":
             candles = [(store.calendar.seconds_of(at, DAY_S).start, each) for at, each in candles]
-        found[symbol] = [candle_as_json(*each) for each in candles]
-    return found
+        return [candle_as_json(*each) for each in candles]
+
+    return {symbol: {part: bars(symbol, *_BAR_PARTS[part]) for part in parts} for symbol in symbols}
 
 
 def _trade_as_json(trade: Trade) -> dict[str, Any]:

@@ -34,6 +34,7 @@ async def expire_candles(history: TradeHistory, nodes: Nodes, kept_days: int) ->
 
 async def expire_once(history: TradeHistory, nodes: Nodes, before_s: int) -> None:
     """Go through all instruments. One whose actions no node reports waits for the next round."""
+    await history.read(partial(CandleStore.remove_intraday_levels, before_s=before_s))
     symbol: str | None = ""
     while symbol := await history.read(partial(CandleStore.symbol_after, symbol=symbol or "")):
         if (actions := await nodes.adjustments([symbol])) is not None:

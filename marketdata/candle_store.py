@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Final
 
 from cluster.storage.database import open_database, version_of
+from marketdata import index_candles
 from marketdata.candles import (
     DAY_S,
     INTERVALS,
@@ -32,6 +33,7 @@ from marketdata.candles import (
     join,
     join_all,
 )
+from marketdata.index_candles import IndexCandle, Sample
 from marketdata.trades import (
     MATCH_NUMBER,
     NUMBER,
@@ -75,7 +77,7 @@ ALTER TABLE breaks ADD COLUMN minute_s INTEGER;
 ALTER TABLE breaks ADD COLUMN removed BLOB;
 ALTER TABLE breaks ADD COLUMN added BLOB;
 """
-MIGRATIONS: Final = (_SCHEMA, _UNDOABLE_BREAKS)
+MIGRATIONS: Final = (_SCHEMA, _UNDOABLE_BREAKS, index_candles.SCHEMA)
 _UNDIVIDABLE: Final = """
 SELECT min(first_number) FROM candles AS one WHERE first_number <= :last AND last_number > :last
 AND CASE interval_s
@@ -156,7 +158,7 @@ class CandleStore:
     def clear(self) -> None:
         """Delete everything, for a feed that restarts at 1."""
         with self._database as database:
-            for table in ("position", "gaps", "candles", "trades", "breaks"):
+            for table in ("position", "gaps", "candles", "trades", "breaks", "index_candles"):
                 database.execute(f"DELETE FROM {table}")
         self._newest_date = 0
 
@@ -197,6 +199,7 @@ class CandleStore:
         if self.next_number <= last + 1:
             return False
         with self._database as database:
+            index_candles.cut_back(database, self.calendar, last)
             last = self._undo_breaks_after(last)
             crossing = database.execute(
                 "SELECT symbol, interval_s, start_s FROM candles WHERE last_number > :last AND ("
@@ -249,6 +252,22 @@ class CandleStore:
             (symbol, interval_s, starts.start, starts.stop),
         )
         return ((row[0], Candle(*row[1:])) for row in rows)
+
+    def add_levels(self, samples: Iterable[Sample]) -> None:
+        """Join levels of indices to their candles."""
+        with self._database as database:
+            index_candles.add_samples(database, self.calendar, samples)
+
+    def candles_of_index(
+        self, series: str, interval: str, start_s: int | None, end_s: int | None, limit: int
+    ) -> tuple[list[IndexCandle], int | None]:
+        """As `candles`."""
+        return index_candles.read_candles(self._database, series, interval, start_s, end_s, limit)
+
+    def remove_intraday_levels(self, before_s: int) -> int:
+        """Remove the intraday candles of all indices, of the dates that ended by `before_s`."""
+        with self._database as database:
+            return index_candles.remove_intraday(database, self.calendar, before_s)
 
     def trades_of(self, minute: Minute) -> list[Trade]:
         """The trades of a minute in the order of their numbers; none if they are not kept."""

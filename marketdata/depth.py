@@ -182,6 +182,11 @@ class MarketDepth:
             m.BrokenTrade: self._broken_trade,
         }
 
+    def trading_states(self) -> dict[TradingStateCode, int]:
+        """The number of instruments in each state. O(instruments)."""
+        states = [book.trading_state for book in self._books.values()]
+        return {state: states.count(state) for state in TradingStateCode}
+
     def apply(self, messages: Sequence[bytes]) -> None:
         """Apply the next messages. Raises FeedError if one contradicts earlier ones, ItchError if
         one is not an ITCH message. The books are then unreliable, and `next_sequence_number` is the

@@ -18,12 +18,14 @@ from typing import Protocol
 from cluster.client import ClusterClient
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
+from marketdata.arrivals import Arrivals
 from marketdata.candle_retention import expire_candles
 from marketdata.candle_store import file_name
 from marketdata.depth import FeedError, MarketDepth
 from marketdata.feed import FeedDates
 from marketdata.gap_filler import GapFiller
 from marketdata.history import TradeHistory
+from marketdata.indices import LiveIndices
 from marketdata.instrument_facts import awaiting_page, take_page
 from marketdata.message_store import MessageStore
 from marketdata.nodes import Nodes
@@ -35,7 +37,7 @@ from protocols.itch50 import NS_PER_DAY, ItchError, dated
 POSITION_INTERVAL_S = 1.0
 REVISION_INTERVAL_S = 0.25
 CATCH_UP_S = 3 * POSITION_INTERVAL_S
-"""How long a page of facts waits for the messages before it. Without multicast they are polled."""
+"""How long a page of facts waits for the messages before it. On silent lines they are polled."""
 BUSY_SHARE = 0.1
 """Maximum share of the time spent fetching messages from before this process started."""
 
@@ -68,8 +70,9 @@ class LiveBooks:
         self.store = MessageStore(
             settings.store_dir, session, settings.memory_bytes, max_bytes=settings.store_bytes
         )
+        self.arrivals = Arrivals() if settings.notes_arrivals else None
         self.followers: list[Follower] = []
-        self.nodes = Nodes(cluster, sorted(settings.nodes), session)
+        self.nodes = Nodes(cluster, settings.nodes, session)
         filler = GapFiller(self.nodes, self._spawn)
         self.receiver: FeedReceiver = FeedReceiver(
             settings.lines,
@@ -83,6 +86,7 @@ class LiveBooks:
         self.history = TradeHistory(
             settings.store_dir / file_name(session), settings.time_zone, self.nodes
         )
+        self.indices = LiveIndices(self.nodes, self.history, lambda: self.sequence)
         self._settings = settings
         self._cluster = cluster
         self._on_failure = on_failure
@@ -167,6 +171,8 @@ class LiveBooks:
             self.receiver.pause()
             self._on_failure(FeedError(str(error)))
             return
+        if self.arrivals is not None:
+            self.arrivals.note(first, len(messages))
         store.append(messages)
         self._applied_ns = time.monotonic_ns() + self._clock_offset_ns
         for follower in self.followers:
@@ -180,7 +186,7 @@ class LiveBooks:
 
     async def _follow_nodes(self) -> None:
         """Load the books from a node, then poll the nodes' position while the lines are silent.
-        Without multicast this keeps the books about a second behind."""
+        This keeps the books about a second behind."""
         await self._cluster.start()
         depth = await self.nodes.books(self._settings.trades_kept)
         first = depth.next_sequence_number
@@ -192,6 +198,8 @@ class LiveBooks:
         self._spawn(self.history.follow(depth))
         self.receiver.continue_at(first)
         self._spawn(self._follow_revisions())
+        self._spawn(self.indices.follow())
+        self._spawn(self.indices.write_candles())
         if kept_days := self._settings.intraday_candle_days:
             self._spawn(expire_candles(self.history, self.nodes, kept_days))
         while True:

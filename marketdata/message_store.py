@@ -62,6 +62,7 @@ class MessageStore:
         disk: Disk = _REAL_DISK,
         segment_bytes: int = SEGMENT_BYTES,
         max_bytes: int = MAX_BYTES,
+        has_archive: bool = False,
     ) -> None:
         """Raises OSError when the files cannot be opened."""
         self.next_sequence_number = resume_at
@@ -75,6 +76,7 @@ class MessageStore:
             disk=disk,
             segment_bytes=segment_bytes,
             max_bytes=max_bytes,
+            archived_below=0 if has_archive else None,
         )
         self._open = _Block(resume_at)
         """The block being filled."""
@@ -96,6 +98,11 @@ class MessageStore:
         self._recent.clear()
         self.next_sequence_number = number
         self._open = _Block(number)
+
+    @property
+    def day_files(self) -> DayFiles:
+        """The files, for cluster/retention/keeper.py."""
+        return self._files
 
     @property
     def first_sequence_number(self) -> int:

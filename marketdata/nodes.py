@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from itertools import cycle
+from collections.abc import Collection
+from itertools import chain, repeat
 from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
@@ -18,6 +19,7 @@ from marketdata.instrument_facts import FactsPage
 from marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
 from marketdata.snapshot_pieces import BooksFromPieces, Piece
 from oms.state.adjustments import Adjustment
+from oms.trading.index_facts import Composition, Levels
 from oms.trading.public_facts import ListingFacts
 from protocols.itch50 import ItchError
 
@@ -51,9 +53,10 @@ class Nodes:
     """Queries go to the leader unless they name a node. A missing or invalid answer yields None and
     is counted in `failures`."""
 
-    def __init__(self, cluster: ClusterClient, node_ids: list[int], session: str) -> None:
+    def __init__(self, cluster: ClusterClient, node_ids: Collection[int], session: str) -> None:
         self.failures = 0
         self.ids = node_ids
+        """They change with the membership."""
         self.gaps = Gaps()
         """The numbers that restores and rescues have skipped, as of the latest `first_kept`."""
         self._cluster = cluster
@@ -118,11 +121,22 @@ class Nodes:
         found: list[ListingFacts] | None = await self._ask(request, list[ListingFacts], sink="node")
         return found
 
+    async def indices(self) -> Levels | None:
+        """The levels of all indices."""
+        found: Levels | None = await self._ask(["indices"], Levels, sink="node")
+        return found
+
+    async def index(self, name: str) -> list[Composition] | None:
+        """The index of this name with its members, if there is one."""
+        request = ["index", name]
+        found: list[Composition] | None = await self._ask(request, list[Composition], sink="node")
+        return found
+
     async def books(self, trades_kept: int) -> MarketDepth:
         """Return the current books, with the next message number, once a node has supplied them.
         Followers are asked first, because no client waits for their work."""
-        leader_id = self._cluster.leader_id
-        for node_id in cycle(sorted(self.ids, key=lambda each: each == leader_id)):
+        rounds = (sorted(self.ids, key=lambda each: each == self.leader_id) for _ in repeat(None))
+        for node_id in chain.from_iterable(rounds):
             try:
                 if depth := await self._books_of(node_id, trades_kept):
                     found = (node_id, depth.order_count, depth.next_sequence_number)

@@ -1,9 +1,9 @@
 """ItchPublisher: the event sink in a node that publishes ITCH over MoldUDP64.
 
-Every node derives and stores every message. The LEADER multicasts them on line A and the STANDBY on
-line B; a FOLLOWER, including a node that replays its journal, sends nothing. Datagrams are sent in
-`on_batch`, which the node calls before it notifies any gateway, so no private report precedes the
-public message.
+Every node derives and stores every message. The LEADER sends them on line A and the STANDBY on
+line B, to the line's multicast group and to each unicast receiver; a FOLLOWER, including a node
+that replays its journal, sends nothing. Datagrams are sent in `on_batch`, which the node calls
+before it notifies any gateway, so no private report precedes the public message.
 
 A node that takes over a line at once sends a heartbeat with its next number, and continues with
 that message. Receivers drop messages that both senders published. The heartbeat reveals messages
@@ -24,18 +24,21 @@ from typing import Any
 
 from cluster.interface import AppliedBatch, NodeRole
 from cluster.settings import Address
+from cluster.storage.day_files import DayFiles
 from marketdata.feed import ItchFeed
 from marketdata.instrument_details import details_page
 from marketdata.instrument_facts import facts_page
 from marketdata.message_store import MessageStore
 from marketdata.settings import FeedSettings
 from marketdata.snapshot_pieces import SnapshotPieces
+from marketdata.unicast import UnicastSender
 from oms.state.exchange_state import ExchangeState
 from protocols import itch50, moldudp64
 
 SINK_NAME = "itch"
 MAX_QUERY_MESSAGES = 2_000
 MAX_QUERY_BYTES = 256 << 10
+_LINES = {NodeRole.LEADER: 0, NodeRole.STANDBY: 1}
 
 
 class LineSender:
@@ -100,7 +103,10 @@ class ItchPublisher:
         self._given_sender = sender
         self._opened = ExitStack()
         self._role = NodeRole.FOLLOWER
-        self._line: Address | None = None
+        self._line: int | None = None
+        """0 for line A, 1 for line B."""
+        self._groups = (settings.line_a, settings.line_b) if settings.multicast else None
+        self._unicast = UnicastSender(settings.receivers) if settings.receivers else None
         self._timer: asyncio.TimerHandle | None = None
         """None before `start`."""
         self._last_sent_s = 0.0
@@ -127,9 +133,13 @@ class ItchPublisher:
             settings.session,
             settings.memory_bytes,
             max_bytes=settings.store_bytes,
+            has_archive=settings.has_archive,
             resume_at=self.feed.next_sequence_number,
         )
         self._opened.callback(self._store.close)
+        if self._unicast is not None:
+            self._unicast.start()
+            self._opened.callback(self._unicast.close)
         self._on_timer()
 
     async def close(self) -> None:
@@ -151,14 +161,13 @@ class ItchPublisher:
         if (line := self._line) is not None:
             limit = self._settings.max_payload
             for datagram in moldudp64.encode_data(self._session, first, messages, limit):
-                self._sender.send(datagram, line)
+                self._send(datagram, line)
             self._last_sent_s = time.monotonic()
         self._store.append(messages)
 
     def on_role(self, role: NodeRole) -> None:
         """Publish on the role's line, or stop publishing."""
-        lines = {NodeRole.LEADER: self._settings.line_a, NodeRole.STANDBY: self._settings.line_b}
-        self._role, self._line = role, lines.get(role)
+        self._role, self._line = role, _LINES.get(role)
         if self._timer is not None:
             self._send_heartbeat()
 
@@ -198,6 +207,16 @@ class ItchPublisher:
         """The message store's folder and files."""
         return self._settings.store_dir, [] if self._timer is None else self._store.files()
 
+    @property
+    def next_message(self) -> int:
+        """For cluster.retention.feed.Feed."""
+        return self.feed.next_sequence_number
+
+    @property
+    def message_files(self) -> DayFiles:
+        """For cluster.retention.feed.Feed."""
+        return self._store.day_files
+
     def _check_session(self, session: str) -> None:
         if session != self._settings.session:
             raise ValueError(f"session {session!r}: this is session {self._settings.session!r}")
@@ -218,6 +237,7 @@ class ItchPublisher:
             "datagrams": self._sender.sent,
             "heartbeats": self._heartbeats,
             "dropped": dict(self._sender.dropped),
+            "receivers": [] if self._unicast is None else self._unicast.status(),
             "store_failed": self._store.failed,
         }
 
@@ -230,9 +250,15 @@ class ItchPublisher:
         delay_s = max(self._last_sent_s + interval_s - now_s, 0.001)  # the loop counts in ms
         self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
 
+    def _send(self, datagram: bytes, line: int) -> None:
+        if self._groups is not None:
+            self._sender.send(datagram, self._groups[line])
+        if self._unicast is not None:
+            self._unicast.send(datagram, line)
+
     def _send_heartbeat(self) -> None:
         self._last_sent_s = time.monotonic()
         if self._line is not None:
             heartbeat = moldudp64.encode_heartbeat(self._session, self.feed.next_sequence_number)
-            self._sender.send(heartbeat, self._line)
+            self._send(heartbeat, self._line)
             self._heartbeats += 1

@@ -106,12 +106,12 @@ class QuotePages:
 
     async def history(self, request: web.Request) -> web.Response:
         book = self._book(request.match_info["symbol"])
-        interval, first, end, limit = _period(request)
+        interval, first, end, limit = period_of(request)
         body = await self._history(book.symbol, interval, first, end, limit)
         return _json(body[:1] + b'"interval": "%s", ' % interval.encode() + body[1:])
 
     async def histories(self, request: web.Request) -> web.Response:
-        interval, first, end, limit = _period(request)
+        interval, first, end, limit = period_of(request)
         books = self._books(request)
         if len(books) * limit > 10 * MAX_CANDLES:
             limit = max(1, 10 * MAX_CANDLES // len(books))
@@ -136,7 +136,7 @@ class QuotePages:
         page = {
             "symbol": symbol,
             "candles": [candle_as_json(start_s, candle) for start_s, candle in candles],
-            "next": None if following is None else _second_text(following),
+            "next": None if following is None else second_text(following),
         }
         return known.setdefault(key, json.dumps(page).encode())
 
@@ -213,7 +213,7 @@ def positive(request: web.Request, name: str, default: int, highest: int) -> int
     return int(text)
 
 
-def _period(request: web.Request) -> tuple[str, int | None, int | None, int]:
+def period_of(request: web.Request) -> tuple[str, int | None, int | None, int]:
     """Interval, first second, end and limit of a request for candles."""
     interval = request.query.get("interval", "1m")
     if interval not in INTERVALS:
@@ -243,7 +243,7 @@ def second_parameter(request: web.Request, name: str) -> int | None:
 def candle_as_json(start_s: int, candle: Candle) -> dict[str, Any]:
     """A candle as an object."""
     return {
-        "timestamp": _second_text(start_s),
+        "timestamp": second_text(start_s),
         "open": format_price(candle.open),
         "high": format_price(candle.high),
         "low": format_price(candle.low),
@@ -254,7 +254,7 @@ def candle_as_json(start_s: int, candle: Candle) -> dict[str, Any]:
     }
 
 
-def _second_text(time_s: int) -> str:
+def second_text(time_s: int) -> str:
     return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 

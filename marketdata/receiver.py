@@ -1,4 +1,4 @@
-"""Datagrams of both multicast lines -> one stream of messages without a gap.
+"""Datagrams of both lines -> one stream of messages without a gap.
 
 Both lines carry the same messages under the same numbers, so the first copy is used and the second
 is a duplicate. A number beyond the next one, in data or in a heartbeat, reveals a gap. Early
@@ -21,6 +21,7 @@ import socket
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from ipaddress import IPv4Address
 from itertools import takewhile
 from typing import NamedTuple
 
@@ -318,23 +319,30 @@ class Arbitrator:
 
 
 def open_line(line: Address, interface: str, receive_buffer_bytes: int) -> socket.socket:
-    """A non-blocking socket that has joined the group of a line; several may join on one machine.
+    """A non-blocking socket for a line. Several sockets of one machine may join a group, but only
+    one may listen at a unicast address.
 
-    Raises OSError when the group cannot be joined on that interface. The kernel caps the buffer at
-    net.core.rmem_max.
+    Raises OSError when the group cannot be joined on that interface, or the address is foreign or
+    in use. The kernel caps the buffer at net.core.rmem_max.
     """
+    try:
+        is_group = IPv4Address(line.host).is_multicast
+    except ValueError:  # a name
+        is_group = False
     line_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
         line_socket.setblocking(False)
-        line_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        line_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, is_group)
         line_socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer_bytes)
         # Binding to the group, not to any address, excludes other groups on this port.
         line_socket.bind(line)
-        membership = socket.inet_aton(line.host) + socket.inet_aton(interface)
-        line_socket.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
+        if is_group:
+            membership = socket.inet_aton(line.host) + socket.inet_aton(interface)
+            line_socket.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
     except OSError as error:
         line_socket.close()
-        raise OSError(error.errno, f"{error.strerror}: UDP {line} on {interface}") from error
+        where = f"{line} on {interface}" if is_group else line
+        raise OSError(error.errno, f"{error.strerror}: UDP {where}") from error
     return line_socket
 
 
@@ -380,7 +388,7 @@ class FeedReceiver(Arbitrator):
         self._timer: asyncio.TimerHandle | None = None
 
     async def start(self) -> None:
-        """Join the groups. Raises OSError when one cannot be joined."""
+        """Open both lines. Raises OSError when one cannot be opened."""
         lines = self._settings
         try:
             if self._rerequest is not None:
@@ -393,7 +401,7 @@ class FeedReceiver(Arbitrator):
         self.resume()
 
     async def close(self) -> None:
-        """Leave the groups. Idempotent."""
+        """Close the lines. Idempotent."""
         self.pause()
         self._client.close()
         while self._sockets:

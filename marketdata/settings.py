@@ -27,9 +27,16 @@ SMALLEST_PAYLOAD = moldudp64.HEADER_LENGTH + 2 + itch50.MAX_MESSAGE_LENGTH
 LARGEST_PAYLOAD = 65_507  # UDP over IPv4
 
 
+def unicast_lines(receiver: Address) -> tuple[Address, Address]:
+    """Where a unicast receiver gets lines A and B: at its port, and at the next one."""
+    return receiver, Address(receiver.host, receiver.port + 1)
+
+
 @dataclass(frozen=True)
 class LineSettings:
-    """The two multicast lines. Raises ValueError for a session that MoldUDP64 cannot carry.
+    """The two lines. Raises ValueError for a session that MoldUDP64 cannot carry.
+
+    A line is a multicast group, or the local address at which a unicast receiver listens.
 
     `session` identifies the feed's message numbers: 1 to 10 ASCII letters and digits, the same for
     all nodes and receivers. `interface` is the IPv4 address of the interface to send and listen on;
@@ -106,6 +113,12 @@ class FeedSettings(PublisherSettings, LineSettings):
     """This node's folder for the day's messages, DATA/node-N/itch."""
     store_bytes: int = 16 << 30
     """Maximum size of the message files; the oldest are deleted first."""
+    has_archive: bool = False
+    """Whether files stay until the archive has their messages."""
+    multicast: bool = True
+    """Whether the lines are sent to their groups."""
+    receivers: tuple[Address, ...] = ()
+    """The receivers that get both lines by unicast."""
 
     def __post_init__(self) -> None:
         LineSettings.__post_init__(self)
@@ -167,3 +180,5 @@ class MarketDataSettings(GlimpseSettings, ServerSettings):
     """None: the feed is not served over TCP."""
     time_zone: tzinfo = UTC
     """The exchange's time zone, which determines the date of a trade."""
+    notes_arrivals: bool = False
+    """Whether the times of recent messages are kept for `exchange trace`."""

@@ -150,7 +150,8 @@ class ItchStream(SoupPort[Reader]):
         self._live: dict[Reader, None] = {}
         self._from_store = _Replays(self._send_stored)
         self._from_nodes = _Replays(self._send_fetched)
-        self._node_ids = list(books.nodes.ids)
+        self._failed_s: dict[int, float] = {}
+        """When each node last failed to supply messages."""
         """In the order in which they are asked."""
         self._unsent: list[bytes] = []
         """Packets of the latest messages, which the live readers get next."""
@@ -342,7 +343,8 @@ class ItchStream(SoupPort[Reader]):
         nodes, first = self._books.nodes, reader.next_number
         count = min(MAX_QUERY_MESSAGES, self._store.next_sequence_number - first)
         answers = []
-        for node_id in sorted(self._node_ids, key=lambda each: each == nodes.leader_id):
+        by_failure = sorted(nodes.ids, key=lambda each: self._failed_s.get(each, 0.0))
+        for node_id in sorted(by_failure, key=lambda each: each == nodes.leader_id):
             answers.append(messages := await nodes.messages(first, count, node_id))
             if reader.is_ended or not reader.has_room:
                 return
@@ -350,8 +352,7 @@ class ItchStream(SoupPort[Reader]):
                 self.counters.fetched_messages += len(messages)
                 self._send_piece(reader, messages)
                 return
-            self._node_ids.remove(node_id)
-            self._node_ids.append(node_id)
+            self._failed_s[node_id] = asyncio.get_running_loop().time()
         if None in answers and first >= self._books.first_kept:
             self.place(reader)  # a node that is down may have them
             await asyncio.sleep(RETRY_S)

@@ -16,6 +16,7 @@ from cluster.server.http_library import aiohttp, web
 from cluster.server.known_hosts import is_same_origin
 from cluster.server.websockets import Pacer, SharedState, WebSocketReader, new_socket
 from marketdata.depth import PriceLevel
+from marketdata.indices import index_as_json
 from marketdata.live_books import LiveBooks
 from marketdata.quotes import price_text, top_of_book
 from oms.price import format_price
@@ -58,6 +59,8 @@ class TickStream:
         self._readers: dict[WebSocketReader, set[Topic]] = {}
         self._topics: dict[Topic, _Published] = {}
         self._task: asyncio.Task[None] | None = None
+        self._indices = SharedState(self._pacer)
+        view.indices.listeners.append(self._publish_indices)
 
     @property
     def readers(self) -> int:
@@ -97,6 +100,7 @@ class TickStream:
                     self._refuse(reader, "requests are JSON texts, not binary messages")
         finally:
             self._unsubscribe(reader, list(self._readers[reader]))
+            self._follow_indices(reader, follows=False)
             del self._readers[reader]
             self._dropped += reader.is_dropped
             await reader.end()
@@ -112,6 +116,9 @@ class TickStream:
         action = request.get("action") if isinstance(request, dict) else None
         if action not in ("subscribe", "unsubscribe"):
             self._refuse(reader, "action must be subscribe or unsubscribe")
+            return
+        if not isinstance(names_indices := request.get("indices", False), bool):
+            self._refuse(reader, "indices must be true or false")
             return
         topics: list[Topic] = []
         unknown: list[str] = []
@@ -133,11 +140,21 @@ class TickStream:
             self._subscribe(reader, topics)
         else:
             self._unsubscribe(reader, topics)
-        named = {
+        if names_indices:
+            self._follow_indices(reader, follows=action == "subscribe")
+        named: dict[str, Any] = {
             field: sorted(topic.symbol for topic in self._readers[reader] if topic.kind == kind)
             for field, kind in KINDS.items()
         }
+        if reader in self._indices.readers:
+            named["indices"] = True
         reader.put(_encode({"type": "SUBSCRIBED", **named}))
+
+    def _follow_indices(self, reader: WebSocketReader, *, follows: bool) -> None:
+        if follows:
+            reader.follow(self._indices)
+        elif reader in self._indices.readers:
+            reader.unfollow(self._indices)
 
     def _refuse(self, reader: WebSocketReader, problem: str) -> None:
         reader.put(_encode({"type": "ERROR", "message": f"{problem}; example: {EXAMPLE}"}))
@@ -173,6 +190,12 @@ class TickStream:
                 heartbeat = _encode({"type": "HEARTBEAT", **self._position()})
                 for reader in self._readers:
                     reader.put_state("HEARTBEAT", heartbeat)
+
+    def _publish_indices(self) -> None:
+        indices = self._view.indices
+        rows = [index_as_json(each) for each in indices.by_name.values()]
+        message = {"type": "INDICES", "indices": rows, "ts": indices.time_ns // 1_000_000}
+        self._indices.publish(_encode(message), self._view.sequence)
 
     def _state(self, topic: Topic) -> dict[str, Any]:
         book = self._view.depth.book(topic.symbol)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import asdict, dataclass, field
 from functools import partial
@@ -11,13 +12,16 @@ from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
+from cluster import process_metrics
 from cluster.metrics import CONTENT_TYPE
 from cluster.server.http_library import web
 from cluster.server.http_server import in_turn
 from cluster.server.reader_share import ReaderShare
+from marketdata.arrivals import ARRIVALS_MAX
 from marketdata.bar_pages import BarPages
 from marketdata.depth import InstrumentBook
 from marketdata.glimpse import GlimpseCounters
+from marketdata.index_pages import IndexPages
 from marketdata.listing_page import listings_page
 from marketdata.live_books import LiveBooks
 from marketdata.quotes import (
@@ -40,6 +44,7 @@ from protocols.itch50 import NS_PER_DAY, dated
 _Page: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 _TRADES_MAX: Final = 1_000
+_MESSAGE_NUMBER: Final = re.compile("[0-9]{1,19}")
 _PREFIX: Final = "exchange_marketdata_"
 _LINE_METRICS: Final = {
     "datagrams": "Datagrams received on a line",
@@ -66,19 +71,21 @@ class Pages:
     def app(self) -> web.Application:
         """The application with every page."""
         quotes, share, share_of_history = QuotePages(self.live), self.share, ReaderShare()
-        bars = BarPages(self.live)
+        bars, indices = BarPages(self.live), IndexPages(self.live)
         routes: dict[str, _Page] = {
             "/": self.index,
             "/healthz": self.healthz,
             "/readyz": self.readyz,
             "/metrics": self.metrics,
             "/status": self.status,
+            "/arrivals": in_turn(share, self.arrivals),
             "/symbols": in_turn(share, self.symbols),
             "/book/{symbol}": in_turn(share, self.book),
             "/v1/quotes": in_turn(share, quotes.quotes),
             "/v1/quotes/{symbol}": in_turn(share, quotes.quote),
             "/v1/book": in_turn(share, quotes.books),
             "/v1/book/{symbol}": in_turn(share, quotes.book),
+            "/v1/indices": in_turn(share, indices.indices),
             # These wait for a thread, and must not delay the other routes.
             "/trades/{symbol}": in_turn(ReaderShare(), self.trades),
             "/v1/trades/{symbol}": in_turn(ReaderShare(), self.dated_trades),
@@ -87,6 +94,8 @@ class Pages:
             "/v1/bars": in_turn(share_of_history, bars.bars),
             "/v1/snapshots": in_turn(ReaderShare(), bars.snapshots),
             "/v1/listings": in_turn(ReaderShare(), partial(listings_page, self.live.nodes)),
+            "/v1/indices/{name}": in_turn(ReaderShare(), indices.index),
+            "/v1/indices/{name}/history": in_turn(share_of_history, indices.history),
             "/v1/ticks": self.ticks.serve,
         }
         app = web.Application()
@@ -107,7 +116,8 @@ class Pages:
         return web.json_response({"status": "not ready", "reason": reason}, status=503)
 
     async def metrics(self, _: web.Request) -> web.Response:
-        return web.Response(body=generate_latest(self), headers={"Content-Type": CONTENT_TYPE})
+        page = generate_latest(self) + process_metrics.page()
+        return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})
 
     async def status(self, _: web.Request) -> web.Response:
         live, receiver, counters = self.live, self.live.receiver, self.live.receiver.counters
@@ -137,6 +147,16 @@ class Pages:
             "itch": asdict(self.stream.counters) | {"readers": self.stream.readers()},
         }
         return web.json_response(status)
+
+    async def arrivals(self, request: web.Request) -> web.Response:
+        numbers = request.query.get("messages", "").split(",")
+        if len(numbers) > ARRIVALS_MAX or not all(map(_MESSAGE_NUMBER.fullmatch, numbers)):
+            raise web.HTTPBadRequest(
+                text=f"messages must be 1 to {ARRIVALS_MAX} message numbers; example: messages=7,9."
+            )
+        arrivals = self.live.arrivals
+        times_ns = [arrivals and arrivals.time_ns(int(number)) for number in numbers]
+        return web.json_response({"applied_ns": times_ns})
 
     async def symbols(self, _: web.Request) -> web.Response:
         symbols = [
@@ -237,6 +257,11 @@ class Pages:
             yield _labeled(f"line_{name}", text, "line", values)
         yield _labeled("rerequests", "Re-requests over UDP", "outcome", rerequests)
         yield _labeled("glimpse", "GLIMPSE connections and snapshots", "outcome", glimpse)
+        text = "Instruments by their state in the feed"
+        instruments = GaugeMetricFamily(_PREFIX + "instruments", text, labels=["state"])
+        for state, count in live.depth.trading_states().items():
+            instruments.add_metric([state.name.lower()], count)
+        yield instruments
         yield from self._collect_stream()
 
     def _collect_stream(self) -> Iterable[Metric]:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Coroutine, Sequence
+from collections.abc import Collection, Coroutine, Sequence
 from typing import Final
 
 from cluster.client import ClusterClient
@@ -22,6 +22,7 @@ from marketdata.depth import FeedError
 from marketdata.fix.market import Market
 from marketdata.fix.subscriptions import Subscriber, Subscriptions
 from marketdata.gap_filler import GapFiller
+from marketdata.indices import next_levels
 from marketdata.nodes import Nodes
 from marketdata.receiver import FeedReceiver
 from marketdata.settings import LineSettings
@@ -29,7 +30,7 @@ from protocols.fix_application import Peer
 from protocols.itch50 import ItchError
 
 POLL_S: Final = 0.25
-"""Interval of the queries for the revision, and without multicast for the position."""
+"""Interval of the queries for the revision, and on silent lines for the position."""
 GAP_S: Final = 1.0
 """Subscribers are informed when the feed has stood at a missing message for this long."""
 CATCH_UP_S: Final = 1.0
@@ -46,7 +47,7 @@ class FeedFollower:
     def __init__(
         self,
         cluster: ClusterClient,
-        node_ids: list[int],
+        node_ids: Collection[int],
         lines: LineSettings,
         *,
         silent_after_ms: int,
@@ -90,6 +91,10 @@ class FeedFollower:
             "feed_missing": (
                 "Feed messages that are known to exist and are not in the books",
                 run.receiver.missing if run else 0,
+            ),
+            "feed_lines": (
+                "Lines of the feed on which a packet has arrived recently",
+                run.lines_heard() if run else 0,
             ),
             "snapshots_read": ("Times that the books were read from a node", self._runs),
         }
@@ -164,7 +169,7 @@ class _Run:
         hub = self.hub = Subscriptions(Market(depth), max_waiting_trades, time.time_ns, call_soon)
         self._polled_s = time.monotonic()
         self.receiver.continue_at(depth.next_sequence_number)
-        for follow in (self._read_details, self._poll, self._watch):
+        for follow in (self._read_levels, self._read_details, self._poll, self._watch):
             self._spawn(follow(hub))
 
     async def close(self) -> None:
@@ -219,6 +224,15 @@ class _Run:
             # The pause bounds the leader's work, however often pages become stale.
             await asyncio.sleep(_STEP_S if is_taken else 10 * _STEP_S)
 
+    async def _read_levels(self, hub: Subscriptions) -> None:
+        """Read the indices at once, so that the first subscribers find them, then each second."""
+        levels = await self._nodes.indices()
+        while True:
+            if levels is not None and (levels.indices or hub.market.indices):
+                hub.market.take_levels(levels.indices, time.time_ns())
+                hub.wake()
+            levels = await next_levels(self._nodes)
+
     async def _read_page(self, market: Market, index: int) -> bool:
         asked_at = market.depth.next_sequence_number
         if (page := await self._nodes.details(index)) is None:
@@ -248,6 +262,12 @@ class _Run:
                 if wanted < first_kept:
                     self._break(f"message {wanted} is missing, and the nodes no longer have it")
             await asyncio.sleep(POLL_S)
+
+    def lines_heard(self) -> int:
+        """The number of lines that do not count as silent."""
+        since_ns = time.monotonic_ns() - self._silent_after_s * 1e9
+        heard = (line.last_heard_ns for line in self.receiver.counters.lines.values())
+        return sum(each is not None and each > since_ns for each in heard)
 
     def _silent_s(self) -> float:
         silent_ns = self.receiver.silent_ns()

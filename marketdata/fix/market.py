@@ -17,6 +17,7 @@ from marketdata.instrument_details import PAGE_INSTRUMENTS, Details, DetailsPage
 from marketdata.trades import MATCH_NUMBER, PRICE, SHARES, TIME, PackedTrades, packed, unpacked
 from oms.events import TradingState
 from oms.state.trading_state import DayStatistics
+from oms.trading.index_facts import IndexFacts
 from protocols import itch50
 from protocols import itch50_messages as m
 from protocols.itch50_messages import EventCode, TradingStateCode
@@ -44,7 +45,7 @@ class Print(NamedTuple):
 
 
 class Instrument:
-    """One instrument. Prices are 0 while there is none."""
+    """One instrument or index. Prices are 0 while there is none."""
 
     def __init__(self, symbol: str) -> None:
         self.symbol = symbol
@@ -55,6 +56,9 @@ class Instrument:
         self.tick_size = self.lot_size = self.last_price = self.previous_close = 0
         self.trading_state = TradingState.CLOSED
         self.has_ended = False
+        self.is_index = False
+        self.level = self.level_ns = 0
+        """Of an index, with its time. The level is 0 once the index is removed."""
         self.day = DayStatistics()
         self.imbalance: m.NetOrderImbalance | None = None
         self.status_number = 0
@@ -88,6 +92,7 @@ class Market:
         self.depth = depth
         self.listed: dict[str, Instrument] = {}
         """The instruments whose details have arrived."""
+        self.indices: dict[str, Instrument] = {}
         self.changed: dict[Instrument, None] = {}
         """Their books, trades or statistics may have changed."""
         self.restated: dict[Instrument, None] = {}
@@ -203,6 +208,21 @@ class Market:
         if symbol not in self._all:
             self._all[symbol] = Instrument(symbol)
         return self._all[symbol]
+
+    def take_levels(self, rows: Sequence[IndexFacts], time_ns: int) -> None:
+        """Take the levels of all indices that exist."""
+        gone, self.indices = self.indices, {}
+        for row in rows:
+            if (index := gone.pop(row.name, None)) is None:
+                index = Instrument(row.name)
+                index.is_index = True
+                self.newly_listed.append(index)
+                self.restated[index] = None
+            index.level, index.level_ns = row.level, time_ns
+            index.previous_close = row.previous_close
+            self.indices[row.name], self.changed[index] = index, None
+        for index in gone.values():
+            index.level, self.changed[index] = 0, None
 
     # --- details ----------------------------------------------------------------------------------
 

@@ -20,12 +20,13 @@ from protocols.itch50 import dated
 
 FULL: Final = "W"
 INCREMENTAL: Final = "X"
-BID, OFFER, TRADE = "0", "1", "2"
+BID, OFFER, TRADE, INDEX = "0", "1", "2", "3"
 OPENING, CLOSING, HIGH, LOW, AVERAGE, IMBALANCE, VOLUME = "4", "5", "7", "8", "9", "A", "B"
 ENTRY_TYPES: Final = {
     BID: "bid",
     OFFER: "offer",
     TRADE: "trade",
+    INDEX: "index value",
     OPENING: "opening price",
     CLOSING: "closing price",
     HIGH: "high",
@@ -206,6 +207,11 @@ def _statistic(instrument: Instrument, kind: str) -> str:
         fields = f"270={_price(auction.near_price)}\x01" if auction.near_price else ""
         side = _IMBALANCE_SIDES.get(auction.imbalance_direction, "")
         return f"{fields}271={auction.imbalance_shares}\x01{side}"
+    if kind == INDEX:
+        if not instrument.level:
+            return ""
+        date, _, time = _now(instrument.level_ns).partition("-")
+        return f"270={format_price(instrument.level)}\x01272={date}\x01273={time}\x01"
     if kind == CLOSING:
         return f"270={_price(instrument.previous_close)}\x01"
     if not day.volume:

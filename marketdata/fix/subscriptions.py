@@ -9,14 +9,14 @@ and one that reads slowly skips states of the books. Only its trades wait in a q
 from __future__ import annotations
 
 from collections import Counter, OrderedDict, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import count
+from itertools import chain, count
 from typing import Final
 
 from marketdata.fix import requests, securities
 from marketdata.fix.market import Instrument, Market, Print
-from marketdata.fix.refreshes import PRINTS_PER_MESSAGE, Terms, Topic, View
+from marketdata.fix.refreshes import INDEX, PRINTS_PER_MESSAGE, Terms, Topic, View
 from marketdata.fix.requests import DEFINITION, ID_TAGS, LIST, MARKET_DATA, STATUS, Refusal
 from protocols.fix import FixMessage, format_utc_timestamp
 from protocols.fix_application import Peer
@@ -54,6 +54,13 @@ class _Request:
     terms: Terms | None
     is_for_all: bool
     subscriptions: list[_Subscription] = field(default_factory=list)
+
+    def among_all(self, instruments: Iterable[Instrument]) -> list[Instrument]:
+        """Those that a request for all includes: indices if it names their entry type, and
+        instruments unless it names no other."""
+        types = frozenset() if self.terms is None else self.terms.entry_types
+        wants = {True: INDEX in types, False: types != {INDEX}}
+        return [each for each in instruments if wants[each.is_index]]
 
 
 @dataclass(eq=False, slots=True)
@@ -376,7 +383,7 @@ class Subscriber:
                 raise Refusal(requests.DUPLICATE_ID, text)
             symbols, terms = requests.selection_of(message, self.peer)
             request = _Request(message.msg_type, head, terms, is_for_all=symbols is None)
-            instruments = self._instruments(symbols)
+            instruments = self._instruments(request, symbols)
             yield _MESSAGE + len(instruments) // 20
             if kind == requests.SUBSCRIBE:
                 self._check_limits(request, instruments)
@@ -388,18 +395,20 @@ class Subscriber:
             self._requests[key] = request
             if request.is_for_all:
                 self._for_all[request] = None
-                instruments = self._instruments(None)  # one may have been listed meanwhile
+                instruments = self._instruments(request, None)  # one may have been listed meanwhile
         yield from self._start(request, instruments, subscribes=kind == requests.SUBSCRIBE)
 
-    def _instruments(self, symbols: list[str] | None) -> list[Instrument]:
-        listed = self._hub.market.listed
+    def _instruments(self, request: _Request, symbols: list[str] | None) -> list[Instrument]:
+        """Only MarketDataRequest(V) knows indices."""
+        market = self._hub.market
+        listed, indices = market.listed, market.indices if request.terms else {}
         if symbols is None:
-            return list(listed.values())
+            return request.among_all(chain(listed.values(), indices.values()))
         for symbol in symbols:
-            if symbol not in listed:
+            if symbol not in listed and symbol not in indices:
                 text = f"Symbol(55) {printable(symbol)} is not listed here"
                 raise Refusal(requests.UNKNOWN_SYMBOL, text)
-        return [listed[symbol] for symbol in symbols]
+        return [listed.get(symbol) or indices[symbol] for symbol in symbols]
 
     def _check_limits(self, request: _Request, instruments: list[Instrument]) -> None:
         if self.subscriptions + len(instruments) > MAX_SUBSCRIPTIONS:
@@ -444,7 +453,8 @@ class Subscriber:
     def _extend(self, for_all: list[_Request], instruments: list[Instrument]) -> Iterator[int]:
         for request in for_all:
             if request in self._for_all:
-                yield from self._start(request, instruments, subscribes=True, is_update=True)
+                wanted = request.among_all(instruments)
+                yield from self._start(request, wanted, subscribes=True, is_update=True)
 
     def _subscribe(self, request: _Request, instrument: Instrument) -> _Subscription:
         subscription = self._hub.add(self, request, instrument)

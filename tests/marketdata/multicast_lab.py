@@ -16,6 +16,7 @@ from order_flow import OrderFlow
 
 from cluster.interface import NodeRole
 from cluster.settings import Address
+from exchange.service import ExchangeService
 from harness.deadlines import scaled
 from harness.ports import free_port
 from marketdata.publisher import SINK_NAME, ItchPublisher, LineSender
@@ -164,6 +165,8 @@ class FakeCluster:
     async def query(
         self, sink: str, request: Any, *, timeout_s: float = 2.0, node_id: int | None = None
     ) -> Any:
+        if (sink, request) == ("node", ["indices"]):  # each second, so `asked` leaves it out
+            return ExchangeService.queries["indices"](self._lab.flow.machine.state)
         assert sink == SINK_NAME
         self.asked.append((node_id, request))
         await asyncio.sleep(0)

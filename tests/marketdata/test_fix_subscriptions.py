@@ -24,6 +24,7 @@ from oms.events import TradingState
 from oms.events.codes import DELISTING_REASON
 from oms.price import format_price
 from oms.state_machine import ExchangeStateMachine
+from oms.trading.index_facts import index_levels
 from protocols.fix import FixEncoder, parse_message
 from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
 
@@ -359,7 +360,7 @@ def test_an_auction_has_an_imbalance_and_is_one_trade(venue):
         (subscription("b", ["AAPL"], depth=-1), "281=5|", "MarketDepth(264) -1"),
         (subscription("b", ["AAPL"], kind="263=1"), "281=6|", "needs MDUpdateType(265)"),
         (subscription("b", ["AAPL"], kind="263=0|266=N"), "281=7|", "individual orders"),
-        (subscription("b", ["AAPL"], "03"), "281=8|", "may be 0 (bid)"),
+        (subscription("b", ["AAPL"], "06"), "281=8|", "may be 0 (bid)"),
         (subscription("b", ["AAPL"], ""), "281=8|", "may be 0 (bid)"),
         (subscription("b", ["AAPL"], kind="263=2"), "", "not that of a subscription"),
     ],
@@ -532,3 +533,32 @@ def test_clients_are_informed_of_a_delay_and_of_its_end(venue):
         ]
     venue.hub.set_delay("")
     assert [each.split("|")[1] for each in early.news()] == ["148=Market data is current again"]
+
+
+@every_version
+def test_levels_of_indices_go_out_each_second(venue, version):
+    def second(number):
+        venue.market.take_levels(index_levels(venue.machine.state).indices, NOW_NS + number * 10**9)
+        venue.hub.wake()
+
+    def add(name):
+        venue.apply((Kind.ADD_INDEX, name, "", 1, False, 500_0000, (("AAPL", 0, 0),)))
+
+    named, of_all, of_books = (venue.client(version) for _ in range(3))
+    of_books.ask(subscription("b", ["*"], "01"))
+    add("ONE")
+    second(0)
+    (full,) = named.ask(subscription("n", ["ONE"], "35"))
+    assert full.endswith("|268=2|269=3|270=500.00|272=20240102|273=09:30:00.000|269=5|270=500.00")
+    (full,) = of_all.ask(subscription("a", ["*"], "3"))
+    assert full.startswith("35=W|262=a|55=ONE|")
+    add("TWO")
+    second(1)
+    update = "268=1|279=1|269=3|55=ONE|270=500.00|272=20240102|273=09:30:01.000"
+    assert named.news() == [f"35=X|262=n|{update}"]
+    assert [each[:17] for each in of_all.news()] == ["35=X|262=a|268=1|", "35=W|262=a|55=TWO"]
+    venue.apply((Kind.REMOVE_INDEX, "ONE"))
+    second(2)
+    assert named.news() == ["35=X|262=n|268=1|279=2|269=3|55=ONE"]
+    assert "281=0" in named.ask(subscription("m", ["ONE"], "3"))[0]
+    assert of_books.news() == []

@@ -12,7 +12,7 @@ from multicast_lab import a_lab, a_server, run
 from order_flow import OrderFlow
 
 from exchange.cli import cli
-from exchange.commands.tape import _over_multicast, _show_live, _Validation
+from exchange.commands.tape import _over_lines, _show_live, _Validation
 from exchange.config.file import load
 from marketdata.feed import ItchFeed
 from marketdata.tape import CaptureWriter, read_capture
@@ -125,7 +125,7 @@ def test_the_live_stream_is_checked_from_its_first_message(
             await lab.publish_many(40)
             validation = _Validation(as_json=True)
             await _show_live(
-                _over_multicast(load(file), 1, validation.pass_gap),
+                _over_lines(load(file), 1, validation.pass_gap),
                 lab.position - 1,
                 validation.receive,
             )
