@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from bisect import bisect_left
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Final, NamedTuple, get_type_hints
 
@@ -23,6 +23,7 @@ from cluster.timings import Timings
 _LATENCY_BUCKETS_S: Final = (
     0.0005, 0.001, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10,
 )  # fmt: skip
+_LEADERLESS_BUCKETS_S: Final = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 15, 60)
 
 
 class Gauge(NamedTuple):
@@ -36,7 +37,7 @@ class GatewayMetrics(Collector):
     """Reads plain integers at each scrape, which keeps counting cheap. `prefix` starts their names,
     for example exchange_fix."""
 
-    def __init__(self, prefix: str) -> None:
+    def __init__(self, prefix: str, is_ready: Callable[[], bool]) -> None:
         self.registry = CollectorRegistry()
         self._latency_counts = [0] * (len(_LATENCY_BUCKETS_S) + 1)
         self._latency_total_s = 0.0
@@ -44,6 +45,22 @@ class GatewayMetrics(Collector):
         self.stages: dict[str, tuple[str, Timings]] = {}
         """The stages of an order: the name of a metric -> its help, its timings."""
         self._prefix = prefix
+        self._is_ready = is_ready
+        self._leaderless_counts = [0] * (len(_LEADERLESS_BUCKETS_S) + 1)
+        self._leaderless_total_s = 0.0
+        self._has_leader = False
+        self._leader_lost_s: float | None = None
+
+    def observe_leader(self, has_leader: bool, now_s: float) -> None:
+        """Time each period from the loss of a leader to the next one. The wait for the first
+        leader belongs to the start of the gateway, and does not count."""
+        if self._has_leader and not has_leader:
+            self._leader_lost_s = now_s
+        elif has_leader and self._leader_lost_s is not None:
+            period_s, self._leader_lost_s = now_s - self._leader_lost_s, None
+            self._leaderless_total_s += period_s
+            self._leaderless_counts[bisect_left(_LEADERLESS_BUCKETS_S, period_s)] += 1
+        self._has_leader = has_leader
 
     def observe_latency_s(self, latency_s: float) -> None:
         """Count an answer. The library's Histogram takes two locks for that."""
@@ -58,6 +75,13 @@ class GatewayMetrics(Collector):
 
     def collect(self) -> Iterator[Metric]:
         yield self._latencies()
+        yield GaugeMetricFamily("exchange_gateway_ready", "1 while it is ready", self._is_ready())
+        yield HistogramMetricFamily(
+            "exchange_gateway_leaderless_seconds",
+            "Periods from the loss of a leader to the welcome of the next one",
+            buckets=_buckets(_LEADERLESS_BUCKETS_S, self._leaderless_counts),
+            sum_value=self._leaderless_total_s,
+        )
         for name, hint in self._hints.items():
             value = getattr(self._counters, name)
             yield CounterMetricFamily(f"{self._prefix}_{name}", hint.__metadata__[0], value=value)
@@ -67,12 +91,16 @@ class GatewayMetrics(Collector):
             yield SummaryMetricFamily(name, text, count_value=stage.count, sum_value=stage.total_s)
 
     def _latencies(self) -> Metric:
-        edges = [*(str(float(edge_s)) for edge_s in _LATENCY_BUCKETS_S), "+Inf"]
         histogram = HistogramMetricFamily(
             f"{self._prefix}_answer_seconds",
             "From the bytes of a message to its answer: the slowest of a session and batch",
-            buckets=list(zip(edges, accumulate(self._latency_counts), strict=True)),
+            buckets=_buckets(_LATENCY_BUCKETS_S, self._latency_counts),
             sum_value=self._latency_total_s,
         )
         histogram.add_sample(f"{histogram.name}_created", {}, self._created_s)
         return histogram
+
+
+def _buckets(edges_s: Sequence[float], counts: Sequence[int]) -> list[tuple[str, int]]:
+    edges = [*(str(float(edge_s)) for edge_s in edges_s), "+Inf"]
+    return list(zip(edges, accumulate(counts), strict=True))

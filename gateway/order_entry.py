@@ -67,6 +67,10 @@ class BaseOrderEntry(ABC, Generic[Settings]):
         """Set the command queue. Call it once, before anything else."""
         self._queue = queue
 
+    def _trace(self, last_number: int, count: int, received_ns: int) -> None:
+        """Note the last `count` commands, whose numbers have reached the next sampled one."""
+        self._queue.trace.submitted(last_number, count, (self.clock_ns() - received_ns) / 1e9)
+
     def _try_close(self, name: str, gateway_id: str) -> bool:
         """Submit CloseSession; False if the queue is full."""
         try:

@@ -6,7 +6,15 @@ from __future__ import annotations
 from typing import Final
 
 from cluster.client import ConnectionState
-from oms.commands import NO_DAY, Command, CommandKind
+from oms.commands import (
+    NO_DAY,
+    ChangeOrder,
+    ClosePosition,
+    Command,
+    CommandKind,
+    EnterLinkedOrders,
+    EnterNotionalOrder,
+)
 
 TICKS_PER_S: Final = 10
 """How often a gateway checks its timers."""
@@ -23,7 +31,12 @@ _NUMBERED: Final = (
     int(CommandKind.ENTER_NUMBERED_ORDER),
     int(CommandKind.REPLACE_NUMBERED_ORDER),
 )
-_ENDING_WITH_IS_LATE: Final = (int(CommandKind.CHANGE_ORDER), int(CommandKind.CLOSE_POSITION))
+_IS_LATE_AT: Final = {
+    int(CommandKind.CHANGE_ORDER): ChangeOrder._fields.index("is_late"),
+    int(CommandKind.CLOSE_POSITION): ClosePosition._fields.index("is_late"),
+    int(CommandKind.ENTER_LINKED_ORDERS): EnterLinkedOrders._fields.index("is_late"),
+    int(CommandKind.ENTER_NOTIONAL_ORDER): EnterNotionalOrder._fields.index("is_late"),
+}
 
 
 def expire_stale(command: Command) -> Command:
@@ -37,8 +50,8 @@ def expire_stale(command: Command) -> Command:
     if kind == CommandKind.ENTER_FILLED_ORDER:
         _, session, _, _, *order = command
         return (int(CommandKind.ENTER_LATE_ORDER), session, *order)
-    if kind in _ENDING_WITH_IS_LATE:
-        return (*command[:-1], 1)
+    if (at := _IS_LATE_AT.get(kind)) is not None:
+        return (*command[:at], 1, *command[at + 1 :])
     return (_LATE.get(kind, kind), *command[1:])
 
 

@@ -11,10 +11,12 @@ import resource
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
+from itertools import takewhile
 from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
 from prometheus_client import generate_latest
 
+from cluster import process_metrics
 from cluster.client import ClusterClient, ConnectionState
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
@@ -40,7 +42,7 @@ _TICK_S = 1 / TICKS_PER_S
 _CLOSE_TIMEOUT_S = 2.0
 _PROGRESS_S = 5.0
 _PAGES_SHARE = 0.05
-"""Largest share of the gateway's time spent on /metrics and /sessions."""
+"""Largest share of the gateway's time spent on /metrics, /sessions and /traces."""
 _POLL_S = 0.002
 
 ClusterFactory: TypeAlias = Callable[..., ClusterClient]
@@ -84,7 +86,7 @@ class GatewayProcess(ABC, Generic[Settings]):
     def __init__(self, settings: Settings, cluster: ClusterFactory = ClusterClient) -> None:
         self.settings = settings
         self._make_cluster = cluster
-        self._metrics = GatewayMetrics(self.metrics_prefix)
+        self._metrics = GatewayMetrics(self.metrics_prefix, lambda: not self._not_ready())
         self._cluster: ClusterClient | None = None
         self._order_entry: OrderEntry | None = None
         self._listener: Listener | None = None
@@ -256,6 +258,7 @@ class GatewayProcess(ABC, Generic[Settings]):
 
     def _on_cluster_state(self, state: ConnectionState) -> None:
         logger.info("cluster: %s", state)
+        self._metrics.observe_leader(state is ConnectionState.READY, time.monotonic())
         if state is ConnectionState.REFUSED:
             assert self._cluster is not None, "start() comes first"
             code, refusal = self._cluster.refusal_code, self._cluster.refusal
@@ -286,33 +289,45 @@ class GatewayProcess(ABC, Generic[Settings]):
 
     async def _start_http(self) -> None:
         application, share = web.Application(), ReaderShare(share=_PAGES_SHARE)
-        application.router.add_get("/", _page("routes: /healthz /readyz /metrics /sessions\n"))
+        application.router.add_get(
+            "/", _page("routes: /healthz /readyz /metrics /sessions /traces\n")
+        )
         application.router.add_get("/healthz", _page("ok\n"))
         application.router.add_get("/readyz", self._readyz)
         application.router.add_get("/metrics", in_turn(share, self._serve_metrics))
         application.router.add_get("/sessions", in_turn(share, self._sessions))
+        application.router.add_get("/traces", in_turn(share, self._traces))
         self._http = HttpServer(application, self.settings.http_names)
         await self._http.start(self.settings.http_bind)
 
-    async def _readyz(self, request: web.Request) -> web.Response:
+    def _not_ready(self) -> str:
+        """The reason why the gateway is not ready; "" if it is."""
         if self._cut_off.reason:
-            return web.Response(text=f"cut off: {self._cut_off.reason}\n", status=503)
+            return f"cut off: {self._cut_off.reason}"
         if problem := self._problem():
-            return web.Response(text=f"{problem}\n", status=503)
+            return problem
         state = self._cluster.state if self._cluster is not None else ConnectionState.SEARCHING
         is_ready = state is ConnectionState.READY and self._listener is not None
-        return web.Response(
-            text="ready\n" if is_ready else f"cluster {state}\n", status=200 if is_ready else 503
-        )
+        return "" if is_ready else f"cluster {state}"
+
+    async def _readyz(self, request: web.Request) -> web.Response:
+        reason = self._not_ready()
+        return web.Response(text=f"{reason or 'ready'}\n", status=503 if reason else 200)
 
     async def _serve_metrics(self, request: web.Request) -> web.Response:
-        return web.Response(
-            body=generate_latest(self._metrics.registry), headers={"Content-Type": CONTENT_TYPE}
-        )
+        page = generate_latest(self._metrics.registry) + process_metrics.page()
+        return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})
 
     async def _sessions(self, request: web.Request) -> web.Response:
         assert self._order_entry is not None, "start() comes first"
         return web.json_response(self._order_entry.session_facts())
+
+    async def _traces(self, request: web.Request) -> web.Response:
+        """The newest ClientSamples of cluster/traces.py, without those up to the parameter `after`,
+        which is a trace id. They hold no content of an order."""
+        assert self._cluster is not None, "start() comes first"
+        after, samples = request.query.get("after"), reversed(self._cluster.trace.samples)
+        return web.json_response([*takewhile(lambda each: each.trace_id != after, samples)][::-1])
 
 
 class _ClosedAtOnce(asyncio.Protocol):

@@ -40,6 +40,7 @@ from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSet
 from gateway.fix.session_layer.store import Numbering, SessionStore
 from native.events import NumberedEvents
 from oms.events import Event, SessionRestored
+from oms.identifiers import DEFAULT_CURRENCY
 from protocols.fix import NS_PER_SECOND, Frames, parse_utc_timestamp, possible_resend
 from protocols.fix_dictionary import VERSIONS
 
@@ -151,6 +152,7 @@ class ClientSession:
         self.close_pending = False
         self._gateway = gateway
         self._day_began_ns = 0
+        self._currency: str = DEFAULT_CURRENCY
         self._describe_sender()
 
     def _describe_sender(self) -> None:
@@ -167,10 +169,17 @@ class ClientSession:
             gateway.max_resent_order_age_s,
             self._day_began_ns,
             self.notes,
+            self._currency,
         )
         if native.IS_COMPILED:
             self._templates = request_templates(self.sender, gateway.sender_comp_id)
             self._rules = rules_of(self.dialect.dictionary)
+
+    def set_currency(self, code: str) -> None:
+        """Accept only this Currency(15) from now on."""
+        if code != self._currency:
+            self._currency = code
+            self._describe_sender()
 
     def begin_trading_day(self, transact_time: str) -> None:
         """Start a trading day: ClOrdIDs are free again, and older resent orders are rejected."""
@@ -301,7 +310,10 @@ class ClientSession:
         wanted = max(numbering.next_logon, next_logon_after(restored, self.store, self.was_cut))
         self.set_numbering(
             numbering._replace(
-                restored_s=restored.restored_s, next_logon=wanted, is_only_copy=False
+                restored_s=restored.restored_s,
+                next_logon=wanted,
+                is_only_copy=False,
+                has_moved=False,
             )
         )
         self.news_logon_seq = 0

@@ -58,7 +58,7 @@ from gateway.fix.application.texts import Facts, news, reject_text
 from gateway.fix.client_session import ClientSession, TimedEvent, Times
 from gateway.fix.connection import Connection
 from gateway.fix.inbox import Inbox
-from gateway.fix.restores import MUST_RESET, NextLogon, is_acceptable, restore_news
+from gateway.fix.restores import MUST_RESET, NextLogon, is_acceptable, must_reset, restore_news
 from gateway.fix.session_layer.logon import logon_problem, version_of
 from gateway.fix.session_layer.retention import Retention
 from gateway.fix.session_layer.schedule import Periods
@@ -271,6 +271,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if not count:
             return False
         last_number = self._queue.submit_packed(commands, count)
+        if last_number >= self._queue.trace.next_number:
+            self._trace(last_number, count, received_ns)
         session.unanswered.add(count, last_number, fix.next_in - 1, received_ns)
         self._waiting[session] = None
         self.counters.commands += count
@@ -374,7 +376,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if message.msg_type in LONG_ANSWERS:
             session.listings.begin(message.msg_type, outcome)
         for command in outcome:
-            session.unanswered.add(1, self._queue.submit(command), seq, received_ns)
+            number = self._queue.submit(command)
+            session.unanswered.add(1, number, seq, received_ns)
+            if number >= self._queue.trace.next_number:
+                self._trace(number, 1, received_ns)
         self.counters.commands += len(outcome)
         self._waiting[session] = None
 
@@ -436,7 +441,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if problem is None and logon.get(141) != "Y":
             problem = session.version_problem(version_of(logon))
             if not is_acceptable(logon, session.store.numbering.next_logon, session.fix.next_in):
-                problem = MUST_RESET
+                problem = must_reset(session.store.numbering)
         if problem is not None:
             self._act(session, session.fix.logout(problem, now_ns), now_ns)
             return
@@ -458,7 +463,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             session.cancels_on_disconnect,
             is_reset or session.store.numbering.reset_pending,
         )
-        session.opening = self._queue.submit(command)
+        address = session.connection.peer if session.connection else ""
+        session.opening = self._queue.submit((*command, address))
         session.opening_since_ns = now_ns
         session.verdict = None
         session.is_open_in_cluster = True

@@ -13,6 +13,7 @@ sends another message than a Logout.
 
 from __future__ import annotations
 
+import time
 from contextlib import closing
 from enum import IntEnum
 from pathlib import Path
@@ -27,6 +28,10 @@ from protocols.fix import NS_PER_SECOND, FixMessage, format_utc_timestamp
 MUST_RESET: Final = (
     "The exchange was restored and has lost messages of this session. Log on with "
     "ResetSeqNumFlag(141)=Y, and request the status of your orders"
+)
+_MOVED: Final = (
+    "The exchange has moved to this site. Log on with ResetSeqNumFlag(141)=Y, and request the "
+    "status of your orders"
 )
 
 
@@ -62,6 +67,23 @@ def mark_as_copy(path: Path) -> None:
         )
 
 
+def mark_as_moved(path: Path, *, is_planned: bool) -> None:
+    """Mark a store whose client may have been at the other site. After a disaster the event
+    SessionRestored follows. Raises OSError."""
+    with closing(SessionStore(path, sync=True)) as store:
+        numbering = store.numbering._replace(next_logon=NextLogon.RESETS, is_only_copy=False)
+        if is_planned:  # the time keeps the ExecIDs of both sites' own rejections apart
+            now_s = (time.time_ns() - ORIGIN_NS) // NS_PER_SECOND
+            moved_s = max(now_s, numbering.restored_s + 1)
+            numbering = numbering._replace(restored_s=moved_s, has_moved=True)
+        store.append_numbering(numbering)
+
+
+def must_reset(numbering: Numbering) -> str:
+    """Text(58) for a Logon that is not acceptable."""
+    return _MOVED if numbering.has_moved else MUST_RESET
+
+
 def next_logon_after(restored: SessionRestored, store: SessionStore, was_cut: bool) -> NextLogon:
     """The demand of a restore or a rescue. `was_cut` is the result of is_cut()."""
     if restored.last_event_seq < store.last_event_seq < restored.next_event_seq:
@@ -88,6 +110,11 @@ def restore_news(numbering: Numbering) -> Message:
         )
     restored_ns = ORIGIN_NS + numbering.restored_s * NS_PER_SECOND
     when = format_utc_timestamp(restored_ns)[: len("YYYYMMDD-HH:MM:SS")]
+    if numbering.has_moved:
+        return news(
+            f"The exchange has moved to this site at {when} UTC",
+            "No order or trade is lost, but the last reports may be. Request your orders' status",
+        )
     return news(
         f"The exchange was restored at {when} UTC",
         "Earlier orders, cancels and trades may be undone. Compare your orders and positions",

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import time
+from datetime import UTC
+from functools import partial
 
 from cluster.client import ClusterClient
+from gateway.currency import Currency
 from gateway.fix.connection import Connection
 from gateway.fix.drop_copy import DropCopy
 from gateway.fix.faults.order_entry import FaultyConnection, FaultyOrderEntry
@@ -27,6 +30,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         "then log on with ResetSeqNumFlag(141)=Y and query the status of their orders"
     )
     _order_entry_class: type[OrderEntry] = OrderEntry
+    _currency_query: asyncio.Task[None] | None = None
 
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OrderEntry:
         self._fix = order_entry = self._order_entry_class(
@@ -59,7 +63,27 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         return self.settings.logon_timeout_s
 
     def _connection(self) -> asyncio.Protocol:
+        self._ask_for_currency()
         return Connection(self._fix)
+
+    async def _prepare(self, cluster: ClusterClient) -> None:
+        await super()._prepare(cluster)
+        self._currency = Currency(partial(cluster.query, "node"), self.settings.market_zone or UTC)
+
+    def _ask_for_currency(self) -> None:
+        """The answer takes one round trip, and so precedes that to the client's Logon."""
+        if self._currency_query is None or self._currency_query.done():
+            self._currency_query = asyncio.create_task(self._follow_currency())
+
+    async def _follow_currency(self) -> None:
+        code = await self._currency.read()
+        for session in self._fix.sessions.values():
+            session.set_currency(code)
+
+    async def _end_clients(self) -> None:
+        if self._currency_query is not None:
+            self._currency_query.cancel()
+        await super()._end_clients()
 
     def _awaits_clients(self) -> bool:
         return self._listener is not None and self._fix.awaits_logouts
@@ -72,6 +96,7 @@ class FaultyFixGateway(FixGateway):
     _fix: FaultyOrderEntry
 
     def _connection(self) -> asyncio.Protocol:
+        self._ask_for_currency()
         return FaultyConnection(self._fix)
 
     async def _on_listening(self, cluster: ClusterClient) -> None:

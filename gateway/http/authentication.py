@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import hmac
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from enum import StrEnum
 from typing import Final, NamedTuple, Protocol
 
 from cluster.server.admission.password_checks import RIGHT, TOO_MANY, PasswordChecks
@@ -31,6 +32,14 @@ _CHANGES_NOTHING: Final = ("GET", "HEAD", "OPTIONS")
 _NS_PER_S: Final = 1_000_000_000
 
 
+class Pending(StrEnum):
+    """The step that a login lacks. Until then it opens only the routes of that step."""
+
+    NOTHING = ""
+    ENROLMENT = "enrolment"
+    CODE = "code"
+
+
 class Identity(NamedTuple):
     """A user and the credentials that were shown. `key_id` is "" for a login with a password.
     `claims` are those of the token or cookie, None for the key itself."""
@@ -38,6 +47,7 @@ class Identity(NamedTuple):
     user: User
     key_id: str
     claims: Claims | None = None
+    pending: Pending = Pending.NOTHING
 
     @property
     def rate_key(self) -> str:
@@ -69,12 +79,15 @@ class Authentication:
         passwords: PasswordChecks,
         *,
         cookie: str = COOKIE,
+        needs_factor: Callable[[User], bool] = lambda user: False,
     ) -> None:
-        """Browsers send a `cookie` to every port of a host, so each kind of page has its own."""
+        """Browsers send a `cookie` to every port of a host, so each kind of page has its own.
+        `needs_factor` also applies to the logins from before the start of this process."""
         self.directory = directory
         self.cookie = cookie
         self._users = directory.users
-        self._tokens = tokens
+        self.tokens = tokens
+        self._needs_factor = needs_factor
         self._passwords = passwords
         self._streams: list[Iterable[Stream]] = []
         directory.on_change.append(self._close_ended)
@@ -110,21 +123,28 @@ class Authentication:
 
     def by_token(self, token: str) -> Identity | None:
         """The owner of a token; None if it has expired or ended."""
-        claims = self._tokens.check(token, time.time())
+        claims = self.tokens.check(token, time.time())
         user = None if claims is None else self._users.get(claims.sub)
         if claims is None or user is None or self.directory.distrust:
             return None
-        identity = Identity(user, claims.key, claims)
+        pending = Pending(claims.pending)
+        if not (claims.key or user.secret) and self._needs_factor(user):
+            pending = Pending.ENROLMENT
+        identity = Identity(user, claims.key, claims, pending)
         return identity if self.is_valid(identity) else None
 
-    async def by_password(self, name: str, password: str, peer: str) -> User | None:
+    async def by_password(
+        self, name: str, password: str, peer: str, second_check: Callable[[], bool] | None = None
+    ) -> User | None:
         """The user, if this is the password. Takes 50 ms in a thread, and longer after wrong
-        passwords. Raises ApiError when too many checks wait."""
+        passwords. A right password counts as wrong if `second_check` then fails. Raises ApiError
+        when too many checks wait."""
         user = self._users.get(name)
         stored = _password_of(user)
         # Wrong passwords are counted by name, and a new generation starts without them.
         who = name if user is None else f"{user.generation} {name}"
-        if stored is not None and self._passwords.knows(who, peer, stored, password):
+        is_enough = second_check is None
+        if stored is not None and is_enough and self._passwords.knows(who, peer, stored, password):
             return user
         checked: asyncio.Future[str] = asyncio.get_running_loop().create_future()
 
@@ -132,7 +152,7 @@ class Authentication:
             if not checked.done():
                 checked.set_result(verdict)
 
-        self._passwords.start(checked, who, peer, stored, password, on_verdict)
+        self._passwords.start(checked, who, peer, stored, password, on_verdict, second_check)
         try:
             verdict = await checked
         finally:
@@ -150,14 +170,17 @@ class Authentication:
             return False
         return not identity.key_id or identity.key_id in dict(user.keys)
 
-    def new_login(self, user: User, key_id: str, lasts_s: int) -> tuple[str, Identity]:
+    def new_login(
+        self, user: User, key_id: str, lasts_s: int, pending: Pending = Pending.NOTHING
+    ) -> tuple[str, Identity]:
         """Return a new token for a user, and the identity that it proves."""
         now_ns = time.time_ns()
         now_s = now_ns // _NS_PER_S
         # A process whose clock is ahead may have numbered the ended logins.
         login = max(now_ns, max(user.ended_logins, default=0) + 1)
-        claims = Claims(user.name, user.generation, key_id, now_s, now_s + lasts_s, str(login))
-        return self._tokens.make(claims), Identity(user, key_id, claims)
+        times = now_s, now_s + lasts_s
+        claims = Claims(user.name, user.generation, key_id, *times, str(login), pending.value)
+        return self.tokens.make(claims), Identity(user, key_id, claims, pending)
 
     # --- streams ---
 

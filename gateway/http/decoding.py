@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import cache
 from typing import Any, Final
 from urllib.parse import parse_qsl
@@ -14,11 +14,11 @@ from msgspec import inspect
 
 from cluster.server.http_library import aiohttp, web
 from gateway.http.errors import ApiError, Code
+from gateway.http.validation_texts import is_wrong_choice, located, sentence
 
 BODY_BYTES_MAX: Final = 64 << 10
 BODY_S_MAX: Final = 5.0
 
-_NOT_AN_ALLOWED_VALUE: Final = re.compile(r"Invalid enum value .* - at `\$(\S+)`", re.DOTALL)
 _FIELD_OF_PATH: Final = re.compile(r"\.([^.\[]+)")
 
 
@@ -73,7 +73,7 @@ def parameters(kind: Any, request: web.Request) -> Any:
     try:
         found = msgspec.convert(dict(query), kind, strict=False)
     except (msgspec.ValidationError, ValueError) as error:
-        raise invalid(error, kind) from None
+        raise invalid(error, kind, query) from None
     for field, name in zip(kind.__struct_fields__, kind.__struct_encode_fields__, strict=True):
         values = query.getall(name, ())
         if len(values) > 1:
@@ -97,14 +97,15 @@ async def refuse_undefined(request: web.Request, query: Any, *, has_body: bool) 
         raise ApiError(Code.INVALID_FIELD, f"this request has no body: {advice}")
 
 
-def invalid(error: Exception, kind: Any) -> ApiError:
-    """Convert an error of msgspec about a value of type `kind`. For an enumeration, the text lists
-    the allowed values."""
-    text = str(error)
-    if found := _NOT_AN_ALLOWED_VALUE.fullmatch(text):
-        values = _allowed_values(kind, tuple(_FIELD_OF_PATH.findall(found[1])))
+def invalid(error: Exception, kind: Any, query: Mapping[str, str] | None = None) -> ApiError:
+    """Convert an error of msgspec about a value of type `kind`, which is a body unless `query` is
+    given. For an enumeration, the text lists the allowed values."""
+    problem, path = located(str(error))
+    text = sentence(problem, path, query or {})
+    if is_wrong_choice(problem):
+        values = _allowed_values(kind, tuple(_FIELD_OF_PATH.findall(f".{path}")))
         text += f"; allowed are {values}" if values else ""
-    return ApiError(Code.INVALID_FIELD, text[:1].lower() + text[1:])
+    return ApiError(Code.INVALID_FIELD, text)
 
 
 @cache

@@ -23,6 +23,7 @@ from gateway.http.decoding import form, json_decoder, parameters, read_body, ref
 from gateway.http.errors import ApiError, Code
 from gateway.http.rate_limit import RateLimit
 from oms.events.users import UserRole
+from oms.state.users import User
 
 JSON: Final = "application/json"
 FORM: Final = "application/x-www-form-urlencoded"
@@ -35,20 +36,29 @@ class Access(StrEnum):
     """The users that may call a route."""
 
     PUBLIC = "public"
+    LOGGING_IN = "logging in"
+    """Every user, also with a login that is pending."""
     USER = "user"
     VIEWER = "viewer"
     RISK = "risk"
     TRADER = "trader"
     OPERATOR = "operator"
+    COMPLIANCE = "compliance"
 
 
 _ROLES: Final = {
-    Access.VIEWER: (UserRole.VIEWER, UserRole.TRADER, UserRole.OPERATOR),
+    Access.VIEWER: (UserRole.VIEWER, UserRole.TRADER, UserRole.OPERATOR, UserRole.COMPLIANCE),
     Access.RISK: (UserRole.RISK,),
     Access.TRADER: (UserRole.TRADER,),
     Access.OPERATOR: (UserRole.OPERATOR,),
+    Access.COMPLIANCE: (UserRole.COMPLIANCE,),
 }
 """The roles that have an access. USER is open to every user."""
+_CALLED: Final = {
+    UserRole.OPERATOR: "an operator",
+    UserRole.RISK: "a risk user",
+    UserRole.COMPLIANCE: "a compliance officer",
+}
 
 
 class Call(NamedTuple):
@@ -87,6 +97,10 @@ class Route(NamedTuple):
     is_frequent: bool = False
     """Further requests with the same head are answered without aiohttp. The route has a JSON body
     and no query, and its handler returns a value and uses only the head of Call.request."""
+    media_types: tuple[str, ...] = ()
+    """Those of a download, which the handler sends itself."""
+    is_signed: bool = False
+    """The handler gets the bytes of the body, and checks their signature before it decodes them."""
 
     def is_of(self, version: str) -> bool:
         """Whether it belongs to `v1`, or to `v2`, the interface in the shape of Alpaca's."""
@@ -108,20 +122,23 @@ class Endpoints:
     def __init__(
         self,
         authentication: Authentication,
-        rate_limit: RateLimit,
+        limit_of: Callable[[User], RateLimit],
         counters: Counters,
         last_seq: Callable[[], int],
         *,
         how_to_log_in: str = "",
+        on_request: Callable[[], None] = lambda: None,
     ) -> None:
         """`last_seq()` is the number of the last event that the gateway has seen: each answer has
         it, so that a client can ask another gateway for at least as much. `how_to_log_in` is a
-        sentence for requests without valid credentials; "": they need an API key."""
+        sentence for requests without valid credentials; "": they need an API key. `on_request` is
+        called when the handling of a request starts."""
         self._authentication = authentication
-        self._rate_limit = rate_limit
+        self._limit_of = limit_of
         self._counters = counters
         self._last_seq = last_seq
         self._how_to_log_in = how_to_log_in
+        self._on_request = on_request
 
     def register(self, application: web.Application, routes: Sequence[Route]) -> None:
         """Add routes to an application. HEAD is answered like GET, except for WebSockets."""
@@ -135,11 +152,14 @@ class Endpoints:
         decode: Callable[[bytes], Any] | None = None
         if route.body is not None:
             decode = partial(form, route.body) if route.is_oauth else json_decoder(route.body)
+        if route.is_signed:
+            decode = bytes
         counters, identify = self._counters, self._authentication.identify
         is_strict = route.method != "GET" and not route.is_oauth  # RFC 6749, 3.2
 
         async def repeat(request: web.Request, body: bytes) -> Reply:
             assert decode is not None, "a frequent route has a body"
+            self._on_request()
             counters.requests += 1
             headers = {"Cache-Control": "no-store"}
             try:
@@ -155,6 +175,7 @@ class Endpoints:
             return Reply(found.status, headers | found.headers, _encode(found.value))
 
         async def serve(request: web.Request) -> web.StreamResponse:
+            self._on_request()
             counters.requests += 1
             headers = {"Cache-Control": "no-store"}
             try:
@@ -194,7 +215,11 @@ class Endpoints:
                 scheme = {} if self._how_to_log_in else {"WWW-Authenticate": "Bearer"}
                 raise ApiError(Code.NOT_AUTHENTICATED, self._how_to_log_in, headers=scheme)
             return NOBODY
-        limit = self._rate_limit
+        if identity.pending and access is not Access.LOGGING_IN:
+            if access is not Access.PUBLIC:
+                raise ApiError(Code.LOGIN_PENDING)
+            return NOBODY
+        limit = self._limit_of(identity.user)
         remaining, reset_s, wait_s = limit.take(identity.rate_key, time.time())
         headers["X-RateLimit-Limit"] = str(limit.burst)
         headers["X-RateLimit-Remaining"] = str(remaining)
@@ -209,8 +234,9 @@ class Endpoints:
             )
         needed = _ROLES.get(access)
         if needed is not None and identity.user.role not in needed:
-            role = UserRole(identity.user.role).name.lower().replace("risk", "risk user")
-            detail = f"{identity.user.name} is a {role}, and this needs the role {access}"
+            role = UserRole(identity.user.role)
+            called = _CALLED.get(role, f"a {role.name.lower()}")
+            detail = f"{identity.user.name} is {called}, and this needs the role {access}"
             raise ApiError(Code.NOT_ALLOWED, detail)
         return identity
 

@@ -18,22 +18,28 @@ class Code(IntEnum):
     INVALID_HTTP = 40010002
     NOT_AUTHENTICATED = 40110000
     WRONG_PASSWORD = 40110001
+    WRONG_SIGNATURE = 40110010
     BUYING_POWER = 40310000
     LIMIT = 40310001
     NOT_ALLOWED = 40320000
     FOREIGN_PAGE = 40320001
     NOT_THE_PASSWORD = 40320002
+    WRONG_CODE = 40320003
+    LOGIN_PENDING = 40320004
     NOT_FOUND = 40410000
     WRONG_METHOD = 40510000
     TOO_SLOW = 40810000
+    DELIVERY_REFUSED = 40910010
     CURSOR_GONE = 41010000
     TOO_LARGE = 41310000
     WRONG_TYPE = 41510000
     COMPRESSED = 41510001
+    BEYOND_THE_FILE = 41610000
     NOT_CANCELABLE = 42210000
     NAME_USED = 42210002
     ORDER_REJECTED = 42210003
     COMMAND_REFUSED = 42210004
+    ALLOCATION_REFUSED = 42210005
     TOO_MANY_REQUESTS = 42910000
     TOO_MANY_LOGINS = 42910001
     EXCHANGE_AWAY = 50310000
@@ -41,6 +47,7 @@ class Code(IntEnum):
     BEHIND = 50310002
     CUT_OFF = 50310003
     OUTCOME_UNKNOWN = 50310004
+    NO_POST_TRADE = 50310005
     NOT_CONFIRMED = 50310008
     FAILED = 50310009
 
@@ -58,8 +65,14 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "unknown key, a wrong secret and a revoked user are answered alike.",
     ),
     Code.WRONG_PASSWORD: (
-        "User name or password is wrong",
-        "Passwords are case-sensitive. If yours is lost, ask an operator to add your user again.",
+        "User name, password or code is wrong",
+        "Passwords are case-sensitive. A code works once, and after five wrong codes you must wait "
+        "before the next. An operator can replace a lost password or second factor.",
+    ),
+    Code.WRONG_SIGNATURE: (
+        "The delivery has no valid signature",
+        "Sign it as Standard Webhooks specifies, with the agreed secret and the present time. All "
+        "causes are answered alike.",
     ),
     Code.BUYING_POWER: (
         "The account does not have enough buying power or shares",
@@ -76,12 +89,26 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "Programs use an API key instead of the login of a page.",
     ),
     Code.NOT_THE_PASSWORD: (
-        "The present password is wrong",
-        "Send the password that is valid now. Nothing was changed.",
+        "The present password or the code is wrong",
+        "Send the password that is valid now, and a new code if you have a second factor. Nothing "
+        "was changed.",
+    ),
+    Code.WRONG_CODE: (
+        "The code is wrong, used or too late",
+        "Send the next code of the authenticator. After five wrong codes you must wait before the "
+        "next. An enrolment expires after ten minutes.",
+    ),
+    Code.LOGIN_PENDING: (
+        "The login lacks its second factor",
+        "`pending` of `GET /v1/me` says whether to set one up or to send a code.",
     ),
     Code.NOT_FOUND: ("Not found", "`detail` names the path, order or symbol."),
     Code.WRONG_METHOD: ("The path has no such method", "The header `Allow` lists those it has."),
     Code.TOO_SLOW: ("The body took too long", "Send the whole body within five seconds."),
+    Code.DELIVERY_REFUSED: (
+        "The KYC result has no effect",
+        "It is a replay, or a later result or decision exists. Do not send it again.",
+    ),
     Code.CURSOR_GONE: (
         "The cursor is not of this exchange's history",
         "The exchange was restored or rescued, and has lost the row that the cursor names, or has "
@@ -93,6 +120,10 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "The operations page takes requests with `Content-Type: application/json` only.",
     ),
     Code.COMPRESSED: ("The body is compressed", "Send it without `Content-Encoding`."),
+    Code.BEYOND_THE_FILE: (
+        "The range lies beyond the file",
+        "The header `Content-Range` has the size. A download that you resume may be complete.",
+    ),
     Code.NOT_CANCELABLE: (
         "The order is closed",
         "It is filled, canceled, expired or rejected, so it can be neither canceled nor changed.",
@@ -109,6 +140,10 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
     Code.COMMAND_REFUSED: (
         "The exchange has refused the command of an operator",
         "`detail` has the reason. Nothing was changed.",
+    ),
+    Code.ALLOCATION_REFUSED: (
+        "The exchange has refused the allocation",
+        "`detail` names the rule, `reason` is its short name. Nothing was booked.",
     ),
     Code.TOO_MANY_REQUESTS: (
         "Too many requests",
@@ -136,8 +171,13 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "The request, or a copy of it, may have taken effect or may still do so. `detail` says "
         "how to find out. Never send an order again under another client order ID.",
     ),
+    Code.NO_POST_TRADE: (
+        "The post-trade process cannot answer",
+        "Orders are not affected. Try again later. If the request changes something, it may have "
+        "taken effect.",
+    ),
     Code.NOT_CONFIRMED: (
-        "The exchange has not confirmed a logout or a new password",
+        "The exchange has not confirmed a logout, a code, new credentials or a KYC result",
         "The change takes effect when the exchange answers, unless this process stops first.",
     ),
     Code.FAILED: (

@@ -12,6 +12,7 @@ from oms.price import parse_price
 
 HIGHEST_QUANTITY: Final = 2**32 - 1
 _LONGEST: Final = 32
+_LONGEST_AMOUNT: Final = 12
 
 _NUMBER: Final = {
     "minimum": 0,
@@ -52,6 +53,29 @@ def price(name: str, value: Raw) -> int | None:
             f"{name} must be a price: 0.0001 to 199999.99 with at most 4 decimals and no exponent",
         )
     return found
+
+
+def positive_price(name: str, value: Raw) -> int:
+    """A price that must be given, and above 0. Raises ApiError."""
+    if not (found := price(name, value)):
+        raise ApiError(Code.INVALID_FIELD, f"{name} is required, and must be above 0")
+    return found
+
+
+def amount(name: str, value: Raw) -> int:
+    """A sum of money above 0 in 1/10,000; 0 if it is missing. Raises ApiError."""
+    if not is_given(value):
+        return 0
+    whole, _, decimals = _unquoted(bytes(value)).partition(b".")
+    digits = whole + decimals.rstrip(b"0").ljust(4, b"0")
+    is_number = whole.isdigit() and digits.isdigit() and len(digits) == len(whole) + 4
+    if not is_number or len(whole) > _LONGEST_AMOUNT or not int(digits):
+        raise ApiError(
+            Code.INVALID_FIELD,
+            f"{name} must be an amount above 0 with at most {_LONGEST_AMOUNT} digits before the "
+            "point, 4 decimals and no exponent",
+        )
+    return int(digits)
 
 
 def offset(name: str, value: Raw) -> int | None:

@@ -17,7 +17,10 @@ _PATH_PARAMETER: Final = re.compile(r"{(\w+)}")
 _TAGS: Final = {
     **dict.fromkeys(("orders", "stream"), "Orders"),
     **dict.fromkeys(("portfolio", "account", "positions", "watchlists"), "Account"),
+    **dict.fromkeys(("statement", "confirmations", "allocations"), "Account"),
     "firm": "Firm",
+    "kyc": "KYC provider",
+    "notifications": "Notifications",
     **dict.fromkeys(("login", "logout", "me", "password", "oauth2"), "Authentication"),
 }
 """The section of the reference, by the first part of a path after its version."""
@@ -63,6 +66,8 @@ def openapi(title: str, routes: Sequence[Route]) -> dict[str, Any]:
 def _operation(route: Route, schemas: dict[str, Any], components: dict[str, Any]) -> dict[str, Any]:
     problem = {JSON if route.is_oauth else PROBLEM_JSON: _schema(Problem, schemas)}
     content = {} if route.answer is None else {"content": {JSON: _schema(route.answer, schemas)}}
+    if route.media_types:
+        content = {"content": {each: {} for each in route.media_types}}
     successes = {route.status: HTTPStatus(route.status).phrase} | route.other_statuses
     subject = re.split("[/:]", re.sub("^/v[12]", "", route.path))[1]
     found: dict[str, Any] = {
@@ -113,12 +118,16 @@ def _operation_id(route: Route) -> str:
 
 
 def _links(creating: Route, routes: Sequence[Route]) -> dict[str, Any]:
-    """Links from the answer of POST /orders to the routes that take the id of an order."""
-    field = "orderId" if creating.is_of("v1") else "id"
+    """Links from the answer of a POST to the routes that take the id of what it has created."""
+
+    def parameters(route: Route) -> dict[str, str]:
+        name = _PATH_PARAMETER.findall(route.path)[0]
+        return {name: f"$response.body#/{name if creating.is_of('v1') else 'id'}"}
+
     return {
         _operation_id(route): {
             "operationId": _operation_id(route),
-            "parameters": {_PATH_PARAMETER.findall(route.path)[0]: f"$response.body#/{field}"},
+            "parameters": parameters(route),
         }
         for route in routes
         if route.path.startswith(f"{creating.path}/{{")
@@ -132,7 +141,7 @@ def _schema(kind: Any, schemas: dict[str, Any]) -> dict[str, Any]:
 def _errors_of(route: Route) -> list[int]:
     """The statuses with which a route can refuse a request."""
     of_body = () if route.method == "GET" else (408, 413, 415)
-    return sorted((401, 403, 404, 422, 429, 503, *of_body))
+    return sorted((401, 403, 404, 422, 429, 503, *of_body, *([409] if route.is_signed else ())))
 
 
 def _without_null(schema: dict[str, Any]) -> dict[str, Any]:

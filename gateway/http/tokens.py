@@ -24,8 +24,9 @@ _KEY_BYTES: Final = 32
 _LONGEST: Final = 1_024
 
 
-class Claims(msgspec.Struct):
-    """The contents of a token. `exp` and `iat` are in s since 1970."""
+class Claims(msgspec.Struct, omit_defaults=True):
+    """The contents of a token. `exp` and `iat` are in s since 1970. `pending` is what a login
+    still lacks."""
 
     sub: str
     gen: int
@@ -33,6 +34,7 @@ class Claims(msgspec.Struct):
     iat: int
     exp: int
     jti: str = ""
+    pending: str = ""
 
     @property
     def login(self) -> int:
@@ -58,6 +60,16 @@ class Tokens:
     def __init__(self, key: bytes) -> None:
         assert len(key) >= _KEY_BYTES, "HS256 needs 32 bytes"
         self._key = key
+
+    @property
+    def post_trade_key(self) -> str:
+        """Admits a gateway to the post-trade process. No token can be made from it."""
+        return hmac.digest(self._key, b"post-trade process", "sha256").hex()
+
+    @property
+    def ticket_key(self) -> bytes:
+        """Encrypts what a browser keeps between the steps of a login."""
+        return hmac.digest(self._key, b"tickets", "sha256")
 
     def make(self, claims: Claims) -> str:
         """A signed token with these claims."""

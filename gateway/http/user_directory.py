@@ -10,7 +10,15 @@ from typing import Final
 
 from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
 from gateway.http.errors import ApiError, Code
-from oms.commands import ChangePassword, Command, CommandKind, EndLogin, QueryUsers
+from oms.commands import (
+    ChangePassword,
+    Command,
+    CommandKind,
+    EndLogin,
+    QueryUsers,
+    SetFactor,
+    UseCode,
+)
 from oms.events import Event, EventKind, UsersReported
 from oms.state.users import User, Users
 
@@ -42,6 +50,7 @@ class UserDirectory:
         process."""
         self._awaited = ""  # the id of the last query, until its answer is complete
         self._unanswered: deque[tuple[int, asyncio.Event]] = deque()
+        self._confirmed: dict[str, User | None] = {}  # by the id of a request that waits
 
     @property
     def accounts(self) -> list[str]:
@@ -90,7 +99,10 @@ class UserDirectory:
         changed: list[User] = []
         for _, event in batch.events:
             if event[0] == _USERS_REPORTED:
-                users = (User(*row) for row in UsersReported(*event).users)
+                report = UsersReported(*event)
+                users = [User(*row) for row in report.users]
+                if report.request_id in self._confirmed:
+                    self._confirmed[report.request_id] = users[0]
                 changed += self._put([user for user in users if user.owner == self.owner])
                 if has_last_users([event], self._awaited):
                     self._awaited = ""
@@ -126,6 +138,28 @@ class UserDirectory:
         )
         now = self.users.get(user.name)
         return now if now is not None and now.password == password_hash else None
+
+    async def use_code(self, user: User, step: int, digest: bytes) -> User | None:
+        """Use a code up at all processes. Returns None if another request or change came first.
+        Raises ApiError if the exchange does not confirm it."""
+        head = int(CommandKind.USE_CODE), self.owner, user.name, user.generation
+        return await self._request(UseCode(*head, secrets.token_hex(8), step, digest))
+
+    async def set_factor(
+        self, user: User, step: int, secret: str, digests: tuple[bytes, ...]
+    ) -> User | None:
+        """The same for a new second factor."""
+        head = int(CommandKind.SET_FACTOR), self.owner, user.name, user.generation
+        return await self._request(SetFactor(*head, secrets.token_hex(8), step, secret, digests))
+
+    async def _request(self, command: UseCode | SetFactor) -> User | None:
+        """The user as this very command has left it; None if it has changed nothing."""
+        self._confirmed[command.attempt_id] = None
+        try:
+            await self._send(command)
+            return self._confirmed[command.attempt_id]
+        finally:
+            del self._confirmed[command.attempt_id]
 
     async def _send(self, command: Command) -> None:
         """Return when the events of a command have arrived. Raises ApiError."""

@@ -24,6 +24,7 @@ from oms.commands import (
     ApproveChange,
     Command,
     CommandKind,
+    ResetFactor,
     SetStatus,
 )
 from oms.events import (
@@ -139,6 +140,13 @@ class LimitsChange(Struct, forbid_unknown_fields=True):
     maxOrdersPerS: Annotated[int, Meta(ge=0, le=HIGHEST_VALUE - 1)] | None = None
 
 
+class FactorReset(Struct, forbid_unknown_fields=True):
+    """The user who has lost the second factor."""
+
+    user: Annotated[str, Meta(min_length=1, max_length=64)]
+    reason: Reason
+
+
 class Outcome(Struct):
     """The result of a command: a sentence, and the number of the change if it waits for a second
     operator."""
@@ -169,6 +177,7 @@ class Actions:
             _route("/v1/changes/{number}", self.answer, "Approve or reject a change", Answer),
             _route("/v1/deposits", self.deposit, "Book cash", Deposit),
             _route("/v1/limits", self.set_limits, "Set limits", LimitsChange),
+            _route("/v1/factor-resets", self.reset_factor, "Remove a second factor", FactorReset),
         ]
 
     async def change_market(self, call: Call) -> Outcome:
@@ -250,6 +259,15 @@ class Actions:
             )
         command = limits_change(Setter.EXCHANGE, scope, asked.name, new)
         return await self.give(call, command, lambda _: f"the limits of {asked.name} are set")
+
+    async def reset_factor(self, call: Call) -> Outcome:
+        """POST /v1/factor-resets."""
+        name = call.body.user
+        if name == call.identity.user.name:  # a stolen login would remove it without a code
+            detail = "you cannot reset your own factor here: use `exchange users reset-factor`"
+            raise ApiError(Code.NOT_ALLOWED, detail)
+        command = ResetFactor(CommandKind.RESET_FACTOR, name)
+        return await self.give(call, command, lambda _: f"{name} has no second factor")
 
     async def _check_symbol(self, symbol: str) -> None:
         known = await self._overview.symbols() if symbol else None

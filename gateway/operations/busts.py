@@ -53,8 +53,10 @@ class Busts:
         short = BustTrade(CommandKind.BUST_TRADE, number, reason)
         async with self._lookup.searching():
             _, proposals = await self._readers().ask("proposals")
+            _, busts = await self._readers().ask("busts")
         # A bust that waits carries its trade, which the nodes may forget and the approver must see.
-        if proposals["approvals"] == 1:
+        # A bust of a trade that they have forgotten would stand in the audit list as refused.
+        if proposals["approvals"] == 1 and 0 < busts["oldest_remembered"] <= number:
             try:
                 return await self._actions.give(call, short, _done, _check)
             except _Refused as refused:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from cluster.codec import GRANT
+from cluster.codec import GRANT, MEMBERS
+from cluster.membership import change_text
 from cluster.replica import Action
 from oms.commands import CommandKind
 from oms.operators.outcomes import Outcome
@@ -21,7 +22,7 @@ def described(action: Action) -> dict[str, Any]:
         "operator": action.operator,
         "certificate": action.certificate,
         "added_by": record.added_by or None,
-        "action": record.text or command_text(command),
+        "action": record.text or (change_text if kind == MEMBERS else command_text)(command),
         "details": list(record.details),
         "reason": action.reason,
         "outcome": record.outcome or None,

@@ -13,6 +13,7 @@ from msgspec import Meta, Struct
 
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
+from gateway.operations.withheld import proposal_for, proposals_for
 from gateway.web.page.status import Questions
 from oms.accounts.limits import Scope
 
@@ -107,15 +108,15 @@ class Facts:
     async def _calls(self, call: Call) -> Any:
         return await self._ask("calls", call.query.first)
 
-    async def _changes(self, _: Call) -> Any:
-        return await self._ask("proposals")
+    async def _changes(self, call: Call) -> Any:
+        return proposals_for(call.identity.user.role, await self._ask("proposals"))
 
     async def _change(self, call: Call) -> Any:
         number = change_number(call)
         found = await self._ask("proposal", number)
         if found is None:
             raise ApiError(Code.NOT_FOUND, f"no change {number} waits: GET /v1/changes lists all")
-        return found
+        return proposal_for(call.identity.user.role, found)
 
     async def _instruments(self, call: Call) -> Any:
         return await self._ask("instruments", call.query.first)

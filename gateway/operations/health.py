@@ -55,7 +55,8 @@ def overall_state(overview: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _of_nodes(overview: Mapping[str, Any]) -> Iterator[Reason]:
-    nodes = overview["nodes"]
+    """Only voters count for the majority."""
+    nodes = [node for node in overview["nodes"] if node.get("isVoter", True)]
     answering, needed = sum(bool(node["role"]) for node in nodes), len(nodes) // 2 + 1
     if not any(node["role"] == "leader" and node["isReady"] for node in nodes):
         text = f"{answering} of {len(nodes)} nodes answer, and {needed} are needed."
@@ -66,12 +67,14 @@ def _of_nodes(overview: Mapping[str, Any]) -> Iterator[Reason]:
     spare = f"{ready} of {len(nodes)} nodes are ready, and {needed} are needed."
     if ready < needed:
         yield Reason(Level.UNKNOWN, "The leader may have no majority", spare)
-    for node in nodes:
+    for each in overview.get("topology", {}).get("problems", ()):
+        yield Reason(Level.DEGRADED, each["title"], each["text"], "nodes", is_urgent=False)
+    for node in overview["nodes"]:
         name, view = f"Node {node['node']}", f"nodes/{node['node']}"
         if node.get("isShortOfDisk"):
             text = f"{name} needs more room. New orders are rejected; cancels are accepted."
             yield Reason(Level.DOWN, f"The disk of node {node['node']} is nearly full", text, view)
-        elif not node["isReady"]:
+        elif not node["isReady"] and node in nodes:
             title = f"{name} {'is not ready' if node['role'] else 'does not answer'}"
             yield Reason(Level.DEGRADED, title, spare, view, is_urgent=False)
         elif node["warnings"]:

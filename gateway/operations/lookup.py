@@ -13,9 +13,10 @@ from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from gateway.http.amounts import parse_time
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
-from gateway.records.log_search import LogSearch, Readers
+from gateway.records.log_search import Readers
 from gateway.records.open_orders import open_orders
 from gateway.records.rows import NEVER_NS, Found, Members, TradeQuery
+from gateway.records.store_search import AskStore, new_search
 
 ROWS: Final = 100
 SEARCHES_MAX: Final = 8
@@ -69,8 +70,9 @@ class TradesQuery(MemberQuery):
 class Lookup:
     """The routes that search orders and trades."""
 
-    def __init__(self, readers: Readers) -> None:
+    def __init__(self, readers: Readers, store: AskStore | None = None) -> None:
         self._readers = readers
+        self._store = store
         self._searches = 0
 
     def routes(self) -> list[Route]:
@@ -93,16 +95,16 @@ class Lookup:
         if bool(asked.id) is bool(asked.name):
             raise ApiError(Code.INVALID_FIELD, "name the order with either id=4711 or name=A1")
         async with self.searching():
-            search = LogSearch(self._readers, _PATIENCE_S)
+            search = new_search(self._readers, self._store, _PATIENCE_S)
             found = await search.orders(asked.members(), asked.id, asked.name)
         return {"orders": found.rows, "is_complete": not found.next, **_reach(found)}
 
     async def _trades(self, call: Call) -> dict[str, Any]:
         asked: TradesQuery = call.query
-        times = _time_ns("since", asked.since, 0), _time_ns("until", asked.until, NEVER_NS)
+        times = time_ns_of("since", asked.since, 0), time_ns_of("until", asked.until, NEVER_NS)
         query = TradeQuery(asked.members(), asked.symbol, *times, asked.match, asked.before)
         async with self.searching():
-            found = await LogSearch(self._readers, _PATIENCE_S).trades(query, ROWS)
+            found = await new_search(self._readers, self._store, _PATIENCE_S).trades(query, ROWS)
         return {"trades": found.rows, "next": found.next or None, **_reach(found)}
 
     @asynccontextmanager
@@ -130,7 +132,8 @@ def _reach(found: Found) -> dict[str, Any]:
     return {"searched_from_ns": found.searched_from_ns, "is_start_deleted": found.is_start_deleted}
 
 
-def _time_ns(name: str, text: str, default: int) -> int:
+def time_ns_of(name: str, text: str, default: int) -> int:
+    """The time in a parameter, or `default` for an empty one. Raises ApiError."""
     time_ns = parse_time(text) if text else default
     if time_ns is None:
         raise ApiError(Code.INVALID_FIELD, f"{name} {text} is not a time such as 2030-01-31T09:30Z")

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from datetime import UTC, datetime
 from functools import partial
@@ -20,13 +20,17 @@ import msgspec
 from cluster.replica import Action
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
+from cluster.topology import LAG_S_MAX, topology
+from cluster.topology import problems as member_problems
 from gateway.http.amounts import money_text, time_text
 from gateway.http.errors import ApiError, Code
 from gateway.operations.described import described, outcome_text
 from gateway.operations.health import count_instruments, leader_of, overall_state
 from gateway.operations.settings import Watched
+from gateway.operations.withheld import action_for, proposals_for
 from gateway.web.page.status import Failovers, Questions, feed_lines, latency_by_stage, now
 from oms.accounts.limits import IN_MONEY
+from oms.events.users import UserRole
 
 _TIMEOUT_S: Final = 1.0
 _NODE_TIMEOUT_S: Final = 0.5
@@ -87,12 +91,13 @@ class Overview:
     def __init__(
         self,
         cluster: Questions,
-        node_ids: Sequence[int],
+        node_ids: Collection[int],
         processes: Sequence[Watched],
         marketdata: Address,
     ) -> None:
         self._cluster = cluster
-        self._node_ids = sorted(node_ids)
+        self._node_ids = node_ids
+        self._members = topology((), sorted(node_ids))
         self._processes = processes
         self._failovers = Failovers(cluster)
         self.watch = self._failovers.watch
@@ -114,6 +119,11 @@ class Overview:
             if each.has_sessions
         }
         self._problems = [_Part(1.0, partial(self._ask_problem, each.http)) for each in processes]
+        self._post_trade = [
+            _Part(1.0, partial(self._get, each.http, "/status"))
+            for each in processes
+            if each.has_parts
+        ]
         self._actions: dict[str, dict[str, Any]] = {}
         """The rows of the audit list by their source, because few of them change."""
 
@@ -172,11 +182,15 @@ class Overview:
             if _name(row) == session
         ]
 
-    async def read(self, find: str = "", session: str = "", action: str = "") -> dict[str, Any]:
-        """Everything; of the instruments those whose symbol starts with `find`, and of the sessions
-        and the actions of operators those that have each word of `session` and of `action`."""
-        nodes, *problems = await asyncio.gather(
-            *(part.read() for part in (self._nodes, *self._problems))
+    async def read(
+        self, find: str = "", session: str = "", action: str = "", role: int = UserRole.VIEWER
+    ) -> dict[str, Any]:
+        """Everything that `role` may see; of the instruments those whose symbol starts with `find`,
+        and of the sessions and the actions of operators those that have each word of `session` and
+        of `action`."""
+        (nodes, *problems), post_trade = await asyncio.gather(
+            asyncio.gather(*(part.read() for part in (self._nodes, *self._problems))),
+            asyncio.gather(*(part.read() for part in self._post_trade)),
         )
         nodes = nodes or {}
         market, statuses, proposals, audit, limits, calls, feed, *sessions = await asyncio.gather(
@@ -191,19 +205,31 @@ class Overview:
         )
         leader = leader_of(nodes)
         by_gateway = dict(zip(self._sessions, sessions, strict=True))
-        actions = [] if audit is None else _with_words(audit, action, _AUDIT_TEXTS)
+        readable = [action_for(role, each) for each in audit or ()]
+        actions = _with_words(readable, action, _AUDIT_TEXTS)
+        if nodes:
+            self._members = topology(nodes.values(), self._node_ids)
+        else:  # the page keeps the part of each node, and drops all figures
+            observers = [each["node_id"] for each in self._members["observers"]]
+            self._members = topology((), self._node_ids, observers)
+        members = self._members
         found = {
             "timestamp": now(),
-            "nodes": [_node(node_id, nodes.get(node_id), leader) for node_id in self._node_ids],
+            "nodes": [
+                _node(node_id, nodes.get(node_id), leader) | _part_of(node_id, members)
+                for node_id in sorted(self._node_ids)
+            ],
+            "topology": _topology(members),
             "failovers": list(self._failovers.rows),
             "latency": latency_by_stage(leader),
             "feed": None if feed is None else feed_lines(feed),
             "gateways": [_gateway(name, rows) for name, rows in by_gateway.items()],
             "processes": list(map(_process, self._processes, problems)),
+            "postTrade": [row for each in post_trade if each for row in _post_trade_parts(each)],
             "sessions": _sessions(by_gateway, session.upper()),
             "market": None if market is None else _market(market, find.upper(), statuses),
             "stopped": statuses,
-            "changes": None if proposals is None else _changes(proposals),
+            "changes": None if proposals is None else _changes(proposals_for(role, proposals)),
             "limits": limits,
             "audit": None if audit is None else actions[:ACTIONS_SHOWN],
             "auditCount": {"total": len(audit or ()), "found": len(actions)},
@@ -214,16 +240,17 @@ class Overview:
     # --- questions ---
 
     async def _ask_nodes(self) -> dict[int, dict[str, Any]]:
+        node_ids = sorted(self._node_ids)
         answers = await asyncio.gather(
             *(
                 self._cluster.query("node", ("status",), timeout_s=_NODE_TIMEOUT_S, node_id=node_id)
-                for node_id in self._node_ids
+                for node_id in node_ids
             ),
             return_exceptions=True,
         )
         found = {
             node_id: answer
-            for node_id, answer in zip(self._node_ids, answers, strict=True)
+            for node_id, answer in zip(node_ids, answers, strict=True)
             if isinstance(answer, dict)
         }
         last = max((int(each["last_log_index"]) for each in found.values()), default=0)
@@ -329,6 +356,18 @@ def _process(process: Watched, problem: str | None) -> dict[str, Any]:
     }
 
 
+def _post_trade_parts(status: Any) -> list[dict[str, Any]]:
+    return [
+        {
+            "name": name,
+            "eventSeq": part.get("event_seq"),
+            "behind": part.get("behind"),
+            "problem": part["problem"] or part.get("alert"),
+        }
+        for name, part in status["parts"].items()
+    ]
+
+
 def _node(node_id: int, status: Any, leader: Any) -> dict[str, Any]:
     disk = {"isShortOfDisk": leader is not None and node_id in leader["short_disks"]}
     if status is None:
@@ -346,14 +385,53 @@ def _node(node_id: int, status: Any, leader: Any) -> dict[str, Any]:
         "diskFreeBytes": status["disk_free_bytes"],
         "clockOffsetMs": 0 if is_leader else offsets.get(str(node_id)),
         "uptimeS": int(status["uptime_s"]),
-        "warnings": [*status["warnings"], *filter(None, [status["disk_warning"]])],
+        "warnings": [
+            *status["warnings"],
+            *filter(None, [status["disk_warning"], status.get("signer_warning")]),
+        ],
     }
 
 
 def _is_ready(status: Any, leader: Any) -> bool:
     if status is leader:
         return bool(status["ready"])
-    return bool(status["may_vote"] and status["leader_id"] == leader["node_id"])
+    has_caught_up = status["may_vote"] or status["role"] == "observer"
+    return bool(has_caught_up and status["leader_id"] == leader["node_id"])
+
+
+def _part_of(node_id: int, members: dict[str, Any]) -> dict[str, Any]:
+    site = next((each["name"] for each in members["sites"] if node_id in each["nodes"]), None)
+    return {"isVoter": node_id in members["voters"], "site": site}
+
+
+def _topology(members: dict[str, Any]) -> dict[str, Any]:
+    def lag(part: dict[str, Any]) -> dict[str, Any]:
+        return {
+            "connected": part["connected"],
+            "lagEntries": part["lag_entries"],
+            "lagS": part["lag_s"],
+        }
+
+    witness = members["witness"]
+    return {
+        "epoch": members["epoch"],
+        "activeRules": members["active_rules"],
+        "newestRules": members["newest_rules"],
+        "observers": [
+            {"node": each["node_id"], "source": each["source_id"], **lag(each)}
+            for each in members["observers"]
+        ],
+        "sites": [
+            {"name": each["name"], "nodes": each["nodes"], "isActive": each["is_active"]}
+            | lag(each)
+            for each in members["sites"]
+        ],
+        "witness": witness and {"answers": witness["reachable"], "site": witness["site"] or None},
+        "lagSMax": LAG_S_MAX,
+        "problems": [
+            {"title": title, "text": f"{text}."} for title, text in member_problems(members)
+        ],
+    }
 
 
 def _gateway(name: str, rows: Any) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
@@ -94,7 +94,7 @@ def _added(earlier: Sequence[int], counts: Sequence[int]) -> Counter[int]:
 class Sampler:
     """Fills a history. `run` lasts as long as the process."""
 
-    def __init__(self, cluster: Questions, node_ids: Sequence[int], readers: Readers) -> None:
+    def __init__(self, cluster: Questions, node_ids: Collection[int], readers: Readers) -> None:
         self.history = History()
         self._cluster = cluster
         self._node_ids = node_ids
@@ -108,15 +108,19 @@ class Sampler:
         before = Reading(0.0, {})
         while True:
             await asyncio.sleep(SAMPLE_S - time.time() % SAMPLE_S)
-            time_s = time.time()
-            answers = await asyncio.gather(*map(self._ask, self._node_ids))
-            now = Reading(time_s, {each["node_id"]: each for each in answers if each})
+            now = await self.read()
             await self.take(before, now)
             before = now
 
-    async def take(self, before: Reading, now: Reading) -> None:
-        """Add the interval between two readings. Without a leader at both ends its events are not
-        counted, because the nodes that answer may not be those that trade."""
+    async def read(self) -> Reading:
+        """Ask all nodes."""
+        time_s = time.time()
+        answers = await asyncio.gather(*map(self._ask, self._node_ids))
+        return Reading(time_s, {each["node_id"]: each for each in answers if each})
+
+    async def take(self, before: Reading, now: Reading) -> Measurement:
+        """Add and return the interval between two readings. Without a leader at both ends its
+        events are not counted, because the nodes that answer may not be those that trade."""
         self._mark(now)
         measured = between(before, now)
         first, last = leader_of(before.nodes), leader_of(now.nodes)
@@ -128,6 +132,7 @@ class Sampler:
                 counts={**measured.counts, **counts}, is_estimate=is_estimate
             )
         self.history.add(measured)
+        return measured
 
     def _mark(self, now: Reading) -> None:
         for node_id, status in now.nodes.items():

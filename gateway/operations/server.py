@@ -39,18 +39,23 @@ from gateway.http.endpoint import (
     problem_response,
 )
 from gateway.http.errors import ApiError, Code
-from gateway.http.logins import LoginHandlers
 from gateway.http.rate_limit import RateLimit
 from gateway.http.site import Site
 from gateway.http.tokens import Tokens, read_or_make_key
 from gateway.http.user_directory import UserDirectory
+from gateway.login.codes import Codes
+from gateway.login.logins import Logins
+from gateway.login.routes import routes_of
 from gateway.operations.actions import Actions
 from gateway.operations.busts import Busts
+from gateway.operations.clearing import Clearing
+from gateway.operations.compliance import AskAlerts, Compliance
 from gateway.operations.facts import Facts
 from gateway.operations.lookup import Lookup
 from gateway.operations.overview import Overview
 from gateway.operations.sampler import OF_THE_EXCHANGE, Sampler, figures_of
 from gateway.operations.settings import OperationsSettings
+from gateway.records.store_search import AskStore
 from gateway.web.page import PAGE
 from oms.events.users import TO_OPERATIONS_PAGES, UserRole
 
@@ -85,15 +90,17 @@ class HistoryQuery(Struct, forbid_unknown_fields=True):
     node: Annotated[int, Meta(ge=0, le=1_000)] = 0
 
 
-class Person(Struct):
-    """The user who is logged in."""
+class Person(Struct, omit_defaults=True):
+    """The user who is logged in. A login that lacks its second factor has `pending`."""
 
     user: str
     role: str
+    pending: str = ""
 
 
 def _person(identity: Identity) -> Person:
-    return Person(identity.user.name, UserRole(identity.user.role).name.lower())
+    user = identity.user
+    return Person(user.name, UserRole(user.role).name.lower(), identity.pending.value)
 
 
 class OperationsSite:
@@ -105,10 +112,15 @@ class OperationsSite:
         *,
         cluster: Callable[..., ClusterClient] = ClusterClient,
         tls: ssl.SSLContext | None = None,
+        store: AskStore | None = None,
+        ledger: AskStore | None = None,
+        alerts: AskAlerts | None = None,
     ) -> None:
-        """`tls`: the certificate with which commands are given."""
+        """`tls`: the certificate with which commands are given. `ledger` asks the same store as
+        `store`, and waits longer."""
         self._settings = settings
         self._tls = tls
+        self._store, self._ledger, self._alerts = store, ledger, alerts
         self._users = UserDirectory(TO_OPERATIONS_PAGES)
         self._knows_users = False
         self._cluster = cluster(
@@ -121,12 +133,12 @@ class OperationsSite:
         )
         self._users.attach(self._cluster)
         self._overview = Overview(
-            self._cluster, [*settings.nodes], settings.processes, settings.marketdata
+            self._cluster, settings.nodes, settings.processes, settings.marketdata
         )
         self._readers = partial(
             EventReader, settings.client_id, settings.nodes, tls=tls, patience_s=_NODES_S
         )
-        self._sampler = Sampler(self._cluster, [*settings.nodes], self._readers)
+        self._sampler = Sampler(self._cluster, settings.nodes, self._readers)
         self._threads = CheckThreads()
         self._tasks: list[asyncio.Task[None]] = []
         self._stopped: asyncio.Future[None] | None = None
@@ -146,6 +158,7 @@ class OperationsSite:
             Tokens(read_or_make_key(self._settings.token_key)),
             passwords,
             cookie=COOKIE,
+            needs_factor=self._settings.login.role_needs_factor,
         )
         self._http = HttpServer(
             self._application(authentication),
@@ -221,17 +234,18 @@ class OperationsSite:
 
     def _application(self, authentication: Authentication) -> web.Application:
         application = web.Application(client_max_size=BODY_BYTES_MAX, middlewares=[self._guard])
+        limit, settings = RateLimit(_REQUESTS_PER_MINUTE, _BURST), self._settings
         endpoints = Endpoints(
             authentication,
-            RateLimit(_REQUESTS_PER_MINUTE, _BURST),
+            lambda user: limit,
             Counters(),
             lambda: self._cluster.last_event_seq,
             how_to_log_in="nobody is logged in, or the login has ended: log in with name and "
             "password. `exchange users add NAME --role operator` makes a user",
         )
-        is_secure = self._settings.tls is not None
-        login = LoginHandlers(authentication, Person, _person, is_secure=is_secure)
-        endpoints.register(application, [*login.routes(), *self._routes()])
+        codes, is_secure = Codes(settings.factor_key), settings.tls is not None
+        logins = Logins(authentication, settings.login, codes, _person, is_secure=is_secure)
+        endpoints.register(application, [*routes_of(logins, Person), *self._routes()])
         application.router.add_get("/healthz", _healthz)
         application.router.add_get("/readyz", self._readyz)
         Site(_PAGES).register(application)
@@ -239,7 +253,7 @@ class OperationsSite:
 
     def _routes(self) -> list[Route]:
         actions = Actions(self._settings.nodes, self._tls, self._overview)
-        lookup = Lookup(self._readers)
+        lookup = Lookup(self._readers, self._store)
         return [
             Route(
                 *("GET", "/v1/overview", self._show_overview, "Show the state of the exchange"),
@@ -252,6 +266,8 @@ class OperationsSite:
             *lookup.routes(),
             *actions.routes(),
             *Busts(actions, lookup, self._readers).routes(),
+            *Clearing(actions, lookup, self._readers, self._ledger).routes(),
+            *Compliance(actions, lookup, self._readers, self._alerts, self._ledger).routes(),
         ]
 
     @web.middleware
@@ -270,8 +286,9 @@ class OperationsSite:
         return await handler(request)
 
     async def _show_overview(self, call: Call) -> dict[str, Any]:
-        found = await self._overview.read(call.query.find, call.query.session, call.query.action)
-        return found | {"user": call.identity.user.name}
+        asked, user = call.query, call.identity.user
+        found = await self._overview.read(asked.find, asked.session, asked.action, user.role)
+        return found | {"user": user.name}
 
     async def _show_history(self, call: Call) -> dict[str, Any]:
         node_id = call.query.node and self._node_id(str(call.query.node))

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from cluster.server.admission.tls import ListenerTls
 from cluster.settings import Address
+from gateway.login.settings import LoginSettings
 from gateway.settings import CUT_OFF_AFTER_S
 
 
@@ -21,6 +22,8 @@ class Watched:
     """Answers /readyz, and /sessions if the process has sessions."""
     takes_orders: bool
     has_sessions: bool
+    has_parts: bool = False
+    """Its /status lists the parts that read the events."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,6 +39,9 @@ class OperationsSettings:
     """HTTP of the market-data process."""
     token_key: Path
     """File with the key that signs logins."""
+    factor_key: Path
+    """File with the key that encrypts second factors."""
+    login: LoginSettings = field(default_factory=LoginSettings)
     http_names: tuple[str, ...] = ()
     """Host names under which it is asked: see cluster/server/known_hosts.py."""
     tls: ListenerTls | None = None

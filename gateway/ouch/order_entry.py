@@ -377,6 +377,8 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         self, session: ClientSession, number: int, count: int, received_ns: int
     ) -> None:
         self._unanswered.append((number, received_ns))
+        if number >= self._queue.trace.next_number:
+            self._trace(number, count, received_ns)
         if session.room_while_waiting is not None:
             session.room_while_waiting -= count
 
@@ -475,9 +477,9 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         self._not_logged_in.pop(connection, None)
         session.take(connection, request)
         kind, gateway_id = int(CommandKind.OPEN_SESSION), self.settings.gateway_id
-        session.opening = self._queue.submit(
-            OpenSession(kind, settings.username, gateway_id, settings.cancel_on_disconnect, False)
-        )
+        head = kind, settings.username, gateway_id
+        command = OpenSession(*head, settings.cancel_on_disconnect, False)
+        session.opening = self._queue.submit((*command, connection.peer))
         session.close_pending = False
         self._opening[session] = None
         connection.enter(ConnectionState.OPENING, self.clock_ns())

@@ -26,6 +26,8 @@ _LIMIT: Final = int(OrderType.LIMIT)
 _PEGGED: Final = int(OrderType.PEGGED)
 _POST_ONLY: Final = int(Instruction.POST_ONLY)
 _HIDDEN: Final = int(Instruction.HIDDEN)
+_SMART: Final = "SMRT"
+"""The Route of an order that may go to other venues."""
 NO_TIME_IN_FORCE: Final = -1
 _ONLY_DISPLAYED: Final = (*[None] * 5, _POST_ONLY << KEPT, *[None] * 5)
 
@@ -76,7 +78,7 @@ OFFERED: Final[dict[str, tuple[tuple[Any, ...], RejectReason]]] = {
     "discretion_price_type": (("", PriceType.LIMIT, None), RejectReason.INVALID_INSTRUCTION),
     "discretion_peg_offset": ((0, None), RejectReason.INVALID_INSTRUCTION),
     "post_only": (("", *PostOnly, None), RejectReason.INVALID_INSTRUCTION),
-    "route": (("", None), RejectReason.ROUTING_NOT_ALLOWED),
+    "route": (("", _SMART, None), RejectReason.ROUTING_NOT_ALLOWED),
     "trade_now": (("", "N", None), RejectReason.INVALID_INSTRUCTION),
     "handle_inst": (("", None), RejectReason.INVALID_INSTRUCTION),
     "bbo_weight": ((None,), RejectReason.INVALID_INSTRUCTION),
@@ -126,7 +128,8 @@ def entered_terms(m: EnterOrder) -> tuple[int, ...] | None:
         display_range=tags.random_reserves or 0,
         min_qty=tags.min_qty or 0,
         instructions=(_HIDDEN if m.display == Display.HIDDEN else 0)
-        | (_POST_ONLY if tags.post_only == PostOnly.POST_ONLY else 0),
+        | (_POST_ONLY if tags.post_only == PostOnly.POST_ONLY else 0)
+        | _of_routing(m),
         peg=_PEGS.get(tags.price_type or "", 0),
         peg_offset=tags.peg_offset or 0,
         self_trade_group=_aiq_group(tags),
@@ -153,7 +156,7 @@ def changed_terms(m: ReplaceOrder) -> tuple[int | None, ...] | None:
         tags.max_floor,
         tags.random_reserves,
         tags.min_qty,
-        (_HIDDEN if is_hidden else 0) | post_only,
+        (_HIDDEN if is_hidden else 0) | post_only | _of_routing(m),
         None if tags.price_type is None else _PEGS.get(tags.price_type, 0),
         tags.peg_offset,
         group,
@@ -163,6 +166,12 @@ def changed_terms(m: ReplaceOrder) -> tuple[int | None, ...] | None:
     if tags.side:
         return *change, SIDES[tags.side]
     return None if change == _ONLY_DISPLAYED else change
+
+
+def _of_routing(m: Order) -> int:
+    """The instructions about other venues. A Replace keeps only those that it repeats."""
+    routable = Instruction.ROUTABLE if m.appendage.route == _SMART else 0
+    return int(routable | (Instruction.INTERMARKET_SWEEP if m.intermarket_sweep == "Y" else 0))
 
 
 def _aiq_group(tags: Appendage) -> int:

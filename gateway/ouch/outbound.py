@@ -19,7 +19,7 @@ import native
 from gateway.ouch.order_terms import SIDES
 from gateway.ouch.saved_state import MARSHAL_VERSION
 from gateway.ouch.stream import MessageStream
-from matching.types import SelfTradeAction, TimeInForce
+from matching.types import WAITING, SelfTradeAction, TimeInForce
 from native.events import NumberedEvents
 from oms.events import (
     CancelReason,
@@ -34,6 +34,7 @@ from oms.events import (
     OrderModified,
     OrderReduced,
     OrderRejected,
+    OrderReleased,
     OrderReplaced,
     OrderRestated,
     RejectReason,
@@ -94,6 +95,9 @@ _OF_PRICES: Final = (
 _LIQUIDATION: Final = re.compile(r"LIQ[0-9]+(-[0-9]+)?")
 _LIQUIDATION_TERMS: Final = b"3YANN"
 """Immediate or cancel, visible, agency, no intermarket sweep, continuous market."""
+_EXECUTED_AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
+_ROUTED: Final = b"X"
+"""The Liquidity Flag of a fill at another venue. OUCH 5.0 has none for that."""
 _NO_CL_ORD_ID: Final = b" " * 14
 _SUPERVISORY: Final = ouch50_codes.BrokenTradeReason.SUPERVISORY.encode()
 
@@ -120,7 +124,11 @@ CANCEL_REASONS: Final[dict[CancelReason, str]] = {
     CancelReason.HALTED_BY_STATUS: ouch50_codes.CancelReason.SUPERVISORY,
     CancelReason.BUYING_POWER: ouch50_codes.CancelReason.SUPERVISORY,
     CancelReason.RISK_LIMIT: ouch50_codes.CancelReason.SUPERVISORY,
+    CancelReason.LINKED: ouch50_codes.CancelReason.USER,
+    CancelReason.TRADE_THROUGH: ouch50_codes.CancelReason.REGULATORY,
     CancelReason.FEES_RAISED: ouch50_codes.CancelReason.SUPERVISORY,
+    CancelReason.TRADING_STOPPED: ouch50_codes.CancelReason.HALTED,
+    CancelReason.TOO_MANY_WAITING: ouch50_codes.CancelReason.SYSTEM,
 }
 """OUCH 5.0, Appendix B."""
 
@@ -153,6 +161,7 @@ REJECT_REASONS: Final[dict[RejectReason, int]] = {
     RejectReason.INVALID_MIN_QUANTITY: ouch50_codes.RejectReason.INVALID_MIN_QUANTITY,
     RejectReason.INVALID_CROSS_TYPE: ouch50_codes.RejectReason.INVALID_CROSS_ORDER,
     RejectReason.ROUTING_NOT_ALLOWED: ouch50_codes.RejectReason.ROUTING_NOT_ALLOWED,
+    RejectReason.ORDER_IS_ROUTED: ouch50_codes.RejectReason.REPLACE_NOT_ALLOWED,
     RejectReason.ORDER_ENTRY_DISABLED: ouch50_codes.RejectReason.FIRM_NOT_AUTHORIZED,
     RejectReason.INVALID_INSTRUCTION: ouch50_codes.RejectReason.OTHER,
     RejectReason.POST_ONLY_WOULD_TRADE: ouch50_codes.RejectReason.CROSSED_MARKET,
@@ -176,9 +185,12 @@ REJECT_REASONS: Final[dict[RejectReason, int]] = {
     RejectReason.SHORT_SALE_NOT_ALLOWED: ouch50_codes.RejectReason.RISK_SHORT_SELL_NOT_ALLOWED,
     RejectReason.SHARES_NOT_LOCATED: ouch50_codes.RejectReason.RISK_LOCATE_REQUIRED,
     RejectReason.STATUS_SUSPENDED: ouch50_codes.RejectReason.FIRM_NOT_AUTHORIZED,
+    RejectReason.ACCOUNT_NOT_ACTIVE: ouch50_codes.RejectReason.FIRM_NOT_AUTHORIZED,
     RejectReason.RESTRICTED: ouch50_codes.RejectReason.RISK_RESTRICTED_STOCK,
     RejectReason.STATUS_REDUCING: ouch50_codes.RejectReason.FIRM_NOT_AUTHORIZED,
     RejectReason.TOO_MANY_MASS_CANCELS: ouch50_codes.RejectReason.RISK_PORT_MESSAGE_RATE,
+    RejectReason.INVALID_LINK: ouch50_codes.RejectReason.OTHER,
+    RejectReason.NOTIONAL_TOO_SMALL: ouch50_codes.RejectReason.INVALID_QUANTITY,
     RejectReason.NO_POSITION: ouch50_codes.RejectReason.INVALID_QUANTITY,
     RejectReason.CLOSES_TOO_MUCH: ouch50_codes.RejectReason.INVALID_QUANTITY,
 }
@@ -298,9 +310,17 @@ class Outbound:
         if not event[12]:
             self._orders.pop(name, None)
         channel, number = _numbers(name)
+        flag = _ROUTED if event[0] == _EXECUTED_AWAY else _LIQUIDITY_FLAGS[event[19]]
         return encode_order_executed(
-            timestamp, number, event[16], event[17], _LIQUIDITY_FLAGS[event[19]], event[18], channel
+            timestamp, number, event[16], event[17], flag, event[18], channel
         )
+
+    def _cancel_pending(self, event: Event, timestamp: int) -> bytes | None:
+        if event[2] not in self._orders:
+            return None
+        channel, number = _numbers(event[2])
+        appendage = user_ref_idx_appendage(channel)
+        return ouch50.encode(messages.CancelPending(timestamp, number, appendage))
 
     def _busted(self, event: Event, timestamp: int) -> bytes | None:
         """Broken Trade. For a closed order the UserRefNum is still known, the ClOrdID is not. For
@@ -350,6 +370,17 @@ class Outbound:
         )
         reason = ouch50_codes.RestatementReason.REFRESH_OF_DISPLAY
         return ouch50.encode(messages.OrderRestated(timestamp, number, reason, appendage))
+
+    def _released(self, event: Event, timestamp: int) -> bytes | None:
+        """A delayed order that may rest has a new reference number, which the feed will show."""
+        order = OrderReleased(*event)
+        if order.cl_ord_id not in self._orders or order.time_in_force not in WAITING:
+            return None
+        channel, number = _numbers(order.cl_ord_id)
+        display = chr(self._orders[order.cl_ord_id][1])  # behind the time in force
+        place = order.price or MARKET_PRICE, display, order.order_reference_number
+        appendage = user_ref_idx_appendage(channel)
+        return ouch50.encode(messages.OrderPriorityUpdate(timestamp, number, *place, appendage))
 
     def _modified(self, event: Event, timestamp: int) -> bytes | None:
         order = OrderModified(*event)
@@ -489,10 +520,13 @@ _MAKERS: Final[dict[int, Callable[[Outbound, Event, int], bytes | None]]] = {
     int(EventKind.ORDER_ACCEPTED): Outbound._accepted,
     int(EventKind.LIQUIDATION_ORDERED): Outbound._liquidation,
     int(EventKind.ORDER_EXECUTED): Outbound._executed,
+    _EXECUTED_AWAY: Outbound._executed,
+    int(EventKind.CANCEL_PENDING): Outbound._cancel_pending,
     int(EventKind.ORDER_CANCELED): Outbound._canceled,
     int(EventKind.EXECUTION_BUSTED): Outbound._busted,
     int(EventKind.ORDER_REDUCED): Outbound._reduced,
     int(EventKind.ORDER_RESTATED): Outbound._restated,
+    int(EventKind.ORDER_RELEASED): Outbound._released,
     int(EventKind.ORDER_MODIFIED): Outbound._modified,
     int(EventKind.ORDER_REPLACED): Outbound._replaced,
     int(EventKind.ORDER_REJECTED): Outbound._rejected,

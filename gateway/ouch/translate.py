@@ -214,7 +214,7 @@ def _enter(m: ouch50_messages.EnterOrder, message: bytes, session: str, firm: st
         refusal = Refusal(int(RejectReason.INVALID_CROSS_TYPE), f"cross type {m.cross_type!r}")
     order_type, price = order_type_and_price(m.price, appendage)
     terms = None
-    if refusal is NONE and not (appendage is NO_APPENDAGE and m.display == _VISIBLE):
+    if refusal is NONE and not _is_plain(m):
         terms = entered_terms(m)
     command = EnterNumberedOrder(
         _ENTER_NUMBERED_ORDER,
@@ -241,7 +241,7 @@ def _replace(m: ouch50_messages.ReplaceOrder, message: bytes, session: str, firm
         refusal = Refusal(int(RejectReason.INVALID_INSTRUCTION), "GroupID cannot be replaced")
     order_type, price = order_type_and_price(m.price, appendage)
     terms = None
-    if refusal is NONE and not (appendage is NO_APPENDAGE and m.display == _VISIBLE):
+    if refusal is NONE and not _is_plain(m):
         terms = changed_terms(m)
     command = ReplaceNumberedOrder(
         _REPLACE_NUMBERED_ORDER,
@@ -259,11 +259,15 @@ def _replace(m: ouch50_messages.ReplaceOrder, message: bytes, session: str, firm
     return command if terms is None else (*command, terms)
 
 
+def _is_plain(m: Order) -> bool:
+    return m.appendage is NO_APPENDAGE and m.display == _VISIBLE and m.intermarket_sweep == "N"
+
+
 def _refusal_of_order(m: Order, firm: str) -> Refusal:
     """Return the refusal for an unsupported value in the fields that Enter and Replace share."""
     if m.display not in _DISPLAYS:
         return Refusal(int(RejectReason.INVALID_DISPLAY), f"display {m.display!r}")
-    if m.intermarket_sweep != "N":
+    if m.intermarket_sweep not in ("N", "Y"):
         found = f"intermarket sweep {m.intermarket_sweep!r}"
         return Refusal(int(RejectReason.INTERMARKET_SWEEP_NOT_ALLOWED), found)
     if m.time_in_force not in TIMES_IN_FORCE:

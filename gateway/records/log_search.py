@@ -1,6 +1,5 @@
 """Finds trades and the histories of orders in the events that the nodes keep.
 
-This is the only source of finished orders and of trades: `LogSearch.trades` and `LogSearch.orders`.
 A follower sends the events in small pieces (cluster/clients/readers.py), so no search delays
 matching. A search holds one window of matching events, whatever the length of the log.
 """
@@ -124,18 +123,18 @@ class LogSearch:
         return Found(rows, next_seq, reached_ns, is_at_start and self._start > 0)
 
     async def _mark_busts(self, trades: list[tuple[int, Row]]) -> None:
-        """`trades` are (event number, row), the newest first."""
+        """`trades` are (event number, row), the newest first. Rows of a store come with a mark."""
         old: list[tuple[int, Row]] = []
         for first in range(0, len(trades), _NUMBERS_PER_QUERY):
             some = trades[first : first + _NUMBERS_PER_QUERY]
             _, facts = await self._nodes.ask("busts", *(row["match_number"] for _, row in some))
             busted = set(facts["busted"])
             for seq, row in some:
-                row["is_busted"] = row["match_number"] in busted
                 is_old = row["match_number"] <= facts["too_old"]
-                row["can_be_busted"] = not (is_old or row["is_busted"])
-                if is_old:
+                if is_old and "is_busted" not in row:
                     old.append((seq, row))
+                row["is_busted"] = bool(row.get("is_busted")) or row["match_number"] in busted
+                row["can_be_busted"] = not (is_old or row["is_busted"])
         if old:
             await self._read_old_busts(old[-1][0], old[0][0])
         for _, row in old:
@@ -164,8 +163,7 @@ class LogSearch:
         an order, or where it has more than STEPS_MAX steps. `next` is 1 if there may be more.
         """
         sessions = await self._sessions(members)
-        _, known = await self._nodes.ask("known_orders", *members, order_id, name)
-        present = {each.order_id: each for each in map(decode, known)}
+        present = await self._present(members, order_id, name)
         found, named = Found([]), [*present] if name else [order_id]
         if name:
             found = await self._named(sessions, name)
@@ -180,6 +178,11 @@ class LogSearch:
         has_more = found.next or len(order_ids) > ORDERS_MAX or len(rows) > ORDERS_MAX
         is_deleted = found.is_start_deleted if name else self._start > 0
         return Found(rows[:ORDERS_MAX], int(has_more), found.searched_from_ns, is_deleted)
+
+    async def _present(self, members: Members, order_id: int, name: str) -> dict[int, Any]:
+        """By their ids, the orders that the state of a node has."""
+        _, known = await self._nodes.ask("known_orders", *members, order_id, name)
+        return {each.order_id: each for each in map(decode, known)}
 
     async def _named(self, sessions: frozenset[str] | None, name: str) -> Found:
         """A row for each event that gave this name to an order. Rejections are complete rows."""

@@ -17,6 +17,7 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
+from oms.links import Link
 from oms.terms import Terms
 
 Row: TypeAlias = dict[str, Any]
@@ -26,12 +27,16 @@ STEPS: Final[dict[int, str]] = {
     EventKind.ORDER_ACCEPTED: "accepted",
     EventKind.ORDER_REJECTED: "rejected",
     EventKind.ORDER_EXECUTED: "executed",
+    EventKind.ORDER_EXECUTED_AWAY: "executed",
     EventKind.ORDER_CANCELED: "canceled",
     EventKind.ORDER_REPLACED: "replaced",
     EventKind.ORDER_REDUCED: "reduced",
     EventKind.ORDER_MODIFIED: "modified",
     EventKind.ORDER_TRIGGERED: "triggered",
+    EventKind.ORDER_ACTIVATED: "activated",
     EventKind.ORDER_RESTATED: "replenished",
+    EventKind.ORDER_DELAYED: "delayed",
+    EventKind.ORDER_RELEASED: "released",
     EventKind.CANCEL_REJECTED: "change rejected",
     EventKind.EXECUTION_BUSTED: "busted",
 }
@@ -63,7 +68,7 @@ class Found(NamedTuple):
     """One page of a search, the newest row first.
 
     `next` continues the search, and is 0 at its end. The search has reached back to the time
-    `searched_from_ns`. `is_start_deleted`: it has ended because the nodes keep no older events.
+    `searched_from_ns`. `is_start_deleted`: it has ended because no older events are kept.
     """
 
     rows: list[Row]
@@ -92,6 +97,7 @@ def order_row(event: Any) -> Row:
         "filled_value": event.cum_value,
         "status": _word(OrdStatus, event.ord_status),
         "terms": {name: value for name, value in terms if value},
+        **({"link": Link(*event.link).describe()} if getattr(event, "link", ()) else {}),
     }
 
 
@@ -112,6 +118,9 @@ def step_row(event_seq: int, time_ns: int, event: Any) -> Row:
     }
     if event.kind in (EventKind.ORDER_EXECUTED, EventKind.EXECUTION_BUSTED):
         row |= {"quantity": event.last_qty, "price": event.last_price}
+    elif event.kind == EventKind.ORDER_EXECUTED_AWAY:
+        row |= {"quantity": event.last_qty, "price": event.last_price, "match_number": None}
+        row["reason"] = f"at {event.venue or 'another venue'}"
     elif hasattr(event, "canceled_qty"):
         row |= {"quantity": event.canceled_qty, "price": None}
     if event.kind == EventKind.ORDER_CANCELED:

@@ -22,6 +22,8 @@ class Instruments:
         self._ask = ask
         self.names = names
         self._known: dict[str, Instrument] = {}
+        self.access_rules: dict[str, tuple[int, int]] = {}
+        """(delay_ms, batch_ms) of the instruments with fair access, as of the last `all`."""
         self._accounts: dict[str, Account] = {}
         self._asked_s = float("-inf")
 
@@ -39,6 +41,7 @@ class Instruments:
             if values is not None:
                 held = ReplicatedConfiguration.of_values(values)
                 self._known = {each.symbol: each for each in held.instruments}
+                self.access_rules = {row[0]: (row[1], row[2]) for row in held.access_rules}
                 self._accounts = {each.account: each for each in held.accounts}
             self._asked_s = now_s
         return list(self._known.values())

@@ -26,7 +26,7 @@ from gateway.web.journal_tables import (
 )
 from gateway.web.orders import ADOPTED, Order
 from oms.accounts.statement import CASH, Line, lines_ending_at, with_opening
-from oms.events import Event, OrderExecuted, OrdStatus
+from oms.events import Event, EventKind, OrderExecuted, OrderExecutedAway, OrdStatus
 
 LAST: Final = 2**63 - 1
 OPEN: Final = (int(OrdStatus.NEW), int(OrdStatus.PARTIALLY_FILLED))
@@ -77,6 +77,7 @@ class Fill(NamedTuple):
     match_number: int
     liquidity: int
     fee: int
+    venue: str = ""  # of a fill elsewhere, whose match number is 0
 
 
 class Page(Struct, Generic[Item]):
@@ -90,10 +91,13 @@ class Page(Struct, Generic[Item]):
 
 
 class Reach(NamedTuple):
-    """The time from which the journal has all lines of a statement, and the cash after the last."""
+    """The time and the event from which the journal has all lines of a statement, and the cash
+    after the last. `is_whole`: the statement has no earlier lines."""
 
     since_ns: int
     cash: int
+    first_seq: int
+    is_whole: bool
 
 
 class Use(NamedTuple):
@@ -220,7 +224,10 @@ def reach(connection: sqlite3.Connection, account: str) -> Reach | None:
         (since_ns,) = connection.execute(text, (kept_seq,)).fetchone() or (time.time_ns(),)
     text = "SELECT sum FROM statement_sums WHERE account = ? AND symbol = ?"
     (cash,) = connection.execute(text, (account, CASH)).fetchone() or (0,)
-    return Reach(since_ns, head.opening.get(CASH, 0) + cash)
+    is_whole = head.is_whole and kept_seq <= head.first_seq
+    return Reach(
+        since_ns, head.opening.get(CASH, 0) + cash, max(head.first_seq, kept_seq), is_whole
+    )
 
 
 def statement(
@@ -262,11 +269,13 @@ def _lines(
 
 
 def _fill(seq: int, time_ns: int, version: int, blob: bytes) -> Fill:
-    event = OrderExecuted(*event_in(blob))
+    values = event_in(blob)
+    is_away = values[0] == EventKind.ORDER_EXECUTED_AWAY
+    event = OrderExecutedAway(*values) if is_away else OrderExecuted(*values)
     return Fill(
         *(seq, time_ns, event.order_id, version, event.cl_ord_id, event.symbol, event.side),
         *(event.last_qty, event.last_price, event.cum_qty, event.leaves_qty, event.ord_status),
-        *(event.match_number, event.liquidity, event.fee),
+        *(event.match_number, event.liquidity, event.fee, getattr(event, "venue", "")),
     )
 
 

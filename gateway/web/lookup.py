@@ -22,9 +22,19 @@ from gateway.web.order_entry import Request, WebOrderEntry, new_name
 from gateway.web.orders import PENDING, Order
 from matching.types import BUY, MARKET, SELL
 from oms.accounts.statement import Line
-from oms.commands import WHOLE_POSITION, ClosePosition, CommandKind, EnterOrder, QueryAccountOrders
+from oms.commands import (
+    WHOLE_POSITION,
+    ClosePosition,
+    CommandKind,
+    EnterLinkedOrders,
+    EnterNotionalOrder,
+    EnterOrder,
+    Leg,
+    QueryAccountOrders,
+)
 from oms.events import OrderListed
 from oms.handlers.query_commands import ORDERS_PER_PAGE
+from oms.links import Link
 from oms.state.users import web_session
 from oms.terms import as_terms
 
@@ -65,6 +75,12 @@ class Lookup:
             return None
         is_its_own = name in (order.client_id, order.first_id)
         return use if is_its_own or order.version_seq > self._journal.day_seq else None
+
+    async def list_of(self, order: Order) -> list[Order]:
+        """The latest versions of the orders in the list of an order, as far as they are kept."""
+        keys = Link(*order.link).order_ids if order.link and order.key > 0 else ()
+        found = [await self.known(order.account, key) for key in keys]
+        return [each for each in found if each is not None]
 
     def pending(self, account: str, name: str | None = None) -> list[Order]:
         """The orders that this gateway has sent and the exchange has not answered, the newest
@@ -202,13 +218,21 @@ class Lookup:
 def _pending(account: str, request: Request, positions: dict[str, int]) -> Order | None:
     """The order that a request asks for; None for a request of another kind. Where the exchange
     will choose side or quantity, they are those that the last known position gives."""
-    command, terms = request.command, ()
+    command = request.command
+    terms: tuple[int, ...] = ()
     if command[0] == CommandKind.ENTER_ORDER:
         asked = EnterOrder(*command[:_ENTER_FIELDS])
         values = asked.side, asked.order_type, asked.time_in_force, asked.quantity, asked.price
-        symbol, terms = asked.symbol, command[-1] if len(command) > _ENTER_FIELDS else ()
+        symbol, terms = asked.symbol, command[_ENTER_FIELDS] or ()
+    elif command[0] == CommandKind.ENTER_LINKED_ORDERS:
+        first = Leg(*EnterLinkedOrders(*command).legs[0])
+        symbol, values, terms = first.symbol, first[3:8], first.terms
+    elif command[0] == CommandKind.ENTER_NOTIONAL_ORDER:
+        spent = EnterNotionalOrder(*command)
+        values = spent.side, spent.order_type, spent.time_in_force, 0, spent.price
+        symbol, terms = spent.symbol, spent.terms or ()
     elif command[0] == CommandKind.CLOSE_POSITION:
-        closing = ClosePosition(*command)
+        closing = ClosePosition(*command[:-1])
         symbol, held = closing.symbol, positions.get(closing.symbol, 0)
         side = closing.side or (BUY if held < 0 else SELL)
         quantity = closing.quantity or abs(held) * closing.percent // WHOLE_POSITION

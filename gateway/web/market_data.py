@@ -49,7 +49,8 @@ _read_tick: Final = msgspec.json.Decoder(Tick).decode
 
 
 Topic = tuple[str, str]
-"""("TICK" or "BOOK", symbol)."""
+"""("TICK" or "BOOK", symbol), or INDICES."""
+INDICES: Final[Topic] = ("INDICES", "")
 
 
 def path_of(folder: str, symbol: str) -> str:
@@ -191,7 +192,7 @@ class MarketData:
 
     def _take(self, data: bytes) -> None:
         tick = _read_tick(data)
-        if tick.type in ("TICK", "BOOK"):
+        if tick.type in ("TICK", "BOOK", "INDICES"):
             topic = (tick.type, tick.symbol)
             if topic in self._wanted:
                 self._confirmed.add(topic)
@@ -208,6 +209,6 @@ async def _send(socket: aiohttp.ClientWebSocketResponse, action: str, topics: se
         part = ordered[start : start + _TOPICS_PER_REQUEST]
         symbols = [symbol for kind, symbol in part if kind == "TICK"]
         books = [symbol for kind, symbol in part if kind == "BOOK"]
-        await socket.send_str(
-            _encode({"action": action, "symbols": symbols, "books": books}).decode()
-        )
+        request = {"action": action, "symbols": symbols, "books": books}
+        more = {"indices": True} if INDICES in part else {}
+        await socket.send_str(_encode({**request, **more}).decode())

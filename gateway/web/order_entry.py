@@ -1,8 +1,9 @@
 """The web gateway towards the cluster: it sends commands and matches events to requests.
 
-A request is answered when all events of its command have arrived, so an answer has the fills. The
-command waits through a failover, and is sent again under its number. Without a majority the request
-gives up after PATIENCE_S, while its command stays queued.
+A request is answered when all events of its command have arrived, so an answer has the fills. If
+its order is delayed, it also waits for that order's turn. The command waits through a failover, and
+is sent again under its number. Without a majority the request gives up after PATIENCE_S, while its
+command stays queued.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from gateway.http.errors import ApiError, Code
 from gateway.outage import OutageMonitor, expire_stale
 from gateway.web.journal import Journal
 from gateway.web.memos import name_in
-from gateway.web.orders import LISTED, REPLACED, Change
+from gateway.web.orders import DELAYED, LISTED, REPLACED, Change
 from oms.commands import Command, CommandKind, QueryOrder
 from oms.events import Event, EventKind
 from oms.events.table import decode
@@ -34,9 +35,10 @@ DOUBT_S: Final = 2.0
 _RETRY: Final = {"Retry-After": "1"}
 _NAME: Final = 2
 """Index of the request's name in most events that answer one."""
-_NAMED_ELSEWHERE: Final = frozenset(
-    {LISTED, REPLACED, int(EventKind.TRADING_DAY_STARTED), int(EventKind.TRADING_DAY_ENDED)}
-)
+_ALLOCATED: Final = int(EventKind.ALLOCATION_ANSWERED)
+_OF_THE_DAY: Final = int(EventKind.TRADING_DAY_STARTED), int(EventKind.TRADING_DAY_ENDED)
+_CANCEL_PENDING: Final = int(EventKind.CANCEL_PENDING)
+_NAMED_ELSEWHERE: Final = frozenset({LISTED, REPLACED, _ALLOCATED, _CANCEL_PENDING, *_OF_THE_DAY})
 
 _SESSION_WAITS: Final = int(EventKind.SESSION_WAITS)
 _SESSION_CONTINUES: Final = int(EventKind.SESSION_CONTINUES)
@@ -50,6 +52,11 @@ _name_numbers: Final = itertools.count()
 def new_name() -> str:
     """A name that no other request has. Successive ones are adjacent in the journal's index."""
     return f"{_NAME_PREFIX}{next(_name_numbers):08x}"
+
+
+def allocation_name(alloc_id: str) -> str:
+    """The name of an allocation's request. No order can have it."""
+    return f"allocation\n{alloc_id}"
 
 
 class NotSent(ApiError):
@@ -128,12 +135,16 @@ class WebOrderEntry:
         self.on_changes: list[Callable[[list[Change]], None]] = []
         """Called with the changes of each batch."""
         self._loop = asyncio.get_running_loop()
+        self.cluster.trace.after_reports = self._loop.call_soon  # behind the waiting handlers
+        self._request_s = 0.0
         self._requests: dict[tuple[str, str], Request] = {}
         self._unanswered: deque[Request] = deque()
         self._waiting: set[str] = set()
         """The sessions whose commands wait in the state machine (SessionWaits)."""
         self._in_log: dict[str, list[Request]] = {}
         """Their requests that are in the log, and are answered when the session continues."""
+        self._delayed: dict[int, list[Request]] = {}
+        """The delayed orders by their key, each with the requests that wait for its turn."""
         self._waits: deque[tuple[float, asyncio.Future[bool]]] = deque()
         self._outage = OutageMonitor()
         self._is_abandoned = False
@@ -162,6 +173,7 @@ class WebOrderEntry:
         self.counters.events += len(batch.events)
         time_ns = self.now_ns = batch.time_ns or self.now_ns
         changes: list[Change] = []
+        released: list[Request] = []
         requests, take = self._requests, self.journal.take
         for seq, event in batch.events:
             kind = event[0]
@@ -174,6 +186,8 @@ class WebOrderEntry:
             change = take(seq, time_ns, event)
             if change is not None:
                 changes.append(change)
+                if kind == DELAYED or self._delayed:
+                    released += self._note_delay(kind, change)
             elif kind in self.on_event:
                 self.on_event[kind](event)
             name = _name_of(event) if kind in _NAMED_ELSEWHERE else event[_NAME]
@@ -193,6 +207,8 @@ class WebOrderEntry:
         if changes:
             for listener in self.on_changes:
                 listener(changes)
+        for request in released:
+            self._complete(request)
         for session in [each for each in self._in_log if each not in self._waiting]:
             for request in self._in_log.pop(session):
                 self._note_answer(request)
@@ -204,9 +220,18 @@ class WebOrderEntry:
             else:
                 self._note_answer(request)
 
+    def _note_delay(self, kind: int, change: Change) -> list[Request]:
+        """Return the requests whose wait ends with this change. Any event ends a delay."""
+        if kind == DELAYED:
+            self._delayed.setdefault(change.order.key, [])
+            return []
+        return self._delayed.pop(change.order.key, [])
+
     def _note_answer(self, request: Request) -> None:
         request.answered_ns = self.now_ns
-        if not request.last_kind:
+        if self._delayed and request.changes and request.changes[-1].order.key in self._delayed:
+            self._delayed[request.changes[-1].order.key].append(request)
+        elif not request.last_kind:
             self._complete(request)
 
     def on_time(self) -> None:
@@ -234,6 +259,10 @@ class WebOrderEntry:
 
     # --- commands ---
 
+    def note_request(self) -> None:
+        """An HTTP request has arrived. The trace of the next command starts here."""
+        self._request_s = time.monotonic()
+
     def under_way(self, session: str, name: str) -> Request | None:
         """The request of this name that has no answer yet."""
         return self._requests.get((session, name))
@@ -255,6 +284,8 @@ class WebOrderEntry:
             raise NotSent from error
         request = self._requests[key] = Request(command, key, number)
         self._unanswered.append(request)
+        if number >= self.cluster.trace.next_number:
+            self.cluster.trace.submitted(number, 1, request.sent_s - self._request_s)
         return request
 
     def answer(self, request: Request, *, is_patient: bool = False) -> asyncio.Future[bool]:
@@ -300,4 +331,8 @@ def _name_of(event: Event) -> str:
     if event[0] == REPLACED:
         replaced = decode(event)
         return name_in(replaced.memo) or str(replaced.cl_ord_id)
+    if event[0] == _CANCEL_PENDING:
+        return str(decode(event).request)
+    if event[0] == _ALLOCATED:
+        return allocation_name(event[_NAME])
     return str(decode(event).request_id) if event[0] == LISTED else ""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -19,6 +19,7 @@ from oms.events import (
     AccountDescribed,
     Event,
     EventKind,
+    OrderAccepted,
     OrderCanceled,
     OrderExecuted,
     OrderRejected,
@@ -26,10 +27,14 @@ from oms.events import (
     RejectReason,
 )
 from oms.events.table import EVENT_TYPES
+from oms.links import Link
+from oms.sources import notional_in
 from oms.state.users import web_session
 
 ACCEPTED: Final = int(EventKind.ORDER_ACCEPTED)
 EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
+EXECUTED_AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
+FILLS: Final = (EXECUTED, EXECUTED_AWAY)
 CANCELED: Final = int(EventKind.ORDER_CANCELED)
 REPLACED: Final = int(EventKind.ORDER_REPLACED)
 REJECTED: Final = int(EventKind.ORDER_REJECTED)
@@ -37,11 +42,14 @@ REDUCED: Final = int(EventKind.ORDER_REDUCED)
 MODIFIED: Final = int(EventKind.ORDER_MODIFIED)
 TRIGGERED: Final = int(EventKind.ORDER_TRIGGERED)
 RESTATED: Final = int(EventKind.ORDER_RESTATED)
+DELAYED: Final = int(EventKind.ORDER_DELAYED)
+RELEASED: Final = int(EventKind.ORDER_RELEASED)
+ACTIVATED: Final = int(EventKind.ORDER_ACTIVATED)
 BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 LISTED: Final = int(EventKind.ORDER_LISTED)
 ORDER_EVENTS: Final = frozenset(
     {ACCEPTED, EXECUTED, CANCELED, REPLACED, REJECTED, REDUCED, MODIFIED, TRIGGERED, RESTATED}
-    | {BUSTED}
+    | {DELAYED, RELEASED, ACTIVATED, BUSTED, EXECUTED_AWAY}
 )
 """The events that change an order."""
 
@@ -56,6 +64,11 @@ ADOPTED: Final = 1 << 61
 _TERMS: Final = {
     kind: EVENT_TYPES[kind].tuple_class._fields.index("terms") for kind in (*ORDER_EVENTS, LISTED)
 }
+_LINK: Final = {
+    kind: (*EVENT_TYPES[kind].tuple_class._fields, "link").index("link") for kind in _TERMS
+}
+"""Behind the last field for a fill at another venue, because a linked order is never routed."""
+_MEMO: Final = OrderAccepted._fields.index("memo")
 _LAST_QTY: Final = OrderExecuted._fields.index("last_qty")
 _ORIG_CL_ORD_ID: Final = OrderCanceled._fields.index("orig_cl_ord_id")
 _CANCEL_REASON: Final = OrderCanceled._fields.index("reason")
@@ -109,6 +122,15 @@ class Order(Struct, frozen=True, array_like=True, gc=False):
     """The gateway has not seen its entry. `entered_seq` is the first event that it has seen."""
     first_id: str = ""
     """The `client_id` of its entry, once a replace has given it another one."""
+    link: tuple[Any, ...] = ()
+    """The fields of a Link, if it belongs to a bracket, an OCO or an OTO."""
+    notional: int = 0
+    """The amount from which the exchange has derived the quantity; 0 for none."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether it is an open exit whose entry is not filled."""
+        return bool(self.link) and self.is_open and Link(*self.link).is_held != 0
 
     @property
     def order_id(self) -> str:
@@ -201,7 +223,10 @@ class Orders:
         if account is None:
             return None
         before, reason = None, 0
+        link = event[_LINK[kind]] if len(event) > _LINK[kind] else ()
         if kind == REJECTED:
+            if link and not Link(*link).is_first and session == web_session(account.name):
+                return None  # the client has sent one request, and gets one rejection
             key, reason = -seq, event[_REJECT_REASON]
             if reason == _DUPLICATE:
                 return None  # the name belongs to another request
@@ -217,7 +242,9 @@ class Orders:
             if order_type == PEGGED and kind != LISTED:
                 price = before.price  # the event has the price that the order has followed to
             if kind == BUSTED:
+                # For an order that the nodes have forgotten, it has the name of the last execution.
                 name, reason = before.client_id, before.reason
+                event = (kind, session, name, *event[3:])
         else:
             own_ns = version_ns = max(time_ns, account.last_version_us * 1_000 + 1_000)
             account.last_version_us = own_ns // 1_000
@@ -226,23 +253,25 @@ class Orders:
         if before is None:
             entered_seq, entered_ns, is_adopted = seq, own_ns, kind not in _START_AN_ORDER
             first_id = ""
+            notional = notional_in(event[_MEMO]) if kind == ACCEPTED and len(event) > _MEMO else 0
         else:
             entered_seq, entered_ns = before.entered_seq, before.entered_ns
             is_adopted, first_id = before.is_adopted, before.first_id
+            link, notional = link or before.link, 0 if kind == REPLACED else before.notional
             if name != before.client_id and not first_id:
                 first_id = before.client_id
         order = Order(
             key, account.name, session, name, symbol, side, order_type, tif, quantity, price,
             cum_qty, leaves_qty, cum_value, status, terms, reason, seq, own_ns,
             entered_seq, entered_ns, version, version_seq, version_ns, replaces, 0, is_adopted,
-            first_id,
+            first_id, link, notional,
         )  # fmt: skip
         if status in _OPEN:
             account.open_orders[key] = order
         else:
             account.open_orders.pop(key, None)
             self._closed[key] = order
-        if kind != EXECUTED:
+        if kind not in FILLS:
             return Change(seq, time_ns, event, order, before)
         fill_ns = max(own_ns, account.last_fill_us * 1_000 + 1_000)
         account.last_fill_us = fill_ns // 1_000

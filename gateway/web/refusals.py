@@ -55,24 +55,34 @@ _TEXTS: Final[dict[int, str]] = {
     RejectReason.DISK_NEARLY_FULL: "the exchange accepts no new orders while a disk is nearly "
     "full. You can cancel orders or lower their quantity; send this request again later with "
     "another client order ID",
+    RejectReason.ROUTING_NOT_ALLOWED: "the order cannot be routable: {found}",
+    RejectReason.INTERMARKET_SWEEP_NOT_ALLOWED: "the order cannot be an intermarket sweep: {found}",
+    RejectReason.ORDER_IS_ROUTED: "the order has {found} shares at other venues: change it when "
+    "these have answered, or cancel it",
     RejectReason.DUPLICATE_ORDER: "an equal order was entered a moment ago: {found}",
     RejectReason.SHORT_SALE_NOT_MARKED: "the account has {limit} shares, fewer than its orders "
     "would sell ({found}): lower the quantity. A short sale is an order of its own, and needs a "
     "margin account",
     RejectReason.SHORT_SALE_NOT_ALLOWED: "the account may not sell short: {found}",
     RejectReason.SHARES_NOT_LOCATED: "the exchange has no located shares for this short sale: "
-    "{found}",
+    "{found}. Sell only the shares that the account has, or ask the operator for a locate",
     RejectReason.STATUS_SUSPENDED: "{found} is suspended from trading",
+    RejectReason.ACCOUNT_NOT_ACTIVE: "account {found} cannot trade, because its verification has "
+    "the state {limit}: contact the exchange's operator",
     RejectReason.RESTRICTED: "the instrument is on the restricted list: {found}",
     RejectReason.STATUS_REDUCING: "{found} may only enter orders that reduce a position",
     RejectReason.TOO_MANY_MASS_CANCELS: "{found} mass cancels of the account are waiting, and "
     "{limit} are allowed: send the request again when some have been answered",
+    RejectReason.INVALID_LINK: "{found}",
+    RejectReason.NOTIONAL_TOO_SMALL: "notional {found_money} is less than {limit_money}, the value "
+    "of the smallest order: there are no fractions of shares",
     RejectReason.NO_POSITION: "there is no position of {found} that this order would reduce",
     RejectReason.CLOSES_TOO_MUCH: "the order would close more than the position ({found}): "
     "{limit} shares are available. Lower the quantity, or cancel open orders",
 }
 _CODES: Final[dict[int, Code]] = {
     **dict.fromkeys(range(RejectReason.POSITION_LIMIT, RejectReason.RESTRICTED + 1), Code.LIMIT),
+    RejectReason.ACCOUNT_NOT_ACTIVE: Code.LIMIT,
     RejectReason.BUYING_POWER: Code.BUYING_POWER,
     RejectReason.CLOSES_TOO_MUCH: Code.BUYING_POWER,
     RejectReason.NO_POSITION: Code.NOT_FOUND,
@@ -138,6 +148,12 @@ def _stop_text(found: str, limit: int | str) -> str:
             f"this trail amount would trigger the order at once, because it gives the stop price "
             f"{_money(value)} and the last trade was at {_money(limit)}: choose a larger one"
         )
+    if what == "trail_percent":
+        return f"the trail percentage {_money(value)} must be above 0 and below 100"
+    if what == "other_unit":
+        return "a trailing stop keeps its unit: change an amount by an amount, a percentage by one"
+    if what == "beside_percent":
+        return "an order that trails by a percentage takes no stop price"
     what = "trail amount" if what else "stop price"
     if limit != "":
         return f"{what} {_money(value)} must be above 0 and a multiple of {_money(limit)}"

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable
+from datetime import UTC
 from functools import partial
 from typing import Any, Final
 
@@ -15,16 +16,18 @@ from cluster.server.failures import report_failure
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer
 from cluster.server.websockets import Pacer
+from gateway.currency import Currency
 from gateway.http.authentication import Authentication
 from gateway.http.decoding import BODY_BYTES_MAX
 from gateway.http.endpoint import Call, Endpoints, Route, error_as_problem
 from gateway.http.errors import ApiError
 from gateway.http.openapi import definition, openapi
-from gateway.http.rate_limit import RateLimit
 from gateway.http.readers import StreamLimit
 from gateway.http.site import Site
 from gateway.http.tokens import Tokens, read_or_make_key
 from gateway.http.user_directory import UserDirectory
+from gateway.login.codes import Codes
+from gateway.login.logins import Logins
 from gateway.metrics import Gauge
 from gateway.process import ClusterFactory, GatewayProcess, OrderEntry
 from gateway.web.accounts import Accounts
@@ -35,8 +38,10 @@ from gateway.web.alpaca.activities import ActivityHandlers
 from gateway.web.alpaca.assets import AssetHandlers
 from gateway.web.alpaca.facts import Facts
 from gateway.web.alpaca.hours import HoursHandlers
+from gateway.web.alpaca.portfolio_history import PortfolioHistoryHandlers
 from gateway.web.alpaca.positions import PositionHandlers
 from gateway.web.alpaca.streams import DataStream, TradeUpdates
+from gateway.web.alpaca.ticks import TickHandlers
 from gateway.web.alpaca.watchlists import WatchlistHandlers
 from gateway.web.instruments import Instruments
 from gateway.web.journal import Journal
@@ -46,13 +51,23 @@ from gateway.web.order_entry import WebOrderEntry
 from gateway.web.page import FOLDERS
 from gateway.web.page.status import ExchangeStatus
 from gateway.web.page.trading_status import TradingStatusHandlers
+from gateway.web.portfolio import report_account
+from gateway.web.post_trade import PostTrade
+from gateway.web.rate_classes import RateClasses
 from gateway.web.settings import WebGatewaySettings
+from gateway.web.sources import OrderSources
 from gateway.web.trading import Trading
 from gateway.web.v1.account import AccountHandlers
+from gateway.web.v1.allocations import AllocationHandlers
+from gateway.web.v1.confirmations import ConfirmationHandlers
+from gateway.web.v1.days import DayHandlers
 from gateway.web.v1.fees import FeeHandlers
 from gateway.web.v1.firm import FirmHandlers
-from gateway.web.v1.logins import login_routes
+from gateway.web.v1.indices import index_routes
+from gateway.web.v1.kyc import KycWebhook
+from gateway.web.v1.logins import login_routes, user_of
 from gateway.web.v1.market import MarketHandlers
+from gateway.web.v1.notifications import NotificationHandlers
 from gateway.web.v1.orders import OrderHandlers
 from gateway.web.v1.ranking import RankingHandlers
 from gateway.web.v1.statement import StatementHandlers
@@ -152,12 +167,17 @@ class WebSite:
         )
         self.users = UserDirectory(TO_WEB_GATEWAYS)
         entry.on_batches.append(self.users.on_batch)
+        self._kyc = KycWebhook(entry.cluster, settings.kyc_secret_file)
+        entry.on_batches.append(self._kyc.on_batch)
         self.accounts = Accounts(entry, self.users)
         self.instruments = Instruments(self._configuration, settings.company_names)
         passwords = PasswordChecks(time.monotonic_ns, threads.run_aside)
-        self._authentication = Authentication(self.users, tokens, passwords)
+        self._authentication = Authentication(
+            self.users, tokens, passwords, needs_factor=settings.login.role_needs_factor
+        )
         self._market_data = MarketData(settings.marketdata)
-        self._status = ExchangeStatus(entry.cluster, [*settings.nodes], self._feed)
+        self._post_trade = PostTrade(settings.post_trade, tokens.post_trade_key)
+        self._status = ExchangeStatus(entry.cluster, settings.nodes, self._feed)
         self._watching: asyncio.Task[None] | None = None
         self._stream_limit = limit = StreamLimit(settings.max_streams_per_key)
         self.pacer = pacer = Pacer()
@@ -181,9 +201,12 @@ class WebSite:
     def _new_server(self) -> HttpServer:
         entry = self.entry
         application = web.Application(client_max_size=BODY_BYTES_MAX)
-        limit = RateLimit(self.settings.requests_per_minute, self.settings.burst)
+        limit = RateClasses(self.settings).limit_of
         journal = entry.journal
-        endpoints = Endpoints(self._authentication, limit, entry.counters, lambda: journal.last_seq)
+        endpoints = Endpoints(
+            *(self._authentication, limit, entry.counters, lambda: journal.last_seq),
+            on_request=entry.note_request,
+        )
         routes = self._routes()
         endpoints.register(application, routes)
         for version, title in (("v1", "Exchange"), ("v2", "Exchange: Alpaca's interface")):
@@ -202,16 +225,28 @@ class WebSite:
         trading = Trading(self.entry, Lookup(self.entry, self.accounts))
         instruments = self.instruments
         facts, zone = Facts(self._ask_node, instruments), self.settings.time_zone
-        is_secure = self.settings.tls is not None
+        currency = Currency(self._ask_node, zone, UTC)  # without a schedule, days are those of UTC
+        sources = OrderSources(self.settings.gateway_id, self.settings.trusted_proxies)
+        logins = Logins(
+            *(self._authentication, self.settings.login, Codes(self.settings.factor_key), user_of),
+            is_secure=self.settings.tls is not None,
+            equity_of=self._equity,
+        )
         return [
-            *OrderHandlers(trading).routes(),
-            *login_routes(self._authentication, is_secure=is_secure),
+            *OrderHandlers(trading, sources).routes(),
+            *login_routes(logins),
             *AccountHandlers(self.entry, trading.lookup).routes(),
-            *StatementHandlers(trading.lookup, zone).routes(),
+            *StatementHandlers(trading.lookup, self._post_trade, zone).routes(),
+            *AllocationHandlers(self.entry).routes(),
+            *ConfirmationHandlers(self.entry, self._post_trade).routes(),
             *FeeHandlers(self.entry).routes(),
             *RankingHandlers(self.entry).routes(),
+            *NotificationHandlers(self._post_trade, instruments, self._market_data).routes(),
             *FirmHandlers(self.entry).routes(),
+            *self._kyc.routes(),
             *MarketHandlers(self._market_data, instruments, zone).routes(),
+            *index_routes(self._market_data),
+            *DayHandlers(self._post_trade, self.settings.download_bytes_per_s).routes(),
             *self._stream.routes(),
             *TradingStatusHandlers(self.entry.cluster, self._market_data).routes(),
             Route(
@@ -221,11 +256,15 @@ class WebSite:
                 "Show the state of the exchange",
                 answer=dict[str, Any],
             ),
-            *alpaca_orders.OrderHandlers(trading, facts, zone).routes(),
-            *alpaca_account.AccountHandlers(self.entry, instruments, zone).routes(),
-            *PositionHandlers(trading, facts).routes(),
+            *alpaca_orders.OrderHandlers(trading, sources, facts, zone).routes(),
+            *alpaca_account.AccountHandlers(
+                self.entry, instruments, self._ask_node, currency
+            ).routes(),
+            *PortfolioHistoryHandlers(self.entry, facts, self._post_trade, zone).routes(),
+            *PositionHandlers(trading, sources, facts).routes(),
             *ActivityHandlers(trading.lookup, zone).routes(),
-            *alpaca_market.MarketHandlers(self._market_data, zone).routes(),
+            *alpaca_market.MarketHandlers(self._market_data, zone, currency).routes(),
+            *TickHandlers(self._post_trade, zone, currency).routes(),
             *AssetHandlers(facts).routes(),
             *HoursHandlers(facts, zone).routes(),
             *WatchlistHandlers(self.entry, facts).routes(),
@@ -234,10 +273,11 @@ class WebSite:
         ]
 
     async def end_streams(self) -> None:
-        """End all WebSockets, and the connection to market data."""
+        """End all WebSockets, and the connections to other processes."""
         await self._stream.close()
         await self._data_stream.close()
         await self._market_data.close()
+        await self._post_trade.close()
 
     # --- the OrderEntry protocol of gateway/process.py ---
 
@@ -275,6 +315,9 @@ class WebSite:
 
     async def _configuration(self) -> object:
         return await self.entry.cluster.query("node", ("configuration",))
+
+    async def _equity(self, account: str) -> int:
+        return (await report_account(self.entry, account)).equity
 
     async def _feed(self) -> dict[str, Any]:
         found: dict[str, Any] = await self._market_data.read("/status", {})

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, tzinfo
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 from msgspec import Meta
 
+from cluster.server.admission.addresses import Network
 from cluster.settings import Address
+from gateway.login.settings import LoginSettings
 from gateway.settings import ProcessSettings
+from oms.events.users import UserRole
 
 
 @dataclass(frozen=True)
@@ -32,6 +36,30 @@ class WebSettings:
     """How long a gateway keeps the events of orders, for lists of old orders and trades."""
     max_streams_per_key: Annotated[int, Meta(ge=1, le=10_000)] = 10
     """WebSockets that one API key or login may have open at a gateway."""
+    download_bytes_per_s: Annotated[int, Meta(ge=100_000, le=1_000_000_000)] = 20_000_000
+    """Bytes that a gateway sends in a second for all [downloads of past days](history.md)
+    together."""
+    trusted_proxies: tuple[Network, ...] = ()
+    """Networks or addresses of reverse proxies. An order that comes through one is recorded with
+    the client's address from X-Forwarded-For; []: that header is ignored."""
+
+
+@dataclass(frozen=True)
+class RateClass:
+    """The rate limit of some users."""
+
+    name: str
+    roles: tuple[UserRole, ...]
+    requests_per_minute: int
+    burst: int
+
+
+class PostTradeSettings(NamedTuple):
+    """How a gateway reaches the post-trade process."""
+
+    address: Address
+    tls: ssl.SSLContext | None
+    name_in_certificate: str
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,8 +68,14 @@ class WebGatewaySettings(WebSettings, ProcessSettings):
 
     token_key: Path
     """File with the key that signs logins, the same at all web gateways."""
+    factor_key: Path
+    """File with the key that encrypts second factors, the same at all web gateways."""
+    login: LoginSettings = field(default_factory=LoginSettings)
+    rate_classes: tuple[RateClass, ...] = ()
     marketdata: Address
     """HTTP of the market-data process."""
+    post_trade: PostTradeSettings | None = None
+    kyc_secret_file: Path | None = None
     time_zone: tzinfo = UTC
     """Of the exchange: it decides which date is today."""
     company_names: Mapping[str, str] = field(default_factory=dict)

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from gateway.http.errors import ApiError, Code
 from gateway.web import order_entry
+from gateway.web.linked import Exits
 from gateway.web.lookup import Lookup
 from gateway.web.memos import memo_of
 from gateway.web.order_entry import NotKnown, NotSent, Request, Unanswered, WebOrderEntry, new_name
@@ -27,6 +28,9 @@ from oms.commands import (
     ClosePosition,
     Command,
     CommandKind,
+    EnterLinkedOrders,
+    EnterNotionalOrder,
+    Leg,
 )
 from oms.events import (
     ORDER_FIELDS,
@@ -36,19 +40,26 @@ from oms.events import (
     OrderRejected,
     OrderReplaced,
     OrdersCanceled,
+    OrdStatus,
     RejectReason,
 )
 from oms.events.table import decode
+from oms.links import Link
+from oms.sources import notional_in, with_notional
 from oms.state.users import web_session
-from oms.terms import NO_TERMS, Terms, as_terms
+from oms.terms import KEPT, NO_TERMS, Instruction, Terms, as_terms
 
 _ENTER_ORDER: Final = int(CommandKind.ENTER_ORDER)
 _NOT_OPEN: Final = (RejectReason.UNKNOWN_ORDER, RejectReason.TOO_LATE)
 _REFUSALS: Final = (REJECTED, int(EventKind.CANCEL_REJECTED), int(EventKind.ORDERS_CANCELED))
+_BY_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
+_OTHERS_KEPT: Final = ((1 << KEPT) - 1 - _BY_PERCENT) << KEPT
 _POLL_S: Final = 0.05
 _SAME_NAME: Final = "send it again with the client order ID {name}"
 _WITHOUT_NAME: Final[dict[int, str]] = {
     CommandKind.ENTER_ORDER: _SAME_NAME,
+    CommandKind.ENTER_LINKED_ORDERS: _SAME_NAME,
+    CommandKind.ENTER_NOTIONAL_ORDER: _SAME_NAME,
     CommandKind.CLOSE_POSITION: "a second request could close twice, so first ask this gateway for "
     "the order with the client order ID {name}",
     CommandKind.CHANGE_ORDER: "read the order at this gateway before you change it again",
@@ -70,6 +81,9 @@ class OrderRequest(NamedTuple):
     terms: Terms = NO_TERMS
     is_any_sale: bool = False
     """The gateway has chosen between SELL and SELL_SHORT, and may choose otherwise for a copy."""
+    notional: int = 0
+    """If not 0, the exchange derives the quantity from this amount."""
+    exits: Exits | None = None
 
 
 class OrderChange(NamedTuple):
@@ -80,22 +94,28 @@ class OrderChange(NamedTuple):
     time_in_force: int | None = None
     stop_price: int | None = None
     trail_amount: int | None = None
+    by_percent: bool | None = None
+    """The unit in which the client means `trail_amount`; None: that of the order."""
 
 
 class Entered(NamedTuple):
     """An order as it is now. `accepted` is the same before its fills, unless `is_new` is False:
-    then a copy of the request has entered it."""
+    then a copy of the request has entered it. `legs` are the other orders of a new list, as they
+    were accepted."""
 
     order: Order
     accepted: Order
     is_new: bool
+    legs: tuple[Order, ...] = ()
 
 
 class Canceled(NamedTuple):
-    """How many orders a request has canceled. `orders` is empty in the answer to a copy."""
+    """How many orders a request has canceled. `orders` is empty in the answer to a copy. The
+    `pending` orders had shares at other venues, which may fill them, and are not in `total`."""
 
     total: int
     orders: list[Order]
+    pending: tuple[Order, ...] = ()
 
 
 class Closed(ApiError):
@@ -117,16 +137,59 @@ class Trading:
 
     # --- new orders ---
 
-    async def enter(self, account: str, wanted: OrderRequest, name: str | None) -> Entered:
-        """Enter an order, or find the one that a copy of this request has entered."""
+    async def enter(
+        self, account: str, wanted: OrderRequest, name: str | None, memo: bytes = b""
+    ) -> Entered:
+        """Enter an order, or find the one that a copy of this request has entered. `memo` has the
+        order's source."""
         own = name or new_name()
-        command: Command = (_ENTER_ORDER, web_session(account), 0, "", own, *wanted[:6])
-        if wanted.terms != NO_TERMS:
-            command += (tuple(wanted.terms),)
+        if wanted.exits is not None:
+            return await self._enter_list(account, wanted, wanted.exits, own, bool(name), memo)
+        session = web_session(account)
+        terms = None if wanted.terms == NO_TERMS else tuple(wanted.terms)
+        command: Command = (_ENTER_ORDER, session, 0, "", own, *wanted[:6], terms, memo)
+        if wanted.notional:
+            head = int(CommandKind.ENTER_NOTIONAL_ORDER), session, 0, own, *wanted[:4]
+            memo = with_notional(memo, wanted.notional)
+            command = EnterNotionalOrder(*head, wanted.notional, wanted.price, terms, memo, 0)
         request = await self._send(command, own, may_be_copy=bool(name))
         return self._entered(account, request) or await self._entered_before(
             account, own, request, lambda first: _is_same_order(wanted, first)
         )
+
+    async def _enter_list(
+        self,
+        account: str,
+        wanted: OrderRequest,
+        exits: Exits,
+        name: str,
+        is_named: bool,
+        memo: bytes,
+    ) -> Entered:
+        """The name of the first order stands for the request."""
+        legs = exits.legs(Leg(name, "", *wanted[:6], tuple(wanted.terms), memo))
+        list_id, names = exits.list_id(name), {leg.cl_ord_id for leg in legs[1:]}
+        accepted: list[Order] = []
+
+        def collect(changes: list[Change]) -> None:
+            new = (each.order for each in changes if each.before is None)
+            accepted.extend(order for order in new if order.client_id in names)
+
+        def is_same(first: Any) -> bool:
+            is_its_list = bool(first.link) and Link(*first.link).list_id == list_id
+            return is_its_list and _is_same_order(wanted, first)
+
+        head = int(CommandKind.ENTER_LINKED_ORDERS), web_session(account), 0, list_id
+        command = EnterLinkedOrders(*head, int(exits.order_class), legs, 0)
+        self.entry.on_changes.append(collect)
+        try:
+            request = await self._send(command, name, may_be_copy=is_named)
+        finally:
+            self.entry.on_changes.remove(collect)
+        entered = self._entered(account, request) or await self._entered_before(
+            account, name, request, is_same
+        )
+        return entered._replace(legs=tuple(accepted))
 
     async def close_position(
         self,
@@ -138,13 +201,14 @@ class Trading:
         *,
         side: int = 0,
         time_in_force: int = DAY,
+        memo: bytes = b"",
     ) -> Entered:
         """Enter a market order that cannot take a position past zero. The values are those of
         oms.commands.ClosePosition; without quantity and percent it is for the whole position."""
         own = name or new_name()
         head = int(CommandKind.CLOSE_POSITION), web_session(account), 0, own, symbol
         size = quantity, percent or (0 if quantity else WHOLE_POSITION)
-        command = ClosePosition(*head, side, time_in_force, *size, 0)
+        command = (*ClosePosition(*head, side, time_in_force, *size, 0), memo)
 
         def is_same(first: Any) -> bool:
             kind = first.symbol, first.order_type, first.time_in_force
@@ -197,7 +261,7 @@ class Trading:
             if value == 0:
                 detail = f"the {what} must be above 0: leave it out to keep the present one"
                 raise ApiError(Code.INVALID_FIELD, detail)
-        own, values = name or new_name(), (key, *change)
+        own, values = name or new_name(), (key, *change[:5], *([1] if change.by_percent else []))
         memo = memo_of(values) if name else memo_of(values, own)
         order = await self.lookup.known(account, key) if version else None
         if order is not None and order.version != version:
@@ -207,7 +271,9 @@ class Trading:
                 raise ApiError(Code.NOT_CANCELABLE, detail, order_id=order.order_id)
             return await self._changed(account, key, own, memo, decode(use.event))
         head = int(CommandKind.CHANGE_ORDER), web_session(account), 0, own, key, int(bool(name))
-        terms = change.stop_price, change.trail_amount
+        terms: tuple[int | None, ...] = change.stop_price, change.trail_amount
+        if change.by_percent is not None:
+            terms += (None, None, None, _OTHERS_KEPT | _BY_PERCENT * change.by_percent)
         command = ChangeOrder(*head, *change[:3], terms, memo, 0)
         request = await self._send(command, own, may_be_copy=bool(name))
         if request is not None and not _duplicate(request):
@@ -244,7 +310,10 @@ class Trading:
         assert request is not None, "only a copy has no request"
         if request.changes:
             return request.changes[0].order
-        raise await self._refusal(account, key, decode(request.events[0][1]))
+        answer = decode(request.events[0][1])
+        if answer.kind == EventKind.CANCEL_PENDING or answer.reason == RejectReason.ORDER_IS_ROUTED:
+            raise Unanswered(name, "the order ends when the other venues have answered")
+        raise await self._refusal(account, key, answer)
 
     async def _refusal(self, account: str, key: int, refused: CancelRejected) -> ApiError:
         """The exchange knows only the open and recent orders of the web session. The gateway has
@@ -266,8 +335,10 @@ class Trading:
     async def cancel_all(self, account: str, symbol: str = "", name: str | None = None) -> Canceled:
         """Cancel all orders of the web session, whether this gateway knows them or not."""
         session, own, orders = web_session(account), name or new_name(), list[Order]()
+        routable: dict[int, Order] = {}
 
         def collect(changes: list[Change]) -> None:
+            routable.update((c.order.key, c.order) for c in changes if _is_routable(c.order))
             orders.extend(
                 order
                 for order in (change.order for change in changes)
@@ -276,27 +347,45 @@ class Trading:
                 and symbol in ("", order.symbol)
             )
 
+        def result(count: int, seq: int, canceled: list[Order]) -> Canceled:
+            """The count in event `seq` includes the orders whose cancel waits for a venue. These
+            are still open, or have been filled since."""
+            if len(canceled) >= count:
+                return Canceled(count, canceled)
+            known = routable | self._orders.accounts[account].open_orders
+            waiting = [
+                order
+                for order in known.values()
+                if _is_routable(order)
+                and order.session == session
+                and symbol in ("", order.symbol)
+                and order.entered_seq < seq
+                and (order.is_open or (order.status == OrdStatus.FILLED and order.seq > seq))
+            ]
+            pending = sorted(waiting, key=lambda order: order.key)[: count - len(canceled)]
+            return Canceled(count - len(pending), canceled, tuple(pending))
+
         command = CancelOrders(int(CommandKind.CANCEL_ORDERS), session, 0, own, symbol, 0)
         self.entry.on_changes.append(collect)
         try:
             request = await self._send(command, own, may_be_copy=bool(name))
             if request is None or _duplicate(request):
-                return Canceled(await self._canceled_before(account, own, symbol, request), [])
-            answers = (decode(event) for _, event in request.events)
-            answer = next(each for each in answers if isinstance(each, OrdersCanceled))
+                return result(*await self._canceled_before(account, own, symbol, request), [])
+            answers = ((seq, decode(event)) for seq, event in request.events)
+            seq, answer = next(each for each in answers if isinstance(each[1], OrdersCanceled))
             if answer.reason:
                 raise rejected(answer)
             if len(orders) < answer.canceled:  # the last ones follow the answer, in another frame
                 await self.entry.catch_up(account)
-            return Canceled(answer.canceled, orders)
+            return result(answer.canceled, seq, orders)
         finally:
             self.entry.on_changes.remove(collect)
 
     async def _canceled_before(
         self, account: str, name: str, symbol: str, request: Request | None
-    ) -> int:
-        """The count of the first request with this name. Many orders are canceled in parts, so its
-        answer may be yet to come."""
+    ) -> tuple[int, int]:
+        """The count of the first request with this name, and the number of its event. Many orders
+        are canceled in parts, so its answer may be yet to come."""
         until_s = time.monotonic() + order_entry.PATIENCE_S
         while (use := await self.lookup.use_today(account, name)) is None:
             if request is None or time.monotonic() > until_s:
@@ -307,7 +396,7 @@ class Trading:
             raise _name_used(name)
         if answer.reason:
             raise rejected(answer)
-        return answer.canceled
+        return answer.canceled, use.seq
 
     # --- all requests ---
 
@@ -334,6 +423,10 @@ class Trading:
         return request
 
 
+def _is_routable(order: Order) -> bool:
+    return bool(order.terms and as_terms(order.terms).instructions & Instruction.ROUTABLE)
+
+
 def _result_unknown(name: str, request: Request | None) -> NotKnown:
     if request is None:
         return NotKnown(
@@ -353,7 +446,7 @@ def _entered_long_ago(
     rejection of a duplicate has the state of the order, while the exchange remembers it."""
     for seq, event in () if request is None else request.events:
         if event[0] == REJECTED and (first := decode(event)).order_id:
-            listed = decode((LISTED, *first[1 : len(ORDER_FIELDS)], "", 0, 0, first.terms))
+            listed = decode((LISTED, *first[1 : len(ORDER_FIELDS)], "", 0, 0, *first[-2:]))
             if not is_same(listed):
                 raise _name_used(name)
             order = adopted(account, seq, time.time_ns(), listed)
@@ -397,11 +490,15 @@ def _is_same_order(wanted: OrderRequest, first: Any) -> bool:
     is_same_side = wanted.side == first.side or (wanted.is_any_sale and first.side != BUY)
     if not is_same_side or (wanted.symbol, wanted.order_type) != (first.symbol, first.order_type):
         return False
+    if bool(first.link) != (wanted.exits is not None):
+        return False
     if first.kind not in (ACCEPTED, REJECTED):
         return True  # the order was adopted, and its other values may have changed before that
     has_got_price = first.kind == ACCEPTED and wanted.order_type == OrderType.MARKET_TO_LIMIT
     price = 0 if has_got_price else first.price
-    if wanted[3:6] != (first.time_in_force, first.quantity, price):
+    notional = notional_in(first.memo)
+    asked = wanted.time_in_force, wanted.notional, wanted.quantity, wanted.price
+    if asked != (first.time_in_force, notional, 0 if notional else first.quantity, price):
         return False
     if first.kind == REJECTED and not first.terms:
         return not (wanted.terms.stop_price or wanted.terms.expire_time_ns)  # it has only these

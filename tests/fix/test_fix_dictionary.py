@@ -41,7 +41,7 @@ def test_the_versions_have_their_names():
 
 
 def test_each_version_has_the_messages_that_the_standard_has():
-    order_entry = set("DFGH89jB012345AVWXYcdefgh")
+    order_entry = set("DEFGHJP89jB012345AVWXYcdefgh")
     later = order_entry | {"AF", "q", "r", "x", "y", "AN", "AO", "AP", "BB", "BA", "BG"}
     for dictionary, expected in ((FIX42, order_entry), (FIX44, later), (FIX50SP2, later)):
         supported = {t for t in dictionary.msg_types if dictionary.supports(t)}
@@ -273,6 +273,10 @@ def test_every_field_has_a_type_with_a_check_and_every_enumeration_a_field(dicti
 def test_every_field_belongs_to_the_standard_or_is_one_of_the_documented_extras(dictionary):
     extras = {tag for tag in dictionary.names if tag not in dictionary._defined_tags}
     documented = {2362, 2964, 7928, 8000, 8013}
+    if dictionary is not FIX50SP2:
+        documented.add(1385)
+    if dictionary is FIX44:
+        documented |= {1724, 2593, 2594, 2595}
     assert extras == (documented - {2362, 2964} if dictionary is FIX50SP2 else documented)
     aliases = {2362, 2964}
     names = [name for tag, name in dictionary.names.items() if tag not in aliases]

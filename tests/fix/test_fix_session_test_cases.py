@@ -55,7 +55,7 @@ def test_2r_a_msg_type_that_does_not_exist_is_rejected(dictionary):
 
 @every_version
 def test_2q_a_msg_type_that_exists_but_is_not_supported_is_left_to_the_business_level(dictionary):
-    assert reject_of(dictionary, "E", [(66, "list"), (5000, "x")]) is None
+    assert reject_of(dictionary, "R", [(131, "request"), (5000, "x")]) is None
 
 
 @every_version

@@ -19,6 +19,7 @@ from cluster.reader import Extent, Position, ReadBatch
 from cluster.settings import Address
 from cluster.submissions import reader_of
 from cluster.timings import Timings
+from cluster.traces import ClientTrace
 from exchange.service import ExchangeService
 from gateway.records.trade_history import TradeHistory
 from oms.commands import Command, CommandKind, LoadReferenceData, SetTradingState
@@ -31,6 +32,8 @@ START_NS = 1_704_187_800_000_000_000  # 2024-01-02 09:30:00 UTC
 
 class FakeCluster:
     """The log and the state machine; `events[n - 1]` is event n, `time_ns` that of the last one."""
+
+    currency = "USD"
 
     def __init__(
         self,
@@ -90,6 +93,14 @@ class FakeCluster:
         self.time_ns = self.entry_time_ns()
         first_event_seq = len(self.events) + 1
         self.events += self.machine.apply(tuple(command), self.time_ns, first_event_seq)
+
+    def delay(self, words: str) -> None:
+        """`AAPL 3`: give an instrument a delay of so many milliseconds."""
+        symbol, delay_ms = words.split()
+        self.apply((int(CommandKind.SET_ACCESS_RULES), ((symbol, int(delay_ms), 0),)))
+
+    def release(self) -> None:
+        self.apply((int(CommandKind.RELEASE_ORDERS), b"", False))
 
     def entry_time_ns(self) -> int:
         return max(self.clock_ns(), self._earliest_ns)
@@ -193,6 +204,7 @@ class FakeClusterClient:
         self._applied = 0
         self._answered = 0
         self._is_scheduled = False
+        self.trace = ClientTrace()
         self.round_trips = Timings()
         self.batch_timings = Timings()
         self.from_event_seq = from_event_seq
@@ -229,7 +241,9 @@ class FakeClusterClient:
         self._owners, self._max_pending = owners, max_pending or self._max_pending
 
     async def query(self, sink: str, request: Any) -> Any:
-        """Only the query for past events, in pieces of five."""
+        """Only the queries for the currency, and for past events in pieces of five."""
+        if request[0] == "currency":
+            return self._cluster.currency
         _, owners, first, _ = request
         if self.query_refusal:
             raise ValueError(self.query_refusal)

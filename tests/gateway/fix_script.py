@@ -23,7 +23,9 @@
     end of day                the operator ends the trading day; `state` begins another one
     bust 1                    the operator declares a trade void
     risk LINE                 what tests/account_script.py says about accounts and limits
+    funds FUND1 FUND2         FIRM1 gets these accounts, and its ACC1 may allocate
     tick                      the exchange is told the time
+    delay AAPL 3 | release    a delay of 3 ms is set | the leader releases what is due
 
 The output repeats the input (but for set) and shows what the clients receive, without 9, 49, 56,
 52, 60, 10, and without 8 when it is FIX.4.4. Every message sent is held against the dictionary of
@@ -157,6 +159,14 @@ class ScriptPlayer:
                 self._drop(word[:-4] or "1")
             elif word == "risk":
                 self.cluster.apply(operator_command(rest))
+            elif word == "funds":
+                accounts = tuple((name, "FIRM1", 1_000_000, 10**15) for name in rest.split())
+                self.cluster.apply((CommandKind.ADD_REFERENCE_DATA, (), accounts, ()))
+                self.cluster.apply((CommandKind.SET_CLEARING_MEMBER, "ACC1", None, None, True))
+            elif word == "delay":
+                self.cluster.delay(rest)
+            elif word == "release":
+                self.cluster.release()
             elif word == "bust":
                 self.cluster.bust(int(rest))
             elif word == "state":

@@ -23,7 +23,9 @@
     set user.KEY VALUE        the same of each user
     state HALTED [SYMBOL]     the operator changes the trading state
     bust 1                    the operator declares a trade void
+    risk LINE                 what tests/account_script.py and routing_script.py say
     end of day                the operator ends the trading day; `state` begins another one
+    delay AAPL 3 | release    a delay of 3 ms is set | the leader releases what is due
     tick                      the exchange is told the time
 
 The output repeats the input and shows what the clients receive; sequenced messages with their
@@ -37,6 +39,7 @@ import re
 from collections import deque
 from dataclasses import fields, replace
 
+from account_script import operator_command
 from fake_cluster import START_NS, at_once
 from fix_script import TICK_NS, ScriptTransport
 from ouch_cluster import OuchCluster, ouch_settings, stream_of
@@ -295,6 +298,15 @@ class OuchScriptPlayer:
 
     def _forget(self, username):
         del self.cluster.machine.state.sessions[username]
+
+    def _delay(self, rest):
+        self.cluster.delay(rest)
+
+    def _release(self, rest):
+        self.cluster.release()
+
+    def _risk(self, rest):
+        self.cluster.apply(operator_command(rest))
 
     def _bust(self, rest):
         self.cluster.bust(int(rest))

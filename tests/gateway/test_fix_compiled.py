@@ -37,7 +37,7 @@ def test_valid_flow_runs_in_the_core(tmp_path, seed):
 
 @pytest.mark.parametrize("spoiled", [0.01, 0.1])
 def test_wrong_messages_limits_outages_and_crashes_have_the_same_effects(tmp_path, spoiled):
-    runs = [RandomRun(tmp_path / str(seed), seed, spoiled).play(100) for seed in range(3)]
+    runs = [RandomRun(tmp_path / str(seed), seed, spoiled).play(100) for seed in range(4)]
     total = sum(runs[1:], runs[0])
     assert total["compiled_in"] > 0.6 * total["commands"]
     assert total["compiled_out"] > 0.8 * total["reports"]

@@ -422,3 +422,27 @@ async def test_a_client_that_does_not_read_costs_no_memory_and_gets_everything_l
     assert numbers == list(range(1, orders + 2))
     writer.close()
     await gateway.close()
+
+
+async def test_orders_may_name_only_the_currency_of_the_exchange(tmp_path):
+    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
+    await gateway.start()
+    first, second = (Trader(gateway.address, comp_id) for comp_id in COMP_IDS[:2])
+
+    async def answers():
+        first.reports.clear()
+        for code in ("USD", "EUR"):
+            first.enter("AAPL", "1", 1, "100.00", (15, code))
+        await until(lambda: len(first.reports) == 2, "both answers")
+        by_id = {report.get(11): report.get(150) for report in first.reports}
+        return [by_id[each] for each in first.asked[-2:]]
+
+    await first.client.start()
+    assert await answers() == ["0", "8"]
+    cluster.currency = "EUR"
+    await second.client.start()
+    assert await answers() == ["8", "0"]
+    for trader in (first, second):
+        await trader.client.stop()
+    await gateway.close()

@@ -146,12 +146,12 @@ def test_connections_that_are_logged_on_give_way_to_nobody(tmp_path):
 
 def test_an_answer_repeats_nothing_that_nobody_has_checked(tmp_path, caplog):
     player = ScriptPlayer(tmp_path)
-    player.play(["-> 35=A|34=1|98=0|108=30", "-> 35=E|34=2|11=ok"])
+    player.play(["-> 35=A|34=1|98=0|108=30", "-> 35=L|34=2|11=ok"])
     assert "|379=ok|" in player.output[-1]
-    player.play(["-> 35=E|34=3|11=\x1b[2J\xe9"])
-    assert player.output[-1].startswith("<- 35=j|34=3|45=3|372=E|380=3|")
-    player.play(["-> 35=E|34=4|43=Y|122=\x1b\n"])
-    assert "122|372=E|373=6|58=OrigSendingTime(122) '??' is not" in player.output[-1]
+    player.play(["-> 35=L|34=3|11=\x1b[2J\xe9"])
+    assert player.output[-1].startswith("<- 35=j|34=3|45=3|372=L|380=3|")
+    player.play(["-> 35=L|34=4|43=Y|122=\x1b\n"])
+    assert "122|372=L|373=6|58=OrigSendingTime(122) '??' is not" in player.output[-1]
     player.play(["-> 35=j|34=5|45=2|372=D|380=0|354=3|355=a\nb|58=why"])
     assert caplog.messages[-1] == "CLIENT1 rejected message 2: 'why'"
 

@@ -94,3 +94,14 @@ def test_the_capacity_of_an_ouch_order_is_recorded(code, name):
 @pytest.mark.parametrize("memo", [b"", b"O", b"F", b"F=\x01803=1\x01x", b"U528=A", b"F\xb2=1"])
 def test_any_other_memo_has_none(memo):
     assert attribution_of(memo) == Attribution()
+
+
+@pytest.mark.parametrize("version", ["FIX.4.4", "FIX.5.0SP2"])
+def test_the_origination_and_the_attributes_of_an_order_are_recorded(tmp_path, version):
+    def said(market_making):
+        return [(1724, 5), (2593, 2), (2594, 2), (2595, market_making), (2594, 4), (2595, "Y")]
+
+    found, _, _ = enter(tmp_path, version, said("Y"), said("Y"), said("N"), [(1724, 1)])
+    assert [(each["origination"], each.get("attributes")) for each in found] == [
+        *((5, [2, 4]), (5, [2, 4]), (5, [4]), (1, None))
+    ]

@@ -32,7 +32,7 @@ def test_it_continues_only_if_it_has_seen_nothing_that_is_lost(
     store.close()
     store = SessionStore(tmp_path / "A.store")
     store.close()
-    assert store.numbering == ("FIX.4.4", 0, False, False, 77, wanted, False)
+    assert store.numbering == ("FIX.4.4", 0, False, False, 77, wanted, False, False)
     assert wanted, "every client gets News"
     assert [seq for seq in (1, 8, 9) if is_acceptable({34: seq}, wanted, received + 1)] == accepted
     assert is_acceptable({34: 1, 141: "Y"}, wanted, received + 1)

@@ -63,7 +63,7 @@ class Line:
             end.on_its_way, end.decoder = b"", FixDecoder()
 
     def send(self, end: End, name: str) -> None:
-        end.session.send("E", f"11={name}\x01", format_utc_timestamp(self.now_ns))
+        end.session.send("R", f"11={name}\x01", format_utc_timestamp(self.now_ns))
 
     def carry(self, most: int = 1 << 30) -> bool:
         """Move at most so many bytes in each direction; returns whether there were any."""

@@ -20,6 +20,7 @@ import native
 from cluster.server.admission.tls import ListenerTls
 from cluster.server.tls import TlsError
 from gateway.fix.server import FixGateway
+from gateway.fix.session_layer.session import _MESSAGES_PER_PIECE
 from harness.deadlines import scaled
 from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
 
@@ -133,12 +134,15 @@ async def test_a_client_that_does_not_read_costs_no_memory_over_tls_either(tmp_p
         for sent in range(1, SLOW_ORDERS + 1):
             order = [(11, f"order {sent}"), (55, "AAPL"), (54, 1), (38, 1), (40, 2)]
             client.send("D", [*order, (44, "100.00"), (60, format_utc_timestamp(time.time_ns()))])
-            if sent % 500 == 0:  # the buffer may exceed its limit by the reports of one batch
+            if sent % 500 == 0:
                 await until(lambda n=sent: store.next_out == 2 + n, "every order is answered")
         assert gateway._fix.sessions["CLIENT1"].fix.backlog > SLOW_ORDERS // 2
-        assert connection.transport.get_write_buffer_size() < 1 << 18
+        held = connection.transport.get_write_buffer_size()
         client.writer.transport.resume_reading()
         await client.receive(1 + SLOW_ORDERS)
+        # The write that passes the limit may be a whole piece of the backlog. TLS adds below 1 %.
+        longest = len(store.read_frames(SLOW_ORDERS, SLOW_ORDERS))
+        assert held < 1.01 * ((1 << 14) + _MESSAGES_PER_PIECE * longest)
         numbers = [int(message.get(34)) for message in client.messages]
         assert numbers == list(range(1, 1 + len(numbers)))  # heartbeats may stand behind them
 

@@ -10,6 +10,7 @@ from cluster.client import ConnectionState, EventBatch
 from cluster.codec import Position, pack, unpack
 from cluster.gaps import Gaps
 from cluster.reader import Extent, ReadBatch
+from cluster.traces import ClientTrace
 from gateway.http.user_directory import UserDirectory
 from gateway.web.accounts import Accounts
 from gateway.web.journal import Journal
@@ -106,6 +107,7 @@ class Client:
         self.state = ConnectionState.READY
         self.is_behind = self.is_cut_off = False
         self.next_entry = 0
+        self.trace = ClientTrace()
         self._owners, self._waiting, self._count, self._answers = set(), [], 0, {}
         self._answered = 0
 

@@ -22,6 +22,7 @@ def values(site: Site) -> dict[str, str]:
         for symbol in ("AAPL", "MSFT"):
             await bob.order(symbol, "sell", 10, "100.00")
             order = await ann.order(symbol, "buy", 10, "100.00", client_order_id=symbol)
+        await ann.order("MSFT", "buy", 1, "91.00", order_class="oto", stop_loss={"stop_price": 90})
         await ann.until("/v2/stocks/MSFT/bars/latest", bool)
         await site.lab.verb("market", "close", "AAPL")
         await site.lab.verb("market", "split", "AAPL", "2", "1")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import random
 import re
 import signal
@@ -18,6 +19,7 @@ from gateway.web.alpaca.day_costs import DayCosts, DayPosition
 from harness.deadlines import scaled
 from matching.types import Side
 from oms.accounts.ledger import Ledger, Security
+from oms.commands import CommandKind
 
 
 async def pages(desk: Desk, path: str, size: int, following) -> list[dict]:
@@ -316,6 +318,125 @@ def test_the_account_shows_what_its_type_allows(site: Site) -> None:
         assert "SELL_SHORT" not in message
 
     site.run(run())
+
+
+def test_a_bracket_has_legs_that_are_held_nested_and_streamed(site: Site) -> None:
+    async def run() -> None:
+        ann, bob = Desk(site.lab, site.ann), Desk(site.lab, site.bob)
+        await listed_anew(site, "LEGS")
+        exits = {"take_profit": {"limit_price": 105}, "stop_loss": {"stop_price": 95}}
+        more = {"order_class": "bracket", "client_order_id": "bracket"} | exits
+        async with site.lab.http.ws_connect(site.lab.url("/stream")) as socket:
+            keys = {"key": site.ann.key_id, "secret": site.ann.secret}
+            await socket.send_json({"action": "auth"} | keys)
+            await socket.send_json({"action": "listen", "data": {"streams": ["trade_updates"]}})
+            for _ in range(2):
+                await socket.receive(scaled(20))
+            entry = await ann.order("LEGS", "buy", 10, "100.00", **more)
+            legs = [(leg["type"], leg["side"], leg["status"]) for leg in entry["legs"]]
+            assert legs == [("limit", "sell", "held"), ("stop", "sell", "held")]
+            assert (
+                await Desk(site.lab, site.ann, 2).order("LEGS", "buy", 10, "100", **more) == entry
+            )
+            other = {
+                "symbol": "LEGS",
+                "side": "buy",
+                "qty": 10,
+                "type": "limit",
+                "limit_price": 100,
+            }
+            other |= more | {"stop_loss": {"stop_price": 96}}
+            assert "another request" in await ann.refusal("POST", "/v2/orders", other)
+            path = "/v2/orders?symbols=LEGS"
+            assert [row["legs"] for row in await ann.get(path)] == [None] * 3
+            assert await ann.get(f"{path}&nested=true&limit=1") == [entry]
+            await bob.order("LEGS", "sell", 10, "100.00")
+            await bob.order("LEGS", "buy", 4, "105.00")
+            updates = [
+                json.loads((await socket.receive(scaled(20))).data)["data"] for _ in range(8)
+            ]
+        events = "new held held fill new new partial_fill restated"
+        assert [update["event"] for update in updates] == events.split()
+        stop, limit = await ann.get(f"{path}&nested=true")  # their entry is no longer open
+        assert (stop["qty"], limit["filled_qty"], stop["order_class"]) == ("6", "4", "bracket")
+        moved = await ann.ok("PATCH", f"/v2/orders/{stop['id']}", {"stop_price": 97})
+        assert "lower its quantity" in await ann.refusal(
+            "PATCH", f"/v2/orders/{moved['id']}", {"qty": 7}
+        )
+        await ann.ok("DELETE", f"/v2/orders/{limit['id']}")
+        (whole,) = await ann.get(f"{path}&nested=true&status=all")
+        assert whole == await ann.get(f"/v2/orders/{entry['id']}")
+        assert [(leg["id"], leg["status"]) for leg in whole["legs"]] == [
+            (limit["id"], "canceled"),
+            (moved["id"], "canceled"),
+        ]
+
+    site.run(run())
+
+
+def test_oco_oto_notional_and_percentages_in_both_interfaces(site: Site) -> None:
+    async def run() -> None:
+        ann, bob = Desk(site.lab, site.ann), Desk(site.lab, site.bob)
+        await listed_anew(site, "BOTH")
+        await bob.order("BOTH", "sell", 50, "100.00")
+        buy = {"symbol": "BOTH", "side": "buy", "notional": "2099.99", "client_order_id": "amount"}
+        bought = await ann.ok("POST", "/v2/orders", buy)
+        assert (bought["qty"], bought["notional"]) == ("20", "2099.99")
+        assert (await ann.ok("POST", "/v2/orders", buy))["id"] == bought["id"]
+        assert "another request" in await ann.refusal(
+            "POST", "/v2/orders", buy | {"notional": 2050}
+        )
+        sale = {"symbol": "BOTH", "side": "sell", "qty": 10}
+        exits = {"take_profit": {"limit_price": 105}, "stop_loss": {"stop_price": 95}}
+        oco = await ann.ok(
+            "POST", "/v2/orders", sale | exits | {"type": "limit", "order_class": "oco"}
+        )
+        assert (oco["limit_price"], oco["legs"][0]["stop_price"]) == ("105.00", "95.00")
+        trails = await ann.ok(
+            "POST", "/v2/orders", sale | {"type": "trailing_stop", "trail_percent": 3}
+        )
+        shown = [trails[name] for name in ("trail_percent", "trail_price", "stop_price", "hwm")]
+        assert shown == ["3.00", None, "97.00", "100.00"]
+        (row, *_) = (await ann.get("/v1/orders?symbol=BOTH"))["orders"]
+        path = f"/v1/orders/{row['orderId']}"
+        assert (await ann.ok("PATCH", path, {"trailPercent": 4}))["stopPrice"] == "96.00"
+        assert "keeps its unit" in (await ann.ask("PATCH", path, {"trailAmount": 4})).body["detail"]
+
+        entry = {"symbol": "BOTH", "side": "BUY", "quantity": 5, "price": 99}
+        oto = await ann.ok(
+            "POST", "/v1/orders", entry | {"stopLoss": {"stopPrice": 95, "price": 94}}
+        )
+        assert (oto["link"]["orderClass"], oto["link"]["role"]) == ("OTO", "ENTRY")
+        stop = await ann.get(f"/v1/orders/{oto['link']['orderIds'][1]}")
+        assert (stop["type"], stop["side"], stop["link"]["held"]) == ("STOP_LIMIT", "SELL", True)
+        for wrong, text in (
+            ({"stopLoss": {"stopPrice": 99}}, "must be below the entry's limit, 99.00"),
+            ({"orderClass": "BRACKET", "takeProfit": {"price": 105}}, "needs takeProfit and"),
+            ({"takeProfit": {"price": 0}}, "takeProfit.price is required"),
+            ({"notional": 500}, "notional takes no quantity"),
+            ({"quantity": None, "notional": "1e3"}, "notional must be an amount"),
+            ({"quantity": None, "notional": 98}, "98.00 is less than 99.00"),
+        ):
+            reply = await ann.ask("POST", "/v1/orders", entry | wrong)
+            assert (reply.status // 100, text in reply.body["detail"]) == (4, True), reply.body
+        rejected = await ann.get("/v1/orders?symbol=BOTH&status=REJECTED")
+        assert [each["reason"] for each in rejected["orders"]] == [
+            "NOTIONAL_TOO_SMALL",
+            "INVALID_LINK",
+        ]
+        assert (await ann.ok("DELETE", "/v1/orders?symbol=BOTH"))["canceled"] == 5
+        await bob.ok("DELETE", "/v1/orders?symbol=BOTH")
+
+    site.run(run())
+
+
+async def listed_anew(site: Site, symbol: str) -> None:
+    """An instrument at 100.00 that no other test trades."""
+    instrument = symbol, 100, 1, 100_0000, 1_000, 10**6
+    await site.lab.act((CommandKind.ADD_REFERENCE_DATA, (instrument,), (), ()))
+    await site.lab.act((CommandKind.RESUME_TRADING, symbol, ""))
+    for gateway in (1, 2):
+        await Desk(site.lab, site.ann, gateway).until(f"/v2/assets/{symbol}", bool)
 
 
 def test_without_a_majority_the_copy_of_a_sale_is_not_denied(site: Site) -> None:

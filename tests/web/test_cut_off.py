@@ -74,6 +74,7 @@ async def is_closed_at_once(address) -> bool:
 
 @pytest.mark.processes
 @pytest.mark.parametrize("cause", ["roles", "nodes"])
+@pytest.mark.long
 def test_a_process_that_is_cut_off_serves_nobody_until_it_is_back(
     tmp_path: Path, cause: str
 ) -> None:

@@ -170,6 +170,20 @@ def test_a_viewer_looks_and_does_nothing(lab: OperationsLab) -> None:
     lab.run(run())
 
 
+def test_a_compliance_officer_looks_and_does_not_run_the_market(lab: OperationsLab) -> None:
+    async def run() -> None:
+        assert (await lab.log_in("cleo")).body["role"] == "compliance"
+        assert (await lab.ask("cleo", "GET", "/v1/accounts/ACC1")).status == 200
+        refused = await lab.ask("cleo", "POST", "/v1/market", HALT)
+        assert refused.status == 403
+        assert "cleo is a compliance officer" in refused.body["detail"]
+        for path, remedy in ("alerts", "surveillance.enabled"), ("orders", "addresses.posttrade"):
+            absent = await lab.ask("cleo", "GET", f"/v1/compliance/{path}")
+            assert (absent.status, remedy in absent.body["detail"]) == (404, True)
+
+    lab.run(run())
+
+
 def test_other_sites_and_forms_change_nothing(lab: OperationsLab) -> None:
     async def run() -> None:
         before = await lab.web.verb("audit", "list")
@@ -299,7 +313,7 @@ def test_a_trade_that_the_state_has_forgotten_is_busted_from_the_events(lab: Ope
         done = await lab.ask("olga", "POST", "/v1/busts", BUST | {"match": number})
         assert done.body["text"].startswith(f"trade {number} is busted: 7 NVDA at 100.00")
         outcomes = [each["outcome"] for each in (await lab.overview())["audit"][:2]]
-        assert outcomes == ["carried out", "refused"]
+        assert outcomes == ["carried out", "carried out"]  # the bust, and the opening before it
 
     lab.run(run())
 

@@ -171,6 +171,26 @@ def test_old_values_are_never_shown_as_a_good_state(lab: OperationsLab) -> None:
     lab.run(run())
 
 
+def test_a_site_that_is_not_connected_shows_no_lag(lab: OperationsLab) -> None:
+    west = {"name": "west", "nodes": [4], "isActive": False}
+    west |= {"connected": 0, "lagEntries": 0, "lagS": 0.0}
+
+    async def with_west(route: Any) -> None:
+        await route.fulfill(json=overview)
+
+    async def run() -> None:
+        async with opened(lab.url) as page:
+            await page.route("**/v1/overview", with_west)
+            await log_in(page, "vera", lab.passwords["vera"])
+            await show(page, "Nodes")
+            await expect(page.get_by_text("the lag of west is unknown")).to_be_visible()
+            await expect(page.get_by_role("row", name="west")).to_contain_text("unknown")
+
+    overview = lab.run(lab.ask("vera", "GET", "/v1/overview")).body
+    overview["topology"]["sites"] = [west]
+    lab.run(run())
+
+
 def test_amounts_are_sent_as_the_dialog_has_understood_them(lab: OperationsLab) -> None:
     async def cash() -> int:
         return int((await lab.ask("olga", "GET", "/v1/accounts/ACC1")).body["cash"])

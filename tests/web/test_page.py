@@ -120,6 +120,47 @@ def test_the_request_has_the_numbers_of_the_review(desk: Desk) -> None:
     desk.run(run)
 
 
+def test_a_bracket_is_entered_listed_and_canceled_as_a_whole(desk: Desk) -> None:
+    async def run() -> None:
+        await desk.page.locator(".exits summary").click()
+        await desk.price.fill("80")
+        await desk.fill_in({"Take profit": "120", "Stop loss": "81"})
+        await desk.price.press("Enter")
+        await expect(desk.problem).to_have_text("Stop loss must be below the price of the order.")
+        await desk.fill_in({"Stop loss": "75"})
+        await desk.price.press("Enter")
+        await desk.confirm(
+            "Send: Buy 100 AAPL at 80.00, then take profit at 120.00 or stop loss at 75.00"
+        )
+        await expect(desk.rows).to_have_count(3)
+        exits = {"takeProfit": {"price": "120.00"}, "stopLoss": {"stopPrice": "75.00"}}
+        assert desk.sent == [("POST", BUY | {"quantity": 100, "price": "80.00"} | exits)]
+        await expect(desk.rows.first).to_contain_text(re.compile("stop loss of bracket.*Held"))
+        await desk.rows.first.get_by_role("button", name="Cancel").click()
+        await expect(desk.rows).to_have_count(0)
+
+    desk.run(run)
+
+
+def test_a_stop_trails_by_a_percentage_and_takes_a_new_one(desk: Desk) -> None:
+    async def run() -> None:
+        await desk.fill_in({"Type": "TRAILING_STOP"})
+        await desk.page.get_by_role("button", name="In %").click()
+        distance = desk.page.locator("#ticket-trail")
+        await distance.fill("7,5")
+        await distance.press("Enter")
+        await desk.confirm("Send: Buy 100 AAPL at market, stop trailing by 7.50 %")
+        await expect(desk.rows.first).to_contain_text("trails by 7.50 %")
+        await desk.rows.first.get_by_role("button", name="Change").click()
+        await distance.fill("8")
+        await distance.press("Enter")
+        await desk.confirm("Change: Buy AAPL, distance 7.50 → 8.00")
+        await expect(desk.rows.first).to_contain_text("trails by 8.00 %")
+        assert desk.sent[-1] == ("PATCH", {"trailPercent": "8.00"})
+
+    desk.run(run)
+
+
 def test_a_price_follows_the_market_only_until_the_review(desk: Desk) -> None:
     async def run() -> None:
         page = desk.page

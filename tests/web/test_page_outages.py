@@ -40,6 +40,7 @@ async def operations_page(desk: Desk, name: str) -> AsyncIterator[Any]:
         await page.close()
 
 
+@pytest.mark.long_variants
 @pytest.mark.parametrize(
     ("status", "whom", "banner", "label", "refusal"),
     [

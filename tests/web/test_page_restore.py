@@ -13,6 +13,7 @@ from harness.local import LocalExchange
 
 
 @pytest.mark.processes
+@pytest.mark.long
 def test_the_page_drops_a_lost_fill_and_shows_its_order_as_open_again(tmp_path):
     async def story(lab, page):
         async def enter(user, side):

@@ -27,5 +27,11 @@ def test_a_purchase_moves_cash_into_shares(site: Site) -> None:
         assert Decimal(after["dayPnL"]) == value - 1_000_000
         short = (await lab.ask(site.bob, "GET", "/v1/portfolio")).body
         assert [each["quantity"] for each in short["holdings"]] == [-200]
+        assert short["settledCash"] is None
+        await lab.verb("clearing", "set", "--settled-cash", "yes")
+        short = (await lab.ask(site.bob, "GET", "/v1/portfolio")).body
+        assert short["settledCash"] == short["withdrawable"] == "1000000.00"
+        account = (await lab.ask(site.bob, "GET", "/v2/account")).body
+        assert (account["cash"], account["cash_withdrawable"]) == ("1020020.00", "1000000.00")
 
     site.run(run())

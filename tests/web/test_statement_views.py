@@ -39,6 +39,7 @@ REASONS = [
 
 
 @pytest.mark.processes
+@pytest.mark.long
 async def test_every_view_shows_the_same_statement(tmp_path: Path) -> None:
     async with (
         local_exchange(tmp_path / "x", WITH_WEB, more=FEES) as exchange,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import shutil
 
 import pytest
@@ -15,9 +16,18 @@ from gateway.web.journal_queries import OPEN, OrderFilter, Span
 from gateway.web.order_entry import NotKnown, NotSent, Unanswered
 from gateway.web.orders import END_NOT_KEPT, PENDING
 from gateway.web.trading import Closed, OrderChange
+from gateway.web.v1.stream import order_update
 from matching.types import BUY, MARKET, SELL, OrderType, TimeInForce
-from oms.commands import WHOLE_POSITION, AddReferenceData, AddUser, ChangeOrder, CommandKind
+from oms.commands import (
+    WHOLE_POSITION,
+    AddReferenceData,
+    AddUser,
+    ChangeOrder,
+    CommandKind,
+    ExecutedSide,
+)
 from oms.events import EventKind, OrdStatus, TradingState
+from oms.events.table import decode
 from oms.state import cancels
 from oms.terms import NO_TERMS, Instruction, as_terms
 
@@ -413,6 +423,35 @@ def test_a_gateway_whose_next_events_are_deleted_keeps_its_rows_and_corrects_ope
             (3, True, 0, 0, False),
             (5, True, 0, 0, True),
         ]
+
+    in_lab(tmp_path, test)
+
+
+def all_events(lab):
+    return dict(each for _, _, events in lab.nodes.entries for each in events)
+
+
+def test_the_bust_of_an_order_that_the_nodes_have_forgotten_has_its_last_name(tmp_path):
+    async def test(lab):
+        gateway, changes = await lab.start(), []
+        gateway.entry.on_changes.append(changes.extend)
+        await gateway.trading.enter("ACC1", BID._replace(quantity=30), "first")
+        lab.nodes.apply(over_fix(BID._replace(side=SELL), "FIX2"))
+        await gateway.trading.change("ACC1", 1, OrderChange(40, None), "second")
+        lab.nodes.next_day()
+        executions = (
+            decode(event)._asdict() | {"event_seq": seq, "last_match_number": 1}
+            for seq, event in all_events(lab).items()
+            if event[0] == EventKind.ORDER_EXECUTED
+        )
+        sides = tuple(tuple(map(each.get, ExecutedSide._fields)) for each in executions)
+        lab.nodes.apply((CommandKind.BUST_TRADES, sides, (), ""))
+        await gateway.entry.catch_up("ACC1")
+        bust = changes[-1]
+        of_nodes = all_events(lab)[bust.seq]
+        assert (of_nodes[0], of_nodes[2]) == (EventKind.EXECUTION_BUSTED, "first")
+        update = json.loads(order_update("ACC1", bust.seq, bust.time_ns, bust.event))
+        assert update["clientOrderId"] == bust.order.client_id == "second"
 
     in_lab(tmp_path, test)
 

@@ -27,6 +27,8 @@ def test_a_user_sees_the_statuses_that_apply_to_the_account_and_no_others(site: 
         "instrument": {"symbol": "AAPL", "state": "TRADING", "reason": "", "isHeld": False},
         "nextPhase": None,
         "isDiskNearlyFull": False,
+        "closeOuts": [],
+        "verification": "ACTIVE",
     }
     site.run(site.lab.verb("kill-switch", "--session", "web-ACC1", "--status", "reducing"))
     site.run(site.lab.verb("kill-switch", "--account", "ACC1", "--symbol", "MSFT"))

@@ -25,6 +25,7 @@ async def exchange(source: Path, *arguments: str, stdin: str = "") -> tuple[int,
 
 
 @pytest.mark.processes
+@pytest.mark.long
 def test_a_user_is_added_gets_keys_and_is_revoked(tmp_path: Path) -> None:
     async def run() -> None:
         async with local_exchange(tmp_path / "x", tls=True) as local:

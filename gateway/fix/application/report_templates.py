@@ -29,7 +29,7 @@ from native.events import unpack
 from oms import events
 from oms.events import Event, EventKind
 from oms.price import format_price
-from oms.terms import Terms
+from oms.terms import Instruction, Terms
 from protocols.fix import format_utc_timestamp
 
 Reporter: TypeAlias = Callable[[Event, int, str, Dialect, Notes], Message]
@@ -119,6 +119,8 @@ def _examined(values: list[tuple[str, Any]], variables: int) -> int:
             names |= examined_facts(event["reason"])
         if event.get("display_range"):
             names.add("display_qty")  # the report has the ends of the range
+        if event.get("instructions", 0) & Instruction.TRAIL_PERCENT:
+            names.add("trail_amount")  # the report has basis points
         if ("cum_value" in slots) is not ("cum_qty" in slots):
             names |= {"cum_value", "cum_qty"}  # the core divides only one variable by another
     return sum(1 << slots[name] for name in names if name in slots)

@@ -24,6 +24,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from gateway.fix.application.accounts import collateral, limit_news, positions, status_news
+from gateway.fix.application.allocations import allocation_ack
 from gateway.fix.application.bookings import booking_news
 from gateway.fix.application.calls import call_ended_news, call_news, liquidation_news
 from gateway.fix.application.dialects import Dialect
@@ -35,6 +36,7 @@ from oms.events import (
     BEFORE_TERMS,
     ORDER_FIELDS,
     BookReported,
+    CancelPending,
     CancelReason,
     CancelRejected,
     EmergencyClosed,
@@ -47,7 +49,9 @@ from oms.events import (
     MarketStatusReported,
     OrderAccepted,
     OrderCanceled,
+    OrderDelayed,
     OrderExecuted,
+    OrderExecutedAway,
     OrderFields,
     OrderListed,
     OrderReduced,
@@ -60,6 +64,8 @@ from oms.events import (
     RejectReason,
     TradingState,
 )
+from oms.events.table import EVENT_TYPES
+from oms.links import Link
 from oms.price import format_price
 from oms.state.trading_state import DayStatistics
 from oms.terms import Terms
@@ -84,6 +90,11 @@ _TERMS_OF_ACCEPTED: Final = OrderAccepted._fields.index("terms")
 _TERMS_OF_REPLACED: Final = OrderReplaced._fields.index("terms")
 _PREVENTED_OF_REDUCED: Final = OrderReduced._fields.index("prevented")
 _FEE: Final = OrderExecuted._fields.index("fee")
+_LINKS: Final = {
+    kind: row.tuple_class._fields.index("link")
+    for kind, row in EVENT_TYPES.items()
+    if "link" in row.tuple_class._fields
+}
 _OMITTED: Final = ("", "")
 _CARRY_THE_LIMIT: Final = (
     int(EventKind.ORDER_ACCEPTED),
@@ -101,6 +112,9 @@ _UNSOLICITED: Final = frozenset((
     CancelReason.BUYING_POWER,
     CancelReason.RISK_LIMIT,
     CancelReason.FEES_RAISED,
+    CancelReason.TRADING_STOPPED,
+    CancelReason.TOO_MANY_WAITING,
+    CancelReason.TRADE_THROUGH,
 ))  # fmt: skip
 """Cancel reasons that neither the client nor the order's terms caused."""
 _REDUCED: Final = int(EventKind.ORDER_REDUCED)
@@ -121,6 +135,8 @@ _LAST_LIQUIDITY: Final = {
 """LastLiquidityInd(851); FIX has no finer distinction."""
 _EXPIRED: Final = chr(OrdStatus.EXPIRED)  # ExecType(150) and OrdStatus(39)
 _RESTATED: Final = "D"  # ExecType(150)
+_PENDING_CANCEL: Final = 6  # ExecType(150) and OrdStatus(39)
+_ROUTED_OUT: Final = 3  # LastLiquidityInd(851)
 _TRADE_CANCEL: Final = "H"
 _NO_EXEC_ID: Final = 0
 """ExecID(17) of a status."""
@@ -184,6 +200,7 @@ def _order_report(
         f"150={exec_type}\x0139={status}\x011={account}\x0155={symbol or _NO_SYMBOL}\x01"
         f"54={side or _UNDISCLOSED}\x01"
         f"38={quantity}\x01{type_text}{price_text}{time_text}{lasting_terms_text(event)}{more}"
+        f"{_list_id(event)}"
         f"151={leaves_qty}\x0114={cum_qty}\x016={average}\x0160={transact_time}\x01"
     )
 
@@ -199,6 +216,25 @@ def lasting_terms_text(event: Event) -> str:
     return f"{stop}126={end}\x01" if end else stop
 
 
+def _link_of(event: Event) -> Link | None:
+    place = _LINKS.get(event[0], len(event))
+    return Link(*event[place]) if len(event) > place and event[place] else None
+
+
+def _list_id(event: Event) -> str:
+    """ListID(66) of a linked order."""
+    link = _link_of(event)
+    return f"66={link.list_id}\x01" if link is not None and link.list_id else ""
+
+
+def _not_working(event: Event, dialect: Dialect) -> str:
+    """WorkingIndicator(636) and Text(58) of an exit that is held."""
+    link = _link_of(event)
+    if link is None or not link.is_held:
+        return ""
+    return f"{dialect.optional(636, 'N')}58=The order is held until the entry is filled\x01"
+
+
 def _plain(dialect: Dialect) -> str:
     return _NEW_MESSAGE if dialect.exec_trans_type else ""
 
@@ -207,7 +243,9 @@ def _accepted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
     more = _plain(dialect)
     if len(event) > _TERMS_OF_ACCEPTED:
         more += terms_text(event[_TERMS_OF_ACCEPTED], dialect)
-        if event[_ORDER_TYPE] in _STOPS:
+        if held := _not_working(event, dialect):
+            more += held
+        elif event[_ORDER_TYPE] in _STOPS:
             more += dialect.optional(636, "N")
     return _order_report(event, exec_id, "0", transact_time, "", more, dialect)
 
@@ -231,6 +269,24 @@ def _executed(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
     if last_liquidity <= dialect.highest_last_liquidity:
         more += f"851={last_liquidity}\x01"
     return _order_report(event, exec_id, "F", transact_time, "", more, dialect)
+
+
+def _executed_away(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+    """A fill at the venue LastMkt(30). It has no match number."""
+    fill = OrderExecutedAway(*event)
+    more = f"{_plain(dialect)}32={fill.last_qty}\x0131={_price_text(fill.last_price)}\x01"
+    more += f"30={fill.venue}\x01{_commission(fill.fee)}{dialect.optional(851, _ROUTED_OUT)}"
+    exec_type = status_text(fill.ord_status) if dialect.exec_trans_type else "F"
+    return _order_report(event, exec_id, exec_type, transact_time, "", more, dialect)
+
+
+def _cancel_pending(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+    pending = CancelPending(*event)
+    orig = pending.cl_ord_id if pending.request else ""
+    head = *event[:2], pending.request or pending.cl_ord_id, *event[3:_ORD_STATUS]
+    event = (*head, _PENDING_CANCEL, *event[_ORD_STATUS + 1 :])
+    more = f"{_plain(dialect)}58=The order ends when the other venues have answered\x01"
+    return _order_report(event, exec_id, str(_PENDING_CANCEL), transact_time, orig, more, dialect)
 
 
 def _busted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
@@ -274,7 +330,7 @@ def status_text(ord_status: int) -> str:
 def _replaced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     more = _plain(dialect)
     if len(event) > _TERMS_OF_REPLACED:
-        more += terms_text(event[_TERMS_OF_REPLACED], dialect)
+        more += terms_text(event[_TERMS_OF_REPLACED], dialect) + _not_working(event, dialect)
     if dialect.replaced_status and event[_ORD_STATUS] == OrdStatus.NEW:
         event = (*event[:_ORD_STATUS], dialect.replaced_status, *event[_ORD_STATUS + 1 :])
     return _order_report(
@@ -283,12 +339,16 @@ def _replaced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
 
 
 def _reduced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    """An OUCH client reduced the order or changed its kind of sale, or self-trade prevention
-    reduced it."""
+    """An OUCH client reduced the order or changed its kind of sale, or self-trade prevention or
+    another order of its list reduced it."""
     is_prevented = event[0] == _REDUCED and len(event) > _PREVENTED_OF_REDUCED
     if is_prevented and event[_PREVENTED_OF_REDUCED]:
         more = f"{_plain(dialect)}378={_PARTIAL_DECLINE}\x01"
         more += f"58={CANCEL_TEXTS[CancelReason.SELF_TRADE]}\x01"
+        return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
+    if event[0] == _REDUCED and _link_of(event):
+        more = f"{_plain(dialect)}378={_PARTIAL_DECLINE}\x01"
+        more += "58=The order has been reduced with another order of its list\x01"
         return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
     return _order_report(event, exec_id, "5", transact_time, "", _plain(dialect), dialect)
 
@@ -302,12 +362,36 @@ def _triggered(event: Event, exec_id: int, transact_time: str, dialect: Dialect)
     return _order_report(event, exec_id, dialect.triggered, transact_time, "", more, dialect)
 
 
+def _activated(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+    """An exit is no longer held. A stop order still waits for its trigger."""
+    more = _plain(dialect)
+    if dialect.triggered == _RESTATED:
+        more += f"378={dialect.unsolicited_reason}\x01"
+    more += dialect.optional(636, "N" if event[_ORDER_TYPE] in _STOPS else "Y")
+    more += "58=The entry is filled, so the order is active\x01"
+    return _order_report(event, exec_id, dialect.triggered, transact_time, "", more, dialect)
+
+
 def _restated(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     """An iceberg displays its next part."""
     shown_qty = OrderRestated(*event).shown_qty
     more = f"{_plain(dialect)}378={dialect.refresh_reason}\x01"
     more += dialect.optional(1138, shown_qty)
     more += f"58={shown_qty} shares are displayed now, last in the queue of their price\x01"
+    return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
+
+
+def _delayed(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+    """An order that could trade waits under fair access."""
+    wait = "end of its batch" if OrderDelayed(*event).is_batched else "delay of this instrument"
+    more = f"{_plain(dialect)}378={dialect.unsolicited_reason}\x01{dialect.optional(636, 'N')}"
+    more += f"58=The order could trade at once, and waits for the {wait}\x01"
+    return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
+
+
+def _released(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+    more = f"{_plain(dialect)}378={dialect.unsolicited_reason}\x01{dialect.optional(636, 'Y')}"
+    more += "58=The order has waited, and enters the book now\x01"
     return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
 
 
@@ -345,7 +429,7 @@ def _status_reported(event: Event, at: _Occasion) -> Message:
     order = OrderStatusReported(*event)
     name = order.cl_ord_id
     if order.order_id:
-        more = terms_text(order.terms, at.dialect)
+        more = terms_text(order.terms, at.dialect) + _not_working(event, at.dialect)
         body = _status(event, at, more)
     else:
         text = f"ClOrdID(11) {name} matches no order that this session can still query"
@@ -361,8 +445,8 @@ def _listed(event: Event, at: _Occasion) -> Message:
     more = f"584={listed.request_id}\x01911={listed.total}\x01912={is_last}\x01"
     if listed.order_id:
         if listed.terms:
-            more = terms_text(listed.terms, at.dialect) + more
-        return EXECUTION_REPORT, _status(event[:_ORDER_FIELDS], at, more)
+            more = terms_text(listed.terms, at.dialect) + _not_working(event, at.dialect) + more
+        return EXECUTION_REPORT, _status(event, at, more)
     more += "58=No open order of this session matches the request\x01"
     return EXECUTION_REPORT, _no_order(listed, at, "", more)
 
@@ -554,13 +638,18 @@ def market_data_reject(request_id: str, reason: int, text: str) -> Message:
 ORDER_REPORTS: Final[dict[int, Callable[[Event, int, str, Dialect], str]]] = {
     EventKind.ORDER_ACCEPTED: _accepted,
     EventKind.ORDER_EXECUTED: _executed,
+    EventKind.ORDER_EXECUTED_AWAY: _executed_away,
+    EventKind.CANCEL_PENDING: _cancel_pending,
     EventKind.ORDER_CANCELED: _canceled,
     EventKind.EXECUTION_BUSTED: _busted,
     EventKind.ORDER_REPLACED: _replaced,
     EventKind.ORDER_REDUCED: _reduced,
     EventKind.ORDER_MODIFIED: _reduced,
     EventKind.ORDER_TRIGGERED: _triggered,
+    EventKind.ORDER_ACTIVATED: _activated,
     EventKind.ORDER_RESTATED: _restated,
+    EventKind.ORDER_DELAYED: _delayed,
+    EventKind.ORDER_RELEASED: _released,
     EventKind.ORDER_REJECTED: _rejected,
 }
 """The events in the life of an order: each gives the body of an ExecutionReport(8)."""
@@ -583,6 +672,9 @@ _OTHERS: Final[dict[int, Callable[[Event, _Occasion], Message]]] = {
     EventKind.CALL_ENDED: lambda event, at: call_ended_news(event),
     EventKind.LIQUIDATION_ORDERED: lambda event, at: liquidation_news(event),
     EventKind.LIMIT_NEARED: lambda event, at: limit_news(event),
+    EventKind.ALLOCATION_ANSWERED: lambda event, at: allocation_ack(
+        event, at.transact_time, at.dialect
+    ),
 }
 REPORTED_KINDS: Final = frozenset((*ORDER_REPORTS, *_OTHERS))
 """The events that are reported to a client."""

@@ -23,7 +23,9 @@ from gateway.fix.application.accounts import (
     positions_refused,
 )
 from gateway.fix.application.accounts import NOT_AUTHORIZED as POSITIONS_NOT_AUTHORIZED
+from gateway.fix.application.allocations import Rejection, read_allocation, rejected
 from gateway.fix.application.dialects import Dialect
+from gateway.fix.application.lists import arranged, read_entries
 from gateway.fix.application.open_requests import MAX_SYMBOLS, Notes
 from gateway.fix.application.reports import (
     ENTRY_TYPES,
@@ -39,6 +41,7 @@ from gateway.fix.application.terms import (
     A_PRICE,
     INCORRECT_QUANTITY,
     OTHER_REASON,
+    ROUTABLE,
     SHARES,
     TERM_TAGS,
     TOO_LATE_TO_ENTER,
@@ -55,6 +58,8 @@ from oms.commands import (
     CancelOrders,
     Command,
     CommandKind,
+    EnterLinkedOrders,
+    Leg,
     QueryAccount,
     QueryBook,
     QueryInstruments,
@@ -65,6 +70,7 @@ from oms.commands import (
     QueryPositions,
 )
 from oms.events import RejectReason
+from oms.identifiers import DEFAULT_CURRENCY
 from oms.terms import Terms
 from protocols.fix import (
     NS_PER_SECOND,
@@ -118,6 +124,7 @@ class Sender(NamedTuple):
     max_resent_order_age_s: int
     day_began_ns: int
     notes: Notes
+    currency: str = DEFAULT_CURRENCY
 
 
 Outcome: TypeAlias = tuple[Command, ...] | Answer
@@ -130,7 +137,8 @@ Handler: TypeAlias = Callable[[FixMessage, int, str, Sender], Outcome]
 def business_reject(message: FixMessage, seq: int, reason: int, text: str) -> Answer:
     """BusinessMessageReject(j)."""
     fields: list[tuple[int, object]] = [(45, seq), (372, message.msg_type)]
-    named = next((value for tag in _REQUEST_NAMES if (value := message.get(tag))), None)
+    tags = (70,) if message.msg_type == "J" else _REQUEST_NAMES  # an order may have an AllocID, too
+    named = next((value for tag in tags if (value := message.get(tag))), None)
     # Unsupported messages are not validated. A truncated ID could match another request.
     if named and len(named) <= MAX_ID_LENGTH and named.isascii() and named.isprintable():
         fields.append((379, named))
@@ -167,13 +175,15 @@ _NOT_SUPPORTED: Final = frozenset((
 ))  # fmt: skip
 """Instructions that would change an order's behaviour, and fields that would turn its instrument
 into an option, a bond or another stock. They are rejected, never ignored."""
+_NOT_IN_ALLOCATIONS: Final = _NOT_SUPPORTED - {64}
+"""In an allocation, SettlDate(64) only reports the date that the client expects."""
 _POSS_DUP_FLAG: Final = 43
 _NOT_PLAIN: Final = _NOT_SUPPORTED | TERM_TAGS | {_POSS_DUP_FLAG}
-_AS_USUAL: Final = {
-    15: "USD", 63: "0", 114: "N", 120: "USD", 121: "N", 167: "CS", 423: "2", 460: "5", 854: "0",
-}  # fmt: skip
-"""Accepted values that restate the default: dollars, regular settlement, shares located by the
-broker, common stock, price per share, quantity in shares."""
+_AS_USUAL: Final = {63: "0", 114: "N", 121: "N", 167: "CS", 423: "2", 460: "5", 854: "0"}
+"""Accepted values that restate the default: regular settlement, shares located by the broker,
+common stock, price per share, quantity in shares."""
+_CURRENCIES: Final = (15, 120)
+"""Currency and SettlCurrency may name the currency of the exchange, and no other."""
 _CFI_CODE: Final = 461
 _COMMON_SHARES: Final = "ES"
 """The CFICode(461) prefix of common shares (ISO 10962)."""
@@ -214,6 +224,31 @@ def enter(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     return (command,) if terms is None else ((*command, tuple(terms)),)
 
 
+def enter_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
+    """NewOrderList(E): a bracket, an OCO or an OTO."""
+    entries = read_entries(message)
+    if isinstance(entries, str):
+        return business_reject(message, seq, OTHER, entries)
+    legs = []
+    for entry in entries:
+        name, memo = entry.get(11) or "", attribution_memo(entry) * entry.has_any(FIX_TAGS)
+        for tag, limit in REQUESTS["D"][1]:
+            if len(value := entry.get(tag) or "") > limit:
+                return _too_long(message, seq, tag, value, limit)
+        asked = _asked(entry, now, sender, _DAY)
+        if entry.get(40) is None:
+            asked = Refusal(OTHER_REASON, "OrdType(40) is missing")
+        elif len(memo) > LONGEST_FIX_MEMO:
+            asked = Refusal(OTHER_REASON, "The parties are too long: send fewer or shorter ones")
+        if isinstance(asked, Refusal):
+            return business_reject(message, seq, OTHER, f"ClOrdID(11) {name}: {asked.text}")
+        order, terms = asked
+        names = name, entry.get(1) or sender.account, entry.get(55) or ""
+        legs.append(Leg(*names, *order, tuple(terms or ()), memo))
+    head = int(CommandKind.ENTER_LINKED_ORDERS), sender.session, seq, message.get(66) or ""
+    return (EnterLinkedOrders(*head, *arranged(message, legs), 0),)
+
+
 def attribution_memo(message: FixMessage) -> bytes:
     """The capacity and the parties of an order, as its command carries them."""
     fields = "".join(f"{tag}={value}\x01" for tag, value in message.fields if tag in FIX_TAGS)
@@ -235,7 +270,8 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
         if refusal := _refusal_of_age(message, now, sender):
             return refusal
         for tag, found in message.fields:
-            if tag in _NOT_SUPPORTED and found != _usual(tag, message):
+            is_unusual = tag in _NOT_SUPPORTED and found != _usual(tag, message, sender)
+            if is_unusual and (tag, found) != ROUTABLE:
                 return not_supported(tag, found, "leave it out")
     if get(21) == _MANUAL:
         return not_supported(21, _MANUAL, "use 1 or 2 (automated)")
@@ -291,8 +327,10 @@ def _refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | 
     return Refusal(TOO_LATE_TO_ENTER, text)
 
 
-def _usual(tag: int, message: FixMessage) -> str | None:
+def _usual(tag: int, message: FixMessage, sender: Sender) -> str | None:
     """The default value, and so the only accepted one, of a field in _NOT_SUPPORTED."""
+    if tag in _CURRENCIES:
+        return sender.currency
     if tag in _VENUE:
         return message.get(56)
     if tag == _SECURITY_ID and message.get(22) == _EXCHANGE_SYMBOL:
@@ -542,6 +580,19 @@ def query_collateral(message: FixMessage, seq: int, now: str, sender: Sender) ->
     return (QueryAccount(int(CommandKind.QUERY_ACCOUNT), sender.session, seq, inquiry_id),)
 
 
+def allocate(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
+    """AllocationInstruction(J)."""
+    found = read_allocation(message, seq, sender.session)
+    for tag, value in message.fields:
+        if tag in _NOT_IN_ALLOCATIONS and value != _usual(tag, message, sender):
+            found = Rejection.of(not_supported(tag, value, "leave it out"))
+            break
+    if isinstance(found, Rejection):
+        names = message.get(70) or "", message.get(75) or ""
+        return Answer(*rejected(*names, now, found, sender.dialect))
+    return (found,)
+
+
 def _lengths(*tags: int) -> tuple[tuple[int, int], ...]:
     """These tags with their limits in a command: Symbol(55), Account(1), or else an ID."""
     return tuple((tag, MAX_NAME_LENGTH if tag in (55, 1) else MAX_ID_LENGTH) for tag in tags)
@@ -549,6 +600,7 @@ def _lengths(*tags: int) -> tuple[tuple[int, int], ...]:
 
 REQUESTS: Final[dict[str, tuple[Handler, tuple[tuple[int, int], ...]]]] = {
     "D": (enter, _lengths(11, 55, 1)),
+    "E": (enter_list, _lengths(66)),
     "F": (cancel, _lengths(11, 41, 37, 55)),
     "G": (replace, _lengths(11, 41, 37, 55, 1)),
     "H": (query, _lengths(11, 790, 55)),
@@ -560,6 +612,7 @@ REQUESTS: Final[dict[str, tuple[Handler, tuple[tuple[int, int], ...]]]] = {
     "g": (query_market_status, _lengths(335)),
     "AN": (query_positions, _lengths(710, 55, 1)),
     "BB": (query_collateral, _lengths(909, 1)),
+    "J": (allocate, _lengths(70, 72, 55)),
 }
 """The MsgTypes that become commands."""
 _THIRD_PARTY: Final = (115, 128)  # OnBehalfOfCompID, DeliverToCompID

@@ -116,7 +116,15 @@ _PEG_TYPES: Final = {
 """Of ExecInst(18)."""
 _PEG_PRICE_TYPES: Final = {"5": "R", "4": "P", "2": "M", "8": "a"}
 """PegPriceType(1094) in letters of ExecInst(18)."""
-_INSTRUCTIONS: Final = {"6": Instruction.POST_ONLY, "G": Instruction.ALL_OR_NONE}
+_BASIS_POINTS: Final = 1
+_SWEEP: Final = "f"
+_INSTRUCTIONS: Final = {
+    "6": Instruction.POST_ONLY,
+    "G": Instruction.ALL_OR_NONE,
+    _SWEEP: Instruction.INTERMARKET_SWEEP,
+}
+ROUTABLE: Final = (100, "SMART")
+"""The ExDestination of an order that may go to other venues."""
 _TRAILING: Final = "a"
 _EXEC_INST: Final = (
     "6 (participate, do not initiate), G (all or none), and for the price R (primary peg),"
@@ -149,7 +157,8 @@ def read_terms(message: FixMessage, order_type: int, zone: tzinfo) -> Reading | 
     order.
     """
     said = {tag: value for tag, value in message.fields if tag in TERM_TAGS}
-    if not said:
+    is_routable = message.get(ROUTABLE[0]) == ROUTABLE[1]
+    if not (said or is_routable):
         return Reading(order_type, None)
     amounts: dict[int, int] = {}
     for tag, text in said.items():
@@ -175,6 +184,7 @@ def read_terms(message: FixMessage, order_type: int, zone: tzinfo) -> Reading | 
     if isinstance(display, Refusal):
         return display
     display_qty, display_range, instructions = display
+    instructions |= Instruction.ROUTABLE if is_routable else 0
     for word in words:
         instructions |= _INSTRUCTIONS.get(word, 0)
     action = amounts.get(2964, amounts.get(8000, 0))
@@ -259,6 +269,8 @@ def terms_text(values: Sequence[Any], dialect: Dialect) -> str:
     terms = Terms(*values)
     fields: list[tuple[int, object]] = []
     words = [word for word, bit in _INSTRUCTIONS.items() if terms.instructions & bit]
+    if _SWEEP in words and _SWEEP not in dialect.dictionary.enumerations[18]:
+        words.remove(_SWEEP)
     if terms.stop_price:
         fields.append((99, format_price(max(terms.stop_price, 0))))
     if terms.trail_amount or terms.peg:
@@ -267,7 +279,10 @@ def terms_text(values: Sequence[Any], dialect: Dialect) -> str:
             fields.append((1094, _text_of(word, _PEG_PRICE_TYPES)))
         elif terms.peg or word in dialect.dictionary.enumerations[18]:
             words.append(word)
-        if offset := terms.trail_amount or terms.peg_offset:
+        if terms.instructions & Instruction.TRAIL_PERCENT:
+            if dialect.defines(836):  # PegOffsetType; without it only StopPx(99) is true
+                fields += [(211, money(100 * terms.trail_amount)), (836, _BASIS_POINTS)]
+        elif offset := terms.trail_amount or terms.peg_offset:
             fields.append((211, money(offset)))
     fields += _display_fields(terms, dialect)
     if terms.min_qty:

@@ -59,6 +59,19 @@ CANCEL_TEXTS: Final[dict[int, str]] = {
         "At the price at which it would now trade, the order exceeds a limit in money of the "
         "account or its firm. Enter a smaller order"
     ),
+    CancelReason.TRADING_STOPPED: (
+        "Continuous trading ended while the order waited for its delay. Enter it again when the "
+        "instrument takes orders"
+    ),
+    CancelReason.TOO_MANY_WAITING: (
+        "The firm has too many delayed orders in this instrument, or the account too many pegged "
+        "ones. Send fewer orders at a time"
+    ),
+    CancelReason.LINKED: "Another order of its list has been filled, triggered or canceled",
+    CancelReason.TRADE_THROUGH: (
+        "Another venue displays a better price. Send the order with ExDestination(100) SMART, or "
+        "with a limit up to that price"
+    ),
     CancelReason.FEES_RAISED: (
         "Fees have risen, and the cash no longer covers this purchase. Enter a smaller order"
     ),
@@ -209,6 +222,10 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
         RejectReason.STATUS_SUSPENDED: (
             "The exchange has blocked order entry for {found}; contact the exchange operator"
         ),
+        RejectReason.ACCOUNT_NOT_ACTIVE: (
+            "Account(1) {found} cannot trade, because its verification has the state {limit}; "
+            "contact the exchange operator"
+        ),
         RejectReason.RESTRICTED: (
             "Restricted list: no orders are accepted from {found}; ask the exchange's operator"
         ),
@@ -219,6 +236,8 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
             "{found} mass cancels of this session are waiting, and {limit} are allowed; send the "
             "request again when some have been answered"
         ),
+        RejectReason.INVALID_LINK: "The orders with this ListID(66) do not fit together: {found}",
+        RejectReason.NOTIONAL_TOO_SMALL: "OrderQty(38) would be 0: the amount pays for no lot",
         RejectReason.NO_POSITION: "Side(54) reduces no position of {found}",
         RejectReason.CLOSES_TOO_MUCH: (
             "OrderQty(38) would close more than the position: {found}; {limit} can be closed"
@@ -314,9 +333,15 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
             "together; found only {found}"
         ),
         RejectReason.INVALID_MAX_FLOOR: _NOT_IN_THIS_SESSION,
-        RejectReason.INTERMARKET_SWEEP_NOT_ALLOWED: _NOT_IN_THIS_SESSION,
+        RejectReason.INTERMARKET_SWEEP_NOT_ALLOWED: "ExecInst(18) f is not possible: {found}",
         RejectReason.INVALID_CROSS_TYPE: _NOT_IN_THIS_SESSION,
-        RejectReason.ROUTING_NOT_ALLOWED: _NOT_IN_THIS_SESSION,
+        RejectReason.ROUTING_NOT_ALLOWED: "ExDestination(100) SMART is not possible: {found}",
+    },
+    RejectCodes(99, 3): {
+        RejectReason.ORDER_IS_ROUTED: (
+            "OrigClOrdID(41) refers to an order with {found} shares at other venues. It takes one "
+            "cancel, and no replace, until these have answered"
+        ),
     },
     RejectCodes(13, 99): {
         RejectReason.INVALID_QUANTITY: "OrderQty(38) {found} is not above 0",

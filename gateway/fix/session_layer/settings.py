@@ -102,7 +102,7 @@ class FixSettings:
     clients."""
     write_buffer_bytes: Annotated[int, Meta(ge=4_096, le=1 << 30)] = 1 << 20
     """Unsent bytes that one connection holds in memory; further messages wait in the session
-    store."""
+    store. The write that passes this limit has up to 2,000 messages."""
     max_backlog_messages: Annotated[int, Meta(ge=100, le=10_000_000)] = 200_000
     """Messages that may wait in the store for a slow client; above this the client is
     disconnected."""

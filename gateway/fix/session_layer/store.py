@@ -20,7 +20,8 @@ with `sync` also a power failure. Format of a store file, integers little-endian
         3 numbering         u64 start of the period (s), u8 flags, version of FIX; flag 1: a reset
                             is pending, 2: the version may still be chosen, 4: u32 time of the
                             latest restore and u8 demand on the next Logon precede the version,
-                            8: the store was restored without the nodes
+                            8: the store was restored without the nodes, 16: the exchange has
+                            moved to this site
         4 unsent            u64 seq: messages from this one on have not been on a socket; 0: the
                             client is logged on and gets them at once
         5 continued         u64 seq of the file's first message; without this record it is 1
@@ -114,7 +115,8 @@ class Numbering(NamedTuple):
     has the earlier MsgSeqNums (gateway/fix/client_session.py). `is_version_open`: the version is
     that of the earlier numbers, and a Logon may choose another. `restored_s` identifies the latest
     restore or rescue, and `next_logon` is its demand on the next Logon (gateway/fix/restores.py).
-    `is_only_copy`: that demand is due to a restore of this store alone.
+    `is_only_copy`: that demand is due to a restore of this store alone. `has_moved`: it is due to
+    a planned change of the site, whose time is then `restored_s`.
     """
 
     version: str = ""
@@ -124,6 +126,7 @@ class Numbering(NamedTuple):
     restored_s: int = 0
     next_logon: int = 0
     is_only_copy: bool = False
+    has_moved: bool = False
 
 
 class SessionStore:
@@ -429,7 +432,9 @@ class SessionStore:
             is_pending, is_open = bool(flags & 1), bool(flags & 2)
             restored_s, next_logon = restored or (0, 0)
             self.numbering = Numbering(
-                version, period_s, is_pending, is_open, restored_s, next_logon, bool(flags & 8)
+                *(version, period_s, is_pending, is_open, restored_s, next_logon),
+                bool(flags & 8),
+                bool(flags & 16),
             )
         elif kind == _KIND_UNSENT:
             self.unsent_from = _SEQ.unpack_from(payload)[1]
@@ -469,9 +474,10 @@ def _header(resets: int, last_event_seq: int) -> bytes:
 
 
 def _numbering_payload(numbering: Numbering) -> bytes:
-    version, period_s, reset_pending, is_version_open, restored_s, next_logon, is_copy = numbering
+    version, period_s, reset_pending, is_version_open, restored_s, next_logon = numbering[:6]
     restored = _RESTORED.pack(restored_s, next_logon) if restored_s or next_logon else b""
-    flags = reset_pending | is_version_open << 1 | bool(restored) << 2 | is_copy << 3
+    flags = reset_pending | is_version_open << 1 | bool(restored) << 2
+    flags |= numbering.is_only_copy << 3 | numbering.has_moved << 4
     return _NUMBERING.pack(_KIND_NUMBERING, period_s, flags) + restored + version.encode("ascii")
 
 

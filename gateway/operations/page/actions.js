@@ -11,6 +11,7 @@ import { typedAmount, typedCount } from "../../web/page/typed-numbers.js";
 import { reload, store } from "./state.js";
 
 const SUGGESTIONS = 30;
+const REASON_LENGTH = 1_024;
 const LINES_WITHOUT_COUNT = 5;
 const BUST_MS = 150_000; // an older trade is looked up in the events of two days
 
@@ -19,7 +20,7 @@ const BUST_MS = 150_000; // an older trade is looked up in the events of two day
  *   names?: (values: Record<string, string>) => string,
  *   onlyWith?: (values: Record<string, string>) => boolean}} Field names: which of /v1/names can be chosen
  * @typedef {{title: string, text: string, button: string, path: string, word?: string,
- *   fields?: Field[], first?: Record<string, string>, detailsAt?: string, lines?: string[], answerMs?: number,
+ *   fields?: Field[], first?: Record<string, string>, detailsAt?: string, lines?: string[], answerMs?: number, reasonLength?: number,
  *   body: (values: Record<string, string>) => object}} Action detailsAt: the path of a change that is shown whole before it is answered
  */
 
@@ -90,6 +91,16 @@ export const DEPOSIT = {
     { name: "amount", label: "Amount", number: "amount", hint: "250,000.00, or -500.00 to withdraw" },
   ],
   body: ({ account, amount }) => ({ account, amount }),
+};
+
+/** @type {Action} */
+export const RESET_FACTOR = {
+  title: "Reset a second factor",
+  text: "The user's logins end, and the next one needs no code. Make sure that the request comes from that person.",
+  button: "Reset",
+  path: "/v1/factor-resets",
+  fields: [{ name: "user", label: "User" }],
+  body: ({ user }) => ({ user }),
 };
 
 /** @type {Action} */
@@ -255,7 +266,7 @@ function ActionForm({ action }) {
           </datalist>`}
         </label>
       `)}
-      <label>Reason <input name="reason" value=${values.reason} required maxlength="1024" autocomplete="off" onInput=${change} /></label>
+      <label>Reason <input name="reason" value=${values.reason} required maxlength=${action.reasonLength ?? REASON_LENGTH} autocomplete="off" onInput=${change} /></label>
       ${action.word && html`
         <label>Type ${action.word} to confirm
           <input name="word" value=${values.word} required autocomplete="off" spellcheck=${false} onInput=${change} /></label>

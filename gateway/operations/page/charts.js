@@ -94,7 +94,7 @@ export function Charts({ charts, history, place }) {
  * The smallest of 1, 2, 4, 6, 8, 10, 20 ... that is at least `value`.
  * @param {number} value
  */
-function roundUp(value) {
+export function roundUp(value) {
   const power = 10 ** Math.floor(Math.log10(value));
   return power * /** @type {number} */ ([1, 2, 4, 6, 8, 10].find((each) => each * power >= value));
 }
@@ -115,7 +115,7 @@ function runs(count, passes) {
   return found;
 }
 
-function useWidth() {
+export function useWidth() {
   const ref = useRef(/** @type {HTMLElement | null} */ (null));
   const [width, setWidth] = useState(0);
   useLayoutEffect(() => {

@@ -1,25 +1,27 @@
 /** Start of the operations page: the login, or the frame around the view that the address names. */
 
 import { html, render, useEffect, useErrorBoundary, useRef } from "../../web/page/vendor/preact-htm.js";
-import { LoginForm, UserButtons } from "../../web/page/login.js";
+import { LoginForm, PendingLogin, UserButtons } from "../../web/page/login.js";
 import { Banners, Notices } from "../../web/page/notices.js";
 import { countText, timeText } from "../../web/page/numbers.js";
 import { useStore } from "../../web/page/store.js";
 import { otherTheme } from "../../web/page/theme.js";
 import { ActionDialog, KILL, ask } from "./actions.js";
 import { addressOf } from "./address.js";
+import { ClearingView } from "./clearing.js";
+import { ComplianceView, OpenAlerts } from "./compliance.js";
 import { Audit, Instruments } from "./lists.js";
 import { Accounts, Sessions } from "./members.js";
 import { Nodes } from "./nodes.js";
 import { Overview } from "./overview.js";
 import { Sign } from "./parts.js";
 import { OrdersView, TradesView, orderAddress } from "./records.js";
-import { LEVELS, VIEWS, levelOf, logIn, logOut, start, store } from "./state.js";
+import { LEVELS, VIEWS, levelOf, logIn, logOut, resume, start, store } from "./state.js";
 
 /** By the keys of VIEWS. */
 const COMPONENTS = new Map(Object.entries({
   "": Overview, instruments: Instruments, accounts: Accounts, sessions: Sessions,
-  orders: OrdersView, trades: TradesView, audit: Audit, nodes: Nodes,
+  orders: OrdersView, trades: TradesView, clearing: ClearingView, compliance: ComplianceView, audit: Audit, nodes: Nodes,
 }));
 
 function Page() {
@@ -29,6 +31,7 @@ function Page() {
   return html`
     ${user === null
       ? html`<${LoginForm} title="Operations" reason=${reason} logIn=${logIn} />`
+      : user.pending ? html`<${PendingLogin} title="Operations" user=${user} resume=${resume} logOut=${logOut} />`
       : html`<${Console} user=${user} /><${ActionDialog} />`}
     <${Notices} />
   `;
@@ -46,7 +49,7 @@ function Console({ user }) {
   }, [place.view, place.name]);
 
   const View = COMPONENTS.get(place.view);
-  const props = { overview, problem, place, mayAct: user.role === "operator" };
+  const props = { overview, problem, place, mayAct: user.role === "operator", seesAlerts: user.role === "compliance" };
   return html`
     <${Header} user=${user} overview=${overview} problem=${problem} />
     <${Banners} banners=${bannersOf(overview, problem)} />
@@ -98,7 +101,7 @@ function Header({ user, overview, problem }) {
       <span class="space"></span>
       ${user.role === "operator"
         ? html`<button type="button" class="danger" onClick=${() => ask(KILL)}>Kill switch</button>`
-        : html`<span class="state">viewer</span>`}
+        : html`<span class="state">${user.role}</span>`}
       <span class="tools">
         <button type="button" class="quiet" onClick=${() => store.set({ theme: otherTheme() })} aria-label=${name} title=${name}>${theme === "dark" ? "☀" : "☾"}</button>
         <${UserButtons} user=${user.user} logOut=${logOut} />
@@ -108,7 +111,7 @@ function Header({ user, overview, problem }) {
 }
 
 /** @param {import("./parts.js").ViewProps} props */
-function Navigation({ overview, problem, place }) {
+function Navigation({ overview, problem, place, seesAlerts }) {
   /** @param {any} event */
   const findOrder = (event) => {
     event.preventDefault();
@@ -122,9 +125,10 @@ function Navigation({ overview, problem, place }) {
         <input type="search" name="order" aria-label="Find an order by its number or name" placeholder="Find an order" title="The number of an order, or the client's name for it" maxlength="256" autocomplete="off" spellcheck=${false} />
       </form>
       <ul>
-        ${Object.entries(VIEWS).map(([view, name]) => html`
+        ${Object.entries(VIEWS).filter(([view]) => seesAlerts || view !== "compliance").map(([view, name]) => html`
           <li><a href=${addressOf(view)} aria-current=${view === place.view ? "page" : undefined}>
             ${name}${!view && waiting > 0 && html`<b title="Changes that wait">${countText(waiting)}<span class="hidden"> waiting</span></b>`}
+            ${view === "compliance" && html`<${OpenAlerts} />`}
           </a></li>
         `)}
       </ul>

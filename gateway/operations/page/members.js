@@ -3,7 +3,7 @@
 import { html } from "../../web/page/vendor/preact-htm.js";
 import { countText, countedText, direction, dueText, moneyText, priceText } from "../../web/page/numbers.js";
 import { Table } from "../../web/page/table.js";
-import { DEPOSIT, LIMITS, ask, reinstate, stop } from "./actions.js";
+import { DEPOSIT, LIMITS, RESET_FACTOR, ask, reinstate, stop } from "./actions.js";
 import { addressOf, queryText } from "./address.js";
 import { Facts, Figures, Find, Heading, POLL_MS, Panel, Party, Status, Trouble, countOf, useAnswer, words } from "./parts.js";
 import { OpenOrders, Trades } from "./records.js";
@@ -42,6 +42,7 @@ function AccountList({ overview: { limits }, mayAct, place }) {
   ];
   const tools = html`
     <${Find} label="Find an account or firm" />
+    ${mayAct && html`<button type="button" onClick=${() => ask(RESET_FACTOR)}>Reset a second factor</button>`}
     ${mayAct && isCounted && html`
       <button type="button" onClick=${() => ask(LIMITS)}>Limits</button>
       <button type="button" onClick=${() => ask(DEPOSIT)}>Deposit</button>

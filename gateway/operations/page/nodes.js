@@ -15,23 +15,97 @@ const ROLES = {
   leader: "It orders all commands, and publishes feed line A.",
   standby: "It is the follower that publishes feed line B. It votes like any follower, and is not always the next leader.",
   follower: "It stores and applies the log, and can become the leader.",
+  observer: "It stores and applies the committed log, and serves readers and backups. It has no vote.",
 };
 
 /** @param {import("./parts.js").ViewProps} props */
 export function Nodes({ overview, place }) {
   if (place.name) return html`<${Node} key=${place.name} overview=${overview} place=${place} />`;
   return html`<div class="view">
+    <${Figures} figures=${memberFigures(overview)} />
     <${Panel} title="Nodes" kind="whole"><${NodeTable} nodes=${overview.nodes} /><//>
+    <${Sites} topology=${overview.topology} />
+    <${Observers} topology=${overview.topology} />
     <${Panel} title="Roles" kind="whole"><${Facts} facts=${Object.entries(ROLES)} /><//>
   </div>`;
 }
 
+/**
+ * @param {any} overview
+ * @returns {import("./parts.js").Figure[]}
+ */
+function memberFigures({ nodes, topology }) {
+  const { epoch, activeRules, newestRules, observers, sites, witness } = topology;
+  const voters = nodes.filter((/** @type {any} */ each) => each.isVoter);
+  const ready = voters.filter((/** @type {any} */ each) => each.isReady).length;
+  const connected = observers.filter((/** @type {any} */ each) => each.connected).length;
+  const waiting = sites.find((/** @type {any} */ each) => !each.isActive);
+  /** @type {import("./parts.js").Figure[]} */
+  const figures = [
+    ["Voters ready", `${ready} of ${voters.length}`, `${Math.floor(voters.length / 2) + 1} are needed`, ready < voters.length],
+    ["Observers", observers.length ? `${connected} of ${observers.length}` : "none", observers.length ? "connected" : "", connected < observers.length],
+    ["Epoch", epoch == null ? "–" : countText(epoch), "rises when the voters change"],
+    ["Rules version", activeRules == null ? "–" : String(activeRules), newestRules > activeRules ? `the nodes know ${newestRules}` : "active"],
+  ];
+  if (waiting && isCutOff(waiting)) figures.push(["Second site", "not connected", `the lag of ${waiting.name} is unknown`, true]);
+  else if (waiting) figures.push(["Second site", secondsText(waiting.lagS), `lag of ${waiting.name}`, isBehind(waiting, topology)]);
+  if (witness) figures.push(["Witness", witness.answers ? "answers" : "silent", witness.site ? `it names ${witness.site}` : "", !witness.answers]);
+  return figures;
+}
+
+/** @param {number | null} seconds */
+function secondsText(seconds) {
+  return seconds == null ? "–" : `${seconds.toFixed(seconds < 10 ? 2 : 0)} s`;
+}
+
+/** @param {any} part a site or an observer */
+function isCutOff(part) {
+  return part.connected != null && !part.connected;
+}
+
+/** @param {any} part a site or an observer @param {any} topology */
+function isBehind(part, topology) {
+  return isCutOff(part) || part.lagS > topology.lagSMax;
+}
+
+/** The state of a waiting site or an observer, and what its disk lacks. @param {any} part @param {any} topology @param {string} good */
+function lagCells(part, topology, good) {
+  const problem = part.connected ? "behind" : "not connected";
+  return [
+    part.connected == null ? "–" : isBehind(part, topology) ? html`<span class="down">${problem}</span>` : good,
+    part.lagEntries == null ? "–" : countText(part.lagEntries), isCutOff(part) ? "unknown" : secondsText(part.lagS),
+  ];
+}
+
+/** @param {{topology: any}} props */
+function Sites({ topology }) {
+  if (!topology.sites.length) return null;
+  return html`<${Panel} title="Sites" kind="whole" foot="A promotion would lose what the best disk of the waiting site lacks.">
+    <${Table} caption="Sites" heads=${["Site", "Nodes", "State", "Entries not on disk#", "Lag#"]} rows=${topology.sites}
+      cells=${(/** @type {any} */ each) => [each.name, each.nodes.join(", "), ...(each.isActive ? ["active", "–", "–"] : lagCells(each, topology, "waits"))]} />
+  <//>`;
+}
+
+/** @param {{topology: any}} props */
+function Observers({ topology }) {
+  if (!topology.observers.length) return null;
+  return html`<${Panel} title="Observers" kind="whole" foot="The lag is the age of the oldest committed entry that a disk lacks.">
+    <${Table} caption="Observers" heads=${["Node", "Follows", "State", "Entries not on disk#", "Lag#"]} rows=${topology.observers}
+      cells=${(/** @type {any} */ each) => [
+        html`<a href=${addressOf("nodes", each.node)}>Node ${each.node}</a>`, each.source ? `node ${each.source}` : "–",
+        ...lagCells(each, topology, "connected"),
+      ]} />
+  <//>`;
+}
+
 /** @param {{nodes: any[]}} props */
 export function NodeTable({ nodes }) {
+  const hasSites = nodes.some((each) => each.site);
   /** @param {any} each */
   const cells = (each) => [
     html`<a href=${addressOf("nodes", each.node)}>Node ${each.node}</a>`,
-    html`<span class=${each.role === "leader" ? "own-text" : ""} title=${ROLES[each.role]}>${each.role ?? "–"}</span>`,
+    ...(hasSites ? [each.site] : []),
+    html`<span class=${each.role === "leader" ? "own-text" : ""} title=${ROLES[each.role]}>${each.role ?? (each.isVoter ? "–" : "observer")}</span>`,
     html`<${NodeState} node=${each} />`,
     ...(each.role ? [
       countText(each.lagEntries), bytesText(each.diskFreeBytes),
@@ -39,7 +113,7 @@ export function NodeTable({ nodes }) {
       durationText(each.uptimeS),
     ] : ["–", "–", "–", "–"]),
   ];
-  return html`<${Table} caption="Nodes" heads=${["Node", "Role", "State", "Behind#", "Disk free#", "~Clock#", "~Up for#"]} rows=${nodes} cells=${cells} />`;
+  return html`<${Table} caption="Nodes" heads=${["Node", ...(hasSites ? ["Site"] : []), "Role", "State", "Behind#", "Disk free#", "~Clock#", "~Up for#"]} rows=${nodes} cells=${cells} />`;
 }
 
 /** @param {{node: any}} props */
@@ -61,6 +135,7 @@ function Node({ overview, place }) {
   const answer = useAnswer(`/v1/nodes/${encodeURIComponent(place.name)}`, POLL_MS);
   const node = overview.nodes.find((/** @type {any} */ each) => String(each.node) === place.name);
   const status = node?.role && answer.value;
+  const followed = status?.source_id ?? status?.leader_id;
   return html`<div class="view">
     <${Heading} list="nodes" listName="Nodes" title=${`Node ${place.name}`} state=${node && html`<span class="state"><${NodeState} node=${node} /></span>`} />
     <${Trouble} answer=${{ ...answer, value: answer.problem ? status : answer.value }} />
@@ -79,8 +154,9 @@ function Node({ overview, place }) {
     ${status && html`
       <${Panel} title="Cluster"><${Facts} facts=${[
         [`Role ${node.role}`, ROLES[node.role]],
-        ["Follows", status.role === "leader" ? null : status.leader_id ? `node ${status.leader_id}` : "no leader"],
-        ["May vote", status.may_vote ? "yes" : "not before it has caught up"],
+        ["Follows", status.role === "leader" ? null : followed ? `node ${followed}` : "no leader"],
+        ["Site", node.site],
+        ["May vote", status.may_vote ? "yes" : node.role === "observer" ? "no" : "not before it has caught up"],
         ["Connected nodes", status.peers_connected.join(", ") || "none"],
         ["Connected clients", status.clients.join(", ") || null],
         ["Leaders seen", countText(status.leader_changes)],

@@ -37,7 +37,7 @@ export function Overview({ overview, problem, mayAct, place }) {
     <${Figures} figures=${figuresOf(overview, history.value)} />
     <${Charts} charts=${CHARTS} history=${history} place=${place} />
     <${Panel} title="Nodes"><${NodeTable} nodes=${overview.nodes} /><//>
-    <${Processes} processes=${overview.processes} gateways=${overview.gateways} />
+    <${Processes} processes=${overview.processes} gateways=${overview.gateways} parts=${overview.postTrade} />
     <${Panel} title="Latency by stage" kind="third"><${Latency} stages=${overview.latency} /><//>
     <${Panel} title="Failovers" kind="third"><${TimeLine} failovers=${overview.failovers} now=${Date.parse(overview.timestamp)} /><//>
     <${Feed} feed=${overview.feed} />
@@ -93,8 +93,8 @@ function figuresOf({ nodes, latency, market, gateways, sessions, state }, histor
   ];
 }
 
-/** @param {{processes: any[], gateways: any[]}} props */
-function Processes({ processes, gateways }) {
+/** @param {{processes: any[], gateways: any[], parts: any[]}} props */
+function Processes({ processes, gateways, parts }) {
   /** @param {any} each */
   const cells = (each) => {
     const found = gateways.find((gateway) => gateway.name === each.name);
@@ -107,6 +107,11 @@ function Processes({ processes, gateways }) {
   return html`
     <${Panel} title="Processes" kind="wrapping">
       <${Table} caption="Processes" heads=${["Process", "~Kind", "State", "Sessions connected#"]} rows=${processes} cells=${cells} />
+      ${parts.length > 0 && html`<${Table} caption="Parts of the post-trade process" heads=${["Post-trade part", "State", "~Last event#", "Events behind#"]}
+        rows=${parts} cells=${(/** @type {any} */ each) => [
+          html`<strong>${each.name}</strong>`, each.problem ? html`<span class="down">${each.problem}</span>` : "ready",
+          ...[each.eventSeq, each.behind].map((count) => (count == null ? "–" : countText(count))),
+        ]} />`}
     <//>
   `;
 }

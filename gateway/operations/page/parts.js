@@ -13,7 +13,7 @@ const POLL_ANSWER_MS = 6_000;
 const SEARCH_ANSWER_MS = 40_000;
 
 /**
- * @typedef {{overview: any, problem: string, mayAct: boolean, place: import("./address.js").Place}} ViewProps
+ * @typedef {{overview: any, problem: string, mayAct: boolean, seesAlerts: boolean, place: import("./address.js").Place}} ViewProps
  * @typedef {[name: string, value: string, more?: string, isBad?: boolean]} Figure
  * @typedef {{value: any, problem: string, timeMs: number, isLoading: boolean}} Answer
  */

@@ -16,15 +16,17 @@ const PRICES = ["stop_price", "trail_amount", "peg_offset"];
 
 /**
  * @typedef {import("./parts.js").ViewProps} ViewProps
- * @typedef {[name: string, label: string, type?: string]} Field
+ * @typedef {[name: string, label: string, type?: string, options?: string[][]]} Field options: the values and texts of a select
  */
 
 /** @type {Field[]} */
 const OF_MEMBERS = [["symbol", "Symbol"], ["firm", "Firm"], ["account", "Account"], ["session", "Session"]];
 /** @type {Field[]} */
-const OF_ORDERS = [...OF_MEMBERS, ["side", "Side", "side"]];
+export const OF_ORDERS = [...OF_MEMBERS, ["side", "Side", "select", [["", "both"], ["buy", "buy"], ["sell", "sell"]]]];
 /** @type {Field[]} */
-const OF_TRADES = [...OF_MEMBERS, ["match", "Match number"], ["since", "From, UTC", "datetime-local"], ["until", "Before, UTC", "datetime-local"]];
+export const OF_TIMES = [["since", "From, UTC", "datetime-local"], ["until", "Before, UTC", "datetime-local"]];
+/** @type {Field[]} */
+const OF_TRADES = [...OF_MEMBERS, ["match", "Match number"], ...OF_TIMES];
 
 /**
  * The address of what a person has typed: the number of an order, or the client's name for it.
@@ -39,7 +41,7 @@ export function orderAddress(text) {
  * @param {Record<string, string>} query
  * @param {string[]} names
  */
-function only(query, names) {
+export function only(query, names) {
   return Object.fromEntries(names.map((name) => [name, query[name]]));
 }
 
@@ -60,8 +62,8 @@ export function TradesView({ place: { query }, mayAct }) {
   </div>`;
 }
 
-/** @param {{view: string, fields: Field[], query: Record<string, string>}} props */
-function Filters({ view, fields, query }) {
+/** @param {{view: string, what?: string, fields: Field[], query: Record<string, string>}} props */
+export function Filters({ view, what = view, fields, query }) {
   /** @param {SubmitEvent} event */
   const submit = (event) => {
     event.preventDefault();
@@ -71,11 +73,11 @@ function Filters({ view, fields, query }) {
     else location.hash = address;
   };
   return html`
-    <form class="filters whole" role="search" aria-label=${`Select ${view}`} onSubmit=${submit}>
-      ${fields.map(([name, label, type]) => html`
+    <form class="filters whole" role="search" aria-label=${`Select ${what}`} onSubmit=${submit}>
+      ${fields.map(([name, label, type, options]) => html`
         <label class=${type}>${label}
-          ${type === "side"
-            ? html`<select name=${name}>${["", "buy", "sell"].map((side) => html`<option value=${side} defaultSelected=${side === query.side}>${side || "both"}</option>`)}</select>`
+          ${options
+            ? html`<select name=${name}>${options.map(([value, text]) => html`<option value=${value} defaultSelected=${value === query[name]}>${text}</option>`)}</select>`
             : html`<input name=${name} type=${type} step=${type && 1} defaultValue=${query[name]} maxlength="64" placeholder="all" autocomplete="off" spellcheck=${false} />`}
         </label>
       `)}
@@ -86,7 +88,7 @@ function Filters({ view, fields, query }) {
 }
 
 /** @param {{answer: import("./parts.js").Answer, what: string}} props */
-function Refresh({ answer, what }) {
+export function Refresh({ answer, what }) {
   return html`
     <small>${answer.isLoading ? "Reading …" : answer.value && `as of ${timeText(answer.timeMs)} UTC`}</small>
     <button type="button" onClick=${reload}>Refresh<span class="hidden"> ${what}</span></button>
@@ -94,28 +96,28 @@ function Refresh({ answer, what }) {
 }
 
 /** @param {number} timeNs */
-function momentOf(timeNs) {
+export function momentOf(timeNs) {
   const timeMs = Math.floor(timeNs / 1e6);
   return `${momentText(timeMs)}.${String(timeMs % 1000).padStart(3, "0")}`;
 }
 
 /** @param {number} id */
-function orderLink(id) {
+export function orderLink(id) {
   return html`<a href=${addressOf("orders", id)}>${id}</a>`;
 }
 
 /** @param {string} side */
-function sideOf(side) {
+export function sideOf(side) {
   return html`<span class=${side === "buy" ? "up" : "down"}>${words(side)}</span>`;
 }
 
 /** @param {any} order */
-function typeOf({ type, time_in_force: time, terms }) {
+export function typeOf({ type, time_in_force: time, terms = {}, link = "" }) {
   const more = Object.entries(terms).map(([name, value]) => {
     if (name === "expire_time_ns") return `until ${momentText(value / 1e6)}`;
     return `${words(name)} ${PRICES.includes(name) ? priceText(value) : countText(value)}`;
   });
-  return [`${words(type)} ${/^\w{3}$/.test(time) ? time.toUpperCase() : words(time)}`, ...more].join(", ");
+  return [`${words(type)} ${/^\w{3}$/.test(time) ? time.toUpperCase() : words(time)}`, ...more, link].filter(Boolean).join(", ");
 }
 
 /** @param {{query: Record<string, string>, kind?: string}} props */
@@ -159,7 +161,7 @@ export function Trades({ query, mayAct, kind = "" }) {
   ];
   const foot = (trades.length > 0 || next || isStartDeleted || query.before) && html`
     ${countedText(trades.length, "trade")}${next && fromNs ? `, back to ${momentText(fromNs / 1e6)} UTC` : ""}.
-    ${isStartDeleted && " The nodes have deleted their oldest events, so earlier trades may be missing."}
+    ${isStartDeleted && " The oldest events are deleted, so earlier trades may be missing."}
     ${query.before && html`<a href=${addressOf("trades", "", { ...query, before: "" })}>Newest trades</a>`}
     ${next && html`<a href=${addressOf("trades", "", { ...query, before: next })}>Search older trades</a>`}
   `;
@@ -183,7 +185,7 @@ function Order({ id, query }) {
     <${Heading} list="orders" listName="Orders" title=${id ? `Order ${id}` : `Name ${query.name}`}><${Refresh} answer=${answer} what="the order" /><//>
     <${Trouble} answer=${answer} />
     ${orders?.length === 0 && html`
-      <p class="empty whole">No order has this ${id ? "number" : "name"}${isStartDeleted && " in the events that the nodes keep"}.${asName}</p>
+      <p class="empty whole">No order has this ${id ? "number" : "name"}${isStartDeleted && " in the events that are kept"}.${asName}</p>
     `}
     ${answer.value && !isComplete && html`
       <p class="trouble whole">The search has ended at ${momentText(fromNs / 1e6)} UTC, and there may be more. <code>exchange orders --name NAME --session SESSION</code> searches further.</p>

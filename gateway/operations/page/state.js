@@ -24,13 +24,13 @@ export const LEVELS = {
 /** The views by the start of their addresses. */
 export const VIEWS = {
   "": "Overview", instruments: "Instruments", accounts: "Accounts", sessions: "Sessions",
-  orders: "Orders", trades: "Trades", audit: "Audit trail", nodes: "Nodes",
+  orders: "Orders", trades: "Trades", clearing: "Clearing", compliance: "Compliance", audit: "Audit trail", nodes: "Nodes",
 };
 
 /** The parameter of /v1/overview that the search field of a view fills. */
 const SEARCHED = { instruments: "find", sessions: "session", audit: "action" };
 
-/** @typedef {{user: string, role: string}} Person */
+/** @typedef {{user: string, role: string, pending?: string}} Person */
 
 /** The part of the state that a logout resets. */
 const OF_A_LOGIN = {
@@ -63,7 +63,13 @@ export async function start() {
   addEventListener("hashchange", followAddress);
   document.addEventListener("visibilitychange", checkAge);
   setInterval(checkAge, REFRESH_MS);
-  whenLoggedOut(() => leave(store.state.user ? LOGIN_ENDED : ""));
+  // Several requests may find the end at once. The later ones must keep the reason.
+  whenLoggedOut(() => leave(store.state.user ? LOGIN_ENDED : store.state.loginReason));
+  await resume();
+}
+
+/** Continue with the login that the browser has. */
+export async function resume() {
   try {
     enter(await requestOnce("GET", "/v1/me"));
   } catch (error) {
@@ -74,9 +80,10 @@ export async function start() {
 /**
  * @param {string} user
  * @param {string} password
+ * @param {string} code
  */
-export async function logIn(user, password) {
-  enter(await requestOnce("POST", "/v1/login", { user, password }));
+export async function logIn(user, password, code) {
+  enter(await requestOnce("POST", "/v1/login", { user, password, code }));
 }
 
 export async function logOut() {
@@ -88,7 +95,7 @@ export async function logOut() {
 
 /** @param {Person} user */
 function enter(user) {
-  store.set({ user });
+  store.set({ user, loginReason: "" });
   showTitle();
   void refresh();
 }
@@ -104,7 +111,7 @@ function leave(loginReason) {
 export async function refresh() {
   clearTimeout(timer);
   const { user, place } = store.state;
-  if (!user) return;
+  if (!user || user.pending) return;
   const question = ++questions;
   try {
     const key = /** @type {Record<string, string>} */ (SEARCHED)[place.view];

@@ -2,25 +2,22 @@
 
 from __future__ import annotations
 
-import time
-from datetime import tzinfo
-from typing import Final
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
 
-from msgspec import Struct
-
-from gateway.http.amounts import NS_PER_S, money_text
+from gateway.currency import Currency
+from gateway.http.amounts import money_text
 from gateway.http.endpoint import Call, Route
 from gateway.web.alpaca.ids import named_uuid
-from gateway.web.alpaca.parameters import Json, day_of, invalid
+from gateway.web.alpaca.parameters import Json
 from gateway.web.instruments import Instruments
 from gateway.web.order_entry import WebOrderEntry
 from gateway.web.portfolio import report_account
 from oms.accounts.limits import AccountType, Status
 from oms.events import AccountReported
-from oms.local_time import local_date
 from oms.price import BASIS_POINTS
+from oms.state.users import web_session
 
-_UNIT: Final = 10_000
 _NOT_OFFERED: Final = {
     "crypto_status": "INACTIVE",
     "options_approved_level": 0,
@@ -43,40 +40,24 @@ _NOT_KNOWN: Final = dict.fromkeys(
 )
 
 
-class HistoryQuery(Struct, kw_only=True):
-    """The exchange stores no history of the equity, so the only period is the present day. The last
-    three parameters apply to shorter timeframes, and change nothing."""
-
-    period: str = ""
-    timeframe: str = ""
-    start: str = ""
-    end: str = ""
-    date_start: str = ""
-    date_end: str = ""
-    cashflow_types: str = ""
-    intraday_reporting: str = ""
-    pnl_reset: str = ""
-    extended_hours: str = ""
-
-
 class AccountHandlers:
-    """Cash, equity and buying power. `zone` is the exchange's time zone."""
+    """Cash, equity and buying power."""
 
-    def __init__(self, entry: WebOrderEntry, instruments: Instruments, zone: tzinfo) -> None:
+    def __init__(
+        self,
+        entry: WebOrderEntry,
+        instruments: Instruments,
+        ask: Callable[..., Awaitable[Any]],
+        currency: Currency,
+    ) -> None:
+        self._currency = currency
+        self._ask = ask
         self._entry = entry
         self._instruments = instruments
-        self._zone = zone
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
-        return [
-            Route("GET", "/v2/account", self.account, "Show the account", answer=Json),
-            Route(
-                *("GET", "/v2/account/portfolio/history", self.history, "Show the day's result"),
-                query=HistoryQuery,
-                answer=Json,
-            ),
-        ]
+        return [Route("GET", "/v2/account", self.account, "Show the account", answer=Json)]
 
     async def account(self, call: Call) -> Json:
         """GET /v2/account."""
@@ -87,9 +68,10 @@ class AccountHandlers:
         return {
             "id": named_uuid("account", report.account),
             "account_number": report.account,
-            "status": "LIMITED" if report.status == Status.REDUCING else "ACTIVE",
-            "currency": "USD",
+            "status": await self._status(report),
+            "currency": await self._currency.read(),
             "cash": money_text(report.cash),
+            "cash_withdrawable": money_text(report.withdrawable),
             "equity": money_text(report.equity),
             "last_equity": money_text(report.equity_before),
             "portfolio_value": money_text(report.equity),
@@ -105,6 +87,13 @@ class AccountHandlers:
             **_NOT_OFFERED,
             **_NOT_KNOWN,
         }
+
+    async def _status(self, report: AccountReported) -> str:
+        """An account that is not verified is reported as suspended, and only the nodes know why."""
+        if report.status < Status.SUSPENDED:
+            return "LIMITED" if report.status == Status.REDUCING else "ACTIVE"
+        facts = await self._ask(("entry_status", web_session(report.account), ""))
+        return str(facts.get("verification", "ACTIVE"))
 
     async def _buying_power(self, report: AccountReported) -> Json:
         """One margin applies by day and overnight. The only limit of a house account is that of
@@ -122,34 +111,3 @@ class AccountHandlers:
             "daytrading_buying_power": money_text(power),
             "non_marginable_buying_power": money_text(free),
         }
-
-    async def history(self, call: Call) -> Json:
-        """GET /v2/account/portfolio/history: one window, which is today."""
-        _check_period(call.query)
-        report = await report_account(self._entry, call.identity.user.account)
-        today = day_of(local_date(time.time_ns(), self._zone), self._zone)
-        before, result = report.equity_before, report.equity - report.equity_before
-        return {
-            "timestamp": [today.start // NS_PER_S],
-            "equity": [report.equity / _UNIT],
-            "profit_loss": [result / _UNIT],
-            "profit_loss_pct": [result / before if before > 0 else None],
-            "base_value": before / _UNIT,
-            "timeframe": "1D",
-            "cashflow": {},
-        }
-
-
-def _check_period(query: HistoryQuery) -> None:
-    """At Alpaca a period of one day without a timeframe means one value per minute."""
-    names = ("start", "end", "date_start", "date_end")
-    refused = [name for name in names if getattr(query, name)]
-    if query.cashflow_types not in ("", "NONE"):
-        refused.append("cashflow_types")
-    if (query.period, query.timeframe) not in (("", ""), ("1D", "1D")):
-        refused += ["this period or timeframe"]
-    if refused:
-        raise invalid(
-            f"{refused[0]} is not supported, because the exchange stores no history of the equity: "
-            "send period=1D and timeframe=1D, or no parameter, for the result of the present day"
-        )

@@ -143,15 +143,23 @@ class ActivityHandlers:
         return activity | ({"symbol": line.symbol} if line.symbol else {}) | shares
 
 
-def _wanted_types(in_path: str, query: ActivityQuery) -> set[str]:
-    """Raises ApiError for a type that Alpaca does not have."""
+def type_of_booking(reason: int, *, moves_shares: bool) -> str:
+    return _TYPE_OF_SHELF[shelf_of(reason, moves_shares=moves_shares)]
+
+
+def types_named(text: str) -> set[str]:
+    """The types in a list; all for an empty one. Raises ApiError for one that Alpaca lacks."""
     types: set[str] = set()
-    for name in listed(f"{in_path},{query.activity_types}".upper()):
+    for name in listed(text.upper()):
         if name not in _KNOWN_TYPES:
             ours = ", ".join(sorted(_OUR_TYPES))
             raise invalid(f"activity type {name[:20]} is not supported: use {ours}")
         types.update(_OTHER_NAMES.get(name, (name,)))
-    types = types or set(_OUR_TYPES)
+    return types or set(_OUR_TYPES)
+
+
+def _wanted_types(in_path: str, query: ActivityQuery) -> set[str]:
+    types = types_named(f"{in_path},{query.activity_types}")
     if query.category:
         return types & {"FILL"} if query.category == "trade_activity" else types - {"FILL"}
     return types
@@ -172,4 +180,5 @@ def _activity(account: str, fill: Fill) -> Json:
         "cum_qty": str(fill.cum_qty),
         "leaves_qty": str(fill.leaves_qty),
         "transaction_time": time_text(fill.time_ns),
+        **({"venue": fill.venue} if fill.venue else {}),
     }

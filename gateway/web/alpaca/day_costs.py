@@ -49,7 +49,8 @@ class DayCosts:
                 return self._remember(key, position, _cost_after(before.quantity, cost, fills))
         fills = await self._newest_fills(key, 0, position)
         start = _without(position, fills)
-        if start.traded or fills[0].match_number <= position.adjusted_through:
+        # A fill at another venue has no match number, so it may precede any corporate action.
+        if start.traded or fills[0].match_number <= (position.adjusted_through or -1):
             return None
         cost = _cost_after(start.quantity, start.quantity * start.previous_close, fills)
         return self._remember(key, position, cost)

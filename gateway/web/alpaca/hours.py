@@ -92,7 +92,7 @@ def next_open_and_close(hours: Hours, now_ns: int, zone: tzinfo) -> tuple[int, i
     if hours.date and hours.weekly is not None:
         first = max(first, date.fromisoformat(str(hours.date)).toordinal() + 1)
     for day in trading_days(hours, first, date.max.toordinal()):
-        opens, closes = (_time_ns(day.date, each, zone) for each in (day.open_s, day.close_s))
+        opens, closes = (day_time_ns(day.date, each, zone) for each in (day.open_s, day.close_s))
         open_ns = open_ns or (opens if opens > now_ns else 0)
         close_ns = close_ns or (closes if closes > now_ns else 0)
         if open_ns and close_ns:
@@ -100,7 +100,7 @@ def next_open_and_close(hours: Hours, now_ns: int, zone: tzinfo) -> tuple[int, i
     return max(open_ns, now_ns), max(close_ns, now_ns)
 
 
-def _time_ns(day: date, second: int, zone: tzinfo) -> int:
+def day_time_ns(day: date, second: int, zone: tzinfo) -> int:
     return local_time_ns(day, (datetime.min + timedelta(seconds=second)).time(), zone)
 
 

@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 
 from msgspec import Meta, Struct
 
+from gateway.currency import Currency
 from gateway.http.amounts import NS_PER_S, time_text
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
@@ -38,7 +39,7 @@ Symbols = Annotated[str, Meta(min_length=1, max_length=9 * SYMBOLS_MAX, examples
 
 
 class SourceQuery(Struct, kw_only=True):
-    """Both feeds, `iex` and `sip`, are the whole market of this exchange. `currency` is USD."""
+    """Both feeds, `iex` and `sip`, are the whole market of this exchange. `currency` is its own."""
 
     feed: str = ""
     currency: str = ""
@@ -88,7 +89,8 @@ _LATEST: Final = (
 class MarketHandlers:
     """Public market data. `zone` is the exchange's time zone."""
 
-    def __init__(self, market_data: MarketData, zone: tzinfo) -> None:
+    def __init__(self, market_data: MarketData, zone: tzinfo, currency: Currency) -> None:
+        self._currency = currency
         self._market_data = market_data
         self._zone = zone
 
@@ -112,7 +114,7 @@ class MarketHandlers:
 
     async def bars(self, call: Call) -> Json:
         """GET /v2/stocks/bars."""
-        bars, token = await self._bars(call.query, _symbols(call.query.symbols))
+        bars, token = await self._bars(call.query, symbols_of(call.query.symbols))
         return {"bars": bars, "next_page_token": token}
 
     async def bars_of_one(self, call: Call) -> Json:
@@ -123,7 +125,7 @@ class MarketHandlers:
 
     async def latest(self, kind: _Latest, call: Call) -> Json:
         """GET /v2/stocks/quotes/latest, and the same for trades and bars."""
-        found = await self._snapshots(call.query, _symbols(call.query.symbols), kind.part)
+        found = await self._snapshots(call.query, symbols_of(call.query.symbols), kind.part)
         values = {symbol: each[kind.field] for symbol, each in found.items() if each[kind.field]}
         return {f"{kind.name}s": values}
 
@@ -137,7 +139,7 @@ class MarketHandlers:
 
     async def snapshots(self, call: Call) -> Json:
         """GET /v2/stocks/snapshots."""
-        return await self._snapshots(call.query, _symbols(call.query.symbols))
+        return await self._snapshots(call.query, symbols_of(call.query.symbols))
 
     async def snapshot(self, call: Call) -> Json:
         """GET /v2/stocks/{symbol}/snapshot."""
@@ -150,7 +152,7 @@ class MarketHandlers:
     async def _bars(
         self, query: BarsQuery, symbols: list[str]
     ) -> tuple[dict[str, list[Json]], str | None]:
-        _check_source(query)
+        await check_source(query, self._currency)
         if query.asof not in ("", "-"):
             date_of("asof", query.asof)
         zone = self._zone
@@ -160,7 +162,7 @@ class MarketHandlers:
         if end_ns < start_ns:
             raise invalid("end is before start, which is today's midnight if it is left out")
         asked = {
-            "symbols": _named(symbols),
+            "symbols": named(symbols),
             "size": _size(query.timeframe),
             "from": time_text(start_ns),
             "to": time_text((end_ns // NS_PER_S + 1) * NS_PER_S),
@@ -178,10 +180,10 @@ class MarketHandlers:
     async def _snapshots(
         self, query: SourceQuery, symbols: list[str], part: str = ""
     ) -> dict[str, Json]:
-        _check_source(query)
-        if not (named := _named(symbols)):
+        await check_source(query, self._currency)
+        if not (valid := named(symbols)):
             return {}
-        answer = await self._market_data.read("/v1/snapshots", {"symbols": named, "parts": part})
+        answer = await self._market_data.read("/v1/snapshots", {"symbols": valid, "parts": part})
         return {symbol: _snapshot(each) for symbol, each in answer["snapshots"].items()}
 
 
@@ -241,21 +243,21 @@ def trade_of(timestamp: str | None, price: str, quantity: int, number: int) -> J
     }
 
 
-def _check_source(query: SourceQuery) -> None:
+async def check_source(query: SourceQuery, currency: Currency) -> None:
     if query.feed not in ("", "iex", "sip"):
         raise invalid(f"feed {query.feed[:20]} is not supported: use iex or sip, or leave it out")
-    if query.currency not in ("", "USD"):
-        raise invalid(f"currency {query.currency[:20]} is not supported: prices are in USD")
+    if query.currency and query.currency != (code := await currency.read()):
+        raise invalid(f"currency {query.currency[:20]} is not supported: prices are in {code}")
 
 
-def _symbols(text: str) -> list[str]:
+def symbols_of(text: str) -> list[str]:
     found = listed(text)
     if not 1 <= len(found) <= SYMBOLS_MAX:
         raise invalid(f"symbols must name 1 to {SYMBOLS_MAX} instruments")
     return found
 
 
-def _named(symbols: list[str]) -> str:
+def named(symbols: list[str]) -> str:
     """The parameter of the market-data process, without texts that cannot be a symbol."""
     return ",".join(each for each in symbols if is_symbol(each) and "," not in each)
 

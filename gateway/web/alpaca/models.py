@@ -2,20 +2,33 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
-from gateway.http.amounts import average_text, price_text, time_text
-from gateway.http.fields import MISSING, AmountOrNull, is_given, price, quantity
+from gateway.http.amounts import average_text, money_text, price_text, time_text
+from gateway.http.fields import (
+    MISSING,
+    AmountOrNull,
+    amount,
+    is_given,
+    positive_price,
+    price,
+    quantity,
+)
 from gateway.web.alpaca.assets import ASSET_CLASS
 from gateway.web.alpaca.ids import named_uuid, order_uuid
 from gateway.web.alpaca.parameters import Json, invalid
+from gateway.web.linked import Exits
 from gateway.web.orders import Order
 from gateway.web.trading import OrderChange, OrderRequest
+from matching.stop_orders import WHOLE_TRAIL
 from matching.types import OrderType, Side, TimeInForce
 from oms.events import OrdStatus
-from oms.terms import NO_TERMS, as_terms
+from oms.links import OrderClass
+from oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 SIDES: Final = {"buy": int(Side.BUY), "sell": int(Side.SELL)}
 TYPES: Final = {
@@ -50,6 +63,8 @@ STATUS_NAMES: Final[dict[int, str]] = {
     OrdStatus.EXPIRED: "expired",
     OrdStatus.REJECTED: "rejected",
 }
+_CLASSES: Final = {each.name.lower(): each for each in OrderClass}
+_CLASS_NAMES: Final = {int(each): name for name, each in _CLASSES.items()}
 _TIMES_OF_ENDS: Final = {
     "filled": "filled_at",
     "canceled": "canceled_at",
@@ -65,11 +80,7 @@ _PRICES_OF_TYPES: Final = {
     "trailing_stop": ("trail_price",),
 }
 _INSTEAD: Final = {
-    "notional": "send qty",
-    "trail_percent": "send trail_price",
-    "stop_loss": "enter a stop order when this one is filled",
-    "take_profit": "enter a limit order when this one is filled",
-    "legs": "send one order for each leg",
+    "legs": "send order_class with take_profit and stop_loss, or one order for each leg",
     "position_intent": "send side alone, or close with DELETE /v2/positions/SYMBOL",
     "advanced_instructions": "leave it out; every order trades at this exchange",
 }
@@ -78,6 +89,19 @@ _INSTEAD: Final = {
 TimeName = Literal["day", "gtc", "opg", "cls", "ioc", "fok"]
 Name = Annotated[str, Meta(max_length=128, pattern="^[ -~]*$(?!\\n)")]
 Refused = Annotated[Any, Meta(description="Not supported: a request that has a value is refused.")]
+
+
+class TakeProfitLeg(Struct, forbid_unknown_fields=True):
+    """An exit that is a limit order."""
+
+    limit_price: AmountOrNull = MISSING
+
+
+class StopLossLeg(Struct, forbid_unknown_fields=True):
+    """An exit that is a stop order, or with `limit_price` a stop-limit order."""
+
+    stop_price: AmountOrNull = MISSING
+    limit_price: AmountOrNull = MISSING
 
 
 class NewOrder(Struct, forbid_unknown_fields=True, kw_only=True):
@@ -95,10 +119,10 @@ class NewOrder(Struct, forbid_unknown_fields=True, kw_only=True):
     client_order_id: Name | None = None
     order_class: str | None = None
     extended_hours: bool | None = None
-    notional: Refused = None
-    trail_percent: Refused = None
-    stop_loss: Refused = None
-    take_profit: Refused = None
+    notional: AmountOrNull = MISSING
+    trail_percent: AmountOrNull = MISSING
+    stop_loss: StopLossLeg | None = None
+    take_profit: TakeProfitLeg | None = None
     legs: Refused = None
     position_intent: Refused = None
     advanced_instructions: Refused = None
@@ -122,9 +146,10 @@ def side_name(side: int) -> str:
     return "buy" if side == Side.BUY else "sell"
 
 
-def order_answer(order: Order) -> Json:
-    """One version of an order."""
+def order_answer(order: Order, legs: Sequence[Order] = ()) -> Json:
+    """One version of an order, with the other orders of its list if they are given."""
     status = "replaced" if order.replaced_by else STATUS_NAMES[order.status]
+    status = "held" if order.link and order.is_held else status
     submitted, updated = (
         time_text(order.version_ns),
         time_text(max(order.time_ns, order.version_ns)),
@@ -134,6 +159,11 @@ def order_answer(order: Order) -> Json:
     order_type = "trailing_stop" if trail else TYPE_NAMES[order.order_type]
     has_limit = order.price > 0 and "limit_price" in _PRICES_OF_TYPES[order_type]
     best_price = stop_price - trail if order.side == Side.BUY else stop_price + trail
+    by_percent = 0 < trail < WHOLE_TRAIL and terms.instructions & Instruction.TRAIL_PERCENT
+    if by_percent and order.side == Side.BUY:  # the stop price is rounded away from the best trade
+        best_price = stop_price * WHOLE_TRAIL // (WHOLE_TRAIL + trail)
+    elif by_percent:
+        best_price = -(-stop_price * WHOLE_TRAIL // (WHOLE_TRAIL - trail))
     found: Json = {
         "id": order_uuid(order.version),
         "client_order_id": order.client_id,
@@ -151,11 +181,11 @@ def order_answer(order: Order) -> Json:
         "asset_id": named_uuid("asset", order.symbol),
         "symbol": order.symbol,
         "asset_class": ASSET_CLASS,
-        "notional": None,
+        "notional": money_text(order.notional) if order.notional else None,
         "qty": str(order.quantity),
         "filled_qty": str(order.cum_qty),
         "filled_avg_price": average_text(order.cum_value, order.cum_qty) if order.cum_qty else None,
-        "order_class": "simple",
+        "order_class": _CLASS_NAMES.get(order.link[1], "simple") if order.link else "simple",
         "order_type": order_type,
         "type": order_type,
         "side": side_name(order.side),
@@ -163,12 +193,12 @@ def order_answer(order: Order) -> Json:
         "time_in_force": TIME_NAMES[order.time_in_force],
         "limit_price": price_text(order.price) if has_limit else None,
         "stop_price": price_text(stop_price) if stop_price else None,
-        "trail_price": price_text(trail) if trail else None,
-        "trail_percent": None,
+        "trail_price": price_text(trail) if trail and not by_percent else None,
+        "trail_percent": price_text(trail) if by_percent else None,
         "hwm": price_text(best_price) if trail and stop_price and best_price > 0 else None,
         "status": status,
         "extended_hours": False,
-        "legs": None,
+        "legs": [*map(order_answer, legs)] if legs else None,
         "ratio_qty": None,
     }
     if status in _TIMES_OF_ENDS:
@@ -178,23 +208,69 @@ def order_answer(order: Order) -> Json:
 
 def request_of(asked: NewOrder, symbol: str) -> OrderRequest:
     """A request in the integers of the exchange. Raises ApiError."""
-    if asked.order_class not in (None, "", "simple"):
-        raise invalid(f"order_class {asked.order_class[:20]} is not supported: send simple orders")
     _refuse_unsupported(asked)
-    qty = quantity("qty", asked.qty)
-    if qty is None:
-        raise invalid("qty is required")
+    qty, notional = quantity("qty", asked.qty), amount("notional", asked.notional)
+    if (qty is None) != bool(notional):
+        raise invalid("send either qty or notional" if notional else "qty is required, or notional")
+    exits = _exits_of(asked)
+    if notional and exits is not None:
+        raise invalid("notional goes with simple orders only: send qty")
+    if exits is not None and exits.order_class == OrderClass.OCO:
+        asked, exits = _as_take_profit(asked), exits._replace(take_profit=0)
+    instructions = 0
+    if is_given(asked.trail_percent):
+        if asked.type != "trailing_stop" or is_given(asked.trail_price):
+            raise invalid("trail_percent goes with trailing_stop orders without a trail_price only")
+        positive_price("trail_percent", asked.trail_percent)
+        asked = replace(asked, trail_price=asked.trail_percent)
+        instructions = int(Instruction.TRAIL_PERCENT)
     limit_price, stop_price, trail_price = (
         _price_of_type(asked, name) for name in ("limit_price", "stop_price", "trail_price")
     )
-    terms = NO_TERMS._replace(stop_price=stop_price, trail_amount=trail_price)
+    terms = Terms(stop_price, trail_price, instructions=instructions)
     kind = SIDES[asked.side], TYPES[asked.type], TIMES[asked.time_in_force]
-    return OrderRequest(symbol, *kind, qty, limit_price, terms)
+    return OrderRequest(symbol, *kind, qty or 0, limit_price, terms, False, notional, exits)
+
+
+def _exits_of(asked: NewOrder) -> Exits | None:
+    profit, loss, name = asked.take_profit, asked.stop_loss, asked.order_class or "simple"
+    if name == "simple":
+        if profit or loss:
+            found = "take_profit" if profit else "stop_loss"
+            raise invalid(f"{found} needs the order_class bracket, oco or oto")
+        return None
+    if name not in _CLASSES:
+        raise invalid(f"order_class {name[:20]} is not supported: use simple, bracket, oco or oto")
+    if name == "oto" and bool(profit) == bool(loss):
+        raise invalid("order_class oto needs either take_profit or stop_loss")
+    if name != "oto" and not (profit and loss):
+        raise invalid(f"order_class {name} needs take_profit and stop_loss")
+    take_profit = positive_price("take_profit.limit_price", profit.limit_price) if profit else 0
+    if loss is None:
+        return Exits(_CLASSES[name], take_profit)
+    stop_price = positive_price("stop_loss.stop_price", loss.stop_price)
+    has_limit = is_given(loss.limit_price)
+    limit = positive_price("stop_loss.limit_price", loss.limit_price) if has_limit else 0
+    return Exits(_CLASSES[name], take_profit, stop_price, limit)
+
+
+def _as_take_profit(asked: NewOrder) -> NewOrder:
+    """The first order of an OCO has the limit of `take_profit`. Some clients also send it as
+    `limit_price`."""
+    assert asked.take_profit is not None, "an OCO has a take_profit"
+    limit = asked.take_profit.limit_price
+    if asked.type != "limit":
+        raise invalid("order_class oco needs the type limit")
+    if price("limit_price", asked.limit_price) not in (None, price("limit_price", limit)):
+        raise invalid("limit_price of an oco order is that of take_profit: leave it out")
+    return replace(asked, limit_price=limit)
 
 
 def change_of(asked: Replacement, order: Order) -> OrderChange:
     """A replace in the integers of the exchange. Raises ApiError."""
     _refuse_unsupported(asked)
+    if asked.notional not in (None, ""):
+        raise invalid("notional is not supported in a replace: send qty")
     if is_given(asked.trail) and not as_terms(order.terms).trail_amount:
         raise invalid("trail goes with trailing_stop orders only: leave it out")
     change = OrderChange(

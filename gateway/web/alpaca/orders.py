@@ -26,15 +26,17 @@ from gateway.web.journal_queries import ALL, CLOSED, OPEN, SYMBOLS_MAX, OrderFil
 from gateway.web.order_entry import NotKnown, new_name
 from gateway.web.orders import Order
 from gateway.web.portfolio import report_account
+from gateway.web.sources import OrderSources
 from gateway.web.trading import OrderRequest, Trading, of_another_session
 from matching.types import Side
 from oms.accounts.limits import AccountType
+from oms.links import Link
 
 _STATUSES: Final = {"": OPEN, "open": OPEN, "closed": CLOSED, "all": ALL}
 
 
 class NestedQuery(Struct, kw_only=True):
-    """No order has legs, so `nested` changes nothing."""
+    """With `nested`, a list has the exits of an order in its `legs`. A single order always has."""
 
     nested: bool = False
 
@@ -63,8 +65,9 @@ class NameQuery(Struct):
 class OrderHandlers:
     """Enter, list, show, replace and cancel orders. `zone` is the exchange's time zone."""
 
-    def __init__(self, trading: Trading, facts: Facts, zone: tzinfo) -> None:
+    def __init__(self, trading: Trading, sources: OrderSources, facts: Facts, zone: tzinfo) -> None:
         self._trading = trading
+        self._sources = sources
         self._lookup = trading.lookup
         self._facts = facts
         self._zone = zone
@@ -97,15 +100,19 @@ class OrderHandlers:
     async def enter(self, call: Call) -> Json:
         """POST /v2/orders."""
         asked: NewOrder = call.body
-        account = call.identity.user.account
+        account, memo = call.identity.user.account, self._sources.memo(call)
         wanted = request_of(asked, await self._facts.symbol_of(asked.symbol))
         if wanted.side == Side.SELL:
             wanted = await self._marked(account, wanted, asked.client_order_id)
         with in_alpacas_terms():
-            entered = await self._trading.enter(account, wanted, asked.client_order_id or None)
+            entered = await self._trading.enter(
+                account, wanted, asked.client_order_id or None, memo
+            )
         # Alpaca answers with the order before its fills. lumibot depends on that: it reports a fill
         # only when the status differs from that of this answer.
-        return order_answer(entered.accepted)
+        if entered.is_new:
+            return order_answer(entered.accepted, entered.legs)
+        return await self._with_legs(entered.accepted)
 
     async def _marked(self, account: str, sale: OrderRequest, name: str | None) -> OrderRequest:
         """Alpaca has no side for short sales: a sale without a long position is one. Only margin
@@ -146,8 +153,38 @@ class OrderHandlers:
             raise invalid(f"symbols may name at most {SYMBOLS_MAX} instruments")
         is_buy = query.side == "buy" if query.side else None
         wanted = OrderFilter(_STATUSES[query.status], symbols, is_buy)
+        if query.nested:
+            return await self._nested(call.identity.user.account, wanted, span)
         page = await self._lookup.versions(call.identity.user.account, wanted, span)
         return [order_answer(order) for order in page.rows]
+
+    async def _nested(self, account: str, wanted: OrderFilter, span: Span) -> list[Json]:
+        """An exit has no row of its own if the filter selects the first order of its list."""
+        found: list[Json] = []
+        while True:
+            page = await self._lookup.versions(account, wanted, span)
+            for order in page.rows:
+                if not await self._is_rolled_up(order, wanted):
+                    found.append(await self._with_legs(order))
+            if len(found) >= span.limit or not page.has_more:
+                return found[: span.limit]
+            if span.is_ascending:
+                span = span._replace(after_seq=page.rows[-1].version_seq)
+            else:
+                span = span._replace(before_seq=page.rows[-1].version_seq)
+
+    async def _is_rolled_up(self, order: Order, wanted: OrderFilter) -> bool:
+        if not order.link or (link := Link(*order.link)).is_first:
+            return False
+        first = await self._lookup.known(order.account, link.first_order_id)
+        if first is None or first.status not in wanted.statuses:
+            return False
+        return wanted.is_buy in (None, first.side == Side.BUY)
+
+    async def _with_legs(self, order: Order) -> Json:
+        is_first = bool(order.link) and Link(*order.link).is_first
+        whole = await self._lookup.list_of(order) if is_first else []
+        return order_answer(order, [each for each in whole if each.key != order.key])
 
     async def named(self, call: Call) -> Json:
         """GET /v2/orders:by_client_order_id."""
@@ -155,11 +192,11 @@ class OrderHandlers:
         order = await self._lookup.named(call.identity.user.account, name)
         if order is None:
             raise ApiError(Code.NOT_FOUND, f"order not found for {name}")
-        return order_answer(order)
+        return await self._with_legs(order)
 
     async def show(self, call: Call) -> Json:
         """GET /v2/orders/{order_id}."""
-        return order_answer(await self._version(call, call.path("order_id")))
+        return await self._with_legs(await self._version(call, call.path("order_id")))
 
     async def replace(self, call: Call) -> Json:
         """PATCH /v2/orders/{order_id}. As at Alpaca, the new order gets a new client_order_id."""
@@ -168,7 +205,7 @@ class OrderHandlers:
         change, name = change_of(asked, order), asked.client_order_id or new_name()
         with in_alpacas_terms():
             new = await self._trading.change(order.account, order.key, change, name, order.version)
-        return order_answer(new)
+        return await self._with_legs(new)
 
     async def cancel(self, call: Call) -> None:
         """DELETE /v2/orders/{order_id}. The id of a replaced order cancels its latest successor,
@@ -184,6 +221,9 @@ class OrderHandlers:
             canceled = await self._trading.cancel_all(account)
         bodies = map(order_answer, canceled.orders)
         rows = [{"id": body["id"], "status": 200, "body": body} for body in bodies]
+        for order in canceled.pending:
+            shown = order_answer(order) | ({"status": "pending_cancel"} if order.is_open else {})
+            rows.append({"id": shown["id"], "status": 202 if order.is_open else 422, "body": shown})
         for order in self._trading.open_elsewhere(account):
             error = of_another_session(order)
             body = {"code": int(error.code), "message": error.detail}

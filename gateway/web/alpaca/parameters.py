@@ -32,7 +32,7 @@ def date_of(name: str, text: str) -> date:
     try:
         return date.fromisoformat(text[:10])
     except ValueError:
-        raise invalid(f"{name} must be a date: 2030-01-31") from None
+        raise invalid(f"{name} must be a date such as 2030-01-31, not {text[:40]!r}") from None
 
 
 def day_of(day: date, zone: tzinfo) -> range:
@@ -48,11 +48,12 @@ def time_of(
     `ends_day` for its last one. Raises ApiError."""
     if not text:
         return default
-    if len(text) == len("YYYY-MM-DD"):
+    if len(text) == len("YYYY-MM-DD") and not text.isdigit():
         return day_of(date_of(name, text), zone)[-1 if ends_day else 0]
     found = parse_time(text)
     if found is None:
         raise invalid(
-            f"{name} must be a date, or an RFC 3339 time from 1970 to 2261: 2030-01-31T16:00:00Z"
+            f"{name} must be a date, or an RFC 3339 time from 1970 to 2261 such as "
+            f"2030-01-31T16:00:00Z, not {text[:40]!r}"
         )
     return found

@@ -20,6 +20,7 @@ from gateway.web.alpaca.models import order_answer
 from gateway.web.alpaca.parameters import Json, invalid
 from gateway.web.alpaca.texts import in_alpacas_terms
 from gateway.web.portfolio import numbered_report, report_account
+from gateway.web.sources import OrderSources
 from gateway.web.trading import Trading
 from oms.commands import WHOLE_POSITION
 from oms.state.reference_data import is_symbol
@@ -59,8 +60,9 @@ class CloseAllQuery(Struct):
 class PositionHandlers:
     """The positions of the account."""
 
-    def __init__(self, trading: Trading, facts: Facts) -> None:
+    def __init__(self, trading: Trading, sources: OrderSources, facts: Facts) -> None:
         self._trading = trading
+        self._sources = sources
         self._facts = facts
         self._day_costs = DayCosts(trading.lookup)
 
@@ -95,20 +97,21 @@ class PositionHandlers:
         """DELETE /v2/positions/{symbol or id}. The state machine decides the side and the quantity
         of the market order."""
         shares, percent = _part(call.query)
+        memo = self._sources.memo(call)
         symbol = await self._facts.symbol_of(call.path("symbol"))
         if not is_symbol(symbol):
             raise _no_position()
-        return await self._close(call.identity.user.account, symbol, shares, percent)
+        return await self._close(call.identity.user.account, symbol, shares, percent, memo)
 
     async def close_all(self, call: Call) -> Answer:
         """DELETE /v2/positions."""
-        account = call.identity.user.account
+        account, memo = call.identity.user.account, self._sources.memo(call)
         if call.query.cancel_orders:
             await self._trading.cancel_all(account)
 
         async def close(symbol: str) -> Json:
             try:
-                order = await self._close(account, symbol, 0, 0)
+                order = await self._close(account, symbol, 0, 0, memo)
             except ApiError as error:
                 body = {"code": int(error.code), "message": error.detail, "symbol": symbol}
                 return {"symbol": symbol, "status": error.status, "order_id": None, "body": body}
@@ -121,9 +124,13 @@ class PositionHandlers:
             closed += await asyncio.gather(*map(close, symbols[first : first + _CLOSED_AT_ONCE]))
         return Answer(closed, 207)
 
-    async def _close(self, account: str, symbol: str, shares: int, percent: int) -> Json:
+    async def _close(
+        self, account: str, symbol: str, shares: int, percent: int, memo: bytes
+    ) -> Json:
         with in_alpacas_terms():
-            entered = await self._trading.close_position(account, symbol, shares, percent)
+            entered = await self._trading.close_position(
+                account, symbol, shares, percent, memo=memo
+            )
         return order_answer(entered.order)
 
     async def _positions(self, account: str, symbol: str | None) -> list[Json]:

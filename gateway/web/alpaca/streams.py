@@ -30,7 +30,18 @@ from gateway.web.alpaca.stream_bars import BAR_KINDS, StreamBars
 from gateway.web.instruments import Instruments
 from gateway.web.market_data import MarketData, Topic
 from gateway.web.order_entry import WebOrderEntry
-from gateway.web.orders import ACCEPTED, CANCELED, EXECUTED, REJECTED, REPLACED, Change, Order
+from gateway.web.orders import (
+    ACCEPTED,
+    ACTIVATED,
+    CANCELED,
+    DELAYED,
+    FILLS,
+    REJECTED,
+    RELEASED,
+    REPLACED,
+    Change,
+    Order,
+)
 from oms.events import OrdStatus
 from oms.events.table import decode
 
@@ -366,7 +377,7 @@ def _updates(change: Change) -> Iterator[dict[str, Any]]:
     order, kind = change.order, change.event[0] if change.event else CANCELED
     if (replaced := change.replaced) is not None:
         yield _update("replaced", replaced)
-    if kind == EXECUTED:
+    if kind in FILLS:
         executed = decode(change.event)
         yield _update("partial_fill" if order.leaves_qty else "fill", order) | {
             "timestamp": time_text(change.fill_ns),
@@ -377,8 +388,9 @@ def _updates(change: Change) -> Iterator[dict[str, Any]]:
         }
     elif kind in (CANCELED, REJECTED):
         yield _update(STATUS_NAMES[order.status], order)
-    else:
-        yield _update("new" if kind in (ACCEPTED, REPLACED) else "restated", order)
+    elif kind not in (DELAYED, RELEASED):  # no field of Alpaca's order changes with these
+        is_new = kind in (ACCEPTED, REPLACED, ACTIVATED)
+        yield _update("restated" if not is_new else "held" if order.is_held else "new", order)
         if kind == REPLACED and order.status == OrdStatus.FILLED:
             # The new quantity has traded already. Clients end an order only at a final event.
             update = _update("fill", order)

@@ -1,12 +1,13 @@
-/** The user's orders, fills, positions, statement and fees. */
+/** The user's orders, fills, positions, statement, confirmations and fees. */
 
 import { html, useState } from "./vendor/preact-htm.js";
+import { Confirmations, StatementBar } from "./confirmations.js";
 import { once } from "./dialog.js";
 import { FeeRates, feeText, hasFees, useFreshFees } from "./fees.js";
 import { select, useLastPrice } from "./market.js";
 import { countText, direction, moneyText, priceText } from "./numbers.js";
 import { changeOrder, closePosition } from "./order-form.js";
-import { TYPES, conditionWords, priceWords } from "./order-terms.js";
+import { TYPES, conditionWords, linkWords, priceWords } from "./order-terms.js";
 import { cancelAll, cancelOrders, isOpen, isOurs, orders, reasonText, sideText } from "./orders.js";
 import { PeriodBar, usePeriod } from "./period.js";
 import { mayTrade, store } from "./state.js";
@@ -51,6 +52,7 @@ export function Blotter() {
     ["positions", "Positions", positions.total], ["all", "All orders", all.total],
   ];
   if (isCounted || tab === "statement") tabs.push(["statement", "Statement", 0]);
+  if (isCounted || tab === "confirmations") tabs.push(["confirmations", "Settlement", 0]);
   if (hasFees(fees) || tab === "fees") tabs.push(["fees", "Fees", 0]);
   /** @param {KeyboardEvent} event */
   const onKeyDown = (event) => {
@@ -75,14 +77,17 @@ export function Blotter() {
         <button type="button" class="cancel-all" disabled=${!mayTrade()} onClick=${cancelAll} title="Shift+X">Cancel all</button>
       </header>
       ${(tab === "fills" || tab === "all") && html`<${PeriodBar} key=${`period-${tab}`} list=${tab === "all" ? "orders" : "fills"} />`}
-      <div key=${tab} class="body scrolls" data-list=${tab} id="list" role="tabpanel" tabindex="0" aria-labelledby=${`tab-${tab}`}>
-        ${tab === "open" && html`<${List} list=${open} view=${Orders} none="No open orders." />`}
-        ${tab === "all" && html`<${List} list=${all} view=${AllOrders} none=${isDated ? "No orders on these dates." : "No orders yet."} load=${() => orders.all.loadMore()} />`}
-        ${tab === "fills" && html`<${List} list=${fills} view=${Fills} none=${isDated ? "No fills on these dates." : "No fills yet."} load=${() => orders.fills.loadMore()} />`}
-        ${tab === "positions" && html`<${List} list=${positions} view=${Positions} none=${noPositions} />`}
-        ${tab === "statement" && html`<${Statement} />`}
-        ${tab === "fees" && fees && html`<${FeeRates} fees=${fees} />`}
-      </div>
+      ${tab === "statement" && html`<${StatementBar} />`}
+      ${tab === "confirmations" ? html`<${Confirmations} />` : html`
+        <div key=${tab} class="body scrolls" data-list=${tab} id="list" role="tabpanel" tabindex="0" aria-labelledby=${`tab-${tab}`}>
+          ${tab === "open" && html`<${List} list=${open} view=${Orders} none="No open orders." />`}
+          ${tab === "all" && html`<${List} list=${all} view=${AllOrders} none=${isDated ? "No orders on these dates." : "No orders yet."} load=${() => orders.all.loadMore()} />`}
+          ${tab === "fills" && html`<${List} list=${fills} view=${Fills} none=${isDated ? "No fills on these dates." : "No fills yet."} load=${() => orders.fills.loadMore()} />`}
+          ${tab === "positions" && html`<${List} list=${positions} view=${Positions} none=${noPositions} />`}
+          ${tab === "statement" && html`<${Statement} />`}
+          ${tab === "fees" && fees && html`<${FeeRates} fees=${fees} />`}
+        </div>
+      `}
     </section>
   `;
 }
@@ -135,16 +140,18 @@ function Orders({ rows, isDated }) {
 /** @param {Order} order */
 function orderCells(order) {
   const name = `${sideText(order.side)} ${countText(order.quantity)} ${order.symbol}`;
-  const stop = order.trailAmount ? `trails by ${priceText(order.trailAmount)}` : order.stopPrice && `stop ${priceText(order.stopPrice)}`;
+  const stop = order.trailAmount ? `trails by ${priceText(order.trailAmount)}${order.terms.trailPercent ? " %" : ""}`
+    : order.stopPrice && `stop ${priceText(order.stopPrice)}`;
   const price = order.type === "PEGGED" ? priceWords({ ...order, ...order.terms, price: null }).replace("best ", "")
     : [order.price && priceText(order.price), stop].filter(Boolean).join(", ");
   const { expireTime } = order.terms;
   const terms = [
+    linkWords(order.link),
     expireTime ? `until ${shownTime(expireTime).slice(0, 16)}` : SHORT_TIMES[order.timeInForce] ?? order.timeInForce,
     order.type === "PEGGED" && order.price && `limit ${priceText(order.price)}`,
     ...conditionWords(order.terms),
   ].filter(Boolean).join(", ");
-  const status = STATUSES[order.status] ?? order.status;
+  const status = order.link?.held && isOpen(order) ? "Held" : STATUSES[order.status] ?? order.status;
   const change = () => {
     changeOrder(order);
     focusTicket("quantity");
@@ -173,14 +180,16 @@ function orderCells(order) {
 /** @param {{rows: Fill[]}} props */
 function Fills({ rows }) {
   const showsFees = rows.some((fill) => fill.fee);
+  const showsVenues = rows.some((fill) => fill.venue);
   /** @param {Fill} fill */
   const cells = (fill) => [
     timeCell(fill.timestamp), symbolCell(fill.symbol), sideCell(fill.side), countText(fill.quantity),
-    priceText(fill.price), moneyText(fill.quantity * fill.price), ...(showsFees ? [feeText(fill.fee)] : []), fill.orderId,
+    priceText(fill.price), moneyText(fill.quantity * fill.price), ...(showsFees ? [feeText(fill.fee)] : []),
+    ...(showsVenues ? [fill.venue || "here"] : []), fill.orderId,
   ];
   return html`
     <${Table} caption="Fills, the newest first" rows=${rows} cells=${cells} keyOf=${(/** @type {Fill} */ fill) => fill.sequence}
-      heads=${["Time", "Symbol", "Side", "Quantity#", "Price#", "~Value#", ...(showsFees ? ["Fee#"] : []), "~Order"]} />
+      heads=${["Time", "Symbol", "Side", "Quantity#", "Price#", "~Value#", ...(showsFees ? ["Fee#"] : []), ...(showsVenues ? ["Venue"] : []), "~Order"]} />
   `;
 }
 

@@ -16,9 +16,9 @@ import { colour } from "./theme.js";
 import { zoneOf } from "./times.js";
 import { clockText, startOf } from "./zones.js";
 
-const INTERVALS = { "1m": 60, "5m": 300, "15m": 900, "1h": 3600, "1d": 86_400 };
+export const INTERVALS = { "1m": 60, "5m": 300, "15m": 900, "1h": 3600, "1d": 86_400 };
 const REFRESH_MS = 3_000;
-const CANDLES = 500;
+export const CANDLES = 500;
 const LABELS_PX = 100; // labels of the user's orders stand left of the price scale
 const CANDLE_PX_MIN = 7;
 const CANDLE_PX_MAX = 22;
@@ -32,11 +32,11 @@ const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "
  */
 
 /** @param {any} found @returns {Candle} */
-function candleOf(found) {
+export function candleOf(found) {
   const [open, high, low, close] = [found.open, found.high, found.low, found.close].map(
     (text) => toUnits(text) ?? 0,
   );
-  return { time: Date.parse(found.timestamp) / 1000, open, high, low, close, volume: found.volume, vwap: toAverage(found.vwap) ?? close };
+  return { time: Date.parse(found.timestamp) / 1000, open, high, low, close, volume: found.volume ?? 0, vwap: toAverage(found.vwap) ?? close };
 }
 
 /**
@@ -216,9 +216,9 @@ function axisText(clock, kind) {
 
 /**
  * @param {{symbol: string, interval: keyof typeof INTERVALS, zone: string, candles: Candle[], lines: Line[],
- *   onPoint: (at: number) => void}} props
+ *   onPoint: (at: number) => void, isIndex?: boolean}} props an index has no volume and no orders
  */
-function Chart({ symbol, interval, zone, candles, lines, onPoint }) {
+export function Chart({ symbol, interval, zone, candles, lines, onPoint, isIndex = false }) {
   const place = useRef(/** @type {HTMLElement | null} */ (null));
   const parts = useRef(/** @type {any} */ (null));
   const theme = useStore(store, (state) => state.theme);
@@ -231,7 +231,7 @@ function Chart({ symbol, interval, zone, candles, lines, onPoint }) {
       autoSize: true,
       crosshair: { mode: CrosshairMode.Normal },
       layout: { attributionLogo: false, fontSize: 11 }, // the footer has notice and link
-      rightPriceScale: { borderVisible: false, entireTextOnly: true, scaleMargins: { top: 0.13, bottom: 0.22 } },
+      rightPriceScale: { borderVisible: false, entireTextOnly: true, scaleMargins: { top: 0.13, bottom: isIndex ? 0.08 : 0.22 } },
       timeScale: { borderVisible: false, minBarSpacing: 1 },
     });
     const prices = chart.addSeries(CandlestickSeries, { borderVisible: false });
@@ -270,7 +270,7 @@ function Chart({ symbol, interval, zone, candles, lines, onPoint }) {
     const { chart, prices, volumes } = known;
     const faint = { up: colour("--buy-faint"), down: colour("--sell-faint") };
     prices.setData(candles.map(barOf));
-    volumes.setData(candles.map((each) => ({
+    volumes.setData((isIndex ? [] : candles).map((each) => ({
       time: each.time, value: each.volume, color: each.close >= each.open ? faint.up : faint.down,
     })));
     known.candles = candles;
@@ -315,7 +315,7 @@ function Chart({ symbol, interval, zone, candles, lines, onPoint }) {
 
   return html`
     <div class="chart" ref=${place} role="img" aria-label=${`Candles of ${symbol}. The button Table shows the same as a table.`}></div>
-    ${isMade && candles.length > 0 && html`<${ChartOrders} symbol=${symbol} chart=${parts.current.chart} series=${parts.current.prices} />`}
+    ${isMade && !isIndex && candles.length > 0 && html`<${ChartOrders} symbol=${symbol} chart=${parts.current.chart} series=${parts.current.prices} />`}
   `;
 }
 
@@ -333,18 +333,18 @@ function barOf({ time, open, high, low, close }) {
   return { time, open: open / UNITS, high: high / UNITS, low: low / UNITS, close: close / UNITS };
 }
 
-/** @param {{candles: Candle[], lines: Line[], zone: string, isDaily: boolean}} props */
-function CandleTable({ candles, lines, zone, isDaily }) {
+/** @param {{candles: Candle[], lines: Line[], zone: string, isDaily: boolean, isIndex?: boolean}} props */
+export function CandleTable({ candles, lines, zone, isDaily, isIndex = false }) {
   /** @param {[number, Candle]} row */
   const cells = ([at, each]) => [
     clockText(each.time * 1000, zone).slice(0, isDaily ? 10 : 16),
-    ...[each.open, each.high, each.low, each.close].map(priceText), countText(each.volume),
+    ...[each.open, each.high, each.low, each.close].map(priceText), ...(isIndex ? [] : [countText(each.volume)]),
     ...lines.map(({ values }) => averageText(values[at])),
   ];
   return html`
     <div class="scrolls" tabindex="0">
       <${Table} caption="Candles, the newest first" rows=${[...candles.entries()].reverse()} cells=${cells}
-        heads=${[isDaily ? "Date" : "Start", "Open#", "High#", "Low#", "Close#", "Volume#", ...lines.map(({ name }) => `${name}#`)]} />
+        heads=${[isDaily ? "Date" : "Start", "Open#", "High#", "Low#", "Close#", ...(isIndex ? [] : ["Volume#"]), ...lines.map(({ name }) => `${name}#`)]} />
       ${candles.length >= CANDLES && html`<p class="empty">The newest ${countText(candles.length)} candles. A longer interval reaches further back.</p>`}
     </div>
   `;

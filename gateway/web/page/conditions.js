@@ -28,6 +28,17 @@ const STATUSES = {
   REDUCING: ["Reduce only", "may only reduce positions", "All other orders are rejected."],
 };
 
+const UNTIL_APPROVED = "You can trade and withdraw once it is approved.";
+
+/** The same for an account whose verification is not ACTIVE. @type {Record<string, string[]>} */
+const VERIFICATIONS = {
+  SUBMITTED: ["Not verified", "is not verified yet", `Your details are being checked. ${UNTIL_APPROVED}`],
+  ACTION_REQUIRED: ["Not verified", "needs more details for its verification", `Follow the request that you have received, or contact the exchange's operator. ${UNTIL_APPROVED}`],
+  APPROVAL_PENDING: ["Not verified", "waits for the approval of its verification", UNTIL_APPROVED],
+  REJECTED: ["Not approved", "has not been approved", "It cannot trade. Contact the exchange's operator."],
+  ACCOUNT_CLOSED: ["Account closed", "is closed", "It cannot trade. Its history and statements remain available."],
+};
+
 /**
  * The banners, the most severe first. `label` is the short form for the header.
  * @param {State} state
@@ -50,12 +61,21 @@ export function conditionsOf({ user, outage, status, connected, wasConnected, sy
   if (status?.isDiskNearlyFull) {
     add("bad", "No new orders", "A disk of the exchange is nearly full", "New orders are rejected. Open orders stay, and can be reduced or cancelled.");
   }
+  const verification = VERIFICATIONS[status?.verification ?? ""];
+  if (verification) add("bad", verification[0], `Your account ${verification[1]}`, verification[2]);
   for (const { scope, name, symbol: only, status: which } of status?.restrictions ?? []) {
     if (only && only !== symbol) continue;
     if (portfolio?.call && which === "REDUCING") continue; // the banner of the call says it
     const [label, is, effect] = STATUSES[which];
     const who = scope === "everybody" ? "Everybody" : `${scope[0].toUpperCase()}${scope.slice(1)} ${name}`;
     add("bad", label, `${who} ${is}${only && ` in ${only}`}`, effect);
+  }
+  for (const { symbol: only, lacking, date, isRestricted } of status?.closeOuts ?? []) {
+    if (only !== symbol) continue;
+    const effect = isRestricted
+      ? `They were due by ${date}. Until you have them, a sale beyond your shares needs a locate.`
+      : `Deposit or borrow them before the opening of ${date}.`;
+    add("bad", "Fail", `Your account has failed to deliver ${lacking} ${only}`, effect);
   }
   if (portfolio?.call) add("bad", "Call", "Your account has a call and may only reduce positions", portfolio.call);
   if (status?.instrument?.symbol === symbol && status.instrument.state !== "TRADING") {

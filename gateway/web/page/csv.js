@@ -33,8 +33,17 @@ export function csvText(heads, rows) {
  * @param {...string} parts
  */
 export function saveFile(name, ...parts) {
+  saveBlob(name, new Blob(parts, { type: "text/csv;charset=utf-8" }));
+}
+
+/**
+ * The same for a file of any type.
+ * @param {string} name
+ * @param {Blob} blob
+ */
+export function saveBlob(name, blob) {
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob(parts, { type: "text/csv;charset=utf-8" }));
+  link.href = URL.createObjectURL(blob);
   link.download = name;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);

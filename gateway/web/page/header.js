@@ -5,6 +5,7 @@ import { STATES, conditionsOf, isStale } from "./conditions.js";
 import { UserButtons } from "./login.js";
 import { useTicks } from "./market.js";
 import { openMarkets } from "./markets.js";
+import { NotificationsButton } from "./notifications.js";
 import { countText, direction, moneyText, percentText, priceText } from "./numbers.js";
 import { valueChange } from "./portfolio.js";
 import { useIsTeam } from "./ranking.js";
@@ -37,6 +38,7 @@ export function Header() {
       <${Account} />
       <${Connection} />
       <span class="tools">
+        <${NotificationsButton} isCurrent=${view === "notifications"} />
         <button type="button" class="quiet" onClick=${() => store.set({ theme: otherTheme() })}
           aria-label=${colours} title=${colours}>${theme === "dark" ? "☀" : "☾"}</button>
         <${UserButtons} user=${user?.user} logOut=${logOut} />

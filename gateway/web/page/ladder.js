@@ -68,7 +68,7 @@ export function Ladder() {
     /** @type {Map<string, import("./state.js").Order[]>} */
     const found = new Map();
     for (const order of orders) {
-      if (order.symbol !== symbol || !order.orderId || order.price === null || !view) continue;
+      if (order.symbol !== symbol || !order.orderId || order.price === null || order.link?.held || !view) continue;
       const key = keyOf(order.price, view.step, order.side === "BUY");
       if (!found.get(key)?.push(order)) found.set(key, [order]);
     }

@@ -1,22 +1,37 @@
 /** The forms for the login and for a new password, and the logout. */
 
-import { html, useLayoutEffect, useRef, useState } from "./vendor/preact-htm.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "./vendor/preact-htm.js";
 import { Dialog } from "./dialog.js";
 import { notify } from "./notices.js";
-import { Refusal, changePassword, messageOf, requestOnce } from "./requests.js";
+import { Refusal, changeCredentials, messageOf, requestOnce } from "./requests.js";
+import { CodeField, SecondFactorDialog, useEnrolment, useSecondFactor } from "./second-factor.js";
 
 const ICON = new URL("icon.svg", import.meta.url).href;
 export const LOGIN_ENDED = "Your login has ended. Log in again.";
+const PROVIDER_ROUTE = "/v1/login/provider";
+const FROM_PROVIDER = new Map([
+  ["refused", "The login through the provider has failed. Try again, or ask an operator whether your user is linked."],
+  ["unavailable", "The provider cannot be reached. Try again later."],
+]);
+
+/** Why the provider has sent the browser back without a login. It is shown once. */
+let providerProblem = FROM_PROVIDER.get(new URLSearchParams(location.search).get("login") ?? "") ?? "";
+if (providerProblem) history.replaceState(null, "", location.pathname + location.hash);
 
 /**
- * @param {{title: string, reason: string, logIn: (user: string, password: string) => Promise<void>}} props
+ * @param {{title: string, reason: string, logIn: (user: string, password: string, code: string) => Promise<void>}} props
  *   `reason` says why the form appears
  */
 export function LoginForm({ title, reason, logIn }) {
-  const [problem, setProblem] = useState(reason);
+  const [problem, setProblem] = useState(reason || providerProblem);
+  const [provider, setProvider] = useState(/** @type {string | null} */ (null));
   const [waits, setWaits] = useState(false);
   const first = useRef(/** @type {HTMLElement | null} */ (null));
   useLayoutEffect(() => first.current?.focus(), []);
+  useEffect(() => {
+    providerProblem = "";
+    requestOnce("GET", "/v1/login/options").then((options) => setProvider(options.provider), () => {});
+  }, []);
 
   /** @param {SubmitEvent} event */
   const submit = async (event) => {
@@ -25,7 +40,7 @@ export function LoginForm({ title, reason, logIn }) {
     setWaits(true);
     setProblem("");
     try {
-      await logIn(String(form.get("user")).trim(), String(form.get("password")));
+      await logIn(String(form.get("user")).trim(), String(form.get("password")), String(form.get("code")));
     } catch (error) {
       setProblem(messageOf(error));
       setWaits(false);
@@ -38,8 +53,36 @@ export function LoginForm({ title, reason, logIn }) {
         <h1><img src=${ICON} alt="" width="22" height="22" /> ${title}</h1>
         <label>User <input ref=${first} name="user" autocomplete="username" autocapitalize="none" spellcheck=${false} required /></label>
         <label>Password <input name="password" type="password" autocomplete="current-password" required /></label>
+        <${CodeField} isOptional />
         <p class="problem" role="alert">${problem}</p>
         <button type="submit" class="primary" disabled=${waits}>${waits ? "Logging in …" : "Log in"}</button>
+        ${provider && html`<a class="provider" href=${PROVIDER_ROUTE}>Log in with ${provider}</a>`}
+      </form>
+    </main>
+  `;
+}
+
+/**
+ * A login that lacks its second factor: the user sets one up, or sends a code after the provider's login.
+ * @param {{title: string, user: {user: string, pending?: string}, resume: () => Promise<void>, logOut: () => void}} props
+ */
+export function PendingLogin({ title, user, resume, logOut }) {
+  const { step, problem, waits, submit } = useEnrolment(user.pending === "code" ? "login" : "required", resume);
+  const form = useRef(/** @type {HTMLFormElement | null} */ (null));
+  useLayoutEffect(() => /** @type {HTMLElement | null | undefined} */ (form.current?.querySelector("input"))?.focus(), [step.name]);
+  /** @param {SubmitEvent} event */
+  const onSubmit = (event) => {
+    event.preventDefault();
+    submit(new FormData(/** @type {HTMLFormElement} */ (event.target)));
+  };
+  return html`
+    <main class="login">
+      <form ref=${form} class="second-factor" onSubmit=${onSubmit}>
+        <h1><img src=${ICON} alt="" width="22" height="22" /> ${title}: ${user.user}</h1>
+        ${step.content}
+        <p class="problem" role="alert">${problem}</p>
+        <button type="submit" class="primary" disabled=${waits}>${step.button}</button>
+        <button type="button" class="quiet" onClick=${logOut}>Log out</button>
       </form>
     </main>
   `;
@@ -59,19 +102,22 @@ export async function endLogin() {
 
 /** @param {{user: string, logOut: () => void}} props */
 export function UserButtons({ user, logOut }) {
-  const [showsForm, setShowsForm] = useState(false);
+  const [shown, setShown] = useState("");
+  const close = () => setShown("");
   return html`
-    <button type="button" class="quiet user" onClick=${() => setShowsForm(true)} title="Change password" aria-label=${`${user}: change password`}>
+    <button type="button" class="quiet user" onClick=${() => setShown("password")} title="Change password or second factor" aria-label=${`${user}: change password or second factor`}>
       <svg viewBox="0 0 16 16" width="14" height="14" aria-hidden="true"><circle cx="8" cy="5" r="3" /><path d="M2 15a6 5 0 0 1 12 0" /></svg>
       <span class="wide">${user}</span>
     </button>
     <button type="button" class="quiet" onClick=${logOut}>Log out</button>
-    ${showsForm && html`<${PasswordDialog} user=${user} onClose=${() => setShowsForm(false)} />`}
+    ${shown === "password" && html`<${PasswordDialog} user=${user} onClose=${close} onFactor=${() => setShown("factor")} />`}
+    ${shown === "factor" && html`<${SecondFactorDialog} user=${user} onClose=${close} />`}
   `;
 }
 
-/** @param {{user: string, onClose: () => void}} props */
-function PasswordDialog({ user, onClose }) {
+/** @param {{user: string, onClose: () => void, onFactor: () => void}} props */
+function PasswordDialog({ user, onClose, onFactor }) {
+  const factor = useSecondFactor();
   const [problem, setProblem] = useState("");
   const [waits, setWaits] = useState(false);
 
@@ -82,7 +128,7 @@ function PasswordDialog({ user, onClose }) {
     setWaits(true);
     setProblem("");
     try {
-      await changePassword(old, wanted);
+      await changeCredentials("/v1/password", { password: old, newPassword: wanted, code: form.get("code") ?? "" });
       notify("good", "Your password is changed, and your other logins have ended.");
       onClose();
     } catch (error) {
@@ -99,7 +145,12 @@ function PasswordDialog({ user, onClose }) {
       <label>Present password <input name="old" type="password" autocomplete="current-password" required /></label>
       <label>New password <input name="new" type="password" autocomplete="new-password" required /></label>
       <label>New password again <input name="again" type="password" autocomplete="new-password" required /></label>
+      ${factor?.isOn && html`<${CodeField} />`}
       <input hidden autocomplete="username" value=${user} />
+      <p class="factor-state">
+        <span>${factor && (factor.isOn ? `Your second factor is on. Recovery codes left: ${factor.recoveryCodes}.` : "You have no second factor.")}</span>
+        <button type="button" onClick=${onFactor}>Second factor …</button>
+      </p>
     <//>
   `;
 }

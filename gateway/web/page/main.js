@@ -6,18 +6,21 @@ import { CandleChart } from "./candle-chart.js";
 import { conditionsOf, isStale } from "./conditions.js";
 import { DepthChart } from "./depth-chart.js";
 import { Dialog } from "./dialog.js";
+import { Downloads } from "./downloads.js";
 import { FirmDesk } from "./firm.js";
 import { Header } from "./header.js";
+import { IndexStrip, IndexView } from "./indices.js";
 import { KeyList, onKey } from "./keys.js";
 import { Ladder } from "./ladder.js";
-import { LoginForm } from "./login.js";
+import { LoginForm, PendingLogin } from "./login.js";
 import { selectFromAddress } from "./market.js";
 import { Markets } from "./markets.js";
 import { Banners, Notices } from "./notices.js";
+import { Notifications } from "./notifications.js";
 import { countText } from "./numbers.js";
 import { cancelAll } from "./orders.js";
 import { Ranking } from "./ranking.js";
-import { logIn, refreshStatus, start } from "./session.js";
+import { logIn, logOut, refreshStatus, resume, start } from "./session.js";
 import { mayTrade, store } from "./state.js";
 import { Status } from "./status.js";
 import { useStore } from "./store.js";
@@ -33,6 +36,7 @@ function Page() {
   if (user === undefined) return html`<p class="starting">Waiting for the exchange …</p>`;
   return html`
     ${user === null ? html`<${LoginForm} title="Exchange" reason=${reason} logIn=${logIn} />`
+      : user.pending ? html`<${PendingLogin} title="Exchange" user=${user} resume=${resume} logOut=${logOut} />`
       : user.firm ? html`<${FirmDesk} user=${user} />` : html`<${Workspace} />`}
     <${Notices} />
   `;
@@ -59,7 +63,11 @@ function Workspace() {
   return html`
     <${Header} />
     <${Conditions} />
-    ${view === "status" ? html`<${Status} />` : view === "ranking" ? html`<${Ranking} />` : html`
+    <${IndexStrip} />
+    ${view === "status" ? html`<${Status} />` : view === "ranking" ? html`<${Ranking} />`
+      : view === "notifications" ? html`<${Notifications} />`
+      : view === "index" ? html`<${IndexView} />`
+      : view === "downloads" ? html`<${Downloads} />` : html`
       <main class=${`workspace ${stale ? "stale" : ""}`} data-tab=${tab}>
         <${Markets} />
         <div class="charts">
@@ -77,6 +85,7 @@ function Workspace() {
     `}
     <footer class="page-footer">
       <${ZoneChoice} />
+      <button type="button" class="quiet" onClick=${() => store.set({ view: "downloads" })}>Download past days</button>
       <span>Press <kbd>?</kbd> for all keys</span>
       <a href="https://www.tradingview.com/" target="_blank" rel="noopener">Charts: TradingView Lightweight Charts™, © 2026 TradingView, Inc.</a>
     </footer>

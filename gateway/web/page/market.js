@@ -39,6 +39,7 @@ export async function loadInstruments() {
       most: each.maxQuantity,
       reference: toUnits(each.referencePrice) ?? 0,
       bandBps: each.priceBandBps ?? 0,
+      waitMs: each.delayMs ?? each.batchMs ?? 0,
     });
   }
   store.set({ instruments, favourites: savedFavourites() });

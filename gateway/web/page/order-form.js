@@ -20,6 +20,7 @@ import { typedAmount, typedCount, typedPrice } from "./typed-numbers.js";
  */
 
 const AMOUNT_STEP = 1_000 * 10_000;
+const PERCENT_STEP = 1_000;
 
 // --- editing -------------------------------------------------------------------------------------
 
@@ -72,6 +73,7 @@ export function changeOrder(order) {
     price: order.price === null ? "" : priceText(order.price),
     stopPrice: order.stopPrice === null ? "" : priceText(order.stopPrice),
     trailAmount: order.trailAmount === null ? "" : priceText(order.trailAmount),
+    byPercent: Boolean(order.terms.trailPercent),
     changes: order,
   });
 }
@@ -95,7 +97,8 @@ export function stepPrice(steps, field) {
   const text = field === "price" ? priceField(store.state) : ticket[field];
   const start = field === "trailAmount" ? 0 : quotes[symbol]?.last ?? instrument.reference;
   const now = text.trim() ? typedPrice(text).value : start;
-  if (now !== null) editTicket({ [field]: priceText(stepped(now, steps, instrument.tick, instrument.tick)) });
+  const step = field === "trailAmount" && ticket.byPercent ? PERCENT_STEP : instrument.tick;
+  if (now !== null) editTicket({ [field]: priceText(stepped(now, steps, step, step)) });
 }
 
 /** @param {number} steps */

@@ -2,7 +2,7 @@
 
 import { countText, moneyText, priceText } from "./numbers.js";
 import { sharesFor } from "./order-size.js";
-import { TIMES, conditionWords, fieldsOf, priceWords, timeWords } from "./order-terms.js";
+import { TIMES, conditionWords, exitWords, fieldsOf, priceWords, timeWords } from "./order-terms.js";
 import { pathOf, sideText } from "./orders.js";
 import { zoneOf, zoneText } from "./times.js";
 import { typedAmount, typedCount, typedOffset, typedPrice } from "./typed-numbers.js";
@@ -15,16 +15,19 @@ import { timesOf } from "./zones.js";
  */
 
 const DISPLAYS_MAX = 20;
+const WHOLE_PERCENT = 100 * 10_000;
 const GROUP_MAX = 65_535;
 const LAST_EXPIRY = "2200";
 
 /** @type {Record<string, string>} */
 const CONDITIONS = {
   postOnly: "post only", hidden: "hidden", allOrNone: "all or none", displayQuantity: "a shown quantity", minQuantity: "a minimum quantity",
+  routable: "routing to other venues",
 };
 const EXCLUDED = [
   ["postOnly", "allOrNone"], ["postOnly", "minQuantity"], ["allOrNone", "minQuantity"],
   ["displayQuantity", "hidden"], ["displayQuantity", "allOrNone"], ["displayQuantity", "minQuantity"],
+  ["routable", "postOnly"], ["routable", "allOrNone"], ["routable", "minQuantity"],
 ];
 
 /** A field of the ticket is wrong. */
@@ -40,9 +43,13 @@ export function requestOf(state, instrument) {
   const { ticket } = state;
   const fields = fieldsOf(ticket);
   /** @param {"price" | "stopPrice" | "trailAmount"} field @param {string} name */
-  const priceIn = (field, name) => (fields[field] ? priceOf(name, ticket[field] ?? "", instrument.tick, ticket.changes?.[field]) : null);
+  const priceIn = (field, name) => {
+    const step = field === "trailAmount" && ticket.byPercent ? 1 : instrument.tick;
+    return fields[field] ? priceOf(name, ticket[field] ?? "", step, ticket.changes?.[field]) : null;
+  };
   const quantity = ticket.byAmount ? null : valueOf("Quantity", typedCount(ticket.quantity));
   const prices = { price: priceIn("price", "Price"), stopPrice: priceIn("stopPrice", "Stop price"), trailAmount: priceIn("trailAmount", "Distance") };
+  if (ticket.byPercent && (prices.trailAmount ?? 0) >= WHOLE_PERCENT) throw new Problem("Distance must be below 100 %.");
   const numbers = { quantity: quantity ?? sharesOfAmount(state, instrument), ...prices };
   if (numbers.quantity !== ticket.changes?.quantity) checkQuantity(numbers.quantity, state, instrument);
   if (ticket.changes) return changeOf(ticket.changes, numbers, ticket.timeInForce);
@@ -50,7 +57,8 @@ export function requestOf(state, instrument) {
   const { type, timeInForce } = ticket;
   const side = fields.isShort && ticket.isShort ? "SELL_SHORT" : ticket.side;
   const given = {
-    ...Object.fromEntries(Object.entries(prices).map(([field, units]) => [field, units && priceText(units)])),
+    ...Object.fromEntries(Object.entries(prices).map(([field, units]) => [nameOf(field, ticket.byPercent), units && priceText(units)])),
+    ...exitsOf(ticket, prices.price, instrument),
     ...(fields.peg && pegOf(ticket, instrument)),
     expireTime: fields.expiry && expiryOf(ticket.expiry, zoneOf(state)),
     ...conditionsOf(ticket, numbers.quantity, instrument),
@@ -59,7 +67,8 @@ export function requestOf(state, instrument) {
     symbol: instrument.symbol, side, type, timeInForce, quantity: numbers.quantity,
     ...Object.fromEntries(Object.entries(given).filter(([, value]) => value)),
   };
-  const words = [`${sideText(side)} ${countText(body.quantity)} ${body.symbol} at ${priceWords(body)}`, timeWords(body), ...conditionWords(body)];
+  const words = [`${sideText(side)} ${countText(body.quantity)} ${body.symbol} at ${priceWords(body)}`, timeWords(body),
+    ...conditionWords(body), ...exitWords(body)];
   return { path: "/v1/orders", body, text: words.filter(Boolean).join(", ") };
 }
 
@@ -120,6 +129,42 @@ function pegOf({ peg, pegOffset, pegLimit }, { tick }) {
 }
 
 /**
+ * The name of a ticket's field in a request.
+ * @param {string} field
+ * @param {boolean} byPercent
+ */
+function nameOf(field, byPercent) {
+  return field === "trailAmount" && byPercent ? "trailPercent" : field;
+}
+
+/**
+ * The fields of a bracket, an OTO or an OCO. The exchange also compares the stop with the market.
+ * @param {import("./state.js").Ticket} ticket
+ * @param {number | null} limit that of the order itself
+ * @param {Instrument} instrument
+ */
+function exitsOf(ticket, limit, { tick }) {
+  const fields = fieldsOf(ticket);
+  /** @param {"takeProfit" | "stopLoss" | "stopLossLimit"} field @param {string} name */
+  const priceIn = (field, name) => (fields[field] && ticket[field].trim() ? priceOf(name, ticket[field], tick) : 0);
+  const [profit, stop, stopLimit] = [priceIn("takeProfit", "Take profit"), priceIn("stopLoss", "Stop loss"), priceIn("stopLossLimit", "Limit after the stop")];
+  const isPair = fields.isPair && ticket.isPair;
+  const sells = (ticket.side === "SELL") === isPair;
+  /** Whether the first price is the worse one for the exits. @param {number | null} one @param {number | null} other */
+  const isWorse = (one, other) => !one || !other || (sells ? one < other : one > other);
+  const [worse, better] = sells ? ["below", "above"] : ["above", "below"];
+  if (isPair && !stop) throw new Problem("Enter the stop loss that goes with this limit order.");
+  if (!isWorse(stop, limit)) throw new Problem(`Stop loss must be ${worse} the price of the order.`);
+  if (!isWorse(limit, profit)) throw new Problem(`Take profit must be ${better} the price of the order.`);
+  if (!isWorse(stop, profit)) throw new Problem(`Stop loss must be ${worse} the take profit.`);
+  return {
+    orderClass: isPair && "OCO",
+    takeProfit: profit && { price: priceText(profit) },
+    stopLoss: stop && { stopPrice: priceText(stop), ...(stopLimit && { price: priceText(stopLimit) }) },
+  };
+}
+
+/**
  * @param {string} clock
  * @param {string} zone
  */
@@ -149,6 +194,7 @@ function conditionsOf(ticket, quantity, { lot }) {
     reduceOnly: fields.reduceOnly && ticket.reduceOnly,
     hidden: fields.hidden && ticket.hidden,
     allOrNone: fields.allOrNone && ticket.allOrNone,
+    routable: fields.routable && ticket.routable,
     displayQuantity: countIn("displayQuantity", "The shown quantity"),
     displayRange: countIn("displayRange", "The variation"),
     minQuantity: countIn("minQuantity", "The minimum quantity"),
@@ -190,7 +236,7 @@ function changeOf(order, numbers, timeInForce) {
   for (const [field, name, textOf] of terms) {
     const value = numbers[field];
     if (value === null || value === order[field]) continue;
-    body[field] = field === "quantity" ? value : textOf(value);
+    body[nameOf(field, Boolean(order.terms.trailPercent))] = field === "quantity" ? value : textOf(value);
     texts.push(`${name} ${textOf(order[field])} → ${textOf(value)}`);
   }
   if (timeInForce !== order.timeInForce) {

@@ -48,13 +48,19 @@ export function pegsOf(side) {
 }
 
 /** @param {Ticket} ticket */
-export function fieldsOf({ type, timeInForce, side, isShort, displayQuantity, selfTradeAction, changes }) {
+export function fieldsOf({ type, timeInForce, side, isShort, displayQuantity, selfTradeAction, changes, isPair, stopLoss, reduceOnly: onlyReduces }) {
   const isNew = !changes;
   const hasLimit = type === "LIMIT" || type === "STOP_LIMIT";
   const waits = isNew && WAITING.includes(timeInForce);
   const mayHide = waits && (hasLimit || type === "PEGGED");
   const reduceOnly = isNew && type === "MARKET" && timeInForce === "DAY" && !(side === "SELL" && isShort);
+  const links = isNew && (timeInForce === "DAY" || timeInForce === "GTC") && !(reduceOnly && onlyReduces);
+  const mayPair = links && type === "LIMIT";
   return {
+    isPair: mayPair,
+    takeProfit: links && !(mayPair && isPair),
+    stopLoss: links,
+    stopLossLimit: links && stopLoss.trim() !== "",
     price: changes ? changes.price !== null && type !== "PEGGED" : hasLimit,
     stopPrice: (type === "STOP" || type === "STOP_LIMIT") && changes?.stopPrice !== null,
     trailAmount: type === "TRAILING_STOP",
@@ -65,6 +71,7 @@ export function fieldsOf({ type, timeInForce, side, isShort, displayQuantity, se
     postOnly: waits && type === "LIMIT",
     hidden: mayHide,
     allOrNone: mayHide,
+    routable: (waits || (isNew && timeInForce === "IOC")) && type !== "PEGGED" && type !== "MARKET_TO_LIMIT",
     displayQuantity: waits && hasLimit,
     displayRange: waits && hasLimit && displayQuantity.trim() !== "",
     minQuantity: (waits || (isNew && timeInForce === "IOC")) && (hasLimit || type === "MARKET" || type === "PEGGED"),
@@ -77,13 +84,14 @@ export function fieldsOf({ type, timeInForce, side, isShort, displayQuantity, se
  * The price of an order in words, from the fields of a request or an answer.
  * @param {Record<string, any>} order
  */
-export function priceWords({ type, side, price, stopPrice, trailAmount, peg, pegOffset }) {
+export function priceWords({ type, side, price, stopPrice, trailAmount, trailPercent, peg, pegOffset }) {
   if (type === "PEGGED") {
     const offset = toUnits(pegOffset) ?? 0;
     const shift = offset ? ` ${offset > 0 ? "+" : "−"} ${priceText(Math.abs(offset))}` : "";
     return `${pegsOf(side)[peg]?.toLowerCase() ?? "peg"}${shift}${price ? `, limit ${price}` : ""}`;
   }
-  const stop = trailAmount ? `, stop trailing by ${trailAmount}` : stopPrice ? `, stop ${stopPrice}` : "";
+  const distance = trailPercent ? `${trailPercent} %` : trailAmount;
+  const stop = distance ? `, stop trailing by ${distance}` : stopPrice ? `, stop ${stopPrice}` : "";
   return `${price ?? (type === "MARKET_TO_LIMIT" ? "the best price, then as a limit" : "market")}${stop}`;
 }
 
@@ -99,10 +107,32 @@ export function conditionWords(order) {
     order.reduceOnly && "reduce only",
     order.hidden && "hidden",
     order.allOrNone && "all or none",
+    order.routable && "routable",
     displayQuantity && `showing ${countText(displayQuantity)}${displayRange ? ` ± ${countText(displayRange)}` : ""}`,
     minQuantity && `at least ${countText(minQuantity)} at once`,
     selfTradeAction && `on a self-trade in group ${selfTradeGroup} ${SELF_TRADES[selfTradeAction].toLowerCase()}`,
   ].filter(Boolean);
+}
+
+/**
+ * The exits of a request in words.
+ * @param {Record<string, any>} order
+ * @returns {string[]}
+ */
+export function exitWords({ orderClass, takeProfit, stopLoss }) {
+  const stop = stopLoss && `stop loss at ${stopLoss.stopPrice}${stopLoss.price ? ` with limit ${stopLoss.price}` : ""}`;
+  const exits = [takeProfit && `take profit at ${takeProfit.price}`, stop].filter(Boolean);
+  return exits.length ? [`${orderClass === "OCO" ? "or else" : "then"} ${exits.join(" or ")}`] : [];
+}
+
+/**
+ * The place of an order in its list, such as "stop loss of bracket 7".
+ * @param {import("./state.js").Link | null} link
+ */
+export function linkWords(link) {
+  if (!link) return "";
+  const list = link.orderClass === "BRACKET" ? "bracket" : link.orderClass;
+  return `${link.role.toLowerCase().replace("_", " ")} of ${list} ${link.orderIds[0] ?? ""}`.trim();
 }
 
 /**

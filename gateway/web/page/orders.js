@@ -13,7 +13,8 @@ import { mayTrade, store } from "./state.js";
 const SHOW_MS = 40;
 const EVENTS_KEPT = 20_000;
 const ASK_AGAIN_MS = 2_000;
-const TERMS = ["displayQuantity", "displayRange", "minQuantity", "hidden", "postOnly", "allOrNone", "peg", "pegOffset", "expireTime"];
+const UNCOVERED = ["BUYING_POWER", "RISK_LIMIT"];
+const TERMS = ["displayQuantity", "displayRange", "minQuantity", "hidden", "postOnly", "allOrNone", "routable", "peg", "pegOffset", "expireTime", "trailPercent"];
 
 /**
  * @typedef {import("./state.js").Order} Order
@@ -91,7 +92,7 @@ export class Orders {
     const whole = orderOf({ ...update, type: update.orderType, timestamp: update.ts });
     // Only some events repeat the terms.
     const { timestamp, stopPrice, trailAmount, terms, type, ...changing } = whole;
-    const changes = isNew ? whole : { ...changing, ...(stopPrice && { stopPrice }), ...(trailAmount && { trailAmount }) };
+    const changes = isNew ? whole : { ...changing, ...(stopPrice && { stopPrice }), ...(trailAmount && { trailAmount, terms }) };
     this._remember(changes);
     const order = this._newest(this._open.get(update.orderId) ?? { ...whole, timestamp: isNew ? timestamp : "" });
     if (isNew) this.all.add(whole);
@@ -112,6 +113,12 @@ export class Orders {
       notify("good", `${done} ${countText(fill.quantity)} ${order.symbol} at ${priceText(fill.price)}${fee}${left}`);
     } else if (update.event === "REJECTED" && !this._sent.has(update.clientOrderId)) {
       notify("bad", `Rejected: ${what}${reasonText(update.reason)}`);
+    } else if (["TRADING_STOPPED", "TOO_MANY_WAITING"].includes(update.reason)) {
+      notify("bad", `Delayed order cancelled: ${what}${reasonText(update.reason)}`);
+    } else if (update.event === "CANCELLED" && update.link && update.link.role !== "ENTRY" && UNCOVERED.includes(update.reason)) {
+      notify("bad", `Exit cancelled, so the position is not protected: ${what}${reasonText(update.reason)}`);
+    } else if (update.reason === "TRADE_THROUGH") {
+      notify("bad", `Cancelled, because another venue has a better price: ${what}. Make the order routable`);
     } else if (update.status === "EXPIRED") {
       notify("plain", `Expired: ${what}`);
     } else if (update.status === "CANCELLED" && this._sent.has(update.clientOrderId) && !rests(order)) {
@@ -242,7 +249,8 @@ function orderOf(found) {
     orderId, clientOrderId, symbol, side, type, timeInForce, quantity, status, timestamp,
     price: toUnits(found.price) || null,
     stopPrice: toUnits(found.stopPrice) || null,
-    trailAmount: toUnits(found.trailAmount) || null,
+    trailAmount: toUnits(found.trailAmount ?? found.trailPercent) || null,
+    link: found.link ?? null,
     terms: Object.fromEntries(TERMS.filter((name) => found[name]).map((name) => [name, found[name]])),
     filledQty: found.filledQty ?? 0,
     avgPrice: toAverage(found.avgPrice),
@@ -258,7 +266,7 @@ function orderOf(found) {
  */
 function fillOf(found) {
   const { sequence, tradeId, orderId, symbol, side, quantity, timestamp } = found;
-  return { sequence, tradeId, orderId, symbol, side, quantity, price: toUnits(found.price) ?? 0, fee: toUnits(found.fee) ?? 0, timestamp };
+  return { sequence, tradeId, orderId, symbol, side, quantity, price: toUnits(found.price) ?? 0, fee: toUnits(found.fee) ?? 0, timestamp, venue: found.venue ?? "" };
 }
 
 /** @param {Order} order */
@@ -336,8 +344,9 @@ export function cancelAll() {
 
 async function sendCancelAll() {
   try {
-    const { canceled } = await request("DELETE", "/v1/orders", undefined, () => notify("plain", WAITING));
+    const { canceled, pending } = await request("DELETE", "/v1/orders", undefined, () => notify("plain", WAITING));
     if (canceled == null) notify("plain", WAITING);
+    else if (pending) notify("plain", `${countedText(canceled, "order")} cancelled. Cancel pending: ${countedText(pending, "order")} can still fill at other venues`);
     else notify("good", canceled ? `${countedText(canceled, "order")} cancelled` : "There were no open orders to cancel");
   } catch (error) {
     notify("bad", failureText("Not cancelled", error));

@@ -23,7 +23,7 @@ const SHORTCUTS = [["Today", 1], ["7 days", 7], ["30 days", 30], ["All", 0]];
 const EXPORTS = {
   fills: {
     path: "/v1/portfolio/history", field: "trades", noun: "fill",
-    columns: ["timestamp", "symbol", "side", "quantity", "price", "fee", "liquidity", "tradeId", "orderId", "clientOrderId"],
+    columns: ["timestamp", "symbol", "side", "quantity", "price", "fee", "liquidity", "tradeId", "orderId", "clientOrderId", "venue"],
   },
   orders: {
     path: "/v1/orders", field: "orders", noun: "order",

@@ -7,7 +7,6 @@ const TRY_AGAIN = [0, 429, 502, 503, 504];
 const NO_ANSWER = [0, 502, 504];
 const OUTCOME_UNKNOWN = [50310004, 50310008];
 const LOGIN = "/v1/login";
-const PASSWORD = "/v1/password";
 
 /** A request has failed; the message is a sentence for people. Status 0: there was no answer. */
 export class Refusal extends Error {
@@ -27,9 +26,10 @@ export class Refusal extends Error {
 
 let login = 0;
 let onLoggedOut = () => {};
-/** A change of the password replaces the cookie, and requests under way have the old one. */
+/** A change of the password or of the second factor replaces the cookie, and requests under way have the old one. */
 let renewal = Promise.resolve();
 let renewals = 0;
+let renewingPath = "";
 
 /** @param {() => void} leave called when the server no longer accepts the login */
 export function whenLoggedOut(leave) {
@@ -53,8 +53,8 @@ export function messageOf(error) {
 }
 
 /**
- * Send a request and return the JSON of the answer, null without any. While the exchange or the
- * server cannot take it, it is sent again, for half a minute: an order needs a `clientOrderId`.
+ * Send a request and return the JSON of the answer, the text of a file, or null. While the exchange or
+ * the server cannot take it, it is sent again, for half a minute: an order needs a `clientOrderId`.
  * @param {string} method
  * @param {string} path
  * @param {unknown} [body]
@@ -93,7 +93,7 @@ export async function request(method, path, body, onWait) {
 export async function requestOnce(method, path, body, answerMs = ANSWER_MS) {
   const [sender, cookie] = [login, renewals];
   const { status, value } = await send(method, path, body, answerMs);
-  if (status === 401 && path !== PASSWORD) await renewal;
+  if (status === 401 && path !== renewingPath) await renewal;
   if (sender !== login) throw Object.assign(ended(), { isInDoubt: status < 400 || NO_ANSWER.includes(status) });
   if (status === 401 && path !== LOGIN) {
     if (cookie !== renewals) return requestOnce(method, path, body, answerMs);
@@ -106,14 +106,15 @@ export async function requestOnce(method, path, body, answerMs = ANSWER_MS) {
 }
 
 /**
- * Change the password. This ends all logins of the user, and gives this browser a new one.
- * @param {string} password
- * @param {string} newPassword
+ * Change the password or the second factor. This ends all logins of the user, and gives this browser a new one.
+ * @param {string} path
+ * @param {unknown} body
  */
-export async function changePassword(password, newPassword) {
-  const changed = requestOnce("POST", PASSWORD, { password, newPassword });
+export function changeCredentials(path, body) {
+  renewingPath = path;
+  const changed = requestOnce("POST", path, body);
   renewal = changed.then(() => void renewals++, () => undefined);
-  await changed;
+  return changed;
 }
 
 function ended() {
@@ -139,7 +140,8 @@ async function send(method, path, body, answerMs) {
     const text = await answer.text();
     // A proxy in between may answer with HTML; the status says enough.
     const isJson = text && answer.headers.get("Content-Type")?.includes("json");
-    return { status: answer.status, value: isJson ? JSON.parse(text) : null };
+    const isFile = answer.ok && answer.headers.has("Content-Disposition");
+    return { status: answer.status, value: isJson ? JSON.parse(text) : isFile ? text : null };
   } catch {
     return { status: 0, value: null };
   }

@@ -1,5 +1,6 @@
 /** One login: its start and end, its stream, and the question whether the user can trade. */
 
+import { onIndices } from "./indices.js";
 import { LOGIN_ENDED, endLogin } from "./login.js";
 import { followOn, loadCloses, loadInstruments, onBook, onTick } from "./market.js";
 import { dismissAll, notify } from "./notices.js";
@@ -21,7 +22,13 @@ let loadsInstruments = false;
 
 export async function start() {
   showTheme(store.state.theme);
-  whenLoggedOut(() => leave(store.state.user ? LOGIN_ENDED : ""));
+  // Several requests may find the end at once. The later ones must keep the reason.
+  whenLoggedOut(() => leave(store.state.user ? LOGIN_ENDED : store.state.loginReason));
+  await resume();
+}
+
+/** Continue with the login that the browser has. */
+export async function resume() {
   try {
     enter(await requestOnce("GET", "/v1/me"));
   } catch (error) {
@@ -32,9 +39,10 @@ export async function start() {
 /**
  * @param {string} user
  * @param {string} password
+ * @param {string} code
  */
-export async function logIn(user, password) {
-  enter(await requestOnce("POST", "/v1/login", { user, password }));
+export async function logIn(user, password, code) {
+  enter(await requestOnce("POST", "/v1/login", { user, password, code }));
 }
 
 export async function logOut() {
@@ -46,7 +54,8 @@ export async function logOut() {
 
 /** @param {import("./state.js").User} user */
 function enter(user) {
-  store.set({ ...OF_A_LOGIN, user });
+  store.set({ ...OF_A_LOGIN, user, loginReason: "" });
+  if (user.pending) return;
   if (user.firm) return; // a risk user has no orders and no stream
   stream = new Stream({ onMessage, onConnected, resync: () => orders.reload(), forget });
   followOn(stream);
@@ -79,6 +88,7 @@ function forget() {
 function onMessage(message) {
   if (message.type === "TICK") onTick(message);
   else if (message.type === "BOOK") onBook(message);
+  else if (message.type === "INDICES") onIndices(message);
   else if (message.type === "ORDER_UPDATE") orders.onUpdate(message);
   else if (message.type === "CALL_UPDATE") onCall(message);
 }

@@ -5,20 +5,23 @@ import { Store } from "./store.js";
 import { savedTheme } from "./theme.js";
 
 /**
- * @typedef {{user: string, account: string, role: string, firm?: string}} User
+ * @typedef {{user: string, account: string, role: string, firm?: string, pending?: string}} User
  * @typedef {{symbol: string, name: string, tick: number, lot: number, most: number, reference: number,
- *   bandBps: number}} Instrument
+ *   bandBps: number, waitMs: number}} Instrument
  * @typedef {{last: number | null, bid: number | null, bidSize: number, ask: number | null,
  *   askSize: number, volume: number, tradingState: string}} Quote
+ * @typedef {{name: string, title: string, weighting: string, totalReturn: boolean, level: number,
+ *   previousClose: number, divisor: string, memberCount: number}} Index
  * @typedef {{price: number, quantity: number, orders: number}} Level
  * @typedef {{symbol: string, bids: Level[], asks: Level[]}} Book
+ * @typedef {{orderClass: string, role: string, held: boolean, orderIds: string[]}} Link
  * @typedef {{orderId: string, clientOrderId: string, symbol: string, side: string, type: string,
  *   timeInForce: string, quantity: number, price: number | null, stopPrice: number | null,
  *   status: string, filledQty: number, avgPrice: number | null, timestamp: string | number,
- *   sequence: number, reason: string, session: string, trailAmount: number | null,
+ *   sequence: number, reason: string, session: string, trailAmount: number | null, link: Link | null,
  *   terms: Record<string, any>}} Order `terms` are its further fields, as the gateway sends them
  * @typedef {{sequence: number, tradeId: string, orderId: string, symbol: string, side: string, quantity: number,
- *   price: number, fee: number, timestamp: string | number}} Fill
+ *   price: number, fee: number, timestamp: string | number, venue: string}} Fill
  * @typedef {{perShare: string, percentOfValue: string}} FeeRate
  * @typedef {{tier: string, rates: Record<string, FeeRate>, ratesBelowOne: Record<string, FeeRate>}} FeeSchedule
  * @typedef {{current: FeeSchedule, next: FeeSchedule | null, paidToday: string, paidTotal: string}} Fees
@@ -29,6 +32,8 @@ import { savedTheme } from "./theme.js";
  * @typedef {{user: string, hasLeader: boolean, hasMarketData: boolean, isCounted: boolean | null,
  *   instruments: number | null, restrictions: Restriction[], isDiskNearlyFull: boolean | null,
  *   instrument: {symbol: string, state: string, reason: string, isHeld: boolean} | null,
+ *   verification: string | null,
+ *   closeOuts: {symbol: string, lacking: number, date: string, isRestricted: boolean}[],
  *   nextPhase: {timestamp: string, state: string} | null}} TradingStatus
  * @typedef {{title: string, text: string, button: string, act: () => void}} Question
  */
@@ -50,20 +55,21 @@ import { savedTheme } from "./theme.js";
  * side, so market data never writes into a ticket. `changes` is the order that it changes.
  * @typedef {{side: "BUY" | "SELL", type: string, timeInForce: string, quantity: string,
  *   byAmount: boolean, amount: string, price: string | null, stopPrice: string, trailAmount: string,
- *   peg: string, pegOffset: string, pegLimit: string, expiry: string, changes: Order | null,
+ *   byPercent: boolean, peg: string, pegOffset: string, pegLimit: string, expiry: string, changes: Order | null,
  *   review: Review | null, isSending: boolean, problem: string} & typeof NO_CONDITIONS} Ticket
  */
 
 /** The fields that an order does not pass on to the next one. */
 export const NO_CONDITIONS = {
-  isShort: false, reduceOnly: false, postOnly: false, hidden: false, allOrNone: false,
+  isShort: false, reduceOnly: false, postOnly: false, hidden: false, allOrNone: false, routable: false,
   displayQuantity: "", displayRange: "", minQuantity: "", selfTradeAction: "", selfTradeGroup: "1",
+  takeProfit: "", stopLoss: "", stopLossLimit: "", isPair: false,
 };
 
 /** @type {Ticket} */
 export const EMPTY_TICKET = {
   side: "BUY", type: "LIMIT", timeInForce: "DAY", quantity: "100", byAmount: false, amount: "",
-  price: null, stopPrice: "", trailAmount: "", peg: "PRIMARY", pegOffset: "", pegLimit: "", expiry: "",
+  price: null, stopPrice: "", trailAmount: "", byPercent: false, peg: "PRIMARY", pegOffset: "", pegLimit: "", expiry: "",
   ...NO_CONDITIONS, changes: null, review: null, isSending: false, problem: "",
 };
 
@@ -96,6 +102,11 @@ export const OF_A_LOGIN = {
   quotes: {},
   /** The last price of the day before. @type {Record<string, number>} */
   closes: {},
+  /** @type {Index[]} */
+  indices: [],
+  areIndicesLate: false,
+  /** The name of the index in the view "index". */
+  index: "",
   /** @type {Book | null} */
   book: null,
   /** All of them, the newest first. @type {List<Order>} */

@@ -20,7 +20,7 @@ const PAGE_EVENTS = 200;
  * An amount of the server with separators, and with all its decimals, so that the lines add up.
  * @param {string} amount
  */
-function amountText(amount) {
+export function amountText(amount) {
   return amount.replace(/\d(?=(\d{3})+\.)/g, "$&,").replace("-", "−");
 }
 

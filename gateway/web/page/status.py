@@ -9,9 +9,11 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection
 from datetime import UTC, datetime
 from typing import Any, Final, Protocol
+
+from cluster.topology import topology
 
 AGE_S: Final = 1.0
 WATCH_S: Final = 0.1
@@ -65,12 +67,13 @@ class ExchangeStatus:
     def __init__(
         self,
         cluster: Questions,
-        node_ids: Sequence[int],
+        node_ids: Collection[int],
         feed: Callable[[], Awaitable[dict[str, Any]]],
     ) -> None:
         """`feed` gets /status of the market-data process. It may raise."""
         self._cluster = cluster
-        self._node_ids = sorted(node_ids)
+        self._node_ids = node_ids
+        self._voters = sorted(node_ids)
         self._feed = feed
         self._failovers = Failovers(cluster)
         self.watch = self._failovers.watch
@@ -90,16 +93,17 @@ class ExchangeStatus:
         return self._newest
 
     async def _ask(self) -> dict[str, Any]:
+        node_ids = sorted(self._node_ids)
         market, feed, *found = await asyncio.gather(
             self._cluster.query("node", ("market",), timeout_s=TIMEOUT_S, node_id=self._follower),
             self._feed(),
             *(
                 self._cluster.query("node", ("status",), timeout_s=TIMEOUT_S, node_id=node_id)
-                for node_id in self._node_ids
+                for node_id in node_ids
             ),
             return_exceptions=True,
         )
-        statuses = dict(zip(self._node_ids, found, strict=True))
+        statuses = dict(zip(node_ids, found, strict=True))
         known = {each: status for each, status in statuses.items() if isinstance(status, dict)}
         leader = max(
             (status for status in known.values() if status["role"] == "leader"),
@@ -107,9 +111,11 @@ class ExchangeStatus:
             default=None,
         )
         self._follower = _close_follower(known, leader)
+        if known:  # traders see the nodes on which trading depends
+            self._voters = topology(known.values(), node_ids)["voters"]
         return {
             "timestamp": now(),
-            "nodes": [_node(node_id, known.get(node_id), leader) for node_id in self._node_ids],
+            "nodes": [_node(node_id, known.get(node_id), leader) for node_id in self._voters],
             "failovers": list(self._failovers.rows),
             "latency": latency_by_stage(leader),
             "gateways": [] if leader is None else sorted(map(str, leader["clients"])),

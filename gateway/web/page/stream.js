@@ -71,7 +71,7 @@ export class Stream {
     this._socket = socket;
     this._heard();
     socket.onopen = () => {
-      socket.send(JSON.stringify({ action: "subscribe", ...this._topics, orders: after === null ? {} : { after } }));
+      socket.send(JSON.stringify({ action: "subscribe", ...this._topics, indices: true, orders: after === null ? {} : { after } }));
     };
     socket.onmessage = (event) => {
       this._heard();

@@ -52,6 +52,7 @@ export function Effect() {
     : fields.minQuantity ? typedCount(ticket.minQuantity).value ?? 0 : 0;
   const now = isRefused || possible.quantity < least ? { quantity: 0, value: 0 } : possible;
   const rest = quantity - now.quantity;
+  const waitMs = state.instruments.get(symbol)?.waitMs;
   const price = restPrice(state);
   const held = portfolio?.holdings.find((each) => each.symbol === symbol)?.quantity ?? 0;
   const fate = waitsFor ? `Waits for ${waitsFor}` : isRefused ? "Would trade, so it is not posted" : rests(ticket) ? "Then waits in the book" : "Not in the book";
@@ -61,7 +62,7 @@ export function Effect() {
     ? estimatedFee(fees, "REMOVED", now.quantity, now.value) + estimatedFee(fees, later, rest, rest * (price ?? 0)) : null;
   return html`
     <dl class="effect">
-      <div><dt>Trades now</dt><dd>${countText(now.quantity)}${now.quantity ? html` <small>at ${priceText(Math.round(now.value / now.quantity))}</small>` : ""}</dd></div>
+      <div><dt>${waitMs ? `Can trade in ${countText(waitMs)} ms` : "Trades now"}</dt><dd>${countText(now.quantity)}${now.quantity ? html` <small>at ${priceText(Math.round(now.value / now.quantity))}</small>` : ""}</dd></div>
       <div><dt>${fate}</dt><dd>${countText(rest)}</dd></div>
       <div><dt>${isBuy ? "Cost" : "Proceeds"}</dt><dd>${quantity && (price || !rest) ? moneyText(now.value + rest * (price ?? 0)) : "–"}</dd></div>
       ${fee !== null && html`<div><dt>${fee < 0 ? "Rebate" : "Fee"}, about</dt><dd>${feeText(Math.abs(fee))}</dd></div>`}

@@ -19,7 +19,7 @@ const CHANGEABLE_TIMES = ["DAY", "GTC"];
 /** The summary of the closed conditions names those that are set. @type {[keyof Fields & keyof ReturnType<typeof fieldsOf>, string][]} */
 const CONDITIONS = [
   ["postOnly", "post only"], ["hidden", "hidden"], ["allOrNone", "all or none"], ["displayQuantity", "iceberg"],
-  ["minQuantity", "minimum"], ["selfTradeAction", "no self-trade"],
+  ["routable", "routable"], ["minQuantity", "minimum"], ["selfTradeAction", "no self-trade"],
 ];
 
 /** @typedef {import("./state.js").Ticket} Fields */
@@ -120,9 +120,12 @@ export function Ticket() {
               onStep=${(/** @type {number} */ steps) => stepPrice(steps, "stopPrice")} />
           `}
           ${fields.trailAmount && html`
-            <${Stepped} id="ticket-trail" label="Distance" value=${ticket.trailAmount} onInput=${sets("trailAmount")}
+            <${Stepped} id="ticket-trail" label=${ticket.byPercent ? "Distance in %" : "Distance"} value=${ticket.trailAmount} onInput=${sets("trailAmount")}
               note=${changes ? was(typedPrice(ticket.trailAmount).value, changes.trailAmount, priceText) : isBuy ? "above the lowest trade" : "below the highest trade"}
-              onStep=${(/** @type {number} */ steps) => stepPrice(steps, "trailAmount")} />
+              onStep=${(/** @type {number} */ steps) => stepPrice(steps, "trailAmount")}>
+              ${!changes && html`<button type="button" class="quiet" onClick=${() => editTicket({ byPercent: !ticket.byPercent, trailAmount: "" })}>
+                ${ticket.byPercent ? "As price" : "In %"}</button>`}
+            <//>
           `}
           ${fields.peg && html`
             <div key="peg" class="pair peg">
@@ -135,6 +138,7 @@ export function Ticket() {
           `}
           ${fields.isShort && check(ticket, "isShort", "Short sale")}
           ${fields.reduceOnly && check(ticket, "reduceOnly", "Only reduce the position")}
+          ${fields.stopLoss && html`<${Exits} key="exits" ticket=${ticket} />`}
           ${!changes && html`<${Conditions} key="conditions" ticket=${ticket} />`}
         </fieldset>
         ${changes ? html`<${Changed} orderId=${changes.orderId} />` : html`<${Effect} />`}
@@ -241,6 +245,27 @@ function Size({ ticket, note }) {
   `;
 }
 
+/**
+ * The orders that are linked to this one.
+ * @param {{ticket: Fields}} props
+ */
+function Exits({ ticket }) {
+  const fields = fieldsOf(ticket);
+  const isPair = fields.isPair && ticket.isPair;
+  const count = [fields.takeProfit && ticket.takeProfit.trim(), ticket.stopLoss.trim()].filter(Boolean).length;
+  return html`
+    <details class="exits">
+      <summary>Exits <span class="own-text">${isPair ? "one cancels the other" : ["", "one after the fill", "bracket"][count]}</span></summary>
+      <div class="pair">
+        ${fields.takeProfit && plainField(ticket, "takeProfit", "Take profit", "none", "decimal")}
+        ${plainField(ticket, "stopLoss", "Stop loss", "none", "decimal")}
+        ${fields.stopLossLimit && plainField(ticket, "stopLossLimit", "Limit after the stop", "market", "decimal")}
+      </div>
+      ${fields.isPair && check(ticket, "isPair", "This order is the take profit (OCO)")}
+    </details>
+  `;
+}
+
 /** @param {{ticket: Fields}} props */
 function Conditions({ ticket }) {
   const fields = fieldsOf(ticket);
@@ -251,6 +276,7 @@ function Conditions({ ticket }) {
       ${fields.postOnly && check(ticket, "postOnly", "Only add to the book (post only)")}
       ${fields.hidden && check(ticket, "hidden", "Hidden")}
       ${fields.allOrNone && check(ticket, "allOrNone", "All or none")}
+      ${fields.routable && check(ticket, "routable", "Take better prices at other venues (routable)")}
       <div class="pair">
         ${fields.displayQuantity && plainField(ticket, "displayQuantity", "Show only (iceberg)", "all")}
         ${fields.displayRange && plainField(ticket, "displayRange", "Vary it by up to", "0")}

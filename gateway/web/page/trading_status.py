@@ -13,6 +13,7 @@ from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.market_data import MarketData
 from gateway.web.page.status import Questions
+from oms.settlement_dates import date_text
 from oms.state.users import web_session
 from oms.trading.public_facts import ListingFacts
 
@@ -20,6 +21,10 @@ CLOSES_MAX: Final = 500
 FAILOVER_S: Final = 1.5
 """A change of the leader takes less than this, and is not reported."""
 _PAUSE_S: Final = 0.05
+
+Verification = Literal[
+    "ACTIVE", "SUBMITTED", "ACTION_REQUIRED", "APPROVAL_PENDING", "REJECTED", "ACCOUNT_CLOSED"
+]
 
 
 class StatusQuery(Struct, forbid_unknown_fields=True):
@@ -35,6 +40,16 @@ class Restriction(Struct):
     name: str
     symbol: str
     status: Literal["REDUCING", "SUSPENDED", "HALTED"]
+
+
+class CloseOut(Struct):
+    """Shares that the account has failed to deliver, and must have by the opening of `date`.
+    `isRestricted`: sales beyond its shares need a locate until it has them."""
+
+    symbol: str
+    lacking: int
+    date: str
+    isRestricted: bool
 
 
 class InstrumentState(Struct):
@@ -57,7 +72,8 @@ class TradingStatus(Struct):
     """Whether the user's orders are accepted. Without a leader none is, and the fields after
     `hasMarketData` are null or empty. `isCounted`: the exchange counts cash and positions.
     `instruments` is their number. `isDiskNearlyFull`: the exchange rejects all new orders,
-    because a node is short of room."""
+    because a node is short of room. `verification` is the state of the account's verification;
+    orders need ACTIVE."""
 
     user: str
     hasLeader: bool
@@ -68,6 +84,8 @@ class TradingStatus(Struct):
     instrument: InstrumentState | None
     nextPhase: Phase | None
     isDiskNearlyFull: bool | None
+    closeOuts: list[CloseOut]
+    verification: Verification | None = None
 
 
 class ClosesQuery(Struct, forbid_unknown_fields=True):
@@ -118,7 +136,7 @@ class TradingStatusHandlers:
         has_market_data = not self._market_data.is_interrupted
         if facts is None:
             return TradingStatus(
-                user.name, False, has_market_data, None, None, [], None, None, None
+                user.name, False, has_market_data, None, None, [], None, None, None, []
             )
         instrument, phase = facts["instrument"], facts["next_phase"]
         if symbol and instrument is None:
@@ -134,6 +152,11 @@ class TradingStatusHandlers:
             instrument=instrument and InstrumentState(*instrument),
             nextPhase=phase and Phase(time_text(phase[0]), phase[1]),
             isDiskNearlyFull=facts.get("is_short_of_disk", False),  # an older node has no such fact
+            closeOuts=[
+                CloseOut(name, lacking, date_text(date), is_restricted)
+                for name, lacking, date, is_restricted in facts.get("close_outs", ())
+            ],
+            verification=facts.get("verification", "ACTIVE"),
         )
 
     async def closes(self, call: Call) -> CloseList:

@@ -77,6 +77,9 @@ class AccountHandlers:
             initialMargin=money_text(report.margin),
             maintenanceMargin=money_text(report.maintenance),
             withdrawable=money_text(report.withdrawable),
+            settledCash=None
+            if report.unsettled < 0
+            else money_text(report.cash - report.unsettled),
             call=call_in(report),
             timestamp=time_text(time.time_ns()),
         )

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from gateway.call_texts import call_text
 from gateway.http.amounts import money_text, time_text
+from oms.accounts.call_texts import call_text
 from oms.accounts.calls import CallReason
 from oms.events import AccountCalled, AccountReported, EventKind
 

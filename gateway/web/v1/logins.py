@@ -12,7 +12,8 @@ from gateway.http.amounts import NS_PER_S, time_text
 from gateway.http.authentication import TOKEN_S, Authentication, Identity, credentials_of
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
-from gateway.http.logins import LoginHandlers
+from gateway.login.logins import Logins
+from gateway.login.routes import routes_of
 from oms.events.users import UserRole
 
 _GRANT_TYPE: Final = "client_credentials"
@@ -20,13 +21,14 @@ _GRANT_TYPE: Final = "client_credentials"
 
 class User(Struct, omit_defaults=True):
     """The user of a request. `expires` is null for an API key. A risk user has a `firm`, and the
-    `account` ""."""
+    `account` "". A login that lacks its second factor has `pending`: "enrolment" or "code"."""
 
     user: str
     account: str
     role: str
     expires: str | None
     firm: str = ""
+    pending: str = ""
 
 
 class Token(Struct):
@@ -45,12 +47,12 @@ class TokenRequest(Struct):
     client_secret: str = ""
 
 
-def login_routes(authentication: Authentication, *, is_secure: bool) -> list[Route]:
-    """The routes of this file. `is_secure`: clients use TLS."""
+def login_routes(logins: Logins) -> list[Route]:
+    """The routes of this file."""
     return [
-        *LoginHandlers(authentication, User, _user, is_secure=is_secure).routes(),
+        *routes_of(logins, User),
         Route(
-            *("POST", "/oauth2/token", partial(_token, authentication)),
+            *("POST", "/oauth2/token", partial(_token, logins.authentication)),
             *("Get a token for an API key", Access.PUBLIC),
             body=TokenRequest,
             is_oauth=True,
@@ -87,7 +89,9 @@ def _basic_credentials(header: str) -> tuple[str, str]:
     return user, password
 
 
-def _user(identity: Identity) -> User:
+def user_of(identity: Identity) -> User:
+    """The answer of /v1/me."""
     user, claims = identity.user, identity.claims
     expires = None if claims is None else time_text(claims.exp * NS_PER_S)
-    return User(user.name, user.account, UserRole(user.role).name.lower(), expires, user.firm)
+    role = UserRole(user.role).name.lower()
+    return User(user.name, user.account, role, expires, user.firm, identity.pending.value)

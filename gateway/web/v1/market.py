@@ -210,6 +210,7 @@ class MarketHandlers:
 
     async def instruments(self, call: Call) -> InstrumentList:
         """GET /v1/instruments."""
+        listed, rules = await self._instruments.all(), self._instruments.access_rules
         return InstrumentList(
             [
                 InstrumentAnswer(
@@ -220,8 +221,10 @@ class MarketHandlers:
                     maxQuantity=each.max_quantity,
                     referencePrice=price_text(each.reference_price),
                     priceBandBps=each.price_band_bps,
+                    delayMs=rules.get(each.symbol, (0, 0))[0],
+                    batchMs=rules.get(each.symbol, (0, 0))[1],
                 )
-                for each in await self._instruments.all()
+                for each in listed
             ]
         )
 

@@ -13,6 +13,7 @@ from gateway.web.orders import END_NOT_KEPT, PENDING, Order
 from gateway.web.v1.calls import MarginCall
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
 from oms.events import CancelReason, Liquidity, OrdStatus, RejectReason
+from oms.links import Link, LinkRole, OrderClass
 from oms.state.users import web_session
 from oms.terms import Instruction, Terms, as_terms
 
@@ -24,6 +25,7 @@ TimeName = Literal["DAY", "GTC", "IOC", "FOK", "GTD", "AT_THE_OPEN", "AT_THE_CLO
 StatusName = Literal[
     "PENDING", "OPEN", "PARTIALLY_FILLED", "FILLED", "CANCELLED", "EXPIRED", "REJECTED"
 ]
+ClassName = Literal["BRACKET", "OCO", "OTO"]
 PegName = Literal["PRIMARY", "MARKET", "MIDPOINT"]
 SelfTradeName = Literal["CANCEL_NEWEST", "CANCEL_OLDEST", "CANCEL_BOTH", "DECREMENT"]
 
@@ -55,6 +57,9 @@ _CANCEL_REASONS: Final[dict[int, str]] = {
     **{int(each): each.name for each in CancelReason},
 }
 _REJECT_REASONS: Final[dict[int, str]] = {int(each): each.name for each in RejectReason}
+_CLASS_NAMES: Final = {int(each): each.name for each in OrderClass}
+_ROLE_NAMES: Final = {int(each): each.name for each in LinkRole}
+_BY_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
 _REJECTED: Final = int(OrdStatus.REJECTED)
 
 
@@ -62,13 +67,28 @@ def _one_of(names: Any) -> Meta:
     return Meta(extra_json_schema={"enum": [*get_args(names)]})
 
 
+class TakeProfit(Struct, forbid_unknown_fields=True):
+    """An exit that is a limit order."""
+
+    price: Annotated[Amount, Meta(examples=["110.00"])]
+
+
+class StopLoss(Struct, forbid_unknown_fields=True):
+    """An exit that is a stop order, or with `price` a stop-limit order."""
+
+    stopPrice: Annotated[Amount, Meta(examples=["95.00"])]
+    price: AmountOrNull = MISSING
+
+
 class NewOrder(Struct, forbid_unknown_fields=True, kw_only=True):
     """A new order. Fields that its type does not have must be left out. A MARKET order with
-    `reduceOnly` is rejected if it could take the position past zero."""
+    `reduceOnly` is rejected if it could take the position past zero. It has either a `quantity` or
+    a `notional` amount. With `takeProfit` and `stopLoss` it is the entry of a BRACKET, and with one
+    of them that of an OTO. An OCO is a LIMIT order with `orderClass` and `stopLoss`."""
 
     symbol: Symbol
     side: SideName
-    quantity: Annotated[Amount, Meta(examples=[100])]
+    quantity: Annotated[AmountOrNull, Meta(examples=[100])] = MISSING
     type: TypeName = "LIMIT"
     price: Annotated[AmountOrNull, Meta(examples=["100.05"])] = MISSING
     timeInForce: TimeName = "DAY"
@@ -81,12 +101,19 @@ class NewOrder(Struct, forbid_unknown_fields=True, kw_only=True):
     hidden: bool = False
     postOnly: bool = False
     allOrNone: bool = False
+    routable: bool = False
+    intermarketSweep: bool = False
     peg: PegName | None = None
     pegOffset: OffsetOrNull = MISSING
     selfTradeGroup: Annotated[int, Meta(ge=1, le=65_535)] | None = None
     selfTradeAction: SelfTradeName | None = None
     expireTime: TimeText | None = None
     reduceOnly: bool = False
+    trailPercent: AmountOrNull = MISSING
+    notional: AmountOrNull = MISSING
+    orderClass: ClassName | None = None
+    takeProfit: TakeProfit | None = None
+    stopLoss: StopLoss | None = None
 
 
 class OrderChange(Struct, forbid_unknown_fields=True, kw_only=True):
@@ -98,8 +125,19 @@ class OrderChange(Struct, forbid_unknown_fields=True, kw_only=True):
     price: AmountOrNull = MISSING
     stopPrice: AmountOrNull = MISSING
     trailAmount: AmountOrNull = MISSING
+    trailPercent: AmountOrNull = MISSING
     timeInForce: TimeName | None = None
     clientOrderId: ClientOrderId | None = None
+
+
+class LinkAnswer(Struct):
+    """The place of an order in its list. `role` is ENTRY, TAKE_PROFIT or STOP_LOSS. `held`: it is
+    an exit that has not been activated. `orderIds` are all orders of the list."""
+
+    orderClass: str
+    role: str
+    held: bool
+    orderIds: list[str]
 
 
 class OrderAnswer(Struct, omit_defaults=True, kw_only=True):
@@ -125,16 +163,21 @@ class OrderAnswer(Struct, omit_defaults=True, kw_only=True):
     session: str = ""
     stopPrice: str = ""
     trailAmount: str = ""
+    trailPercent: str = ""
     displayQuantity: int = 0
     displayRange: int = 0
     minQuantity: int = 0
     hidden: bool = False
     postOnly: bool = False
     allOrNone: bool = False
+    routable: bool = False
+    intermarketSweep: bool = False
     peg: str = ""
     pegOffset: str = ""
     expireTime: str = ""
     adopted: bool = False
+    notional: str = ""
+    link: LinkAnswer | None = None
 
 
 class OrderList(Struct, omit_defaults=True):
@@ -149,14 +192,17 @@ class OrderList(Struct, omit_defaults=True):
 
 
 class CanceledOrders(Struct, omit_defaults=True):
-    """How many orders were canceled. With `status` PENDING the exchange has not answered yet."""
+    """How many orders were canceled. With `status` PENDING the exchange has not answered yet, or
+    `pending` further orders have shares at other venues and can still fill there."""
 
     canceled: int
     status: str = ""
+    pending: int = 0
 
 
-class Trade(Struct):
-    """An execution of an order. `fee` has left the cash with it; a rebate is below 0."""
+class Trade(Struct, omit_defaults=True):
+    """An execution of an order. `fee` has left the cash with it; a rebate is below 0. A fill at
+    another venue has `venue`, and its `tradeId` is empty."""
 
     tradeId: str
     orderId: str
@@ -169,6 +215,7 @@ class Trade(Struct):
     fee: str
     timestamp: str
     sequence: int
+    venue: str = ""
 
 
 class TradeList(Struct, omit_defaults=True):
@@ -196,7 +243,8 @@ class Holding(Struct):
 class Portfolio(Struct):
     """Cash and holdings. `totalValue` is cash and holdings, `dayPnL` its change since the end of
     the day before, without deposits. `buyingPower` is the value that the account can buy at the
-    exchange's initial rate; null: without a limit. `call` is null for a sound account."""
+    exchange's initial rate; null: without a limit. `call` is null for a sound account.
+    `settledCash` is null where unsettled cash may be withdrawn, too."""
 
     account: str
     holdings: list[Holding]
@@ -207,13 +255,15 @@ class Portfolio(Struct):
     initialMargin: str
     maintenanceMargin: str
     withdrawable: str
+    settledCash: str | None
     call: MarginCall | None
     timestamp: str
 
 
-class InstrumentAnswer(Struct):
+class InstrumentAnswer(Struct, omit_defaults=True):
     """An instrument. Prices are multiples of `tickSize`, quantities of `lotSize`. `name` is the
-    company, or empty. `priceBandBps` is the width of the price band to each side."""
+    company, or empty. `priceBandBps` is the width of the price band to each side. With
+    `delayMs` or `batchMs`, an order that could trade on arrival waits for a delay or a batch."""
 
     symbol: str
     name: str
@@ -222,6 +272,8 @@ class InstrumentAnswer(Struct):
     maxQuantity: int
     referencePrice: str
     priceBandBps: int
+    delayMs: int = 0
+    batchMs: int = 0
 
 
 class InstrumentList(Struct):
@@ -270,7 +322,18 @@ def answer_of(order: Order) -> OrderAnswer:
         terms = as_terms(order.terms)
         add_terms(found, terms)
         found.type = "TRAILING_STOP" if terms.trail_amount > 0 else found.type
+    if order.link:
+        found.link = link_answer(Link(*order.link))
+    if order.notional:
+        found.notional = money_text(order.notional)
     return found
+
+
+def link_answer(link: Link) -> LinkAnswer:
+    """A rejected list has no orders, and may have no valid class and roles."""
+    order_ids = [str(each) for each in link.order_ids] if link.first_order_id else []
+    names = _CLASS_NAMES.get(link.order_class, ""), _ROLE_NAMES.get(link.role, "")
+    return LinkAnswer(*names, bool(link.is_held), order_ids)
 
 
 def add_terms(found: Any, terms: Terms) -> None:
@@ -282,7 +345,11 @@ def add_terms(found: Any, terms: Terms) -> None:
     found.hidden = bool(terms.instructions & Instruction.HIDDEN)
     found.postOnly = bool(terms.instructions & Instruction.POST_ONLY)
     found.allOrNone = bool(terms.instructions & Instruction.ALL_OR_NONE)
-    if terms.trail_amount > 0:
+    found.routable = bool(terms.instructions & Instruction.ROUTABLE)
+    found.intermarketSweep = bool(terms.instructions & Instruction.INTERMARKET_SWEEP)
+    if terms.instructions & _BY_PERCENT:
+        found.trailPercent = money_text(terms.trail_amount)
+    elif terms.trail_amount > 0:
         found.trailAmount = price_text(terms.trail_amount)
     if terms.peg in PEGS.values():
         found.peg = PegType(terms.peg).name
@@ -301,7 +368,7 @@ _LIQUIDITY: Final[dict[int, str]] = {
 def trade_of(fill: Fill) -> Trade:
     """An execution as JSON."""
     return Trade(
-        tradeId=str(fill.match_number),
+        tradeId=str(fill.match_number or ""),
         orderId=str(fill.order_key),
         clientOrderId=fill.client_id,
         symbol=fill.symbol,
@@ -312,4 +379,5 @@ def trade_of(fill: Fill) -> Trade:
         fee=money_text(fill.fee),
         timestamp=time_text(fill.time_ns),
         sequence=fill.seq,
+        venue=fill.venue,
     )

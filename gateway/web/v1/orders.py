@@ -10,10 +10,20 @@ from msgspec import Meta, Struct, structs
 
 from gateway.http.endpoint import Access, Answer, Call, Route
 from gateway.http.errors import ApiError, Code
-from gateway.http.fields import offset, price, quantity, time_parameter
+from gateway.http.fields import (
+    amount,
+    is_given,
+    offset,
+    positive_price,
+    price,
+    quantity,
+    time_parameter,
+)
 from gateway.web.journal_queries import ALL, LAST, OPEN, OrderFilter, Page, Span
+from gateway.web.linked import Exits
 from gateway.web.order_entry import NotKnown, Unanswered
 from gateway.web.orders import PENDING, Order
+from gateway.web.sources import OrderSources
 from gateway.web.trading import Closed, OrderRequest, Trading, no_such_order
 from gateway.web.trading import OrderChange as NewValues
 from gateway.web.v1.account import span_of
@@ -37,6 +47,7 @@ from gateway.web.v1.models import (
 )
 from matching.types import MARKET
 from oms.events import OrdStatus
+from oms.links import OrderClass
 from oms.terms import NO_TERMS, Instruction, Terms
 
 _STATUSES: Final[dict[str | None, tuple[int, ...]]] = {
@@ -46,7 +57,8 @@ _STATUSES: Final[dict[str | None, tuple[int, ...]]] = {
     None: ALL,
 }
 _PENDING_STATUS: Final = {
-    202: "PENDING: the exchange has not answered within 10 s, and may still carry out the request"
+    202: "PENDING: the exchange has not answered within 10 s, and may still carry out the "
+    "request; or a cancel waits for other venues"
 }
 _PLAIN: Final = (
     "symbol",
@@ -87,7 +99,8 @@ class SymbolQuery(Struct, forbid_unknown_fields=True):
 class OrderHandlers:
     """Enter, list, show, change and cancel orders."""
 
-    def __init__(self, trading: Trading) -> None:
+    def __init__(self, trading: Trading, sources: OrderSources) -> None:
+        self._sources = sources
         self._trading = trading
         self._lookup = trading.lookup
 
@@ -131,15 +144,17 @@ class OrderHandlers:
         """POST /v1/orders."""
         asked: NewOrder = call.body
         account, wanted, name = call.identity.user.account, request_of(asked), asked.clientOrderId
+        memo = self._sources.memo(call)
         try:
             if asked.reduceOnly:
                 entered = await self._trading.close_position(
                     *(account, wanted.symbol, wanted.quantity, 0, name),
                     side=wanted.side,
                     time_in_force=wanted.time_in_force,
+                    memo=memo,
                 )
             else:
-                entered = await self._trading.enter(account, wanted, name)
+                entered = await self._trading.enter(account, wanted, name, memo)
         except Unanswered as unanswered:
             for order in self._lookup.pending(account, unanswered.name):
                 return Answer(answer_of(order), 202)
@@ -192,13 +207,13 @@ class OrderHandlers:
             price("price", asked.price),
             None if asked.timeInForce is None else TIMES[asked.timeInForce],
             price("stopPrice", asked.stopPrice),
-            price("trailAmount", asked.trailAmount),
+            *_trail_of(asked),
         )
         if values == NewValues():
             raise ApiError(
                 Code.INVALID_FIELD,
-                "the request changes nothing: give quantity, price, stopPrice, trailAmount or "
-                "timeInForce",
+                "the request changes nothing: give quantity, price, stopPrice, trailAmount, "
+                "trailPercent or timeInForce",
             )
         try:
             order = await self._trading.change(account, key, values, asked.clientOrderId)
@@ -226,6 +241,8 @@ class OrderHandlers:
             canceled = await self._trading.cancel_all(account, symbol, query.clientOrderId)
         except Unanswered:
             return Answer(CanceledOrders(0, "PENDING"), 202)
+        if canceled.pending:
+            return Answer(CanceledOrders(canceled.total, "PENDING", len(canceled.pending)), 202)
         return Answer(CanceledOrders(canceled.total))
 
     async def _pending(self, account: str, key: int, unanswered: Unanswered) -> Answer:
@@ -248,23 +265,29 @@ def _key(call: Call) -> int:
 def request_of(asked: NewOrder) -> OrderRequest:
     """A request in the integers of the exchange. Raises ApiError."""
     is_trailing = asked.type == "TRAILING_STOP"
-    terms = NO_TERMS if _given_terms(asked) == _NONE_GIVEN else _terms_of(asked)
+    terms, notional, exits = NO_TERMS, 0, None
+    if _given_terms(asked) != _NONE_GIVEN:
+        terms, notional, exits = _terms_of(asked), _notional_of(asked), _exits_of(asked)
     if is_trailing and not terms.trail_amount:
-        raise ApiError(Code.INVALID_FIELD, "a TRAILING_STOP needs a trailAmount above 0")
+        raise ApiError(
+            Code.INVALID_FIELD, "a TRAILING_STOP needs a trailAmount above 0, or a trailPercent"
+        )
     shares = quantity("quantity", asked.quantity)
-    if shares is None:
-        raise ApiError(Code.INVALID_FIELD, "quantity is required")
+    if shares is None and not notional:
+        raise ApiError(Code.INVALID_FIELD, "quantity is required, or a notional amount")
     wanted = OrderRequest(
         asked.symbol,
         SIDES[asked.side],
         TYPES["STOP" if is_trailing else asked.type],
         TIMES[asked.timeInForce],
-        shares,
+        shares or 0,
         price("price", asked.price) or 0,
         terms,
+        notional=notional,
+        exits=exits,
     )
     if asked.reduceOnly and (
-        wanted.order_type != MARKET or wanted.price or any(terms) or not shares
+        wanted.order_type != MARKET or wanted.price or any(terms) or exits or not shares
     ):
         raise ApiError(
             Code.INVALID_FIELD,
@@ -273,15 +296,58 @@ def request_of(asked: NewOrder) -> OrderRequest:
     return wanted
 
 
+def _notional_of(asked: NewOrder) -> int:
+    notional = amount("notional", asked.notional)
+    if notional and (is_given(asked.quantity) or asked.takeProfit or asked.stopLoss):
+        detail = "notional takes no quantity, takeProfit or stopLoss: give the quantity instead"
+        raise ApiError(Code.INVALID_FIELD, detail)
+    return notional
+
+
+def _exits_of(asked: NewOrder) -> Exits | None:
+    profit, loss = asked.takeProfit, asked.stopLoss
+    if not (profit or loss or asked.orderClass):
+        return None
+    order_class = OrderClass[asked.orderClass or ("BRACKET" if profit and loss else "OTO")]
+    fits, needs = {
+        OrderClass.BRACKET: (profit and loss, "takeProfit and stopLoss"),
+        OrderClass.OTO: (bool(profit) != bool(loss), "either takeProfit or stopLoss"),
+        OrderClass.OCO: (loss and not profit, "stopLoss, and price instead of takeProfit"),
+    }[order_class]
+    if not fits:
+        raise ApiError(Code.INVALID_FIELD, f"orderClass {order_class.name} needs {needs}")
+    exits = Exits(order_class, positive_price("takeProfit.price", profit.price) if profit else 0)
+    if loss is None:
+        return exits
+    stop_price = positive_price("stopLoss.stopPrice", loss.stopPrice)
+    limit = positive_price("stopLoss.price", loss.price) if is_given(loss.price) else 0
+    return exits._replace(stop_price=stop_price, stop_limit=limit)
+
+
+def _trail_of(asked: NewOrder | OrderChange) -> tuple[int | None, bool | None]:
+    """The distance of a trailing stop, and whether it is a percentage; None if none is given."""
+    distance = price("trailAmount", asked.trailAmount)
+    percent = price("trailPercent", asked.trailPercent)
+    if percent is None:
+        return distance, None if distance is None else False
+    if distance is not None:
+        raise ApiError(Code.INVALID_FIELD, "give either trailAmount or trailPercent, not both")
+    return percent, True
+
+
 def _terms_of(asked: NewOrder) -> Terms:
+    trail_amount, by_percent = _trail_of(asked)
     instructions = (
         (Instruction.HIDDEN if asked.hidden else 0)
         | (Instruction.POST_ONLY if asked.postOnly else 0)
         | (Instruction.ALL_OR_NONE if asked.allOrNone else 0)
+        | (Instruction.ROUTABLE if asked.routable else 0)
+        | (Instruction.INTERMARKET_SWEEP if asked.intermarketSweep else 0)
+        | (Instruction.TRAIL_PERCENT if by_percent else 0)
     )
     return Terms(
         stop_price=price("stopPrice", asked.stopPrice) or 0,
-        trail_amount=price("trailAmount", asked.trailAmount) or 0,
+        trail_amount=trail_amount or 0,
         display_qty=quantity("displayQuantity", asked.displayQuantity) or 0,
         display_range=quantity("displayRange", asked.displayRange) or 0,
         min_qty=quantity("minQuantity", asked.minQuantity) or 0,

@@ -11,6 +11,8 @@ from msgspec import Struct
 from gateway.http.amounts import money_text, parse_time, price_text, time_text
 from gateway.http.endpoint import Call, Route
 from gateway.web.lookup import Lookup
+from gateway.web.old_statement import continued
+from gateway.web.post_trade import PostTrade
 from gateway.web.v1.account import HistoryQuery, span_of
 from gateway.web.v1.models import TimeText
 from oms.accounts.statement import Line
@@ -62,8 +64,9 @@ class AccountStatement(Struct, omit_defaults=True):
 class StatementHandlers:
     """Trades, fees, busts and all other bookings, with running balances."""
 
-    def __init__(self, lookup: Lookup, zone: tzinfo) -> None:
+    def __init__(self, lookup: Lookup, post_trade: PostTrade, zone: tzinfo) -> None:
         self._lookup = lookup
+        self._post_trade = post_trade
         self._zone = zone
 
     def routes(self) -> list[Route]:
@@ -79,6 +82,8 @@ class StatementHandlers:
         span = span_of(first, end, call.query.cursor, call.query.limit)
         await self._lookup.check_cursor(account, call.query.cursor)
         reach, page = await self._lookup.statement(account, span)
+        if reach is not None:
+            reach, page = await continued(self._post_trade, account, span, reach, page)
         return AccountStatement(
             account=account,
             since=None if reach is None else time_text(reach.since_ns),

@@ -26,16 +26,20 @@ from gateway.http.errors import ApiError, Code
 from gateway.http.readers import Reader, StreamLimit
 from gateway.web import journal_queries
 from gateway.web.instruments import Instruments
-from gateway.web.market_data import MarketData, Topic
+from gateway.web.market_data import INDICES, MarketData, Topic
 from gateway.web.order_entry import NotKnown, WebOrderEntry
 from gateway.web.orders import (
     ACCEPTED,
+    ACTIVATED,
     BUSTED,
     CANCELED,
+    DELAYED,
     EXECUTED,
+    EXECUTED_AWAY,
     MODIFIED,
     REDUCED,
     REJECTED,
+    RELEASED,
     REPLACED,
     RESTATED,
     TRIGGERED,
@@ -48,11 +52,14 @@ from gateway.web.v1.models import (
     STATUS_NAMES,
     TIME_NAMES,
     TYPE_NAMES,
+    LinkAnswer,
     add_terms,
+    link_answer,
     reason_name,
 )
 from oms.events import Event, EventKind
 from oms.events.table import decode
+from oms.links import Link
 from oms.state.users import web_session
 from oms.terms import as_terms
 
@@ -64,13 +71,17 @@ _SYMBOLS_MAX: Final = 1_000
 EVENT_NAMES: Final = {
     ACCEPTED: "ACCEPTED",
     EXECUTED: "EXECUTED",
+    EXECUTED_AWAY: "EXECUTED",
     CANCELED: "CANCELLED",
     REPLACED: "REPLACED",
     REJECTED: "REJECTED",
     REDUCED: "REDUCED",
     MODIFIED: "MODIFIED",
     TRIGGERED: "TRIGGERED",
+    ACTIVATED: "ACTIVATED",
     RESTATED: "RESTATED",
+    DELAYED: "DELAYED",
+    RELEASED: "RELEASED",
     BUSTED: "BUSTED",
 }
 
@@ -95,20 +106,25 @@ class OrderUpdate(Struct, omit_defaults=True, tag_field="type", tag="ORDER_UPDAT
     session: str = ""
     stopPrice: str = ""
     trailAmount: str = ""
+    trailPercent: str = ""
     displayQuantity: int = 0
     displayRange: int = 0
     minQuantity: int = 0
     hidden: bool = False
     postOnly: bool = False
     allOrNone: bool = False
+    routable: bool = False
+    intermarketSweep: bool = False
     peg: str = ""
     pegOffset: str = ""
     expireTime: str = ""
     lastQty: int = 0
     lastPrice: str = ""
     tradeId: str = ""
+    venue: str = ""
     fee: str = ""
     reason: str = ""
+    link: LinkAnswer | None = None
 
 
 class Heartbeat(Struct, tag_field="type", tag="HEARTBEAT"):
@@ -126,6 +142,7 @@ class Subscribed(Struct, omit_defaults=True, tag_field="type", tag="SUBSCRIBED")
     books: list[str]
     orders: bool
     sequence: int | None = None
+    indices: bool = False
 
 
 class ErrorMessage(Struct, tag_field="type", tag="ERROR"):
@@ -151,6 +168,7 @@ class Subscription(Struct, forbid_unknown_fields=True):
     symbols: Symbols = []
     books: Symbols = []
     orders: From | None = None
+    indices: bool = False
 
 
 _encode: Final = msgspec.json.Encoder().encode
@@ -181,10 +199,13 @@ def order_update(account: str, seq: int, time_ns: int, event: Event) -> bytes:
         terms = as_terms(order.terms)
         add_terms(update, terms)
         update.orderType = "TRAILING_STOP" if terms.trail_amount else update.orderType
-    if order.kind in (EXECUTED, BUSTED):
+    if order.kind != EXECUTED_AWAY and order.link:
+        update.link = link_answer(Link(*order.link))
+    if order.kind in (EXECUTED, EXECUTED_AWAY, BUSTED):
         update.lastQty = order.last_qty
         update.lastPrice = price_text(order.last_price)
-        update.tradeId = str(order.match_number)
+        update.tradeId = str(order.match_number or "")
+        update.venue = order.venue if order.kind == EXECUTED_AWAY else ""
         update.fee = money_text(order.fee) if order.fee else ""
     elif order.kind in (CANCELED, REJECTED):
         update.reason = reason_name(order.reason, is_reject=order.kind == REJECTED)
@@ -302,6 +323,8 @@ class Stream:
             text = f"symbol {unknown[0]!r} is not listed: GET /v1/instruments lists all"
             reader.put(_encode(ErrorMessage(int(Code.NOT_FOUND), text)))
         topics = {("TICK", symbol) for symbol in ticks} | {("BOOK", symbol) for symbol in levels}
+        if request.indices:
+            topics.add(INDICES)
         if request.action == "unsubscribe":
             self._unsubscribe(reader, topics & reader.topics)
         else:
@@ -309,7 +332,8 @@ class Stream:
         symbols = sorted(symbol for kind, symbol in reader.topics if kind == "TICK")
         books = sorted(symbol for kind, symbol in reader.topics if kind == "BOOK")
         sequence = None if reader.resuming is None else reader.after
-        reader.put(_encode(Subscribed(symbols, books, sequence is not None, sequence)))
+        has_orders, has_indices = sequence is not None, INDICES in reader.topics
+        reader.put(_encode(Subscribed(symbols, books, has_orders, sequence, has_indices)))
 
     def _subscribe(self, reader: _Subscriber, topics: set[Topic]) -> None:
         for topic in topics:

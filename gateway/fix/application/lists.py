@@ -1,0 +1,59 @@
+"""The structure of a NewOrderList(E). See docs/linked-orders.md.
+
+The state machine checks that the orders fit together.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Final
+
+from gateway.fix.application.terms import not_supported
+from matching.types import LIMIT
+from oms.commands import Leg
+from oms.links import OrderClass
+from protocols.fix import FixMessage
+
+_ONE_TRIGGERS_THE_OTHER: Final = "2"  # ContingencyType(1385)
+_OF_A_PAIR: Final = ("1", "3", "4")
+"""One cancels the other, and one updates the other proportionally or absolutely. An OCO does all
+three, because its orders have the same quantity."""
+_USE_A_TYPE: Final = "use 1 (one cancels the other) or 2 (one triggers the others)"
+_IMMEDIATE: Final = "1"  # ListExecInstType(433)
+_NO_BIDDING: Final = "3"  # BidType(394)
+
+
+def read_entries(message: FixMessage) -> list[FixMessage] | str:
+    """Each order of a validated list as a message with the list's header; or Text(58) of the
+    reason why the list is not supported."""
+    get, tags, values = message.get, message.tags, tuple(message.values)
+    contingency = get(1385)
+    if contingency is None:
+        return f"ContingencyType(1385) is missing; {_USE_A_TYPE}"
+    if contingency not in (_ONE_TRIGGERS_THE_OTHER, *_OF_A_PAIR):
+        return not_supported(1385, contingency, _USE_A_TYPE).text
+    for tag, usual in ((394, _NO_BIDDING), (433, _IMMEDIATE), (69, None)):
+        if get(tag) not in (None, usual):
+            return not_supported(tag, get(tag), f"use {usual}" if usual else "leave it out").text
+    starts = [place for place, tag in enumerate(tags) if tag == 11]
+    if get(893) == "N" or (get(68) or "").lstrip("0") != str(len(starts)):
+        return "TotNoOrders(68) differs from NoOrders(73); send all orders in one message"
+    counts = (2, 3) if contingency == _ONE_TRIGGERS_THE_OTHER else (2,)
+    if len(starts) not in counts:
+        allowed = " or ".join(map(str, counts))
+        return f"ContingencyType(1385) {contingency} needs {allowed} orders, not {len(starts)}"
+    head = slice(starts[0])
+    return [
+        FixMessage(tags[head] + tags[start:end], values[head] + values[start:end], message.is_plain)
+        for start, end in pairwise((*starts, len(tags)))
+    ]
+
+
+def arranged(message: FixMessage, legs: Sequence[Leg]) -> tuple[int, tuple[Leg, ...]]:
+    """The OrderClass of a list, and its orders in the sequence of that class. An entry comes first
+    in the message, and the exits may follow in any order."""
+    entries = int(message.get(1385) == _ONE_TRIGGERS_THE_OTHER)
+    exits = sorted(legs[entries:], key=lambda leg: leg.order_type != LIMIT)
+    order_class = OrderClass.BRACKET if len(exits) == 2 else OrderClass.OTO
+    return int(order_class if entries else OrderClass.OCO), (*legs[:entries], *exits)

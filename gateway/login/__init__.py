@@ -1,0 +1,1 @@
+"""How persons log in to the pages: passwords, second factors, an OpenID provider."""

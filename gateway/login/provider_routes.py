@@ -1,0 +1,132 @@
+"""The routes that send a browser to the OpenID provider, and take it back."""
+
+from __future__ import annotations
+
+import hmac
+import logging
+from typing import Final
+
+import msgspec
+
+from cluster.server.http_library import web
+from cluster.server.known_hosts import is_same_origin
+from cluster.server.limited_log import LimitedLog
+from gateway.http.authentication import Pending
+from gateway.http.endpoint import Access, Call, Route
+from gateway.login.logins import PENDING_S, Logins
+from gateway.login.provider import Flow, Provider, Refused, Unavailable
+from oms.state.users import User
+
+CALLBACK: Final = "/v1/login/callback"
+_PURPOSE: Final = "login through the provider"
+
+logger = logging.getLogger(__name__)
+
+
+class LoginOptions(msgspec.Struct):
+    """`provider` is the name of the OpenID provider; null: there is none."""
+
+    provider: str | None
+
+
+class ProviderHandlers:
+    """A browser learns only that a login has failed. The log has the reason."""
+
+    def __init__(self, logins: Logins) -> None:
+        self._logins = logins
+        self._settings = logins.settings
+        self._provider = Provider(logins.settings)
+        self._cookie = f"{logins.authentication.cookie}_flow"
+        self._log = LimitedLog(logger)
+
+    def routes(self) -> list[Route]:
+        """The routes of this file."""
+        public = Access.PUBLIC
+        options = Route(
+            *("GET", "/v1/login/options", self.options, "Show the ways to log in", public),
+            answer=LoginOptions,
+        )
+        if not self._settings.provider_issuer:
+            return [options]
+        return [
+            options,
+            Route(
+                "GET", "/v1/login/provider", self.start, "Go to the provider", public, status=303
+            ),
+            Route("GET", CALLBACK, self.finish, "Return from the provider", public, status=303),
+        ]
+
+    async def options(self, _: Call) -> LoginOptions:
+        """GET /v1/login/options."""
+        settings = self._settings
+        return LoginOptions(settings.provider_name if settings.provider_issuer else None)
+
+    async def start(self, call: Call) -> web.Response:
+        """GET /v1/login/provider."""
+        page = self._page_url(call.request.host)
+        flow = Flow.new(page + CALLBACK)
+        try:
+            response = _to(await self._provider.authorization_url(flow))
+        except Unavailable as error:
+            return self._failed(error)
+        ticket = self._logins.tickets.make(msgspec.json.encode(flow), _PURPOSE)
+        # A browser sends no Strict cookie when it returns from another site.
+        response.set_cookie(
+            *(self._cookie, ticket),
+            max_age=PENDING_S,
+            path=CALLBACK,
+            httponly=True,
+            samesite="Lax",
+            secure=page.startswith("https:") or None,
+        )
+        return response
+
+    async def finish(self, call: Call) -> web.Response:
+        """GET /v1/login/callback."""
+        try:
+            user = await self._user(call.request)
+        except (Refused, Unavailable) as error:
+            response = self._failed(error)
+        else:
+            pending = Pending.CODE if user.secret else Pending.NOTHING
+            if not user.secret and await self._logins.needs_factor(user):
+                pending = Pending.ENROLMENT
+            response = self._logins.with_login(_to("/"), user, pending)
+        response.del_cookie(self._cookie, path=CALLBACK)
+        return response
+
+    async def _user(self, request: web.Request) -> User:
+        issuer, query, directory = (
+            self._settings.provider_issuer,
+            request.query,
+            self._logins.directory,
+        )
+        ticket = self._logins.tickets.read(request.cookies.get(self._cookie, ""), _PURPOSE)
+        if ticket is None:
+            raise Refused("this browser has started no login in the last ten minutes")
+        flow = msgspec.json.decode(ticket, type=Flow)
+        state, code = query.get("state", ""), query.get("code", "")
+        if not (state.isascii() and hmac.compare_digest(state, flow.state)):
+            raise Refused("the state is not that of this browser's latest login")
+        if query.get("iss", issuer) != issuer:  # RFC 9207
+            raise Refused("the answer is from another issuer")
+        if not (code and code.isascii()):
+            raise Refused(f"the provider answers with the error {query.get('error')!r:.100}")
+        subject = await self._provider.subject_of(flow, code)
+        user = directory.users.with_subject(directory.owner, issuer, subject)
+        if user is None:
+            raise Refused(f"subject {subject!r:.300} has no user here: see `exchange users link`")
+        return user
+
+    def _page_url(self, host: str) -> str:
+        """The provider accepts only the URLs that are registered with it, whatever `host` is."""
+        known = (url for url in self._settings.page_urls if is_same_origin(url, host))
+        return next(known, f"{'https' if self._logins.is_secure else 'http'}://{host}")
+
+    def _failed(self, error: Refused | Unavailable) -> web.Response:
+        self._log.warning("a login through the provider has failed: %s", error)
+        return _to(f"/?login={'refused' if isinstance(error, Refused) else 'unavailable'}")
+
+
+def _to(url: str) -> web.Response:
+    return web.Response(status=303, headers={"Location": url, "Referrer-Policy": "no-referrer"})

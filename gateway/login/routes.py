@@ -1,0 +1,20 @@
+"""All routes with which persons log in."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from gateway.http.endpoint import Route
+from gateway.login.factor_routes import FactorHandlers
+from gateway.login.logins import Logins
+from gateway.login.password_routes import PasswordHandlers
+from gateway.login.provider_routes import ProviderHandlers
+
+
+def routes_of(logins: Logins, person: type[Struct]) -> list[Route]:
+    """`person` is the type that `logins.person_of` returns."""
+    return [
+        *PasswordHandlers(logins, person).routes(),
+        *FactorHandlers(logins, person).routes(),
+        *ProviderHandlers(logins).routes(),
+    ]

@@ -1,0 +1,49 @@
+"""Settings of logins. exchange/config/login.py declares their keys."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from decimal import Decimal
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from oms.events.users import UserRole
+from oms.state.users import User
+
+
+@dataclass(frozen=True)
+class LoginSettings:
+    """The keys of [login] in exchange.toml."""
+
+    second_factor_roles: tuple[UserRole, ...] = ()
+    second_factor_above_equity: int | Decimal | None = None
+    authenticator_name: str = "Exchange"
+    provider_issuer: str = ""
+    provider_name: str = "single sign-on"
+    provider_client_id: str = ""
+    provider_secret_file: Path | None = None
+    """File with the client's secret (mode 0600); "": the client is a public one."""
+    provider_authority: Path | None = None
+    """PEM certificates that sign the provider's; "": those that the system trusts."""
+    provider_checks_second_factor: bool = False
+    """true: the provider asks for a second factor, so its users need none here."""
+    page_urls: tuple[str, ...] = ()
+
+    def exempts(self, user: User) -> bool:
+        """Whether the provider is responsible for the second factor of a user."""
+        return self.provider_checks_second_factor and bool(user.subject)
+
+    def role_needs_factor(self, user: User) -> bool:
+        """Whether the role of a user requires a second factor."""
+        return user.role in self.second_factor_roles and not self.exempts(user)
+
+
+def is_protected(url: str) -> bool:
+    """Whether nobody in the network can read or change a request to this URL."""
+    try:
+        parts = urlsplit(url)
+        is_loopback = parts.hostname in ("localhost", "127.0.0.1", "::1")
+        is_whole = bool(parts.hostname) and parts.port != 0 and "@" not in parts.netloc
+    except ValueError:
+        return False
+    return is_whole and (parts.scheme == "https" or (parts.scheme == "http" and is_loopback))

@@ -1,0 +1,207 @@
+"""Clearing over HTTP. The rows are those of the verbs of `exchange clearing`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import datetime
+from typing import Annotated, Any, Final, Literal
+
+from msgspec import Meta, Struct
+
+from gateway.http.amounts import money_text
+from gateway.http.endpoint import Access, Call, Route
+from gateway.http.errors import ApiError, Code
+from gateway.operations.actions import Actions, Outcome, Reason
+from gateway.operations.lookup import ROWS, Lookup, Name
+from gateway.records.log_search import Readers
+from gateway.records.store_search import AskStore
+from oms.commands import BuyIn, CommandKind, Settle
+from oms.events import Event, EventKind
+from oms.price import parse_price
+
+_CATCH_UP_S: Final = 10.0
+_POLL_S: Final = 0.1
+
+
+class ListQuery(Struct, forbid_unknown_fields=True):
+    """Whose rows; "" selects all."""
+
+    account: Name = ""
+    symbol: Name = ""
+
+
+class BreaksQuery(Struct, forbid_unknown_fields=True):
+    """Which breaks; "" selects all."""
+
+    account: Name = ""
+    source: Name = ""
+    owner: Name = ""
+
+
+class RiskQuery(Struct, forbid_unknown_fields=True):
+    """How positions form portfolios, and whose positions count."""
+
+    by: Literal["account", "firm", "sector"] = "firm"
+    firm: Name = ""
+    account: Name = ""
+
+
+class Settlement(Struct, forbid_unknown_fields=True):
+    """Everything that is due on this date or earlier is settled."""
+
+    date: datetime.date
+    reason: Reason
+
+
+class Purchase(Struct, forbid_unknown_fields=True):
+    """`price` is decimal text. A second request with the same `reference` books nothing."""
+
+    account: Annotated[str, Meta(min_length=1, max_length=64)]
+    symbol: Annotated[str, Meta(min_length=1, max_length=64)]
+    quantity: Annotated[int, Meta(ge=1, le=10**15)]
+    price: Annotated[str, Meta(max_length=32)]
+    reason: Reason
+    reference: Name = ""
+
+
+class Clearing:
+    """The routes below /v1/clearing. `store` is None for an exchange without one."""
+
+    def __init__(
+        self, actions: Actions, lookup: Lookup, readers: Readers, store: AskStore | None
+    ) -> None:
+        self._actions, self._lookup, self._readers, self._store = actions, lookup, readers, store
+        self._risk_turn = asyncio.Lock()
+        """The report is computed in this process, which must stay quick for the kill switch."""
+
+    def routes(self) -> list[Route]:
+        """The routes of this file."""
+        at = "/v1/clearing"
+        lists: list[tuple[str, Any, str, Any]] = [
+            ("", self._status, "Show the state of clearing", None),
+            ("/obligations", self._obligations, "List obligations", ListQuery),
+            ("/fails", self._fails, "List fails", ListQuery),
+            ("/differences", self._differences, "List the differences from the accounts", None),
+            ("/breaks", self._breaks, "List breaks with custodians", BreaksQuery),
+            ("/risk", self._risk, "Show exposure and value at risk", RiskQuery),
+        ]
+        actions: list[tuple[str, Any, str, Any]] = [
+            ("/settlements", self._settle, "Start a settlement run", Settlement),
+            ("/buy-ins", self._buy_in, "Book a buy-in", Purchase),
+        ]
+        return [
+            *(
+                Route("GET", at + path, work, text, query=query)
+                for path, work, text, query in lists
+            ),
+            *(
+                Route("POST", at + path, work, text, Access.OPERATOR, body, answer=Outcome)
+                for path, work, text, body in actions
+            ),
+        ]
+
+    async def _ask(self, question: str, **values: Any) -> list[Any]:
+        if self._store is None:
+            detail = "clearing needs the post-trade process and its store: set addresses.posttrade"
+            raise ApiError(Code.NOT_FOUND, detail)
+        async with self._lookup.searching():
+            found = await self._store(question, values)
+        if found is None:
+            detail = "the ledger cannot be read: `exchange clearing status` shows why"
+            raise ApiError(Code.EXCHANGE_AWAY, detail)
+        return found[1:]
+
+    async def _list(self, name: str, question: str, **values: Any) -> dict[str, Any]:
+        head, *rows = await self._ask(question, limit=ROWS, **values)
+        return {**head, name: rows}
+
+    async def _status(self, _: Call) -> Any:
+        return (await self._ask("clearing_status"))[0]
+
+    async def _obligations(self, call: Call) -> dict[str, Any]:
+        return await self._list("obligations", "clearing_obligations", **_values(call))
+
+    async def _fails(self, call: Call) -> dict[str, Any]:
+        return await self._list("fails", "clearing_fails", **_values(call))
+
+    async def _differences(self, _: Call) -> dict[str, Any]:
+        return await self._list("differences", "clearing_differences")
+
+    async def _breaks(self, call: Call) -> dict[str, Any]:
+        return await self._list("breaks", "breaks", **_values(call))
+
+    async def _risk(self, call: Call) -> dict[str, Any]:
+        asked: RiskQuery = call.query
+        sectors: dict[str, list[str]] = {}
+        async with self._lookup.searching():
+            if asked.firm or asked.account:  # raises for an unknown name
+                await self._readers().ask("selected_sessions", asked.firm, asked.account, "", "")
+            if asked.by == "sector":
+                sectors = await self._sectors()
+            await self._risk_turn.acquire()
+        try:
+            chosen = {"firm": asked.firm, "account": asked.account, "sectors": sectors}
+            found = await self._list("portfolios", "risk", levels=[asked.by], **chosen)
+        finally:
+            self._risk_turn.release()
+        found["total"] = found.pop("totals")[asked.by]
+        return found
+
+    async def _sectors(self) -> dict[str, list[str]]:
+        found: dict[str, list[str]] = {}
+        first = 0
+        while rows := (await self._readers().ask("instruments", first))[1]["instruments"]:
+            first += len(rows)
+            for row in rows:
+                if row.get("sector"):
+                    found.setdefault(row["sector"], []).append(row["symbol"])
+        return found
+
+    async def _settle(self, call: Call) -> Outcome:
+        day: datetime.date = call.body.date
+        command = Settle(CommandKind.SETTLE, day.year * 10_000 + day.month * 100 + day.day)
+        outcome = await self._actions.give(call, command, lambda _: f"the run of {day} is ordered")
+        await self._catch_up()
+        return outcome
+
+    async def _buy_in(self, call: Call) -> Outcome:
+        asked: Purchase = call.body
+        if not (price := parse_price(asked.price)):
+            raise ApiError(Code.INVALID_FIELD, f"price {asked.price} is no price such as 10.25")
+        fields = {"account": asked.account, "symbol": asked.symbol}
+        values = fields | {"quantity": asked.quantity, "price": price}
+        if not await self._catch_up():
+            detail = "the ledger is behind the exchange, so the fail may have ended: try again"
+            raise ApiError(Code.EXCHANGE_AWAY, detail)
+        (objection,) = await self._ask("clearing_objection", name="BuyIn", fields=values)
+        if objection:
+            raise ApiError(Code.COMMAND_REFUSED, objection)
+
+        def done(events: list[Event]) -> str:
+            if not any(each[0] == EventKind.SHARES_BOUGHT_IN for each in events):
+                return "this buy-in was booked before, so nothing has changed"
+            what = f"{asked.quantity:,} {asked.symbol} at {money_text(price)}"
+            return f"bought in {what} for {asked.account}"
+
+        terms = asked.account, asked.symbol, asked.quantity, price, asked.reference
+        outcome = await self._actions.give(call, BuyIn(CommandKind.BUY_IN, *terms), done)
+        await self._catch_up()
+        return outcome
+
+    async def _catch_up(self) -> bool:
+        """Whether the ledger gets all events soon. The lists that follow an action then show it."""
+        with contextlib.suppress(ApiError, TimeoutError):
+            async with asyncio.timeout(_CATCH_UP_S):
+                async with self._lookup.searching():
+                    end = (await self._readers().extent()).end.number
+                while True:
+                    (ledger,) = await self._ask("clearing_position")
+                    if ledger["event_seq"] >= end and not ledger["is_settling"]:
+                        return True
+                    await asyncio.sleep(_POLL_S)
+        return False
+
+
+def _values(call: Call) -> dict[str, str]:
+    return {name: getattr(call.query, name) for name in call.query.__struct_fields__}

@@ -1,0 +1,281 @@
+"""The children at one venue: each is sent at most once, and its reports become commands.
+
+The store has a child's message, and with it the highest child_id, before the socket has. A child up
+to that number may have been sent, so the router only asks about it. The same holds for all open
+children after a lost store. No resend repeats an order: a gap fill takes its place.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from fractions import Fraction
+from itertools import islice
+from pathlib import Path
+from typing import Annotated, Final
+
+from gateway.fix.session_layer.settings import FixVersion
+from gateway.fix.session_layer.store import Numbering, SessionStore, StoredMessage
+from gateway.router.initiator import Initiator
+from gateway.router.settings import VenueSettings
+from oms.commands import Command, CommandKind
+from oms.events.routing import OF_THE_ROUTER, child_prefix
+from oms.price import format_price
+from protocols.fix import FixMessage, format_utc_timestamp, parse_fix_price, parse_quantity
+from protocols.fix_validation import printable
+
+ASK_EVERY_NS: Final = 10**9
+_ASKED_TOGETHER: Final = 20
+_KEPT_DAYS: Final = 7
+_LONGEST_EXEC_ID: Final = 200
+_FILLS: Final = ("F", "1", "2")  # ExecType(150)
+_CORRECTIONS: Final = ("G", "H")
+_FINAL: Final = ("2", "3", "4", "8", "C")  # OrdStatus(39)
+_REJECTED: Final = "8"
+_DUPLICATE: Final = "6"  # OrdRejReason(103)
+_DECIMAL: Final = re.compile(r"[0-9]{1,9}(\.[0-9]{0,18})?")
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class Counters:
+    children_sent: Annotated[int, "Child orders sent to venues"] = 0
+    children_returned: Annotated[int, "Child orders that ended without being sent"] = 0
+    fills: Annotated[int, "Fills that venues have reported, repeated ones included"] = 0
+    status_requests: Annotated[int, "Questions to venues about children without an answer"] = 0
+    session_resets: Annotated[int, "Restarts of the message numbers at a venue"] = 0
+
+
+@dataclass(slots=True, eq=False)
+class Child:
+    child_id: int
+    symbol: str
+    side: int
+    quantity: int
+    price: int
+    routed_ns: int
+    is_recalled: bool = False
+    is_decided: bool = False  # it may have been sent, or its end is submitted
+    is_canceling: bool = False
+    asked_ns: int = 0  # the time of the last message about it
+    seq: int = 0  # the MsgSeqNum of its order, if this process has sent it
+
+
+class OrderStore(SessionStore):
+    """A store that resends no order, and nothing from before the Logon. A subscription behind the
+    Logon is resent, because a venue may drop it with the gap. `never_arrived` has the children
+    whose orders the venue has asked for again."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(path, sync=True)
+        self.never_arrived: set[int] = set()
+        self.logon_seq = 0
+
+    def read_sent(self, first_seq: int, last_seq: int) -> Iterator[StoredMessage]:
+        for message in super().read_sent(first_seq, last_seq):
+            if message.event_seq:
+                self.never_arrived.add(message.event_seq)
+            is_skipped = message.event_seq or message.seq < self.logon_seq
+            yield message._replace(is_admin=True) if is_skipped else message
+
+
+class VenueChildren:
+    """`submit` sends a command to the cluster and returns its number."""
+
+    def __init__(
+        self,
+        venue: VenueSettings,
+        folder: Path,
+        submit: Callable[[Command], int],
+        counters: Counters,
+        answer_ms: int,
+    ) -> None:
+        self.open: dict[int, Child] = {}
+        self.store = OrderStore(folder / f"{venue.name}.store")
+        next_in = self.store.received_through + 1
+        self.initiator = Initiator(venue, venue.sender_comp_id, self.store, next_in)
+        self.initiator.applications.append(self)
+        self._venue, self._submit, self._counters = venue, submit, counters
+        self._send_within_ns = answer_ms * 10**6 // 2
+        """A later order could reach the venue after an operator has ended its child."""
+        self._prefix = ""
+        self._unanswered: deque[tuple[int, int]] = deque()
+        """(number of a command, MsgSeqNum of the report that has caused it)."""
+
+    # --- the cluster ------------------------------------------------------------------------------
+
+    def start(self, exchange_id: str, children: list[Child]) -> None:
+        """Take the children that were open before this process, which precede all others."""
+        self._prefix = child_prefix(exchange_id)
+        self.open = {each.child_id: each for each in children} | self.open
+        if not self.store.resets:
+            self._restart_numbers()
+        for child in children:
+            child.is_decided |= child.child_id <= self.store.last_event_seq
+
+    def _restart_numbers(self) -> None:
+        """The store says nothing about the past any more, so each open child may have been sent."""
+        self.store.reset(max(self.open, default=0), Numbering(str(self._venue.version)))
+        self.store.never_arrived.clear()
+        self._unanswered.clear()
+        self._counters.session_resets += 1
+        for child in self.open.values():
+            child.is_decided, child.seq = True, 0
+
+    def routed(self, child: Child, now_ns: int) -> None:
+        """A new child. If the venue is away, its shares return at once."""
+        self.open[child.child_id] = child
+        self._decide(child, now_ns)
+
+    def recalled(self, child_id: int, now_ns: int) -> None:
+        if (child := self.open.get(child_id)) is not None:
+            child.is_recalled = True
+            if child.is_decided and self.initiator.is_active:
+                self._cancel(child, now_ns)
+
+    def ended(self, child_id: int) -> Child | None:
+        self.store.never_arrived.discard(child_id)
+        return self.open.pop(child_id, None)
+
+    def answered(self, number: int) -> None:
+        """The cluster has carried out all commands up to this one."""
+        while self._unanswered and self._unanswered[0][0] <= number:
+            self._unanswered.popleft()
+
+    def _report(self, kind: CommandKind, child_id: int, *values: int | str) -> int:
+        return self._submit((int(kind), OF_THE_ROUTER, self._venue.name, child_id, *values))
+
+    # --- to the venue -----------------------------------------------------------------------------
+
+    def log_on(self, now_ns: int) -> None:
+        if self.initiator.has_wrong_numbers:
+            self._restart_numbers()
+        self.store.logon_seq = self.store.next_out
+        self.initiator.log_on(now_ns)
+
+    def logged_on(self, now_ns: int) -> None:
+        """The venue has accepted the store's numbers, so the store is not an older copy."""
+        for child in list(self.open.values()):
+            child.is_canceling, child.asked_ns = False, now_ns  # its reports may be on their way
+            if not child.is_decided:
+                self._decide(child, now_ns)
+
+    def _decide(self, child: Child, now_ns: int) -> None:
+        child.is_decided, child.asked_ns = True, now_ns
+        is_late = now_ns - child.routed_ns > self._send_within_ns
+        if child.is_recalled or is_late or not self.initiator.is_active:
+            self._counters.children_returned += 1
+            self._report(CommandKind.END_CHILD, child.child_id, 0, 0)
+            del self.open[child.child_id]
+            return
+        fields = [(11, self._name(child)), *self._account(), (21, 1), *_about(child)]
+        fields += (60, format_utc_timestamp(now_ns)), (38, child.quantity)
+        fields += (40, 2), (44, format_price(child.price)), (59, 3)
+        child.seq = self.initiator.send("D", fields, now_ns, child.child_id)
+        self._counters.children_sent += 1
+
+    def _cancel(self, child: Child, now_ns: int) -> None:
+        name, child.is_canceling = self._name(child), True
+        fields = (41, name), (11, f"{name}-{now_ns // 10**6:x}"), *_about(child)
+        more = (60, format_utc_timestamp(now_ns)), (38, child.quantity)
+        self.initiator.send("F", (*fields, *more), now_ns)
+
+    def _name(self, child: Child) -> str:
+        """The ClOrdID, which is a function of the log."""
+        return f"{self._prefix}{child.child_id}"
+
+    def _account(self) -> list[tuple[int, object]]:
+        return [(1, self._venue.account)] if self._venue.account else []
+
+    def on_time(self, now_ns: int) -> None:
+        """Ask about the children that have no answer, and note how far the reports are booked."""
+        self.initiator.on_time(now_ns)
+        silent = (each for each in self.open.values() if now_ns - each.asked_ns >= ASK_EVERY_NS)
+        for child in islice(silent, _ASKED_TOGETHER if self.initiator.is_active else 0):
+            if child.is_recalled and not child.is_canceling:
+                self._cancel(child, now_ns)
+            child.asked_ns = now_ns
+            self.initiator.send("H", ((11, self._name(child)), *_about(child)), now_ns)
+            self._counters.status_requests += 1
+        if self.initiator.is_active:
+            first = self._unanswered[0][1] if self._unanswered else self.initiator.session.next_in
+            if first - 1 > self.store.received_through:
+                self.store.append_received(first - 1)
+        self.store.tidy(_KEPT_DAYS, self.store.next_out)
+
+    # --- from the venue ---------------------------------------------------------------------------
+
+    def received(self, message: FixMessage, now_ns: int) -> None:
+        if message.msg_type == "8":
+            numbers = self._of_report(message)
+        elif message.msg_type in ("3", "j"):
+            numbers = self._of_rejection(message)
+        else:
+            return
+        seq = int(message.get(34) or 0)
+        self._unanswered.extend((number, seq) for number in numbers)
+
+    def _of_rejection(self, message: FixMessage) -> list[int]:
+        """An order that the venue's session has refused has not traded."""
+        seq = int(message.get(45) or 0)
+        child = next((each for each in self.open.values() if each.seq == seq > 0), None)
+        if child is None:
+            return []
+        why = printable(message.get(58) or "")
+        logger.warning("%s refuses child %d: %s", self._venue.name, child.child_id, why)
+        return [self._report(CommandKind.END_CHILD, child.child_id, 0, 0)]
+
+    def _of_report(self, message: FixMessage) -> list[int]:
+        get = message.get
+        name = get(41) or get(11) or ""
+        digits = name.removeprefix(self._prefix)
+        if digits == name or not (digits.isascii() and digits.isdigit() and len(digits) < 19):
+            logger.warning("%s reports the unknown order %s", self._venue.name, printable(name))
+            return []
+        child_id, cum_qty = int(digits), parse_quantity(get(14) or "")
+        is_old_version = self._venue.version is FixVersion.FIX_4_2
+        transaction = get(20) if is_old_version else None
+        is_status = get(150) == "I" or transaction == "3"
+        is_correction = get(150) in _CORRECTIONS or transaction in ("1", "2")
+        numbers = []
+        if is_correction or (get(150) in _FILLS and not is_status):
+            # The state machine refuses a fill without shares, and that calls an operator.
+            shares = 0 if is_correction else self._shares_of(child_id, message)
+            fill = (get(17) or "")[:_LONGEST_EXEC_ID], shares, parse_fix_price(get(31) or "") or 0
+            numbers.append(self._report(CommandKind.FILL_CHILD, child_id, *fill))
+            self._counters.fills += 1
+        if cum_qty is None or is_correction or not self._is_final(child_id, message, is_status):
+            return numbers
+        value = _value_of(cum_qty, get(6) or "") if is_status else 0
+        return [*numbers, self._report(CommandKind.END_CHILD, child_id, cum_qty, value)]
+
+    def _shares_of(self, child_id: int, message: FixMessage) -> int:
+        """0 for a fill without an ExecID, or of another instrument or side than its child."""
+        child, get = self.open.get(child_id), message.get
+        is_other = child and (get(55), get(54) == "1") != (child.symbol, child.side == 1)
+        return 0 if is_other or not get(17) else parse_quantity(get(32) or "") or 0
+
+    def _is_final(self, child_id: int, message: FixMessage, is_status: bool) -> bool:
+        """A venue that does not know an order may have forgotten it, unless it has asked for that
+        message again. The rejection of a duplicate says nothing about the original."""
+        if message.get(39) != _REJECTED:
+            return message.get(39) in _FINAL
+        if is_status:
+            return child_id in self.store.never_arrived
+        why = printable(message.get(58) or "")
+        logger.warning("%s rejects child %d: %s", self._venue.name, child_id, why)
+        return message.get(103) != _DUPLICATE
+
+
+def _about(child: Child) -> tuple[tuple[int, object], ...]:
+    return (55, child.symbol), (54, child.side)
+
+
+def _value_of(cum_qty: int, average: str) -> int:
+    """The value of an order's fills in 1/10,000; 0 if its AvgPx(6) is rounded or invalid."""
+    value = Fraction(average) * cum_qty * 10_000 if _DECIMAL.fullmatch(average) else Fraction()
+    return int(value) if value.denominator == 1 and value < 2**63 else 0

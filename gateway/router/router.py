@@ -1,0 +1,142 @@
+"""The router without its sockets: events of the cluster and messages of venues in, commands and
+messages out."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from typing import Any, Final
+
+from gateway.router.children import Child, Counters, VenueChildren
+from gateway.router.initiator import Initiator, NoStore
+from gateway.router.prices import VenuePrices
+from gateway.router.settings import RouterSettings, VenueSettings
+from oms.commands import Command, CommandKind
+from oms.events import ChildEnded, ChildRecalled, Event, OrderRouted, VenueReportRefused
+from oms.events.routing import OF_THE_ROUTER
+from oms.events.table import decode
+
+REPORT_EVERY_NS: Final = 500 * 10**6
+"""Four signs of life fit into the time after which the state machine drops a venue's prices."""
+SILENT_NS: Final = 1_500 * 10**6
+
+logger = logging.getLogger(__name__)
+
+
+class Venue:
+    """The sessions at one venue. `for_prices` is `for_orders` if the venue has only one."""
+
+    def __init__(
+        self,
+        own: VenueSettings,
+        settings: RouterSettings,
+        submit: Callable[[Command], int],
+        counters: Counters,
+    ) -> None:
+        self.settings, self._submit = own, submit
+        self.children = VenueChildren(own, settings.data_dir, submit, counters, settings.answer_ms)
+        self.for_orders = self.for_prices = self.children.initiator
+        self._unstored = NoStore()
+        if own.market_data_address is not None:
+            comp_id = own.market_data_sender_comp_id or own.sender_comp_id
+            self.for_prices = Initiator(own, comp_id, self._unstored)
+        self.prices = VenuePrices(self.for_prices, settings.symbols[own.name])
+        self.for_prices.applications.append(self.prices)
+        self.is_up = True  # as last reported; the prices of an earlier router are void
+        self._reported_ns = self._report_number = 0
+        self._taken: set[str] = set()
+        """Instruments in which the state machine has taken shares off the venue's prices."""
+
+    def log_on(self, initiator: Initiator, now_ns: int) -> None:
+        if initiator is self.for_orders:
+            self.children.log_on(now_ns)
+        else:
+            self._unstored.next_out = 1
+            initiator.log_on(now_ns)
+
+    def data_to_send(self, initiator: Initiator, now_ns: int) -> bytes:
+        """The next bytes of a connection. All that they contain is on the disk."""
+        self.children.store.flush()
+        data = initiator.data_to_send(now_ns)
+        if initiator is not self.for_orders:
+            self._unstored.forget()
+        return data
+
+    def on_event(self, event: Any, time_ns: int, now_ns: int) -> None:
+        if isinstance(event, OrderRouted):
+            asked = event.symbol, event.side, event.quantity, event.price
+            self.children.routed(Child(event.child_id, *asked, time_ns), now_ns)
+            self._taken.add(event.symbol)
+        elif isinstance(event, ChildRecalled):
+            self.children.recalled(event.child_id, now_ns)
+        elif isinstance(event, ChildEnded) and (child := self.children.ended(event.child_id)):
+            self._taken.add(child.symbol)
+        elif isinstance(event, VenueReportRefused):
+            what = f"{event.venue} about child {event.child_id}"
+            logger.error("the report of %s is refused: %s", what, event.problem)
+
+    def on_time(self, now_ns: int) -> None:
+        self.children.on_time(now_ns)
+        if self.for_prices is not self.for_orders:
+            self.for_prices.on_time(now_ns)
+
+    def report(self, answered: int, now_ns: int) -> None:
+        """Submit the changed prices, or a sign of life. One report is under way at a time, so a
+        slow cluster gets fewer prices instead of older ones."""
+        sessions = self.for_orders, self.for_prices
+        is_up = all(each.is_active and now_ns - each.heard_ns < SILENT_NS for each in sessions)
+        is_due = now_ns - self._reported_ns >= REPORT_EVERY_NS
+        has_news = is_up != self.is_up or (is_up and (is_due or self.prices.changed))
+        if answered < self._report_number or not has_news:
+            return
+        if is_up and not self.is_up:
+            self.prices.report_again()
+        if is_due:  # not sooner: the venue's prices may not show the children yet
+            self.prices.changed |= dict.fromkeys(sorted(self._taken))
+            self._taken, self._reported_ns = set(), now_ns
+        self.is_up, rows = is_up, self.prices.take_changes() if is_up else ()
+        head = int(CommandKind.REPORT_VENUE), OF_THE_ROUTER, self.settings.name
+        self._report_number = self._submit((*head, is_up, self.for_orders.latency_ns // 1000, rows))
+
+
+class Router:
+    """The owner calls `report`, awaits the answers, reads the open children and calls `start`.
+    Only then may it connect to the venues."""
+
+    def __init__(self, settings: RouterSettings, submit: Callable[[Command], int]) -> None:
+        self.counters, self._submit = Counters(), submit
+        self.venues = {
+            each.name: Venue(each, settings, submit, self.counters) for each in settings.venues
+        }
+        self._answered = 0
+        self._new: set[int] | None = set()
+        """Until the start: the children of which events have told."""
+
+    def start(self, exchange_id: str, rows: Iterable[dict[str, Any]]) -> None:
+        """`rows` are those of oms.operators.routing.children_page."""
+        found: dict[str, list[Child]] = {name: [] for name in self.venues}
+        fields = "child_id", "symbol", "side", "quantity", "price", "routed_ns", "is_recalled"
+        for row in rows:
+            if row["venue"] in found and row["child_id"] not in (self._new or ()):
+                found[row["venue"]].append(Child(*(row[name] for name in fields)))
+        self._new = None
+        for name, venue in self.venues.items():
+            venue.children.start(exchange_id, found[name])
+
+    def on_events(self, events: Iterable[Event], answered: int, time_ns: int, now_ns: int) -> None:
+        self._answered = answered
+        for event in map(decode, events):
+            if self._new is not None and isinstance(event, OrderRouted | ChildEnded):
+                self._new.add(event.child_id)
+            if (venue := self.venues.get(getattr(event, "venue", ""))) is not None:
+                venue.on_event(event, time_ns, now_ns)
+        for venue in self.venues.values():
+            venue.children.answered(answered)
+
+    def report(self, now_ns: int) -> None:
+        for venue in self.venues.values():
+            venue.report(self._answered, now_ns)
+
+    def on_time(self, now_ns: int) -> None:
+        for venue in self.venues.values():
+            venue.on_time(now_ns)

@@ -1,0 +1,188 @@
+"""The webhook through which a provider reports KYC results, signed as Standard Webhooks specifies.
+
+The gateway checks the signature and its age. The nodes refuse replays and outdated results, so
+these fail at every gateway and after a restart. Only account, state, time and id reach the log.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+import logging
+import re
+import secrets
+import time
+from base64 import b64decode, b64encode
+from codecs import BOM_UTF8
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Final, Literal
+
+from msgspec import Meta, Struct
+
+from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
+from gateway.http.amounts import parse_time
+from gateway.http.decoding import json_decoder
+from gateway.http.endpoint import Access, Call, Route
+from gateway.http.errors import ApiError, Code
+from gateway.http.user_directory import CONFIRMATION_S
+from oms.commands import CommandKind, ReportKyc
+from oms.events import EventKind
+from oms.events.kyc import (
+    CLOCK_TOLERANCE_S,
+    LONGEST_DELIVERY_ID,
+    KycRefusal,
+    KycReportAnswered,
+    KycState,
+)
+from oms.events.users import TO_WEB_GATEWAYS
+
+SECRET_BYTES_MIN: Final = 24
+_SECRET_FILE_BYTES_MAX: Final = 4_096
+_DELIVERY_ID: Final = re.compile(rf"[!-\-/-~]{{1,{LONGEST_DELIVERY_ID}}}")
+"""Visible ASCII without the full stop, which separates the signed parts."""
+_SECONDS: Final = re.compile("[0-9]{1,12}")
+_HAS_ZONE: Final = re.compile(r"[Tt].+(Z|[+-][0-9]{2}(:?[0-9]{2})?)\Z")
+"""A local time, read as UTC, would be hours old. Its result would be dropped as outdated."""
+_LAST_NS: Final = 2**63 - 1
+_ANSWERED: Final = int(EventKind.KYC_REPORT_ANSWERED)
+_REFUSALS: Final[dict[int, tuple[Code, str]]] = {
+    KycRefusal.NO_PROVIDER: (
+        Code.EXCHANGE_AWAY,
+        "the exchange takes no KYC results yet: an operator must run `exchange apply`",
+    ),
+    KycRefusal.UNKNOWN_ACCOUNT: (Code.NOT_FOUND, "the exchange has no such account"),
+    KycRefusal.INVALID: (Code.INVALID_FIELD, "timestamp is in the future: check your clock"),
+    KycRefusal.REPLAYED: (Code.DELIVERY_REFUSED, "this delivery has been taken already"),
+    KycRefusal.OUTDATED: (Code.DELIVERY_REFUSED, "the account has a later result or decision"),
+    KycRefusal.RESERVED: (Code.DELIVERY_REFUSED, "only an operator can change this account now"),
+}
+
+logger = logging.getLogger(__name__)
+
+
+class KycResult(Struct):
+    """The state that the provider has found. Further fields are ignored, and stored nowhere."""
+
+    account: Annotated[str, Meta(min_length=1, max_length=64)]
+    status: Literal[
+        "SUBMITTED", "ACTION_REQUIRED", "APPROVAL_PENDING", "ACTIVE", "REJECTED", "AML_REVIEW"
+    ]
+
+
+class KycDelivery(Struct):
+    """`timestamp` is the RFC 3339 time of the result, and stays the same in each attempt. The
+    request needs the headers webhook-id, webhook-timestamp and webhook-signature."""
+
+    type: Literal["kyc.updated"]
+    timestamp: Annotated[str, Meta(max_length=40)]
+    data: KycResult
+
+
+def read_secrets(path: Path) -> list[bytes]:
+    """The keys in a file. Raises ValueError with a sentence that has none of them."""
+    try:
+        with path.open("rb") as file:
+            lines = file.read(_SECRET_FILE_BYTES_MAX).removeprefix(BOM_UTF8).split()
+    except OSError as error:
+        raise ValueError(f"{path} cannot be read: {error.strerror}") from error
+    try:
+        keys = [b64decode(line.removeprefix(b"whsec_"), validate=True) for line in lines]
+    except ValueError:
+        keys = []
+    if not keys or min(map(len, keys)) < SECRET_BYTES_MIN:
+        raise ValueError(
+            f"each line of {path} must be whsec_ and the base64 of at least {SECRET_BYTES_MIN} "
+            "bytes: `exchange kyc secret FILE` writes such a file"
+        )
+    return keys
+
+
+def is_signed(keys: Sequence[bytes], headers: Mapping[str, str], body: bytes, now_s: float) -> bool:
+    """Whether a delivery has a recent signature of one of the keys."""
+    delivery_id, time_s = headers.get("webhook-id", ""), headers.get("webhook-timestamp", "")
+    if not (_DELIVERY_ID.fullmatch(delivery_id) and _SECONDS.fullmatch(time_s)):
+        return False
+    signed = f"{delivery_id}.{time_s}.".encode() + body
+    expected = [b"v1," + b64encode(hmac.digest(key, signed, "sha256")) for key in keys]
+    shown = headers.get("webhook-signature", "").encode(errors="replace").split()
+    matches = sum(hmac.compare_digest(one, other) for one in shown for other in expected)
+    return matches > 0 and abs(now_s - int(time_s)) <= CLOCK_TOLERANCE_S
+
+
+class KycWebhook:
+    """The provider's route. The file of the secret is read for each delivery, so a new secret
+    needs no restart."""
+
+    def __init__(self, cluster: ClusterClient, secret_file: Path | None) -> None:
+        self._cluster, self._secret_file = cluster, secret_file
+        self._decode = json_decoder(KycDelivery)
+        self._awaited: dict[str, asyncio.Future[int]] = {}
+        self._problem = ""
+
+    def routes(self) -> list[Route]:
+        """The routes of this file."""
+        return [
+            Route(
+                *("POST", "/v1/kyc/webhook", self.deliver, "Report a KYC result, as the provider"),
+                access=Access.PUBLIC,
+                body=KycDelivery,
+                status=204,
+                is_signed=True,
+            )
+        ]
+
+    def on_batch(self, batch: EventBatch) -> None:
+        for _, event in batch.events if self._awaited else ():
+            if event[0] == _ANSWERED:
+                answer = KycReportAnswered(*event)
+                awaited = self._awaited.get(answer.report_id)
+                if awaited is not None and not awaited.done():
+                    awaited.set_result(answer.refusal)
+
+    async def deliver(self, call: Call) -> None:
+        """POST /v1/kyc/webhook."""
+        headers = call.request.headers
+        if not is_signed(self._keys(), headers, call.body, time.time()):
+            raise ApiError(Code.WRONG_SIGNATURE)
+        delivery: KycDelivery = self._decode(call.body)
+        time_ns = parse_time(delivery.timestamp)
+        if time_ns is None or time_ns <= 0 or not _HAS_ZONE.search(delivery.timestamp):
+            detail = "timestamp must be an RFC 3339 time with a zone, such as 2030-01-31T09:30:00Z"
+            raise ApiError(Code.INVALID_FIELD, detail)
+        refusal = await self._submit(
+            ReportKyc(
+                *(CommandKind.REPORT_KYC, TO_WEB_GATEWAYS, secrets.token_hex(8)),
+                delivery_id=headers["webhook-id"],
+                account=delivery.data.account,
+                kyc_state=int(KycState[delivery.data.status]),
+                time_ns=min(time_ns, _LAST_NS),
+            )
+        )
+        if refusal:
+            raise ApiError(*_REFUSALS[refusal])
+
+    def _keys(self) -> list[bytes]:
+        """Without a usable secret every signature is wrong. Only the gateway's log says why."""
+        try:
+            keys, problem = read_secrets(self._secret_file) if self._secret_file else [], ""
+        except ValueError as error:
+            keys, problem = [], str(error)
+        if problem and problem != self._problem:
+            logger.error("the KYC webhook refuses all deliveries: %s", problem)
+        self._problem = problem
+        return keys
+
+    async def _submit(self, report: ReportKyc) -> int:
+        self._awaited[report.report_id] = answer = asyncio.Future[int]()
+        try:
+            self._cluster.submit(report)
+            async with asyncio.timeout(CONFIRMATION_S):
+                return await answer
+        except (QueueFull, ClientRefused) as error:
+            raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"}) from error
+        except TimeoutError:
+            detail = "the exchange has not confirmed the result: send the same delivery again"
+            raise ApiError(Code.NOT_CONFIRMED, detail) from None
+        finally:
+            del self._awaited[report.report_id]

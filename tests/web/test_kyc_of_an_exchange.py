@@ -1,0 +1,190 @@
+"""An exchange with TLS and roles that requires KYC: the provider's webhook, `exchange apply`,
+and personal data through backup, erasure and restore."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+from base64 import b64encode
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+from standardwebhooks import Webhook
+from web_lab import TWO_GATEWAYS, Key, Reply, WebLab, web_lab
+
+from exchange.cli import cli
+from exchange.personal_data import KEYS, RECORDS, PersonalData, PersonalDataError
+from gateway.http.errors import Code
+from gateway.web.v1.kyc import read_secrets
+
+OTHER_SECRET = "whsec_" + b64encode(bytes(32)).decode()
+ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 1, "price": "99.00"}
+NAME = "Zebulon Quux"
+
+
+class Broker:
+    """ann trades for ACC1. Verbs run in this process."""
+
+    def __init__(self, runner: asyncio.Runner, web: WebLab, folder: Path) -> None:
+        self.run, self.web, self.folder = runner.run, web, folder
+        self.config = web.exchange.config
+        self.secret = (folder / "kyc.secret").read_text().strip()
+        self.ann = runner.run(web.add_user("ann"))
+
+    def verb(self, *words: Any, code: int = 0, stdin: str | None = None) -> Any:
+        config = [] if words[0] == "verify" else ["--config", str(self.config.source)]
+        done = CliRunner().invoke(cli, [*map(str, words), "--json", *config], input=stdin)
+        assert done.exit_code == code, done.output
+        return f"{done.output}{done.exception}" if code else json.loads(done.stdout)
+
+    def ask(self, user: Key | None, *request: Any, **more: Any) -> Reply:
+        return self.run(self.web.ask(user, *request, **more))
+
+    def signed(
+        self,
+        name: str,
+        status: str,
+        account: str = "ACC1",
+        *,
+        age_s: int = 0,
+        secret: str = "",
+        at: str = "",
+    ) -> dict[str, Any]:
+        """A delivery, signed by the reference library of Standard Webhooks."""
+        now = datetime.now(UTC)
+        data = {"account": account, "status": status, "name": NAME}
+        body = json.dumps({"type": "kyc.updated", "timestamp": at or now.isoformat(), "data": data})
+        sent = now - timedelta(seconds=age_s)
+        headers = {"webhook-id": name, "webhook-timestamp": str(int(sent.timestamp()))}
+        headers["webhook-signature"] = Webhook(secret or self.secret).sign(name, sent, body)
+        return {"data": body, "headers": headers}
+
+    def deliver(self, delivery: dict[str, Any], gateway: int = 1) -> Reply:
+        return self.ask(None, "POST", "/v1/kyc/webhook", gateway=gateway, **delivery)
+
+    def state(self, account: str) -> str:
+        return self.verb("kyc", "show", account)["state"]
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory: pytest.TempPathFactory, processes: None) -> Iterator[Broker]:
+    folder = tmp_path_factory.mktemp("kyc")
+    assert CliRunner().invoke(cli, ["kyc", "secret", str(folder / "kyc.secret")]).exit_code == 0
+    changes = TWO_GATEWAYS | {
+        "risk.enabled": "true",
+        "kyc.required": "true",
+        "kyc.webhook_secret_file": '"../kyc.secret"',
+        "kyc.mirrors": '["../mirror"]',
+    }
+    with asyncio.Runner() as runner:
+        context = web_lab(folder, changes, tls=True)
+        web = runner.run(context.__aenter__())
+        try:
+            yield Broker(runner, web, folder)
+        finally:
+            runner.run(context.__aexit__(None, None, None))
+
+
+def test_every_wrong_signature_gets_the_same_answer(broker: Broker) -> None:
+    right = broker.signed("m1", "ACTIVE")
+    wrong = [
+        broker.signed("m1", "ACTIVE", secret=OTHER_SECRET),
+        broker.signed("m1", "ACTIVE", "NOBODY", secret=OTHER_SECRET),
+        broker.signed("m1", "ACTIVE", age_s=3_600),
+        broker.signed("m1", "ACTIVE", age_s=-3_600),
+        right | {"data": right["data"].replace("ACC1", "ACC2")},
+        right | {"data": "no JSON"},
+        right | {"headers": {}},
+        *(right | {"headers": right["headers"] | {name: "ü9"}} for name in right["headers"]),
+    ]
+    answers = [broker.deliver(each) for each in wrong]
+    assert (answers[0].status, answers[0].body["code"]) == (401, Code.WRONG_SIGNATURE)
+    assert all(each.body == answers[0].body for each in answers)
+    assert {row["state"] for row in broker.verb("kyc", "list")["kyc"]} == {"SUBMITTED"}
+
+
+def test_the_time_of_a_result_needs_a_zone(broker: Broker) -> None:
+    def status(at: str) -> int:
+        return broker.deliver(broker.signed("z", "ACTIVE", "NOBODY", at=at)).status
+
+    assert [status(at) for at in ("2020-01-31T09:30:00", "2020-01-31")] == [422, 422]
+    assert {status(f"2020-01-31T09:30:00{zone}") for zone in ("Z", ".5-05:00", "+0100")} == {404}
+
+
+def test_a_secret_may_have_a_byte_order_mark(tmp_path: Path) -> None:
+    (tmp_path / "secret").write_text(f"{OTHER_SECRET}\r\n", encoding="utf-8-sig")
+    assert read_secrets(tmp_path / "secret") == [bytes(32)]
+
+
+def test_a_delivery_counts_once_at_all_gateways(broker: Broker) -> None:
+    refused = broker.ask(broker.ann, "POST", "/v1/orders", ORDER)
+    assert (refused.status, refused.body["reason"]) == (403, "ACCOUNT_NOT_ACTIVE")
+    account = broker.ask(broker.ann, "GET", "/v2/account").body
+    assert (account["status"], account["trading_blocked"]) == ("SUBMITTED", True)
+
+    old, approval = broker.signed("m1", "REJECTED"), broker.signed("m2", "ACTIVE")
+    assert broker.deliver(approval).status == 204
+    assert broker.ask(broker.ann, "POST", "/v1/orders", ORDER).body["status"] == "OPEN"
+    assert "later result" in broker.deliver(old).body["detail"]
+    replay = broker.deliver(approval, gateway=2)
+    assert (replay.status, replay.body["detail"]) == (409, "this delivery has been taken already")
+    assert broker.deliver(broker.signed("m3", "ACTIVE", "NOBODY")).status == 404
+    assert broker.deliver(broker.signed("m4", "ACCOUNT_CLOSED")).status == 422
+
+    assert broker.verb("kyc", "set", "ACC1", "AML_REVIEW")["orders"] == 1
+    assert broker.deliver(broker.signed("m5", "ACTIVE")).status == 409
+    seen = [broker.ask(broker.ann, "POST", "/v1/orders", ORDER).body]
+    assert seen[0]["reason"] == "STATUS_REDUCING"
+    for path in ("/v1/trading-status", "/v1/portfolio", "/v1/orders", "/v2/account"):
+        seen.append(broker.ask(broker.ann, "GET", path).body)
+    assert not {"aml", "review", "kyc"} & set(json.dumps(seen).lower().replace("_", '"').split('"'))
+
+
+def test_apply_gives_the_exchange_the_rules_of_the_file(broker: Broker) -> None:
+    source = broker.config.source
+    assert source is not None
+    text = source.read_text()
+    source.write_text(text.replace("\nrequired = true", "\nrequired = false"))
+    broker.verb("apply")
+    assert broker.verb("kyc", "list")["required"]
+    broker.verb("apply", "--changes")
+    assert not broker.verb("kyc", "list")["required"]
+    source.write_text(text + '\n[[accounts]]\naccount = "NEW"\nfirm = "FIRM1"\ntype = "cash"\n')
+    broker.verb("apply")
+    assert broker.state("NEW") == "SUBMITTED"
+
+
+def test_personal_data_outlasts_the_data_folder_but_not_its_erasure(broker: Broker) -> None:
+    data, backup, exchange = broker.config.data_dir, broker.folder / "backup", broker.web.exchange
+    for account in ("ACC3", "ACC4"):
+        broker.verb("kyc", "store", account, "-", stdin=json.dumps({"name": NAME}))
+    assert NAME not in broker.verb("kyc", "store", "ACC3", "-", stdin=f'["{NAME}"]', code=2)
+    broker.verb("backup", backup)
+    broker.verb("verify", backup)
+    assert len([*(backup / RECORDS).iterdir()]) == 2
+    assert not (backup / KEYS).exists()
+    assert "must stay known" in broker.verb("kyc", "erase", "ACC3", "--yes", code=1)
+    broker.verb("kyc", "set", "ACC3", "account-closed")
+    broker.verb("kyc", "erase", "ACC3", "--yes", "--reason", "case 9")
+    (last,) = broker.verb("audit", "list", "--last", "1")
+    assert (last["action"], last["reason"]) == ("kyc erase ACC3", "case 9")
+    broker.run(exchange.stop())
+    files = [each for each in broker.folder.rglob("*") if each.is_file()]
+    assert not [each for each in files if NAME.encode() in each.read_bytes()]
+
+    shutil.rmtree(data)
+    shutil.rmtree(broker.folder / "mirror" / RECORDS)  # the backup has the only records
+    broker.verb("restore", backup, "--yes")
+    with pytest.raises(PersonalDataError, match="no backup has it"):
+        PersonalData(data, []).read("ACC4")
+    assert broker.verb("kyc", "person", "ACC3")["fields"] == {}
+    broker.verb("kyc", "check", code=1)
+    assert broker.verb("kyc", "repair")["accounts"] == 1
+    assert broker.verb("kyc", "person", "ACC4")["fields"] == {"name": NAME}
+    assert len([*(data / RECORDS).iterdir()]) == 1
+    broker.verb("verify", data)

@@ -1,0 +1,79 @@
+"""A routable order through the order layer of a web gateway."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+from order_lab import BID, in_lab
+
+from gateway.web.alpaca import orders as alpaca
+from gateway.web.order_entry import Unanswered
+from gateway.web.trading import OrderChange
+from gateway.web.v1.models import NewOrder, answer_of
+from gateway.web.v1.orders import OrderHandlers, SymbolQuery, request_of
+from gateway.web.v1.stream import order_update
+from oms.commands import CommandKind as Kind
+from oms.events.routing import OF_THE_ROUTER
+
+BODY = b'{"symbol": "AAPL", "side": "BUY", "quantity": 100, "price": "100.01", "routable": true}'
+
+
+def test_a_cancel_is_pending_and_a_fill_names_its_venue(tmp_path):
+    async def run(lab):
+        trading, at_b = (await lab.start()).trading, (OF_THE_ROUTER, "B")
+        lab.nodes.apply(
+            (Kind.SET_ROUTING, False, 5_000, (("B", 0, 0),)),
+            (Kind.REPORT_VENUE, *at_b, True, 0, (("AAPL", 0, 0, 100_0100, 60),)),
+        )
+        wanted = request_of(msgspec.json.decode(BODY, type=NewOrder))
+        order = (await trading.enter("ACC1", wanted, "A1")).order
+        assert answer_of(order).routable
+        with pytest.raises(Exception, match="60 shares at other venues"):
+            await trading.change("ACC1", order.key, OrderChange(quantity=90))
+        for _ in range(2):
+            with pytest.raises(Unanswered):
+                await trading.cancel("ACC1", order.key)
+        (fill,) = lab.nodes.apply((Kind.FILL_CHILD, *at_b, 2, "E1", 20, 100_0100))
+        update = json.loads(order_update("ACC1", 1, 0, fill))
+        assert (update["event"], update["lastQty"], update["venue"]) == ("EXECUTED", 20, "B")
+        lab.nodes.apply((Kind.END_CHILD, *at_b, 2, 20, 0))
+        await trading.entry.catch_up("ACC1")
+        answer = answer_of(await trading.lookup.known("ACC1", order.key))
+        assert (answer.status, answer.filledQty) == ("CANCELLED", 20)
+
+    in_lab(tmp_path, run)
+
+
+def test_a_mass_cancel_says_which_orders_can_still_fill(tmp_path):
+    async def run(lab):
+        trading, at_b = (await lab.start()).trading, (OF_THE_ROUTER, "B")
+        identity = SimpleNamespace(user=SimpleNamespace(account="ACC1"))
+
+        async def over_v1(**query):
+            call = SimpleNamespace(identity=identity, query=SymbolQuery(**query))
+            answer = await OrderHandlers(trading, None).cancel_all(call)
+            return answer.status, msgspec.to_builtins(answer.value)
+
+        lab.nodes.apply(
+            (Kind.SET_ROUTING, False, 5_000, (("B", 0, 0),)),
+            (Kind.REPORT_VENUE, *at_b, True, 0, (("AAPL", 0, 0, 100_0100, 100),)),
+        )
+        wanted = request_of(msgspec.json.decode(BODY, type=NewOrder))
+        await trading.enter("ACC1", wanted, "routed")
+        await trading.enter("ACC1", wanted._replace(price=BID.price), "rests")
+        await trading.enter("ACC1", BID._replace(symbol="MSFT"), "plain")
+        assert await over_v1(symbol="MSFT") == (200, {"canceled": 1})
+        for _ in range(2):
+            pending = {"canceled": 1, "status": "PENDING", "pending": 1}
+            assert await over_v1(clientOrderId="all") == (202, pending)
+        handlers = alpaca.OrderHandlers(trading, None, None, None)
+        (row,) = (await handlers.cancel_all(SimpleNamespace(identity=identity))).value
+        assert (row["status"], row["body"]["status"]) == (202, "pending_cancel")
+        assert row["body"]["client_order_id"] == "routed"
+        lab.nodes.apply((Kind.END_CHILD, *at_b, 2, 0, 0))
+        assert await over_v1() == (200, {"canceled": 0})
+
+    in_lab(tmp_path, run)
