@@ -4,6 +4,7 @@ A production exchange uses its own authority, which provides these PEM files in 
 tls.certificates. Each process needs only its own pair:
 
     node-N.pem, node-N.key            each node
+    witness.pem, witness.key          the witness of a second site
     client-ID.pem, client-ID.key      each other process; ID is its gateway_id or client_id, or
                                       fix.drop_copy_id
     client-NAME.pem, client-NAME.key  operator NAME (tls.operator), for the verbs of `exchange`
@@ -14,6 +15,7 @@ permits). Gateways and GLIMPSE present members.pem and members.key to the member
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -64,6 +66,8 @@ class Found(NamedTuple):
     name: str
     path: Path
     not_after: datetime
+    authority: Found | None = None
+    """The authority of the exchange that has signed it."""
 
     @property
     def days_left(self) -> int:
@@ -80,14 +84,22 @@ def make_authority(now: datetime | None = None) -> Issued:
 
 
 def issue(
-    authority: Issued, name: str, now: datetime | None = None, *, serves_members: bool = False
+    authority: Issued,
+    name: str,
+    now: datetime | None = None,
+    *,
+    serves_members: bool = False,
+    hosts: Iterable[str] = (),
 ) -> Issued:
     """A new certificate for the DNS name `name`. Nodes (`node-...`) get a server and client
     certificate, `serves_members` a server certificate with the loopback address, all others a
-    client certificate."""
+    client certificate. `hosts` are further DNS names and IPv4 addresses."""
     names: list[x509.GeneralName] = [x509.DNSName(name)]
+    for host in hosts:
+        is_number = host.replace(".", "").isdecimal()
+        names.append(x509.IPAddress(IPv4Address(host)) if is_number else x509.DNSName(host))
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH]
-    if name.startswith("node-"):
+    if name.startswith(("node-", "client-posttrade", "witness")):
         purposes.append(ExtendedKeyUsageOID.SERVER_AUTH)
     if serves_members:  # not usable as a client of the nodes
         names.append(x509.IPAddress(IPv4Address(LOOPBACK)))
@@ -215,7 +227,8 @@ def check(files: TlsSettings, name: str) -> Found:
     if name not in names:
         carried = ", ".join(names) or "nobody"
         raise TlsError(f"{files.certificate} is the certificate of {carried}, not of {name}")
-    return Found(name, files.certificate, certificate.not_valid_after_utc)
+    authority = Found("authority", files.authority, signer.not_valid_after_utc)
+    return Found(name, files.certificate, certificate.not_valid_after_utc, authority)
 
 
 def _check_listener(listener: ListenerTls) -> Found:

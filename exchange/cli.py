@@ -1,33 +1,35 @@
 """The `exchange` command and its exit codes. The verbs are in exchange/commands."""
 
-# ruff: noqa: E402
 from __future__ import annotations
 
 from exchange.installation import exit_unless_whole
+from exchange.loading import loading, skip_last_collections
 
 exit_unless_whole()  # before an import finds a foreign package
 
-import asyncio
-import errno
-import io
-import os
-import sys
-import traceback
+with loading():
+    import asyncio
+    import errno
+    import io
+    import os
+    import sys
+    import traceback
 
-import click
+    import click
 
-from cluster.admin import NoQuorum, Unreachable
-from exchange.commands import options
-from exchange.commands.options import EXIT_USAGE, ExitWith, cli
-from exchange.config.exposure import Unsafe
-from exchange.config.keys import ConfigError
-from exchange.output import say
+    from cluster.admin import NoQuorum, Unreachable
+    from exchange.commands import options
+    from exchange.commands.options import EXIT_USAGE, ExitWith, cli
+    from exchange.config.exposure import Unsafe
+    from exchange.config.keys import ConfigError
+    from exchange.output import say
 
 __all__ = ["cli", "main"]
 
 
 def main() -> None:
     """Run the command line and exit with the verb's code."""
+    skip_last_collections()
     if isinstance(sys.stdout, io.TextIOWrapper):  # names from files may not fit the locale
         sys.stdout.reconfigure(errors="backslashreplace")
     try:

@@ -70,8 +70,12 @@ class Format(Enum):
     OUCH_SESSION = auto()
     WEB_JOURNAL = auto()
     CANDLES = auto()
+    NOTIFICATIONS = auto()
+    SHORT_CODES = auto()
     EXCHANGE_ID = auto()
     LOGIN_KEY = auto()
+    PERSONAL_RECORD = auto()
+    PERSONAL_KEY = auto()
 
 
 class Kind(NamedTuple):
@@ -95,6 +99,8 @@ _FIX: Final = ("gateway-fix*", "gateway-drop-copy")
 _OUCH: Final = "gateway-ouch-*/sessions"
 _JOURNAL: Final = "gateway-web-*/events.db"
 _CANDLES: Final = "marketdata/candles-*.sqlite3"
+_NOTIFICATIONS: Final = "notifications/notifications.db"
+_SHORT_CODES: Final = "short-codes/short-codes.db"
 
 KINDS: Final = (
     Kind(
@@ -109,9 +115,28 @@ KINDS: Final = (
         Format.OF_NODE,
         *(Backup.LEFT_OUT, Restore.WRITTEN, Rescue.WRITTEN, Reset.SET_ASIDE),
     ),
+    Kind(
+        "the latest promotion that a node knows of, and the events that it has lost",
+        ("node-*/wal/fence", "node-*/lost-events", "node-*/lost-events.tmp"),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.NOT_COPIED, Reset.SET_ASIDE),
+    ),
+    Kind("the latest promotion that the witness knows of", ("witness/fence*",), *_TRANSIENT),
+    Kind(
+        "since when a FIX gateway's site takes orders",
+        tuple(f"{folder}/site-epoch" for folder in _FIX),
+        *_TRANSIENT,
+    ),
     Kind("snapshots", ("node-*/snapshots/*.snapshot",), Format.OF_NODE, *_LOG),
     Kind("events", ("node-*/events/events-*.evt",), Format.OF_NODE, *_LOG),
     Kind("feed messages", ("node-*/itch/itch-*.messages",), Format.OF_NODE, *_LOG),
+    Kind("commands for the archive", ("node-*/events/commands-*.cmd",), Format.OF_NODE, *_LOG),
+    Kind(
+        "older snapshots for the archive",
+        ("node-*/for-archive/*.snapshot",),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.COPIED, Reset.SET_ASIDE),
+    ),
     Kind(
         "a node's unfinished and damaged files",
         ("node-*/incoming/*", "node-*/*/*.tmp", "node-*/snapshots/*.damaged"),
@@ -171,8 +196,34 @@ KINDS: Final = (
         *(Restore.FROM_BACKUP_OR_CUT_BACK, Rescue.CUT_BACK, Reset.SET_ASIDE),
     ),
     Kind(
+        "webhooks, mail addresses and price alerts",
+        (_NOTIFICATIONS,),
+        Format.NOTIFICATIONS,
+        *(Backup.DATABASE_BEFORE, Restore.FROM_BACKUP, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "the identities behind short codes",
+        (_SHORT_CODES,),
+        Format.SHORT_CODES,
+        *(Backup.DATABASE_BEFORE, Restore.FROM_BACKUP, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "personal data, encrypted",
+        ("personal-data/*.record",),
+        Format.PERSONAL_RECORD,
+        *(Backup.BEFORE, Restore.FROM_BACKUP, Rescue.KEPT, Reset.KEPT),
+    ),
+    # A key in a backup, or among what is set aside, would outlast its erasure.
+    Kind(
+        "the keys of personal data",
+        ("personal-keys/*.key",),
+        Format.PERSONAL_KEY,
+        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.KEPT),
+    ),
+    Kind("unfinished personal data", ("personal-*/*.tmp",), *_OF_MACHINE),
+    Kind(
         "the latest transactions of a database",
-        (f"{_JOURNAL}-*", f"{_CANDLES}-*"),
+        (f"{_JOURNAL}-*", f"{_CANDLES}-*", f"{_NOTIFICATIONS}-*", f"{_SHORT_CODES}-*"),
         Format.UNCHECKED,
         *(Backup.WITH_DATABASE, Restore.ABSENT, Rescue.KEPT, Reset.SET_ASIDE),
     ),
@@ -180,6 +231,38 @@ KINDS: Final = (
         "the mark of a damaged database",
         (f"{_JOURNAL}.damaged", f"{_CANDLES}.damaged"),
         *_TRANSIENT,
+    ),
+    # It may have days that the nodes no longer keep. Its writer undoes what a restore has lost.
+    Kind(
+        "the reporting store",
+        ("store/store.db", "store/store.db-*"),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "the market data of past days",
+        ("history/**",),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "the alerts of surveillance",
+        ("surveillance/alerts.db", "surveillance/alerts.db-*"),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "the next part of the archive",
+        ("posttrade/archive/*.*", "posttrade/archive/draft/*"),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    # An older copy would not show that a child has been sent.
+    Kind(
+        "the router's FIX sessions",
+        ("gateway-router/*.store", "gateway-router/*.sent/*"),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.KEPT, Reset.SET_ASIDE),
     ),
     Kind("feed messages for re-requests", ("marketdata/itch-*.messages",), *_TRANSIENT),
     Kind(
@@ -189,10 +272,28 @@ KINDS: Final = (
         *(Backup.LEFT_OUT, Restore.WRITTEN, Rescue.KEPT, Reset.SET_ASIDE),
     ),
     Kind(
+        "the nodes, once they have changed",
+        ("nodes.json", "nodes.json.tmp"),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.SET_ASIDE, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "a node's signing key, checkpoints and tiles",
+        ("audit-*/**",),
+        *_OF_MACHINE,
+    ),
+    Kind(
         "keys that sign logins",
         ("web-logins.key", "operations-logins.key"),
         Format.LOGIN_KEY,
         *(Backup.LEFT_OUT, Restore.SET_ASIDE, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    # With these keys, a backup would have the secrets of all second factors.
+    Kind(
+        "keys that encrypt second factors",
+        ("web-factors.key", "operations-factors.key"),
+        Format.LOGIN_KEY,
+        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.KEPT),
     ),
     Kind(
         "sockets, unfinished files, and files of earlier releases",

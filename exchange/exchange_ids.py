@@ -8,19 +8,22 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from cluster import admin
 from cluster.codec import CodecError, pack, unpack
 from cluster.server.small_files import write_file
+from cluster.server.tls import TlsError, client_context, node_name
+from cluster.settings import TlsSettings
 from cluster.snapshots.install import checked
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import find_marker
 from cluster.storage.segment import JournalError
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
-from exchange.config.settings import client_tls, node_addresses
+from exchange.config.settings import any_client_tls, node_addresses, tls_problem
 
 FILE_NAME: Final = "exchange-id"
 _VERSION: Final = 1
@@ -93,11 +96,31 @@ def check_noted_exchange(path: Path) -> None:
         raise OSError(f"{path}: damaged. Its process writes it again at its next start")
 
 
+def learn_nodes(config: Config, node_id: int) -> Config:
+    """Ask the nodes for the membership, as a new node does on a machine that has not heard of it.
+    With TLS it shows its own certificate. Raises ConfigError."""
+    tls, stem = None, config.tls.certificates / node_name(node_id)
+    if config.tls.authority is not None:
+        if not stem.with_suffix(".key").exists():
+            return config
+        files = TlsSettings(
+            stem.with_suffix(".pem"), stem.with_suffix(".key"), config.tls.authority
+        )
+        try:
+            tls = client_context(files)
+        except TlsError as error:
+            raise tls_problem(error) from error
+    nodes = node_addresses(config)
+    asyncio.run(admin.ask_each(nodes, "ping", 2.0, tls))
+    known = nodes.membership
+    return replace(config, learned=known) if known.serial else config
+
+
 async def running_exchanges(config: Config) -> dict[int, str]:
     """Node -> exchange id, for the nodes that answer at the configured addresses; "" for a node
     without an id. Raises Unreachable if none answers, or ConfigError."""
-    tls = client_tls(config)
-    asked = node_addresses(config)
+    tls = any_client_tls(config)
+    asked = dict(node_addresses(config))
     answers = await asyncio.gather(
         *(admin.exchange_id(address, node_id=node, tls=tls) for node, address in asked.items()),
         return_exceptions=True,

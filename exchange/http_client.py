@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -39,6 +40,15 @@ async def get_text(address: Address, path: str, timeout_s: float = 2.0) -> str:
     """The text at http://address/path. Raises one of CONNECT_ERRORS if there is no answer."""
     async with _get(address, path, timeout_s) as response:
         return await response.text()
+
+
+async def build_of(address: Address, timeout_s: float = 2.0) -> dict[str, str]:
+    """The labels of a process's exchange_build_info; none if it does not show them."""
+    with suppress(*CONNECT_ERRORS, ValueError):
+        text = await get_text(address, "/metrics", timeout_s)
+        if labels := re.search(r"^exchange_build_info\{(.*)\}", text, re.MULTILINE):
+            return dict(re.findall(r'(\w+)="([^"]*)"', labels[1]))
+    return {}
 
 
 async def tell_gateway(
@@ -83,6 +93,19 @@ async def is_ready(address: Address, timeout_s: float = 1.0, *, has_https: bool 
             return response.status == 200
     except CONNECT_ERRORS:
         return False
+
+
+async def readiness(address: Address, timeout_s: float = 1.0, *, has_https: bool = False) -> str:
+    """The reason that /readyz gives for not being ready, or "no answer"; "" for a ready process."""
+    try:
+        async with _get(address, "/readyz", timeout_s, "https" if has_https else "http") as answer:
+            if answer.status == 200:
+                return ""
+            is_json = answer.content_type == "application/json"
+            text = (await answer.json()).get("reason") if is_json else await answer.text()
+            return str(text or "").strip() or f"status {answer.status}"
+    except (*CONNECT_ERRORS, ValueError):
+        return "no answer"
 
 
 async def node_statuses(

@@ -15,7 +15,7 @@ from typing import Final
 DISTRIBUTION: Final = "replicated-exchange"
 PACKAGES: Final = (
     *("cluster", "exchange", "gateway", "harness", "marketdata", "matching", "native", "oms"),
-    "protocols",
+    *("posttrade", "protocols"),
 )
 _MARK: Final = f'DISTRIBUTION = "{DISTRIBUTION}"'.encode()
 """A line in the __init__.py of each of them. It is read as text, so that no foreign code runs."""

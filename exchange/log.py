@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import faulthandler
+import json
 import logging
 import os
 import threading
@@ -88,9 +89,9 @@ class Stderr:
 class BackgroundHandler(logging.Handler):
     """Hands each line to the thread of its target, and never waits for it."""
 
-    def __init__(self, target: Target) -> None:
+    def __init__(self, target: Target, formatter: logging.Formatter | None = None) -> None:
         super().__init__()
-        self.setFormatter(UtcFormatter())
+        self.setFormatter(formatter or UtcFormatter())
         self._target = target
         self._changed = threading.Condition(self.lock)
         """Protects the four values below. It is never held while the target is called."""
@@ -145,12 +146,16 @@ class BackgroundHandler(logging.Handler):
         try:
             return _encode(self.format(record))
         except Exception as error:  # a wrong logger call loses only its own line
-            return _encode(f"a line that cannot be formatted: {record.msg!r}: {error}")
+            text = f"a line that cannot be formatted: {record.msg!r}: {error}"
+            return self._warning(text)
 
     def _missing(self, count: int) -> bytes:
         text = f"{count} lines are missing here: they could not be written in time"
+        return self._warning(text) if count else b""
+
+    def _warning(self, text: str) -> bytes:
         record = logging.LogRecord(__name__, logging.WARNING, "", 0, text, None, None)
-        return self._line(record) if count else b""
+        return _encode(self.format(record))
 
 
 class UtcFormatter(logging.Formatter):
@@ -170,13 +175,39 @@ class UtcFormatter(logging.Formatter):
         return super().formatMessage(record)
 
 
-def set_up(path: Path, level: str, *, to_stderr: bool) -> None:
+class JsonFormatter(UtcFormatter):
+    """One JSON object in one line of ASCII, also for a record with a traceback."""
+
+    def __init__(self, process: str) -> None:
+        super().__init__()
+        self._process = process
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Shorten the texts of a line that is too long, because a cut line would not be JSON."""
+        head = {
+            "time": self.formatTime(record),
+            "level": record.levelname.lower(),
+            "process": self._process,
+            "logger": record.name,
+        }
+        message, most = record.getMessage(), _LINE_CHARACTERS_MAX
+        trace = self.formatException(record.exc_info) if record.exc_info else ""
+        while True:
+            texts = {"message": message[:most]} | ({"exception": trace[-most:]} if trace else {})
+            line = json.dumps(head | texts, separators=(",", ":"))
+            if len(line) <= _LINE_CHARACTERS_MAX or most == 1:
+                return line
+            most //= 2
+
+
+def set_up(path: Path, level: str, *, to_stderr: bool, as_json: bool = False) -> None:
     """Log to a file from now on, and to stderr if wanted. All lines are written before the process
     ends. Raises OSError when the file cannot be written."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    handlers = [BackgroundHandler(LogFile(path))]
+    formatter = JsonFormatter(path.stem) if as_json else UtcFormatter()
+    handlers = [BackgroundHandler(LogFile(path), formatter)]
     if to_stderr:
-        handlers.append(BackgroundHandler(Stderr()))
+        handlers.append(BackgroundHandler(Stderr(), formatter))
     logging.basicConfig(level=level.upper(), handlers=handlers, force=True)
     faulthandler.enable()
 

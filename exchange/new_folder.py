@@ -51,7 +51,7 @@ RETENTIONS: Final[dict[str, object]] = {
 def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:
     """The settings of a new exchange, in a folder or in containers. They differ from the defaults
     of the keys, which older files rely on. `with_pages` adds a web gateway, an operations page,
-    the feed over TCP and market data over FIX.
+    the feed over TCP, market data over FIX and the post-trade process.
     `with_prices` gives the instruments SAMPLE_PRICES instead of 100.00 each.
     """
     config = Config()
@@ -66,6 +66,8 @@ def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:
         web=(Address(LOOPBACK, 8080),),
         web_http=(Address(LOOPBACK, 8091),),
         operations=(Address(LOOPBACK, 8090),),
+        posttrade=Address(LOOPBACK, 8095),
+        posttrade_web=Address(LOOPBACK, 8096),
         itch=ITCH,
         fix_market_data=(Address(LOOPBACK, 9003),),
         fix_market_data_http=(Address(LOOPBACK, 9204),),
@@ -77,6 +79,8 @@ def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:
         # Order dates and trading days must agree.
         fix=replace(config.fix, time_zone=config.trading_day.time_zone),
         risk=with_us_margin(replace(config.risk, enabled=True)),
+        clearing=replace(config.clearing, settled_cash=with_pages),  # the ledger comes with them
+        surveillance=replace(config.surveillance, enabled=with_pages),
         # Only trades between two firms move the prices at which positions count.
         accounts=tuple(
             replace(one, firm=f"FIRM{1 + place % 2}", cash=_CASH)

@@ -53,7 +53,7 @@ def make_operator_folder(config: Config, name: str, grant: Callable[[], object])
     certificate signed by the authority in tls.certificates. `grant` assigns the role before the
     folder appears. Raises OSError, also if there is no authority."""
     assert config.source is not None, "an exchange with TLS has a file"
-    folder = config.source.parent / "operators" / name
+    folder = config.source.resolve().parent / "operators" / name
     if folder.exists():
         raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), str(folder))
     folder.parent.mkdir(mode=0o700, exist_ok=True)

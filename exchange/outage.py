@@ -11,14 +11,16 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from cluster.codec import TOOL_PREFIX
 from oms.commands import Command, CommandKind, PostponePhases
 from oms.events import TradingState
-from oms.state.exchange_state import ExchangeState
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import AUCTIONS, COLLECTING
+
+if TYPE_CHECKING:  # only a node needs the state, which takes long to load
+    from oms.state.exchange_state import ExchangeState
 
 OUTAGE_S: Final = 5
 """Failovers take less than a second. Gateways reject orders that have waited this long

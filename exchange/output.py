@@ -7,8 +7,10 @@ import json
 import shlex
 import shutil
 import sys
+import threading
 import tomllib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -21,7 +23,6 @@ from exchange.config.keys import keys_of, several
 
 LONGEST_LIST: Final = 20
 """Longer lists are truncated in tables and sentences; --json is complete."""
-_FORMULA_STARTS: Final = ("=", "+", "-", "@")
 
 
 class Table(NamedTuple):
@@ -72,6 +73,17 @@ def warn(sentence: str) -> None:
     say(f"warning: {sentence}")
 
 
+@contextmanager
+def warning_if_slow(sentence: str, after_s: float = 5.0) -> Iterator[None]:
+    """Print a warning while the block still runs after this time."""
+    timer = threading.Timer(after_s, warn, [sentence])
+    timer.start()
+    try:
+        yield
+    finally:
+        timer.cancel()
+
+
 def counted(number: int, noun: str, singular: str = "", plural: str = "") -> str:
     """`1 position is`, `2 positions are`: the last two arguments are the forms of a verb."""
     words = f"{noun} {singular}" if number == 1 else f"{noun}s {plural}"
@@ -88,7 +100,7 @@ def program() -> str:
 
 def config_words(config: Config) -> str:
     """` --config FILE` for a command to copy; empty if the file is found by default."""
-    if config.source is None or config.source == Path(FILE_NAME).resolve():
+    if config.source is None or config.source.resolve() == Path(FILE_NAME).resolve():
         return ""
     path = config.source
     if path.is_relative_to(Path.cwd()):
@@ -138,15 +150,6 @@ def first_lines(lines: list[str]) -> list[str]:
     return lines if more <= 0 else [*lines[:LONGEST_LIST], f"and {more:,} more; see --json"]
 
 
-def no_formula(text: str) -> str:
-    """Clients choose the names of their orders, and a spreadsheet would run one that starts like a
-    formula. Where the separator is a semicolon, a cell also starts behind each of these."""
-    pieces = plain(text).split(";")
-    return ";".join(
-        f"'{one}" if one.lstrip(' "').startswith(_FORMULA_STARTS) else one for one in pieces
-    )
-
-
 def time_text(time_ns: int, zone: tzinfo = UTC) -> str:
     """A time in ISO 8601, to the second."""
     return datetime.fromtimestamp(time_ns // 1_000_000_000, zone).isoformat()
@@ -168,7 +171,7 @@ def config_rows(config: Config, longest_list: int | None = None) -> list[tuple[s
                 rows.append((name, "***" if shown and is_secret else shown))
             elif dataclasses.is_dataclass(value):
                 walk(f"{name}.", value)
-            elif isinstance(value, tuple):
+            elif isinstance(value, tuple) and all(map(dataclasses.is_dataclass, value)):
                 is_long = longest_list is not None and len(value) > longest_list
                 shown = value[:3] if is_long else value
                 for position, member in enumerate(shown, 1):

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cluster.build import run_module
+from cluster.server.tls import is_node_name
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE, Process
@@ -137,7 +138,13 @@ def running_pid(config: Config, name: str) -> int | None:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (OSError, ValueError):
         return None
-    return pid if _has_verb(arguments, find_process(config, name).verb) and state != "Z" else None
+    return pid if _has_verb(arguments, _verb_of(config, name)) and state != "Z" else None
+
+
+def _verb_of(config: Config, name: str) -> tuple[str, ...]:
+    if is_node_name(name):  # also one that has just been removed
+        return Process(NODE, int(name.removeprefix("node-")), "", {}).verb
+    return find_process(config, name).verb
 
 
 def _has_verb(arguments: list[str], verb: tuple[str, ...]) -> bool:
@@ -173,14 +180,6 @@ def resident_bytes(pid: int) -> int:
     except OSError:
         return 0
     return pages * os.sysconf("SC_PAGE_SIZE")
-
-
-def environment_of(process: Process) -> dict[str, str]:
-    """The environment in which a process starts. A node gets huge pages for its heap, because a
-    fork pauses it for a time that grows with the number of pages. glibc reads this setting only
-    when a program starts, and an operator's own GLIBC_TUNABLES take precedence."""
-    own = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"} if process.kind is NODE else {}
-    return own | dict(os.environ)
 
 
 def end_with_parent(parent_pid: int) -> None:

@@ -7,19 +7,33 @@ from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
-from cluster.service import Command, Event, Operated, Operation, Part, Service
+from cluster.service import Command, Event, Operated, Operation, Part, Secrets, Service
 from exchange.user_access import UserAccess
-from oms.commands import ClockTick, CommandKind, GatewayLost, SetShortDisks, StateOpening
+from oms import credentials
+from oms.commands import (
+    ClockTick,
+    CommandKind,
+    GatewayLost,
+    ReleaseOrders,
+    ReopenMarket,
+    SetShortDisks,
+    Settle,
+    StateOpening,
+)
 from oms.events import EventKind, RoleGranted
 from oms.events.table import Category, kinds_of
+from oms.handlers.fair_commands import next_release_ns
 from oms.handlers.market_commands import clock_is_due
-from oms.operators import order_facts
+from oms.operators import order_facts, routing
 from oms.operators.facts import one_proposal, proposal_facts
+from oms.operators.fair_access import access_facts
+from oms.operators.identifiers import currency_on, identifiers_page
+from oms.operators.kyc import kyc_facts, kyc_page
 from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record
 from oms.state.exchange_state import ExchangeState
 from oms.state.replicated_configuration import replicated_configuration
-from oms.state.snapshot import hashed_parts
+from oms.state.snapshot import hashed_parts, without_secrets
 from oms.state_machine import ExchangeStateMachine
 from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
 from oms.trading.account_facts import (
@@ -35,17 +49,27 @@ from oms.trading.account_facts import (
     status_rows,
 )
 from oms.trading.action_checks import action_effect
+from oms.trading.clearing_facts import clearing_facts
+from oms.trading.dates import due_run
 from oms.trading.entry_status import entry_status
 from oms.trading.fee_facts import fee_accounts_page, fee_facts
 from oms.trading.firm_facts import firm_facts
+from oms.trading.index_facts import index_composition, index_levels
 from oms.trading.margin_facts import call_metrics, calls_page, margin_rules
 from oms.trading.market_status import day_and_sessions, market_status
 from oms.trading.marks import mark_facts
-from oms.trading.public_facts import adjustments_of, hours, listings_page, named_listings
+from oms.trading.public_facts import (
+    adjustments_of,
+    hours,
+    listings_page,
+    named_listings,
+    stock_locates,
+)
 from oms.trading.ranking import competition_facts, round_facts, round_for_teams
 from oms.trading.records import opening_is_due
 from oms.trading.renumbering import renumber
-from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION
+from oms.trading.standing import active_users, live_instruments, session_accounts, web_gateways
+from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
 
 _MANY_ORDERS: Final = 2_000
 """To trade with twice as many takes less than a fifth of the time after which a silent leader is
@@ -60,6 +84,7 @@ class ExchangeService(Service):
 
     rules_version = RULES_VERSION
     oldest_rules_version = OLDEST_RULES_VERSION
+    shared_rules_version = SHARED_RULES_VERSION
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS
     queries = {
@@ -67,13 +92,22 @@ class ExchangeService(Service):
         "hours": partial(hours, None),
         "listings": listings_page,
         "named_listings": named_listings,
+        "indices": index_levels,
+        "index": index_composition,
+        "stock_locates": stock_locates,
         "adjustments": adjustments_of,
         "entry_status": entry_status,
         "firm": firm_facts,
+        "active_users": active_users,
+        "web_gateways": web_gateways,
+        "session_accounts": session_accounts,
+        "live_instruments": live_instruments,
         "ranking": round_for_teams,
         "trading_day": day_and_sessions,
         "restored_s": attrgetter("restores.restored_s"),
+        "currency": currency_on,
         "configuration": replicated_configuration,
+        "children": routing.children_page,
     }
     operator_queries = {
         "accounts": accounts_page,
@@ -82,6 +116,7 @@ class ExchangeService(Service):
         "balances": balances_of,
         "deliveries": deliveries_page,
         "instruments": instruments_page,
+        "identifiers": identifiers_page,
         "positions": positions_page,
         "limits": risk_facts,
         "fees": fee_facts,
@@ -94,6 +129,11 @@ class ExchangeService(Service):
         "calls": calls_page,
         "margin_rules": margin_rules,
         "marks": mark_facts,
+        "fair_access": access_facts,
+        "routing": routing.routing_facts,
+        "clearing": clearing_facts,
+        "kyc": kyc_page,
+        "kyc_of": kyc_facts,
         "competition": competition_facts,
         "round": round_facts,
         "open_orders": order_facts.open_orders_page,
@@ -107,6 +147,13 @@ class ExchangeService(Service):
         str(category): kinds_of([category]) for category in Category if category != Category.SECRET
     }
     public_categories = frozenset({str(Category.MARKET)})
+    secrets = Secrets(
+        credentials.COMMAND_KINDS,
+        credentials.EVENT_KINDS,
+        credentials.command_without_secrets,
+        credentials.event_without_secrets,
+        without_secrets,
+    )
 
     state: ExchangeState
 
@@ -137,16 +184,19 @@ class ExchangeService(Service):
         return self._machine.python_commands
 
     def metrics(self) -> Sequence[tuple[str, str, str, int]]:
-        return call_metrics(self.state)
+        return [*call_metrics(self.state), *routing.routing_metrics(self.state)]
 
     def follow_rules(self, version: int) -> None:
         self.state.rules = RULES[version]
+
+    def followed_rules(self) -> int:
+        return self.state.rules.version
 
     def follow_grants(self, grants: Mapping[str, tuple[str, tuple[str, ...]]]) -> None:
         self.state.roles = grants
 
     def operate(self, operation: Operation, now_ns: int, first_event_seq: int) -> Operated:
-        operator, reason, certificate, command, summary, is_grant = operation
+        operator, reason, certificate, command, summary, is_grant, nodes_serial = operation
         acted = (int(EventKind.OPERATOR_ACTED), "", operator, reason, summary)
         events: list[Event] = [(*acted, certificate) if certificate else acted]
         state = self.state
@@ -155,10 +205,12 @@ class ExchangeService(Service):
                 return Operated(events, [command[1:]])
             command = (int(CommandKind.GRANT_ROLE), *command[1:])
         state.operator, state.certificate, state.reason = operator, certificate, reason
+        state.nodes_serial = nodes_serial
         record = begin_record(state, command, now_ns)
         events += self.apply((command,), now_ns, first_event_seq + 1)
         granted = [RoleGranted(*each)[2:] for each in events if each[0] == EventKind.ROLE_GRANTED]
-        return Operated(events, granted, tuple(record.with_result(events)))
+        nodes = [each[2:] for each in events if each[0] == EventKind.NODES_CHANGE_STARTED]
+        return Operated(events, granted, tuple(record.with_result(events)), nodes)
 
     def renumber(self, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool) -> list[Event]:
         return renumber(self.state, clock_ms, gap, is_rescue=is_rescue)
@@ -177,10 +229,27 @@ class ExchangeService(Service):
     def due_commands(self, now_ns: int) -> Sequence[Command]:
         if opening_is_due(self.state):
             return (StateOpening(CommandKind.STATE_OPENING, only_if_due=True),)
+        is_idle = not (self.state.tasks.open or self.state.work.waiting)
+        if is_idle and (date := due_run(self.state, now_ns)):
+            return (Settle(CommandKind.SETTLE, date),)
+        if self.state.routing.changes_between(self.state.last_time_ns, now_ns):
+            return (_CLOCK_TICK,)  # the metrics of routing judge by the time of the last entry
         return (_CLOCK_TICK,) if clock_is_due(self.state, now_ns) else ()
+
+    def has_timer(self) -> bool:
+        return bool(self.state.fair_access.instruments)
+
+    def timer_ns(self) -> int | None:
+        return next_release_ns(self.state) if self.state.fair_access.waiting else None
+
+    def timer_command(self, random_number: bytes, is_new_leader: bool) -> Command:
+        return ReleaseOrders(CommandKind.RELEASE_ORDERS, random_number, is_new_leader)
 
     def clients_in_use(self) -> Iterator[str]:
         return (each.gateway_id for each in self.state.sessions.values() if each.is_open)
+
+    def reopening_commands(self, call_s: int) -> Sequence[Command]:
+        return (ReopenMarket(CommandKind.REOPEN_MARKET, call_s * 1_000_000_000),)
 
     def lost_client_commands(self, client_id: str) -> Sequence[Command]:
         if client_id not in self.clients_in_use() and not self.state.waiting.count:

@@ -1,12 +1,17 @@
-"""Reads the statement of an account from the events that the nodes keep."""
+"""Reads the statement of an account from the reporting store and the events that the nodes keep."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import aclosing
 from dataclasses import dataclass, field
+from itertools import takewhile
+from typing import Any
 
+from cluster.gaps import Gaps
 from cluster.reader import EventReader, Position
 from oms.accounts.statement import CASH, OPENING_BALANCE, Line, Statement, with_opening
+from oms.events import Event
 
 
 @dataclass(slots=True)
@@ -15,7 +20,7 @@ class Excerpt:
 
     statement: Statement
     period: range
-    kept_from_ns: int = 0  # the time of the oldest event that the nodes keep
+    kept_from_ns: int = 0  # the time of the oldest event that is kept
     _before: dict[str, int] = field(default_factory=dict)
     _lines: list[Line] = field(default_factory=list)
 
@@ -28,6 +33,16 @@ class Excerpt:
                 self._before |= {line.symbol: line.position, CASH: line.cash}
             elif line.time_ns < self.period.stop:
                 self._lines.append(line)
+
+    def take(self, seq: int, time_ns: int, event: Event) -> None:
+        """Take the next event."""
+        was_whole = self.statement.is_whole
+        lines = self.statement.take(seq, time_ns, event)
+        self.add(lines, starts_again=self.statement.is_whole and not was_whole)
+
+    def is_finished_at(self, time_ns: int) -> bool:
+        """Whether later events cannot change the lines."""
+        return time_ns >= self.period.stop and self.statement.opening is not None
 
     @property
     def since_ns(self) -> int:
@@ -56,31 +71,52 @@ async def read_excerpt(
     end: Position,
     cash: int,
     positions: dict[str, int],
+    stored: Iterator[Any] | None = None,
 ) -> None:
     """Fill an excerpt from the start of its period on, until the balances are known. `cash` and
     `positions` are those at `end`. Of the `readers`, the first gets the events of the account, and
-    the second those of every entry. Raises ClientRefused."""
+    the second those of every entry. `stored` is the answer of a store to the question
+    `account_events`; the nodes then add only its newest events. Raises ClientRefused."""
     reader, of_all = readers
-    statement, period = excerpt.statement, excerpt.period
     first, _ = await reader.extent()
+    gaps, state = await reader.gaps(), next(stored or iter(()), None)
     excerpt.kept_from_ns = time_ns = await _time_of(of_all, first, end)
-    low, high = first - 1, end.number  # the last event before the period is in this range
-    gaps = await reader.gaps()
-    while low < high and excerpt.kept_from_ns < period.start:
-        middle = (low + high + 1) // 2
-        seq = gaps.number_after(middle - 1)
-        is_before = await _time_of(of_all, seq, end) < period.start
-        low, high = (seq, high) if is_before else (low, gaps.at_or_before(middle - 1))
-    async with aclosing(reader.batches(Position(number=low), end)) as batches:
+    last = state["event_seq"] if state else 0
+    # A store with lost events, or one that ends before the nodes start, cannot be continued.
+    is_usable = last and first - 1 <= last <= (await reader.extent()).end.number
+    if (
+        stored
+        and state
+        and is_usable
+        and not gaps.around(last)
+        and state["first_event_seq"] <= first
+    ):
+        excerpt.kept_from_ns = min(state["first_time_ns"], time_ns or state["first_time_ns"])
+        for seq, time_ns, event in takewhile(lambda each: each[0] <= end.number, stored):
+            excerpt.take(seq, time_ns, event)
+            if excerpt.is_finished_at(time_ns):
+                return
+    else:
+        last = await _last_before(of_all, excerpt, range(first - 1, end.number + 1), gaps)
+    async with aclosing(reader.batches(Position(number=last), end)) as batches:
         async for batch in batches:
             time_ns = batch.time_ns
             for seq, event in batch.events:
-                was_whole = statement.is_whole
-                lines = statement.take(seq, time_ns, event)
-                excerpt.add(lines, starts_again=statement.is_whole and not was_whole)
-            if time_ns >= period.stop and statement.opening is not None:
+                excerpt.take(seq, time_ns, event)
+            if excerpt.is_finished_at(time_ns):
                 return
-    excerpt.add(statement.take_balances(end.number, time_ns, cash, positions.items()))
+    excerpt.add(excerpt.statement.take_balances(end.number, time_ns, cash, positions.items()))
+
+
+async def _last_before(reader: EventReader, excerpt: Excerpt, positions: range, gaps: Gaps) -> int:
+    """The last event before the period, by bisection."""
+    low, high, start_ns = positions[0], positions[-1], excerpt.period.start
+    while low < high and excerpt.kept_from_ns < start_ns:
+        middle = (low + high + 1) // 2
+        seq = gaps.number_after(middle - 1)
+        is_before = await _time_of(reader, seq, Position(number=positions[-1])) < start_ns
+        low, high = (seq, high) if is_before else (low, gaps.at_or_before(middle - 1))
+    return low
 
 
 async def _time_of(reader: EventReader, seq: int, end: Position) -> int:

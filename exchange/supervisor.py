@@ -1,9 +1,10 @@
-"""`exchange up`: runs every configured process as a child and restarts none."""
+"""`exchange up`: runs every configured process as a child, and restarts it if asked to."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import json
 import os
 import signal
@@ -12,33 +13,63 @@ import time
 from typing import Any
 
 from cluster.admin import Unreachable
+from cluster.build import run_module
+from cluster.server.tls import is_node_name
+from cluster.sites import losses
 from exchange.config.differences import DIFFERS, differences
-from exchange.config.file import Config
+from exchange.config.file import Config, is_loopback, with_learned
 from exchange.config.process_table import NODE, PROCESSES, Process
 from exchange.config.settings import client_tls, has_https, node_addresses
+from exchange.config.sites import check_here
 from exchange.http_client import is_ready, leader_of, node_statuses
 from exchange.node_queries import configuration
-from exchange.processes import command_line, environment_of, has_started, traders_line
+from exchange.processes import command_line, find_process, has_started, running_pid, traders_line
+from exchange.roll import control
 from exchange.traders_status import NAME as TRADERS
+from exchange.tuning import environment_of
+from gateway.control import Refused
 
+_LOST_EVENTS_S = 30.0
 _PROGRESS_S = 10.0
 READY_POLL_S = 0.05
 LATE_POLL_S = 0.5
 """The poll interval for late processes once orders are accepted."""
+NODES_POLL_S = 0.5
 STOP_TIMEOUT_S = 10.0
 EXIT_UNREACHABLE = 3
+FIRST_PAUSE_S = 0.1
+LONGEST_PAUSE_S = 30.0
+STEADY_S = 60.0
+"""A process that has run for this long is restarted after the first pause again."""
+
+
+def next_pause_s(last_pause_s: float, ran_s: float) -> float:
+    """The pause before a restart. It doubles while a process keeps ending soon after its start."""
+    if ran_s >= STEADY_S:
+        return FIRST_PAUSE_S
+    return min(LONGEST_PAUSE_S, max(FIRST_PAUSE_S, 2 * last_pause_s))
 
 
 class Supervisor:
     """Starts the processes, reports their events on stdout and stops them in order."""
 
-    def __init__(self, config: Config, *, has_traders: bool = False) -> None:
-        """`has_traders`: simulated traders start when orders are accepted, and stop first."""
+    def __init__(
+        self, config: Config, *, has_traders: bool = False, restarts: bool = False
+    ) -> None:
+        """`has_traders`: simulated traders start when orders are accepted, and stop first.
+        `restarts`: once orders have been accepted, a process that ends is started again."""
+        self._restarts = restarts
+        self._was_ready = False
         self._config = config
         self._has_traders = has_traders
-        self._processes = config.processes()
+        check_here(config.sites)
+        self._processes = [each for each in config.processes() if self._is_here(each)]
         self._children: dict[str, asyncio.subprocess.Process] = {}
-        self._watchers: list[asyncio.Task[None]] = []
+        self._watchers: dict[str, asyncio.Task[None]] = {}
+        self._lines: dict[str, list[str]] = {}
+        self._rolling = asyncio.Lock()
+        self._node_program = ""
+        """The program onto which a node was last rolled. New nodes get it, too."""
         self._stop = asyncio.Event()
         self._ended_early: tuple[str, int] | None = None
 
@@ -55,8 +86,20 @@ class Supervisor:
         try:
             for process in self._processes:
                 line = command_line(self._config, process, supervised=True)
-                await self._start(process.name, line, environment_of(process))
-            code = await self._until_stopped()
+                await self._start(process.name, line, environment_of(self._config.tuning, process))
+            async with contextlib.AsyncExitStack() as stack:
+                try:
+                    await stack.enter_async_context(
+                        control.serving(self._config.data_dir, self._roll)
+                    )
+                except OSError as error:  # some file systems have no sockets
+                    print(f"`exchange roll` cannot reach this process: {error}", file=sys.stderr)
+                adding = asyncio.create_task(self._start_new_nodes())
+                try:
+                    code = await self._until_stopped()
+                finally:
+                    self._stop.set()
+                    await adding
         finally:
             begun_s = time.monotonic()
             await self._stop_all()
@@ -65,26 +108,137 @@ class Supervisor:
         return code
 
     async def _start(self, name: str, line: list[str], environment: dict[str, str] | None) -> None:
-        child = await asyncio.create_subprocess_exec(
+        await self._spawn(name, line, environment)
+        self._lines[name] = line
+        self._watchers[name] = asyncio.create_task(self._watch(name, line, environment))
+
+    def _line_of(self, process: Process, program: str) -> list[str]:
+        line = command_line(self._config, process, supervised=True)
+        return [program, *line[len(run_module("exchange")) :]] if program else line
+
+    async def _roll(self, name: str, program: str) -> int:
+        """Restart a child for `exchange roll`, and return its pid. `program` is the command that
+        runs it from now on; "": the same as before. Raises Refused."""
+        async with self._rolling:
+            if name not in self._lines or name == TRADERS:
+                raise Refused("it is no child of this `exchange up`: restart it where it runs")
+            if not self._was_ready or self._stop.is_set():
+                raise Refused("`exchange up` is starting or stopping")
+            if (pid := running_pid(self._config, name)) not in (None, self._children[name].pid):
+                raise Refused(f"it was started by hand, as pid {pid}: stop that process first")
+            process, line = find_process(self._config, name), self._lines[name]
+            if program:
+                line = self._line_of(process, program)
+                self._node_program = program if process.kind is NODE else self._node_program
+            self._watchers[name].cancel()
+            await asyncio.gather(self._watchers[name], return_exceptions=True)
+            await self._end(name)
+            try:
+                await self._start(name, line, environment_of(self._config.tuning, process))
+            except OSError as error:
+                raise Refused(f"it has stopped, and cannot be started: {error}") from error
+            pid = self._children[name].pid
+            emit({"event": "rolled", "process": name, "pid": pid})
+            return pid
+
+    async def _spawn(self, name: str, line: list[str], environment: dict[str, str] | None) -> None:
+        self._children[name] = await asyncio.create_subprocess_exec(
             *line,
             stdin=asyncio.subprocess.DEVNULL,
             env=environment,
             # In its own session a child does not get Ctrl-C, so children stop in order.
             start_new_session=True,
         )
-        self._children[name] = child
-        self._watchers.append(asyncio.create_task(self._watch(name, child)))
 
     def _reopen_logs(self) -> None:
         for child in self._children.values():
             if child.returncode is None:
                 child.send_signal(signal.SIGHUP)
 
-    async def _watch(self, name: str, child: asyncio.subprocess.Process) -> None:
-        code = await child.wait()
-        if not self._stop.is_set():
+    async def _watch(self, name: str, line: list[str], environment: dict[str, str] | None) -> None:
+        pause_s = 0.0
+        for count in itertools.count(1):
+            child, started_s = self._children[name], time.monotonic()
+            code = await child.wait()
+            if self._stop.is_set():
+                return
+            if self._was_removed(name):
+                del self._lines[name]
+                emit({"event": "removed", "process": name, "pid": child.pid})
+                return
             self._ended_early = self._ended_early or (name, code)
             emit({"event": "exited", "process": name, "pid": child.pid, "code": code})
+            pause_s = next_pause_s(pause_s, time.monotonic() - started_s)
+            if not (self._restarts and await self._start_again(name, line, environment, pause_s)):
+                return
+            pid = self._children[name].pid
+            emit({"event": "restarted", "process": name, "pid": pid, "restarts": count})
+
+    def _was_removed(self, name: str) -> bool:
+        """Whether this child is a node that `exchange nodes` has removed. It is then forgotten."""
+        if not is_node_name(name):
+            return False
+        self._config = with_learned(self._config)
+        configured = self._config.processes()
+        if any(each.name == name for each in configured):
+            return False
+        self._processes = [each for each in configured if each.name in self._children]
+        return True
+
+    def _is_here(self, process: Process) -> bool:
+        """False for a node that `exchange nodes add` has placed on another machine, and for the
+        processes of the other site."""
+        if self._config.sites.of_nodes and process not in self._config.local_processes():
+            return False
+        hosts = {address.host for address in self._config.addresses.node_http}
+        return (
+            process.kind is not NODE or is_loopback(process.http.host) or process.http.host in hosts
+        )
+
+    async def _start_new_nodes(self) -> None:
+        """Start each node that is added on this machine, unless an operator has started it."""
+        while not await self._stopped_within(NODES_POLL_S):
+            self._config = config = with_learned(self._config)
+            for node in filter(self._is_here, config.processes(NODE) if config.learned else ()):
+                if node.name not in self._children and running_pid(config, node.name) is None:
+                    line = self._line_of(node, self._node_program)
+                    try:
+                        await self._start(node.name, line, environment_of(config.tuning, node))
+                    except OSError as error:
+                        print(f"{node.name} cannot be started: {error}", file=sys.stderr)
+                        continue
+                    pid = self._children[node.name].pid
+                    emit({"event": "added", "process": node.name, "pid": pid})
+
+    async def _start_again(
+        self, name: str, line: list[str], environment: dict[str, str] | None, pause_s: float
+    ) -> bool:
+        """Start a process after a pause; False if the exchange stops first. While an operator runs
+        that process by hand, this waits for its end."""
+        while not await self._stopped_within(pause_s):
+            if not self._was_ready or (name != TRADERS and running_pid(self._config, name)):
+                pause_s = max(pause_s, LATE_POLL_S)
+                continue
+            try:
+                await self._spawn(name, line, environment)
+            except OSError as error:
+                print(f"{name} cannot be started again: {error}", file=sys.stderr)
+                pause_s = next_pause_s(pause_s, 0.0)
+                continue
+            if not self._stop.is_set():
+                return True
+            await self._end(name)  # the stop has passed it by
+        return False
+
+    async def _wait_for_lost_events(self) -> None:
+        """If a node has learned that the other site was promoted, give the other nodes time to
+        learn it too: `exchange lost` needs the files of most of them."""
+        nodes = [each.name for each in self._processes if each.kind is NODE]
+        files = [self._config.data_dir / name / losses.FILE_NAME for name in nodes]
+        deadline_s = time.monotonic() + _LOST_EVENTS_S
+        while 0 < sum(file.exists() for file in files) < len(files):
+            if time.monotonic() > deadline_s or await self._stopped_within(READY_POLL_S):
+                return
 
     async def _until_stopped(self) -> int:
         """Report when orders are accepted and when each late process is ready. There is no time
@@ -98,14 +252,27 @@ class Supervisor:
                 break
             if self._stop.is_set():
                 return 0
-            if self._ended_early is not None:
+            if not self._was_ready and await self._stands_by(waits):
+                self._was_ready, told_s = True, float("inf")
+                site, pids = self._config.sites.here, self._pids()
+                emit(
+                    {
+                        "event": "standby",
+                        "seconds": _seconds_since(started_s),
+                        "site": site,
+                        "pids": pids,
+                    }
+                )
+            if self._ended_early is not None and not self._was_ready:
                 name, code = self._ended_early
+                await self._wait_for_lost_events()
                 print(f"{name} ended with code {code} before orders were accepted", file=sys.stderr)
                 return code if code > 0 else EXIT_UNREACHABLE
             if time.monotonic() - told_s > _PROGRESS_S:
                 told_s = time.monotonic()
                 print(f"waiting for {', '.join(waits) or 'a leader'}", file=sys.stderr)
-            await self._stopped_within(READY_POLL_S)
+            await self._stopped_within(LATE_POLL_S if self._was_ready else READY_POLL_S)
+        self._was_ready = True
         if self._has_traders:
             await self._start(TRADERS, traders_line(self._config), None)
             waits.append(TRADERS)
@@ -123,6 +290,20 @@ class Supervisor:
         await self._stop.wait()
         return 0
 
+    async def _stands_by(self, waits: list[str]) -> bool:
+        """Whether the nodes of this site have caught up with the other site, which takes orders."""
+        nodes, here = (
+            [each for each in self._processes if each.kind is NODE],
+            self._config.sites.here,
+        )
+        if not here or any(node.name in waits for node in nodes):
+            return False
+        statuses = await node_statuses({node.number: node.http for node in nodes})
+        return any(status.get("active_site", here) != here for status in statuses.values())
+
+    def _pids(self) -> dict[str, int]:
+        return {name: child.pid for name, child in self._children.items()}
+
     async def _stopped_within(self, seconds: float) -> bool:
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._stop.wait(), seconds)
@@ -131,7 +312,7 @@ class Supervisor:
     def _has_started(self, name: str) -> bool:
         """Whether the child has started. Until then, another exchange might answer at its
         address."""
-        return has_started(self._config, name, self._children[name].pid)
+        return name in self._children and has_started(self._config, name, self._children[name].pid)
 
     async def _not_ready(self) -> list[str]:
         async def one(process: Process) -> bool:
@@ -139,11 +320,13 @@ class Supervisor:
             is_up = self._has_started(process.name)
             return is_up and await is_ready(process.http, has_https=tls)
 
-        ready = await asyncio.gather(*map(one, self._processes))
-        return [each.name for each, good in zip(self._processes, ready, strict=True) if not good]
+        processes = self._processes
+        ready = await asyncio.gather(*map(one, processes))
+        return [each.name for each, good in zip(processes, ready, strict=True) if not good]
 
     async def _leader(self) -> int | None:
-        nodes = [node for node in self._config.processes(NODE) if self._has_started(node.name)]
+        nodes = self._config.processes(NODE)
+        nodes = [node for node in nodes if self._has_started(node.name) or not self._is_here(node)]
         return leader_of(await node_statuses({node.number: node.http for node in nodes}))
 
     async def _compare(self) -> None:
@@ -164,7 +347,7 @@ class Supervisor:
             **{key: [str(each) for each in getattr(addresses, key)] for key in shown},
             "marketdata": str(addresses.marketdata_http),
             "nodes": {node.name: str(node.http) for node in self._config.processes(NODE)},
-            "pids": {name: child.pid for name, child in self._children.items()},
+            "pids": self._pids(),
             "data_dir": str(self._config.data_dir),
             "durability": str(self._config.cluster.durability),
         }
@@ -173,12 +356,13 @@ class Supervisor:
     async def _stop_all(self) -> None:
         """Stop the nodes last, so that clients are logged out while the cluster still answers."""
         self._stop.set()
+        await self._rolling.acquire()  # a restart that is under way ends first, and none follows
         if TRADERS in self._children:
             await self._end(TRADERS)  # they cancel their orders
-        nodes = {node.name for node in self._config.processes(NODE)}
+        nodes = set(filter(is_node_name, self._children))
         await asyncio.gather(*(self._end(name) for name in self._children if name not in nodes))
         await asyncio.gather(*(self._end(name) for name in self._children if name in nodes))
-        await asyncio.gather(*self._watchers, return_exceptions=True)
+        await asyncio.gather(*self._watchers.values(), return_exceptions=True)
 
     async def _end(self, name: str) -> None:
         child = self._children[name]

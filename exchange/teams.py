@@ -15,12 +15,12 @@ from itertools import count
 from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple
 
+from cluster.server.plain_text import no_formula
 from cluster.server.small_files import PRIVATE, write_file
 from exchange.config.csv_file import Warn, read_csv_members
 from exchange.config.file import read_table
 from exchange.config.keys import ConfigError, Kind, matching
 from exchange.config.text_file import read_text_file
-from exchange.output import no_formula
 from gateway.http.api_keys import new_key
 from oms.operators.competition import LONGEST_TEAM_NAME, is_team_name
 from oms.state.competition import TEAMS_MAX

@@ -9,15 +9,17 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, time, timedelta, tzinfo
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from exchange.outage import CallsAfterOutage
 from oms.commands import ClockTick, Command, CommandKind, ScheduleTradingDay
 from oms.events import TradingState
 from oms.local_time import local_date, local_time_ns
-from oms.state.exchange_state import ExchangeState
 from oms.state.trading_day import TradingDay
 from oms.trading.public_facts import WeeklyHours
+
+if TYPE_CHECKING:  # only a node needs the state, which takes long to load
+    from oms.state.exchange_state import ExchangeState
 
 _DAY = timedelta(days=1)
 _DAYS_AHEAD_MAX = 366

@@ -7,6 +7,8 @@ from cluster.service import Event, ServiceAccess
 from gateway.records import trade_history
 from gateway.records.rows import STEPS
 from oms.events import EventKind, UsersReported
+from oms.events.clearing import OF_THE_LEDGER
+from oms.events.routing import OF_THE_ROUTER
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.operators.declaration import Sender
 from oms.operators.table import DECLARED
@@ -19,6 +21,8 @@ class UserAccess(ServiceAccess):
     its account, so whatever a web gateway may do once, it may do from then on."""
 
     login_owners = {Role.WEB: TO_WEB_GATEWAYS, Role.PAGE: TO_OPERATIONS_PAGES}
+    recorder_sessions = frozenset({OF_THE_LEDGER})
+    named_sessions = frozenset({OF_THE_ROUTER})
     operator_kinds = frozenset(
         {
             EventKind.OPERATOR_ACTED,
@@ -27,14 +31,25 @@ class UserAccess(ServiceAccess):
             EventKind.CHANGE_PROPOSED,
             EventKind.CHANGE_ENDED,
             EventKind.ROLE_GRANTED,
+            EventKind.NODES_CHANGE_STARTED,
             EventKind.OPENING_HELD,
             EventKind.APPROVALS_SET,
             EventKind.USERS_REPORTED,
+            EventKind.CLEARING_NOTED,
+            EventKind.KYC_STATE_SET,
+            EventKind.KYC_RULES_SET,
+            EventKind.ROUTING_SET,
+            EventKind.SURVEILLANCE_NOTED,
         }
     )
     page_kinds = frozenset({*STEPS, *trade_history.KINDS})
-    session_queries = frozenset({"entry_status", "firm", "ranking"})
-    page_commands = frozenset(k for k, each in DECLARED.items() if Sender.PAGE in each.senders)
+    session_queries = frozenset(
+        {"entry_status", "firm", "ranking", "active_users", "web_gateways", "session_accounts"}
+        | {"children"}
+    )
+    page_commands = frozenset(
+        kind for kind, each in DECLARED.items() if each.senders & (Sender.PAGE | Sender.COMPLIANCE)
+    )
 
     def __init__(self, state: ExchangeState) -> None:
         self._state = state
@@ -50,6 +65,12 @@ class UserAccess(ServiceAccess):
     def is_operator(self, person: str) -> bool:
         user = self._state.users.get(person)
         return user is not None and user.role == UserRole.OPERATOR
+
+    def may_give(self, person: str, kind: int) -> bool:
+        user = self._state.users.get(person)
+        if user is not None and user.role == UserRole.COMPLIANCE:
+            return Sender.COMPLIANCE in DECLARED[kind].senders
+        return self.is_operator(person) and Sender.PAGE in DECLARED[kind].senders
 
     def takes_two_operators(self) -> bool:
         return self._state.proposals.approvals > 1

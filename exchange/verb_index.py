@@ -10,17 +10,40 @@ import click
 
 GROUPS: Final = {
     "Start": "demo init up traders check-config settings apply",
-    "Market": "market instruments orders trades tape bust fees",
-    "Members": "accounts users sessions risk kill-switch reinstate competition hash-password",
+    "Market": (
+        "market console instruments indices orders trades tape bust fair-access routes"
+        " fees clearing"
+    ),
+    "Members": "accounts kyc users sessions risk kill-switch reinstate competition hash-password",
     "Test a client or a strategy": "backtest play provoke",
-    "Records and control": "events audit approvals access",
-    "Cluster": "status transfer snapshot hash",
+    "Records and control": (
+        "report store events audit archive history alerts notifications approvals access"
+    ),
+    "Regulators": "export reference short-codes",
+    "Cluster": "doctor status top trace nodes transfer roll upgrade snapshot hash monitoring",
     "Recovery": "backup backup-key verify restore rescue replay reset",
-    "Run one process": "node gateway marketdata operations healthcheck",
+    "Second site": "promote lost rejoin",
+    "Run one process": "node gateway marketdata posttrade operations witness process healthcheck",
     "Test the exchange": "kill bench simulate",
     "This command": "help completion",
 }
 """The verbs by task, in the order in which a new user needs them."""
+
+_MODULES: Final = {
+    "up node gateway marketdata posttrade operations witness process healthcheck": "run",
+    "promote lost rejoin": "sites",
+    "init check-config settings hash-password": "setup",
+    "status hash replay verify": "observe",
+    "transfer snapshot rescue kill": "operate",
+    "nodes": "node_changes",
+    "orders trades": "records",
+    "kill-switch reinstate": "risk",
+    "backup-key restore reset": "backup",
+    "short-codes": "short_codes",
+    "fair-access": "fair_access",
+    "help completion": "about",
+}
+"""The modules of exchange/commands, for the verbs that have none of their own name."""
 
 _STOP = (
     "Press Ctrl-C where `exchange up` runs, or send it SIGTERM; the data stays. "
@@ -32,11 +55,12 @@ _CANCEL = (
     "ones. Members cancel over FIX, OUCH, REST or the trading page."
 )
 _ORDER = (
-    "Orders are entered over FIX, OUCH, REST or the trading page; `exchange demo --keep` shows "
-    "the page. `exchange orders` lists open orders."
+    "Orders are entered in `exchange console`, or over FIX, OUCH, REST or the trading page; "
+    "`exchange demo --keep` shows the page. `exchange orders` lists open orders."
 )
 _ADVICE: Final = {
-    "down stop shutdown quit exit restart": _STOP,
+    "down stop shutdown quit exit": _STOP,
+    "restart": f"`exchange roll` restarts the nodes while trading continues. To stop all: {_STOP}",
     "log logs": _LOGS,
     "cancel cancel-all": _CANCEL,
     "buy sell": _ORDER,
@@ -46,18 +70,28 @@ _SYNONYMS: Final = {
     "start run serve": ("up",),
     "new create setup": ("init",),
     "config configuration": ("check-config", "settings", "apply"),
-    "ps health info leader nodes cluster": ("status",),
+    "ps health info leader cluster": ("status",),
     "symbols symbol tickers stocks securities": ("instruments list", "instruments add"),
     "positions balance balances cash portfolio": ("accounts show", "accounts list"),
+    "venues router routing children": ("routes show", "routes resolve"),
+    "speed-bump speedbump delay batches races": ("fair-access set", "fair-access report"),
     "fills executions": ("trades",),
     "book quotes depth prices feed": ("tape", "market status"),
     "bots agents simulator simulation": ("traders", "backtest"),
     "scenario scenarios": ("traders", "backtest"),
+    "diagnose diagnosis preflight tune": ("doctor",),
+    "isin lei mic currency": ("reference list",),
+    "index indexes": ("indices show", "indices add"),
+    "rts24 mifid": ("export rts24",),
     "leaderboard": ("accounts ranking",),
     "keys apikey api-key login": ("users add", "users key"),
+    "aml gdpr onboarding": ("kyc list", "kyc set", "kyc erase"),
     "limits": ("risk show", "risk set"),
     "unhalt": ("market resume", "reinstate"),
     "suspend block": ("kill-switch", "market halt"),
+    "traces tracing spans latency": ("trace",),
+    "monitor watch dashboard": ("top",),
+    "shell repl prompt": ("console",),
     "unblock": ("reinstate",),
     "web ui page": ("gateway web", "operations"),
     "ls": ("instruments list", "accounts list", "users list"),
@@ -66,6 +100,11 @@ _COMMON: Final = ("add", "list", "set", "show", "start")
 """In another group these verbs mean something else."""
 _MOST_HINTS: Final = 4
 _Value = TypeVar("_Value")
+
+
+def module_of(verb: str) -> str:
+    """The module to import first for this verb. The others follow if the verb is not there."""
+    return (_entry(_MODULES, verb) or [verb])[0]
 
 
 def grouped(names: Sequence[str]) -> Iterator[tuple[str, list[str]]]:

@@ -16,29 +16,37 @@ import resource
 import signal
 from collections.abc import Awaitable, Callable
 from functools import partial
+from importlib import metadata
 from pkgutil import resolve_name
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 import uvloop
 
+import native
+from cluster import process_metrics
 from cluster.admin import Unreachable
 from cluster.client import ClientRefused, ClusterClient
+from cluster.errors import NodeRemoved, Superseded
 from cluster.server.small_files import write_file
 from cluster.storage.segment import JournalError
-from exchange import log, processes
+from exchange import DISTRIBUTION, log, processes, tuning
 from exchange.config import settings
 from exchange.config.differences import DIFFERS, differences
 from exchange.config.exposure import Unsafe, check_exposure
-from exchange.config.file import FILE_NAME, Config, load
+from exchange.config.file import FILE_NAME, Config, load, with_learned
 from exchange.config.keys import ConfigError
-from exchange.config.process_table import FIX, NODE, OUCH, Process
+from exchange.config.process_table import FIX, NODE, OPERATIONS, OUCH, Process
 from exchange.config.simulated_traders import users_at
+from exchange.config.sites import check_here
 from exchange.config.warnings import exchange_warnings
 from exchange.exchange_ids import configured_exchange, exchange_of_gateway, note_exchange_once
+from exchange.loading import loading
 from exchange.node_queries import configuration
 from oms.state.replicated_configuration import replicated_configuration
+from oms.version import RULES_VERSION
 
 EXIT_OK = 0
+EXIT_SUPERSEDED = 1
 EXIT_CONFIG = 2
 EXIT_BUG = 70
 
@@ -82,8 +90,10 @@ Factory: TypeAlias = Callable[[], Service]
 def node(config: Config, process: Process) -> Factory:
     """Raft, matching and the feed."""
     from cluster.node import Node
+    from cluster.traces import NodeTrace
     from exchange.service import ExchangeService
     from exchange.stored_configuration import check_feed_session
+    from exchange.tracing.requests import describe
     from marketdata.publisher import SINK_NAME, ItchPublisher
     from oms.trading.public_facts import hours
 
@@ -93,9 +103,21 @@ def node(config: Config, process: Process) -> Factory:
     days = settings.trading_days(config)
     scheduled_commands = None if days is None else days.due_commands
     queries = {"hours": partial(hours, None if days is None else days.weekly_hours())}
-    return lambda: Node(
-        own, ExchangeService, {SINK_NAME: ItchPublisher(feed)}, scheduled_commands, queries
-    )
+    kind: Callable[..., Node] = Node
+    if every_s := config.audit.checkpoint_s:
+        from posttrade.audit.signing_node import SigningNode
+
+        kind = partial(SigningNode, config.data_dir / f"audit-{process.number}", every_s)
+
+    def make() -> Node:
+        # A node that starts again on a snapshot may have learned of other nodes meanwhile.
+        now = dataclasses.replace(own, learned=with_learned(config).learned)
+        itch = ItchPublisher(feed)
+        one_in, sinks = config.trace.one_in, {SINK_NAME: itch}
+        trace = NodeTrace(one_in, describe, lambda: itch.next_message) if one_in else None
+        return kind(now, ExchangeService, sinks, scheduled_commands, queries, itch, trace)
+
+    return make
 
 
 def fix_gateway(config: Config, process: Process) -> Factory:
@@ -119,14 +141,19 @@ def market_data_gateway(config: Config, process: Process) -> Factory:
     from gateway.fix.unstored.server import MarketDataGateway
     from marketdata.fix.follower import FeedFollower
 
+    nodes = settings.node_addresses(config)  # the follower asks those that the gateway knows
     follower = partial(
         FeedFollower,
-        node_ids=list(config.node_ids),
-        lines=settings.line_settings(config),
+        node_ids=nodes,
+        lines=settings.lines_of(config, process),
         silent_after_ms=config.marketdata.silent_after_ms,
         max_waiting_trades=config.fix.max_backlog_messages,
     )
-    settings_of = partial(settings.market_data_gateway_settings, number=process.number)
+
+    def settings_of(now: Config) -> Any:
+        own = settings.market_data_gateway_settings(now, number=process.number)
+        return dataclasses.replace(own, nodes=nodes)
+
     return _reloadable(config, process, partial(MarketDataGateway, follower), settings_of)
 
 
@@ -141,18 +168,39 @@ def ouch_gateway(config: Config, process: Process) -> Factory:
 def web_gateway(config: Config, process: Process) -> Factory:
     """REST and WebSocket."""
     from gateway.web.server import WebGateway
+    from gateway.web.v1.kyc import read_secrets
 
+    try:
+        if config.kyc.webhook_secret_file is not None:
+            read_secrets(config.kyc.webhook_secret_file)
+    except ValueError as error:
+        raise ConfigError("kyc.webhook_secret_file", str(error), '"kyc.secret"') from error
     own = settings.web_gateway_settings(config, process.number)
     return partial(WebGateway, own, cluster=_cluster_client(config, process))
 
 
+def router(config: Config, process: Process) -> Factory:
+    """A FIX client at other venues."""
+    from exchange.router_process import router_settings
+    from gateway.router.server import RouterServer
+
+    return partial(RouterServer, router_settings(config, process), _cluster_client(config, process))
+
+
 def operations(config: Config, process: Process) -> Factory:
     """The operations page."""
+    from exchange.alert_reader import AlertReader
+    from exchange.store_reader import LEDGER_S, PAGE_S, store_asker
     from gateway.operations.server import OperationsSite
 
     own = settings.operations_settings(config, process.number)
     tls = settings.client_tls(config, process.name)
-    return partial(OperationsSite, own, cluster=_cluster_client(config, process), tls=tls)
+    cluster, store = _cluster_client(config, process), store_asker(config, process.name, PAGE_S)
+    ledger = store_asker(config, process.name, LEDGER_S)
+    alerts = AlertReader(config, process.name).ask_for_page if config.has_surveillance else None
+    return partial(
+        OperationsSite, own, cluster=cluster, tls=tls, store=store, ledger=ledger, alerts=alerts
+    )
 
 
 def market_data(config: Config, process: Process) -> Factory:
@@ -161,6 +209,23 @@ def market_data(config: Config, process: Process) -> Factory:
 
     own, tls = settings.marketdata_settings(config), settings.client_tls(config, process.name)
     return partial(MarketDataServer, own, tls=tls, cluster_id=configured_exchange(config))
+
+
+def witness(config: Config, process: Process) -> Factory:
+    """The witness of two sites."""
+    from cluster.sites.witness_server import WitnessServer, WitnessSettings
+
+    own = WitnessSettings(
+        cluster_id=config.cluster.id,
+        lease_s=config.sites.lease_s,
+        bind=config.bind("witness"),
+        http_bind=config.bind("witness_http"),
+        data_dir=config.data_dir / process.name,
+        operators=(config.tls.operator, *config.sites.operators),
+        http_names=settings.http_names(config),
+        tls=settings.tls_settings(config, process.name),
+    )
+    return partial(WitnessServer, own)
 
 
 def _reloadable(
@@ -184,7 +249,7 @@ def reread_settings(
     if started.source is None:
         raise Refused(f"the gateway was started without an {FILE_NAME}: restart it with one")
     try:
-        config = load(started.source)
+        config = dataclasses.replace(load(started.source), only_site=started.only_site)
         wanted = settings_of(config)
         check_exposure(config, {process.name})
         # The new clients meet the ports and certificates with which the process was started.
@@ -204,6 +269,7 @@ def _cluster_client(config: Config, process: Process) -> Callable[..., ClusterCl
         tls=settings.client_tls(config, process.name),
         cluster_id=exchange_of_gateway(config, process.name),
         on_cluster_id=partial(note_exchange_once, config.data_dir / process.name),
+        trace_one_in=config.trace.one_in,
     )
 
 
@@ -212,18 +278,44 @@ def _cluster_client(config: Config, process: Process) -> Callable[..., ClusterCl
 
 def run_process(config: Config, process: Process, supervised_by: int | None) -> int:
     """Run a process until SIGTERM or SIGINT; returns the exit code. Raises ConfigError if its
-    ports, files or certificates are unsafe or unusable."""
+    ports, files, cores or certificates are unsafe or unusable."""
+    tuning.use_huge_pages(config.tuning, process)
     warnings = check_exposure(config, {process.name})
+    expiries_s: dict[str, float] = {}
     if config.tls.authority or settings.listener_tls(config, process.kind):
         from exchange.certificates import certificates_of  # slow to import
 
         for found in certificates_of(config, process.name):
+            expiries_s[found.path.name] = found.not_after.timestamp()
+            if found.authority is not None:
+                expiries_s[found.authority.path.name] = found.authority.not_after.timestamp()
             if found.days_left < WARN_DAYS:
                 warnings.append(f"{found.path} expires in {found.days_left} days")
-    make = resolve_name(process.kind.service)(config, process)
+    process_metrics.describe(build_labels(), expiries_s)
+    with loading():
+        waits = bool(config.sites.of_nodes and process.client_id)
+        only_site = config.sites.here if waits and process.kind is not OPERATIONS else ""
+        own = dataclasses.replace(config, only_site=only_site)
+        make = resolve_name(process.kind.service)(own, process)
+        if waits:
+            from exchange.waiting import AtActiveSite
+
+            check_here(config.sites)
+            make = partial(AtActiveSite, config, process, make)
+    tuning.use_cores(config.tuning, process)  # after the imports, which any core may do
     if process.kind is NODE:
         warnings += exchange_warnings(config)
     return _run_until_stopped(config, process, make, supervised_by, warnings)
+
+
+def build_labels() -> dict[str, str]:
+    """The labels of exchange_build_info for this program."""
+    try:
+        version = metadata.version(DISTRIBUTION)
+    except metadata.PackageNotFoundError:  # it runs from a folder of source
+        version = "unknown"
+    compiled = str(native.IS_COMPILED).lower()
+    return {"version": version, "rules": str(RULES_VERSION), "compiled": compiled}
 
 
 def _run_until_stopped(
@@ -240,7 +332,8 @@ def _run_until_stopped(
     name, source = process.name, config.source or "defaults"
     log_path = config.data_dir / "log" / f"{name}.log"
     with processes.writing_to(log_path):
-        log.set_up(log_path, config.log_level, to_stderr=supervised_by is None)
+        as_json = config.log_format == "json"
+        log.set_up(log_path, config.log_level, to_stderr=supervised_by is None, as_json=as_json)
     processes.check_no_unfinished_restore(config)
 
     def report(level: int, sentence: str) -> None:
@@ -257,6 +350,11 @@ def _run_until_stopped(
         except (ConfigError, CannotStart) as error:
             report(logging.ERROR, f"{name} cannot run: {error}")
             return EXIT_CONFIG
+        except NodeRemoved as error:
+            report(logging.WARNING, f"{name} stops: {error}. Its folder is no longer needed")
+        except Superseded as error:
+            report(logging.ERROR, f"{name} stops: {error}")
+            return EXIT_SUPERSEDED
         except JournalError as error:
             report(logging.CRITICAL, f"{name} stops: {error}")
             return EXIT_BUG

@@ -9,6 +9,7 @@ import shutil
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -21,7 +22,14 @@ from cluster.storage.database import (
     is_damage,
     open_to_read,
 )
-from cluster.storage.day_files import HEADER_BYTES, DayFileError, FileKind, files_before, read_files
+from cluster.storage.day_files import (
+    COMMAND_FILES,
+    HEADER_BYTES,
+    DayFileError,
+    FileKind,
+    files_before,
+    read_files,
+)
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.marker import find_marker
@@ -42,6 +50,7 @@ from exchange.backups.manifest import (
 from exchange.backups.scratch import scratch_folder
 from exchange.data_files import KINDS, Format, files_of, is_top_name, kind_of, unknown_files
 from exchange.exchange_ids import check_noted_exchange
+from exchange.personal_data import Key, PersonalDataError, Record, read_file
 from exchange.service import ExchangeService
 from gateway.fix.session_layer.store import ProgressFile, check_store
 from gateway.http.tokens import read_or_make_key
@@ -50,9 +59,16 @@ from gateway.web.journal_tables import check_journal
 from marketdata.candle_store import check_candles, file_name
 from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
+from posttrade.exports.short_codes import check_short_codes
+from posttrade.notifications.database import check_notifications
 
 _DISK: Final = RealDisk()
-_DATABASES: Final = {Format.WEB_JOURNAL: check_journal, Format.CANDLES: check_candles}
+_DATABASES: Final = {
+    Format.WEB_JOURNAL: check_journal,
+    Format.CANDLES: check_candles,
+    Format.NOTIFICATIONS: check_notifications,
+    Format.SHORT_CODES: check_short_codes,
+}
 _UNFINISHED: Final = (
     "unfinished: the backup, restore or rescue that writes it was interrupted or is still running. "
     "Do not use it, and repeat that command"
@@ -119,6 +135,14 @@ def _login_key(path: Path) -> int:
     return 0
 
 
+def _personal(kind: type[Key] | type[Record], path: Path) -> int:
+    try:
+        read_file(path, kind)  # type: ignore[type-var]
+    except PersonalDataError as error:
+        raise OSError(str(error)) from error
+    return 0
+
+
 _FILES: Final[dict[Format, Callable[[Path], int]]] = {
     Format.FIX_PROGRESS: _fix_progress,
     Format.FIX_STORE: check_store,
@@ -126,6 +150,8 @@ _FILES: Final[dict[Format, Callable[[Path], int]]] = {
     Format.OUCH_SESSION: check_session,
     Format.EXCHANGE_ID: _exchange_id,
     Format.LOGIN_KEY: _login_key,
+    Format.PERSONAL_RECORD: partial(_personal, Record),
+    Format.PERSONAL_KEY: partial(_personal, Key),
 }
 
 
@@ -267,7 +293,7 @@ def _check_node(folder: Path, report: VerifyReport) -> None:
     """Check the files that cluster/verify.py leaves out."""
     if not (folder / "wal").is_dir():
         return
-    next_event = next_message = 1
+    next_event = next_message = next_index = 1
     try:
         find_marker(_DISK, folder / "wal")
     except JournalError as error:
@@ -276,12 +302,14 @@ def _check_node(folder: Path, report: VerifyReport) -> None:
         snapshots = SnapshotStore(_DISK, folder / "snapshots")
         for index in snapshots.indexes()[-1:]:
             header = snapshots.load(index).header
-            next_event = header.next_event_seq
+            next_event, next_index = header.next_event_seq, header.log_index + 1
             next_message = int(header.derived.get(SINK_NAME, {}).get("next_sequence_number", 1))
     except (SnapshotError, OSError):
         pass  # it is in the report already
     _check_day_files(EVENT_FILES, folder / EVENTS, next_event, report)
     _check_day_files(MESSAGE_FILES, folder / SINK_NAME, next_message, report)
+    if any((folder / EVENTS).glob(f"*{COMMAND_FILES.suffix}")):
+        _check_day_files(COMMAND_FILES, folder / EVENTS, next_index, report)
 
 
 def _check_day_files(kind: FileKind, folder: Path, durable: int, report: VerifyReport) -> None:

@@ -23,14 +23,16 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from cluster import admin
+from cluster.interface import NodeRole
 from cluster.new_history import SECOND
 from cluster.replica import stored_identity
 from cluster.rescue import partial_of
 from cluster.snapshots.node_storage import EVENTS
 from cluster.snapshots.store import SnapshotStore, snapshot_name
+from cluster.status import CLOSE_ENTRIES
 from cluster.storage.copying import Copied, copy_database, copy_file
 from cluster.storage.database import NewerFormat, is_damage, open_to_read
-from cluster.storage.day_files import DayFileError, files_before
+from cluster.storage.day_files import COMMAND_FILES, DayFileError, files_before
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.segment import JournalError
@@ -192,7 +194,15 @@ async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[st
             "entries are committed. Start the nodes, without gateways if there should be no "
             "trading"
         )
-    node = min(found, key=lambda each: (found[each]["ready"], -found[each]["applied_index"]))
+    newest = max(status["applied_index"] for status in found.values())
+
+    def unsuitability(node: int) -> tuple[bool, bool, int]:
+        """An observer that is level goes first, and the leader last."""
+        status, behind = found[node], newest - found[node]["applied_index"]
+        is_level = status.get("leader_id") is not None and behind <= CLOSE_ENTRIES
+        return not (is_level and status.get("role") == NodeRole.OBSERVER), status["ready"], behind
+
+    node = min(found, key=unsuitability)
     return node, found[node]
 
 
@@ -374,6 +384,7 @@ class _Copier:
         next_message = int(header.derived[SINK_NAME]["next_sequence_number"])
         for folder, kind, number in (
             (EVENTS, EVENT_FILES, header.next_event_seq),
+            (EVENTS, COMMAND_FILES, index + 1),  # only with an archive
             (SINK_NAME, MESSAGE_FILES, next_message),
         ):
             for name, size in files_before(kind, _DISK, node / folder, number):

@@ -18,7 +18,7 @@ from exchange.backups.contents import Unusable, check_not_ahead, open_file
 from exchange.backups.manifest import BackupError, Manifest
 from exchange.backups.scratch import scratch_folder
 from exchange.config.file import Config
-from exchange.config.process_table import MARKET_DATA
+from exchange.config.process_table import MARKET_DATA, POST_TRADE
 from exchange.config.settings import marketdata_settings
 from exchange.data_files import (
     ASIDE,
@@ -34,12 +34,36 @@ from exchange.data_files import (
 from exchange.exchange_ids import FILE_NAME as ID_NAME
 from exchange.exchange_ids import note_exchange
 from exchange.output import joined, say
+from exchange.personal_data import RECORDS as PERSONAL_DATA
 from exchange.processes import running_pid
 from gateway.fix.restores import mark_as_copy
 from gateway.fix.session_layer.store import StoreError
 from marketdata.candle_store import CandleStore, file_name
 
 _DISK: Final = RealDisk()
+_NOTIFICATIONS: Final = "notifications"
+_SHORT_CODES: Final = "short-codes"
+_NOT_FOR_COPIES: Final = {
+    _NOTIFICATIONS: "a copy must not write to the webhooks and mail addresses of real users",
+    PERSONAL_DATA: "a copy must not hold the personal data of real customers",
+}
+
+
+def restored_folders(config: Config, manifest: Manifest, *, as_copy: bool) -> list[str]:
+    """The folders besides those of nodes that a whole restore creates."""
+    names = manifest.processes
+    if _SHORT_CODES in names and (config.data_dir / _SHORT_CODES).exists():
+        say(f"{_SHORT_CODES} is not restored: the folder exists, and stays in use")
+        names.remove(_SHORT_CODES)
+    for name, reason in _NOT_FOR_COPIES.items():
+        folder = config.data_dir / name
+        if name in names and (as_copy or folder.exists()):
+            why = reason if as_copy else f"{folder} exists, and stays in use"
+            say(f"{name} is not restored: {why}")
+            names.remove(name)
+    if PERSONAL_DATA in names:
+        say("no backup has the keys of personal data: `exchange kyc repair` fetches them")
+    return names
 
 
 def stage(
@@ -143,8 +167,15 @@ def clear_the_way(config: Config, made: Sequence[str], *, with_keys: bool = True
         say(f"moved {joined(path.name for path in paths)} to {set_aside(data, paths)}")
 
 
-def check_processes(config: Config, manifest: Manifest, names: Sequence[str]) -> None:
+def check_processes(
+    config: Config, manifest: Manifest, names: Sequence[str], *, as_copy: bool = False
+) -> None:
     """Raise BackupError unless the folders of these processes can be restored."""
+    for name in names:
+        if as_copy and name in _NOT_FOR_COPIES:
+            raise BackupError(f"--process {name}: {_NOT_FOR_COPIES[name]}")
+    if _NOTIFICATIONS in names and running_pid(config, POST_TRADE.name):
+        raise BackupError(f"{POST_TRADE.name}: still running. Stop it first")
     configured = {process.name for process in config.processes()}
     for name in names:
         folder = config.data_dir / name
@@ -229,10 +260,14 @@ def folders_ahead(data: Path, event_seq: int) -> Iterator[str]:
         )
 
 
-def to_be_reset(data: Path) -> list[Path]:
+def to_be_reset(data: Path, *, for_restore: bool = False) -> list[Path]:
     """The entries of a data folder that a reset sets aside."""
     kinds = [kind for kind in KINDS if kind.reset is Reset.SET_ASIDE]
-    return [path for path in sorted(data.glob("*")) if is_top_name(path.name, kinds)]
+    if for_restore:
+        kinds = [kind for kind in kinds if kind.restore is not Restore.KEPT]
+    paths = [path for path in sorted(data.glob("*")) if is_top_name(path.name, kinds)]
+    # The register does not depend on the log, and has the codes and erasures since the backup.
+    return [path for path in paths if not (for_restore and path.name == _SHORT_CODES)]
 
 
 def set_aside(data: Path, paths: Iterable[Path]) -> Path:

@@ -27,6 +27,7 @@ from typing import Final
 
 from cluster import admin
 from cluster.identity import Identity
+from cluster.member_view import configured_membership
 from cluster.new_history import term_after_restore, term_of_restored_entry
 from cluster.rescue import become_voter
 from cluster.snapshots.node_storage import EVENTS
@@ -45,7 +46,7 @@ from exchange.backups.manifest import (
 )
 from exchange.backups.process_folders import clear_the_way, not_created, stage, stage_local_candles
 from exchange.config.file import Config
-from exchange.config.settings import client_tls, node_addresses
+from exchange.config.settings import any_client_tls, node_addresses, node_settings
 from exchange.processes import running_pid, unfinished_restore
 from exchange.service import ExchangeService
 from marketdata.publisher import SINK_NAME
@@ -57,7 +58,8 @@ _DISK: Final = RealDisk()
 def running_processes(config: Config) -> list[str]:
     """The processes that run on this machine, and the nodes that answer on any."""
     running = [each.name for each in config.processes() if running_pid(config, each.name)]
-    answers = asyncio.run(admin.ask_each(node_addresses(config), "ping", 1.0, client_tls(config)))
+    tls = any_client_tls(config)
+    answers = asyncio.run(admin.ask_each(node_addresses(config), "ping", 1.0, tls))
     running += [f"node-{node}" for node in answers if answers[node] == "pong"]
     return list(dict.fromkeys(running))
 
@@ -91,7 +93,7 @@ def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> I
                 f"exchange {configured} (cluster.id). Select the right file with --config, or use "
                 "--as-copy to create another exchange, such as a test system, from this data"
             )
-        return Identity(manifest.exchange_id, config.node_ids)
+        return Identity(manifest.exchange_id, config.voter_ids)
     if configured in ("", manifest.exchange_id):
         raise BackupError(
             "--as-copy: give the copy its own cluster.id in exchange.toml, so that it cannot be "
@@ -102,7 +104,7 @@ def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> I
             "--as-copy: give the copy its own marketdata.feed_session in exchange.toml, so that "
             f"its feed cannot be mistaken for {session}"
         )
-    return Identity(configured, config.node_ids)
+    return Identity(configured, config.voter_ids)
 
 
 def check_files(backup: Path, manifest: Manifest) -> None:
@@ -126,6 +128,10 @@ def restore(
     """
     header, replica = load_state(backup, manifest)
     replica.identity = identity
+    if (old := replica.membership) is not None:  # only the active rules outlast the nodes
+        first = configured_membership(node_settings(config, identity.members[0]))
+        replica.membership = first._replace(serial=old.serial + 1, epoch=old.epoch, rules=old.rules)
+        replica.membership_index = 0
     header = header._replace(term=term_of_restored_entry(manifest.restore_term))
     term = term_after_restore(header.term, int(time.time()))
     session = moldudp64.session_field(config.marketdata.feed_session)

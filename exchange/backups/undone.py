@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 UNDONE: Final = {
@@ -10,6 +11,7 @@ UNDONE: Final = {
     "statuses": "statuses and halts",
     "lowered_limits": "lowered limits",
     "password_changes": "password changes and logouts",
+    "kyc_states": "KYC reviews, rejections and closures",
 }
 """By their names in --json."""
 
@@ -17,16 +19,29 @@ _NUMBERS: Final = (
     "No number is used again: those of events, orders, trades and feed messages jump ahead, and "
     "clients that resume in the lost part are refused."
 )
+_NOTIFICATIONS: Final = (
+    "Notifications return to the backup, too: deleted or paused webhooks and mail addresses get "
+    "them again, and renewed secrets are the old ones. Check `exchange notifications list` BEFORE "
+    "the post-trade process starts."
+)
 
 
-def undone_warning(since: str, runbook: str) -> str:
-    """The sentences for an operator. `since` names the point to which the exchange returns."""
-    return (
+def warnings_of(folders: Collection[str]) -> list[str]:
+    """The sentences about what the restore of these folders takes back, besides the log."""
+    return [_NOTIFICATIONS] if "notifications" in folders else []
+
+
+def undone_warning(since: str, runbook: str, folders: Collection[str] = ()) -> str:
+    """The sentences for an operator. `since` names the point to which the exchange returns, and
+    `folders` are those that a restore creates."""
+    controls = (
         f"UNDONE since {since}: {'; '.join(UNDONE.values())}. Repeat them BEFORE trading resumes: "
-        f'start only the nodes, and follow "{runbook}" in docs/runbooks.md.\n{_NUMBERS}'
+        f'start only the nodes, and follow "{runbook}" in docs/runbooks.md.'
     )
+    return "\n".join([controls, *warnings_of(folders), _NUMBERS])
 
 
-def undone_facts(since: str, runbook: str) -> dict[str, object]:
+def undone_facts(since: str, runbook: str, folders: Collection[str] = ()) -> dict[str, object]:
     """The same for --json."""
-    return {"undone": list(UNDONE), "warning": undone_warning(since, runbook).replace("\n", " ")}
+    warning = undone_warning(since, runbook, folders).replace("\n", " ")
+    return {"undone": list(UNDONE), "warning": warning}

@@ -105,7 +105,8 @@ def grant(
 
     A gateway enters orders for its sessions, a reader receives their reports, and an operator runs
     these commands under the name in tls.operator. The roles web and page are those of a web gateway
-    and of the operations page, and take no sessions.
+    and of the operations page, and take no sessions. A recorder is a reader that also receives the
+    commands of operators, as the post-trade process does.
     """
     if sessions and role in (Role.WEB, Role.PAGE):
         raise click.UsageError(f"the role {role} serves its users: leave out --session")

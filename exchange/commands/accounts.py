@@ -51,6 +51,7 @@ _FORMATS: Final = {
     "available": format_amount,
     "buying_power": format_amount,
     "withdrawable": format_exactly,
+    "settled_cash": format_exactly,
     "margin": format_due,
     "maintenance": format_due,
 }

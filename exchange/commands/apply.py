@@ -26,9 +26,11 @@ from exchange.commands.nodes import (
 )
 from exchange.commands.options import Failed, acting_verb, cli
 from exchange.commands.sessions import check_reloaded, reload_gateways, reload_lines
-from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS
+from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS, has_other_routing
+from exchange.config.fair_access import other_rules
 from exchange.config.file import Config, reference_data
 from exchange.config.risk import ledger_command
+from exchange.config.routing import routing_command
 from exchange.config.settings import first_grants
 from exchange.node_queries import configuration
 from exchange.output import listed, report, warn
@@ -37,7 +39,9 @@ from oms.commands import (
     ChangeAccounts,
     ChangeInstruments,
     CommandKind,
+    SetAccessRules,
     SetApprovals,
+    SetKycRules,
 )
 from oms.state.replicated_configuration import ReplicatedConfiguration
 
@@ -49,6 +53,11 @@ _CHANGES: Final = (
     ("instruments", INSTRUMENT_RULES, partial(ChangeInstruments, CommandKind.CHANGE_INSTRUMENTS)),
 )
 _AGAIN_S: Final = 0.2
+_KYC_TEXTS: Final = (
+    ("new accounts are ACTIVE at once", "new accounts need a KYC approval"),
+    ("only operators set KYC states", "the provider's webhook sets KYC states"),
+)
+"""For each rule of [kyc], while it is off and while it is on."""
 
 
 @acting_verb(cli, "apply", "exchange apply --reason 'NEWCO is listed'")
@@ -56,7 +65,7 @@ _AGAIN_S: Final = 0.2
     "--changes",
     is_flag=True,
     help="Also take over another firm of an account, other limits of one order, and other rules "
-    "of closed instruments.",
+    "of closed instruments, other delays and batches, and turn off what [kyc] no longer has.",
 )
 def apply(config: Config, changes: bool) -> None:
     """Apply exchange.toml while others trade.
@@ -76,11 +85,19 @@ def apply(config: Config, changes: bool) -> None:
     removal = remove_clients(config, held, is_trusted=changes or config.data_dir.is_dir())
     wanted = dict(zip(("instruments", "accounts", "sessions"), reference_data(config), strict=True))
     new = _missing(wanted, held)
-    waiting = _add(config, **new)
+    kyc_lines, waiting = _apply_kyc(config, held, is_trusted=changes)  # before new accounts
+    waiting += _add(config, **new)
     done = {f"new {kind}": rows for kind, rows in new.items()}
     for kind, fields, command in _CHANGES if changes else ():
         rows = done[f"changed {kind}"] = _changed(wanted[kind], getattr(held, kind), fields)
         waiting += act_in_parts(config, rows, _TOGETHER, command)
+    if rules := _access_rules(config, held, is_trusted=changes, can_have_new=not waiting):
+        done["changed fair access"] = rules
+        set_rules = partial(SetAccessRules, CommandKind.SET_ACCESS_RULES)
+        waiting += act_in_parts(config, rules, _TOGETHER, set_rules)
+    if changes and has_other_routing(config, held):
+        done["changed routing"] = [(each.name,) for each in config.venues] or [("off",)]
+        waiting += proposals_in(act(config, routing_command(config.routing, config.venues)))
     moves = move_accounts(config, held, is_wanted=changes)
     waiting += moves.waiting
     facts: dict[str, Any] = removal.facts | moves.facts
@@ -95,6 +112,7 @@ def apply(config: Config, changes: bool) -> None:
         act_or_fail(config, SetApprovals(CommandKind.SET_APPROVALS, config.operators.approvals))
         lines.append(rule_text(config.operators.approvals))
         warn_of_one_person(config)
+    lines += kyc_lines
     lines += _sessions_that_stay(config, held)
     gateways = reload_gateways(config)
     lines += reload_lines(gateways)
@@ -111,6 +129,32 @@ def apply(config: Config, changes: bool) -> None:
         lines = ["the exchange has all that exchange.toml names"]
     report({**facts, "gateways": gateways}, *lines)
     check_reloaded(gateways)
+
+
+def _apply_kyc(
+    config: Config, held: ReplicatedConfiguration, *, is_trusted: bool
+) -> tuple[list[str], list[int]]:
+    """Give the exchange the rules of [kyc]. Return sentences, and the numbers of the changes that
+    wait. Each rule has a command of its own, because the stricter one must not wait."""
+    lines, waiting = [], []
+    for place, (ours, theirs) in enumerate(zip(config.kyc.rules, held.kyc_rules, strict=True)):
+        if ours != theirs and (ours or is_trusted):
+            values = (None, ours) if place else (ours, None)
+            waiting += proposals_in(act(config, SetKycRules(CommandKind.SET_KYC_RULES, *values)))
+            restart = "; restart web gateways that run with an older file" if place and ours else ""
+            lines.append(_KYC_TEXTS[place][ours] + restart)
+        elif ours != theirs:
+            lines.append(f"{_KYC_TEXTS[place][theirs]}, unlike in the file: --changes ends that")
+    return lines, waiting
+
+
+def _access_rules(
+    config: Config, held: ReplicatedConfiguration, *, is_trusted: bool, can_have_new: bool
+) -> list[Any]:
+    """The delays and batches to set. A new instrument gets its own, unless it awaits approval."""
+    listed = {each.symbol for each in held.instruments}
+    differ = (ours for ours, _ in other_rules(config.instruments, held.access_rules))
+    return [rule for rule in differ if (is_trusted if rule.symbol in listed else can_have_new)]
 
 
 def _sessions_that_stay(config: Config, held: ReplicatedConfiguration) -> list[str]:

@@ -2,46 +2,97 @@
 
 from __future__ import annotations
 
+import asyncio
 from itertools import starmap
-from typing import Any
+from typing import Any, Final
 
 import click
 
-from cluster.replica import Action
+from cluster.replica import ACTIONS_MAX, Action
+from exchange.commands.archive import archive_key_option, opened
 from exchange.commands.nodes import ask
-from exchange.commands.options import cli, config_verb
+from exchange.commands.options import Failed, cli, config_verb, reraised
 from exchange.config.file import Config
 from exchange.output import Table, report, time_text
 from gateway.operations.described import described, outcome_text
 from oms.operators.outcomes import Outcome
 
+_LAST: Final = 50
+_ALL: Final = 1 << 63
+
 
 @cli.group(epilog="Example: exchange audit list")
 def audit() -> None:
-    """Show who changed the exchange."""
+    """Show who changed the exchange, and prove its events."""
 
 
 @config_verb(audit, "list", "exchange audit list --last 20")
 @click.option(
     "--last",
     type=click.IntRange(1),
-    default=50,
-    show_default=True,
-    help="Number of commands to show; the nodes keep the latest 1,000.",
+    help=f"Number of commands to show.  [default: {_LAST}; with --from, all]",
 )
-def list_actions(config: Config, last: int) -> None:
+@click.option("--all", "wants_all", is_flag=True, help="Show all commands.")
+@click.option("--from", "start", metavar="TIME", help="The first day, or the earliest time.")
+@click.option("--to", "end", metavar="TIME", help="The last day, or the time before which to end.")
+@click.option("--archive", metavar="ARCHIVE", help="Read only this archive, and ask no node.")
+@archive_key_option
+def list_actions(config: Config, last: int | None, wants_all: bool, **options: Any) -> None:
     """Show the commands of operators, oldest first.
 
     Each has the time, the person who gave it, the certificate with which it came, the --reason, and
     its outcome: carried out, refused or proposed. An approval names who proposed the change and who
     approved it. With tls.roles the nodes have checked that the person is the certificate's owner,
     or a user of the operations page.
+
+    The nodes remember the latest 1,000 commands. Earlier ones come from the archive and from the
+    events that the nodes keep.
     """
-    rows = [
-        {"time": time_text(one.time_ns, config.trading_day.time_zone), **described(one)}
-        for one in starmap(Action, ask(config, "audit")[-last:])
-    ]
+    if last and wants_all:
+        raise click.UsageError("choose --last or --all")
+    zone, from_ns, to_ns = config.trading_day.time_zone, 0, _ALL
+    if options["start"] or options["end"]:
+        from exchange.commands.records import time_option
+
+        from_ns = time_option("--from", options["start"], zone) if options["start"] else 0
+        to_ns = time_option("--to", options["end"], zone) if options["end"] else _ALL
+    count = last or (_ALL if wants_all or from_ns else _LAST)
+    of_nodes = [] if options["archive"] else list(starmap(Action, ask(config, "audit")))
+    actions = [one for one in of_nodes if from_ns <= one.time_ns < to_ns][-count:]
+    # Only the archive has commands that a restore has lost. The latest few need neither.
+    is_whole = len(of_nodes) < ACTIONS_MAX and not config.archive.is_configured
+    is_recent = count <= ACTIONS_MAX and (from_ns, to_ns) == (0, _ALL)
+    if options["archive"] or not (is_whole or is_recent):
+        actions = _reaching_back(config, (count, from_ns, to_ns), of_nodes, options)
+    rows = [{"time": time_text(one.time_ns, zone), **described(one)} for one in actions]
     report(rows, Table("operators", map(_table_row, rows)))
+
+
+def _reaching_back(
+    config: Config, selection: tuple[int, int, int], of_nodes: list[Action], options: dict[str, Any]
+) -> list[Action]:
+    from cluster.errors import ClientRefused
+    from cluster.gaps import Gaps
+    from exchange.audit_list import KINDS, Selection, archived_actions, end_of, recent_actions
+    from exchange.commands.events import event_reader
+    from exchange.own_records import confirm_archive
+    from posttrade.archive.actions import with_details
+
+    wanted, location = Selection(*selection), options["archive"]
+    if location:
+        with opened(config, location, options["key"]) as archive:
+            return wanted.of([one.action for one in archived_actions(archive, wanted, Gaps())])
+    reader, found, after = event_reader(config, None, kinds=KINDS), [], 0
+    with reraised(ClientRefused, Failed):
+        if config.archive.is_configured:
+            gaps = asyncio.run(reader.gaps())
+            with opened(config, "", options["key"]) as archive:
+                confirm_archive(config, archive.location, archive.parts())
+                after = end_of(archive.parts(), gaps)
+                found = archived_actions(archive, wanted, gaps)
+            found = [one for one in found if one.event_seq <= after or gaps.around(one.event_seq)]
+        found += asyncio.run(recent_actions(reader, after))
+    return wanted.of([one.action for one in with_details(found, of_nodes)])
 
 
 def _table_row(row: dict[str, Any]) -> dict[str, Any]:

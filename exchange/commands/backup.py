@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from exchange.backups.undone import undone_facts, undone_warning
+from exchange.backups.undone import undone_facts, undone_warning, warnings_of
 from exchange.commands import options
 from exchange.commands.options import PATH, Failed, check_nodes, cli, confirm, reraised
 from exchange.config.file import Config
@@ -44,7 +44,7 @@ def keys_in(path: Path | None) -> Keys | None:
 @options.changing_verb(cli, "backup", "exchange backup /backups/2026-10-01")
 @click.argument("target", metavar="DIR", type=PATH)
 @click.option(
-    "--node", type=int, help="Copy this node's folder.  [default: a follower on this machine]"
+    "--node", type=int, help="Copy this node's folder.  [default: a local observer or follower]"
 )
 @click.option("--no-node", is_flag=True, help="Make a part: only gateways and market data.")
 @click.option(
@@ -159,15 +159,17 @@ def restore_backup(
 ) -> None:
     """Restore an exchange from a backup.
 
-    DIR is a backup. Stop every process, and move the old folders away with `exchange reset`:
-    nothing is overwritten. Everything after the backup is lost, also revocations, kill switches
-    and lowered limits. exchange.toml sets the number of nodes, which may differ from the backup's.
-    Read "Restore a backup" in docs/runbooks.md first.
+    DIR is a backup. Stop every process, and move the old folders away with
+    `exchange reset --for-restore`: nothing is overwritten. Everything after the backup is lost,
+    also revocations, kill switches and lowered limits. exchange.toml sets the number of nodes,
+    which may differ from the backup's. Read "Restore a backup" in docs/runbooks.md first.
     """
     from exchange.backups.containers import as_folder
     from exchange.backups.manifest import BackupError, read_manifest
+    from exchange.backups.process_folders import restored_folders
     from exchange.backups.restore import check_files, check_target, restore, restored_identity
 
+    running, config = config, config.as_written()  # the file names the restored nodes
     check_nodes(config, "--node", *node)
     nodes = sorted(set(node)) or list(config.node_ids)
     if process and (node or not gateways):
@@ -180,17 +182,17 @@ def restore_backup(
                 f"--process {manifest.processes[0]}"
             )
         if process:
-            _restore_processes(config, folder, manifest, sorted(set(process)), as_copy, yes)
+            _restore_processes(running, folder, manifest, sorted(set(process)), as_copy, yes)
             return
-        gateway_names = manifest.processes if gateways else []
+        gateway_names = restored_folders(config, manifest, as_copy=as_copy) if gateways else []
         names = [*(f"node-{each}" for each in nodes), *gateway_names]
         identity = restored_identity(config, manifest, as_copy=as_copy)
-        check_target(config, nodes, with_gateways=gateways)
+        check_target(running, nodes, with_gateways=gateways)
         check_files(folder, manifest)
         click.echo(
             f"{backup}: {manifest.describe()}.\n"
             "LOST, even if acknowledged: everything after this event.\n"
-            f"{undone_warning(*_UNDONE)}",
+            f"{undone_warning(*_UNDONE, names)}",
             err=wants_json(),
         )
         for path, text in manifest.lacks() if gateways else ():
@@ -199,7 +201,7 @@ def restore_backup(
         confirm(yes, question, "nothing was created")
         term = restore(config, folder, manifest, identity, nodes, gateway_names)
     made = {"made": names, "term": term, "exchange_id": identity.cluster_id} | undone_facts(
-        *_UNDONE
+        *_UNDONE, names
     )
     report(manifest.facts() | made, f"created {joined(names)}, starting in term {term}")
 
@@ -211,12 +213,14 @@ def _restore_processes(
     from exchange.backups.restore import check_files, restored_identity, running_processes
 
     exchange_id = restored_identity(config, manifest, as_copy=as_copy).cluster_id
-    check_processes(config, manifest, names)
+    check_processes(config, manifest, names, as_copy=as_copy)
     check_files(folder, manifest)
     for path, text in manifest.lacks(names):
         say(f"{path} {text}")
     if any(name.startswith(("gateway-fix", "gateway-drop-copy")) for name in names):
         say("FIX clients that were connected since the backup must log on with 141=Y")
+    for warning in warnings_of(names):
+        say(warning)
     question = f"Create {joined(names)} in {config.data_dir}, as of event {manifest.event_seq}?"
     confirm(yes, question, "nothing was created")
     is_repair = bool(running_processes(config))
@@ -226,8 +230,14 @@ def _restore_processes(
 
 
 @options.config_verb(cli, "reset", "exchange reset")
+@click.option(
+    "--for-restore",
+    is_flag=True,
+    help="Keep the reporting store and the market data of past days, which no backup has, and the "
+    "register of short codes.",
+)
 @options.yes_option
-def reset(config: Config, yes: bool) -> None:
+def reset(config: Config, for_restore: bool, yes: bool) -> None:
     """Set all data aside, so the exchange starts empty.
 
     Moves the folders of all processes on this machine, and the keys of logins, into a new folder
@@ -238,7 +248,7 @@ def reset(config: Config, yes: bool) -> None:
 
     if running := running_processes(config):
         raise Failed(f"{joined(running)}: still running. Stop every process first")
-    paths = to_be_reset(config.data_dir)
+    paths = to_be_reset(config.data_dir, for_restore=for_restore)
     names = [path.name for path in paths]
     if not paths:
         report({"moved": [], "to": None}, f"{config.data_dir} has no data of an exchange")
@@ -249,4 +259,7 @@ def reset(config: Config, yes: bool) -> None:
         folder = set_aside(config.data_dir, paths)
     except OSError as error:
         raise Failed(f"the reset is not complete: {error}. Repeat it before any start") from error
-    report({"moved": names, "to": str(folder)}, f"moved {joined(names)} to {folder}")
+    lines = [f"moved {joined(names)} to {folder}"]
+    if unsaved := [name for name in names if name in ("history", "store", "surveillance")]:
+        lines.append(f"if a restore follows, move {joined(unsaved)} back: backups leave that out")
+    report({"moved": names, "to": str(folder)}, *lines)

@@ -82,7 +82,10 @@ def _bust_all(
     """Return the decoded events of the busts, and the single numbers that name no trade."""
     # A bust that waits carries its trade, which the nodes may forget and the approver must see.
     waits = ask(config, "proposals")["approvals"] > 1
-    if is_one and not waits:
+    # A bust of a trade that the nodes have forgotten would stand in the audit list as refused.
+    oldest = ask(config, "busts")["oldest_remembered"]
+    by_number = is_one and not waits and 0 < oldest <= trades[0][0]
+    if by_number:
         events = _give(config, [BustTrade(CommandKind.BUST_TRADE, trades[0][0], reason())])
         if (EventKind.BUST_REFUSED, "", trades[0][0], BustRefusal.UNKNOWN_TRADE) not in events:
             return events, []
@@ -90,7 +93,7 @@ def _bust_all(
     history = TradeHistory(_AnyOf(trades), auctions=singles)
     on_nodes(config, read_events, history.take, kinds=KINDS, two_days=True)
     unknown = sorted(singles - {*history.found, *history.auctions_found})
-    if is_one and waits and unknown:  # its events may be deleted while the nodes still have it
+    if is_one and not by_number and unknown:  # the nodes may remember it without its events
         return _give(config, [BustTrade(CommandKind.BUST_TRADE, unknown[0], reason())]), []
     return _give(config, history.commands(reason())), unknown
 

@@ -15,6 +15,7 @@ from typing import Any, Final, TypeAlias
 import click
 
 from cluster.server.admission.passwords import hash_password
+from cluster.server.plain_text import no_formula
 from exchange.commands import options
 from exchange.commands.accounts import accounts, amount_of, check_counted
 from exchange.commands.nodes import act, act_or_fail, ask, ask_all, end_if_waiting, proposals_in
@@ -25,7 +26,6 @@ from exchange.output import (
     Table,
     counted,
     listed,
-    no_formula,
     report,
     say,
     time_text,

@@ -14,7 +14,7 @@ from exchange.commands.market import market
 from exchange.commands.nodes import act_or_fail, ask
 from exchange.commands.options import Failed, Function, acting_verb, second_name
 from exchange.config.file import Config
-from exchange.output import Table, first_lines, report, wants_json
+from exchange.output import Table, counted, first_lines, report, wants_json
 from oms.accounts.entitlements import CASH_DECIMALS, CASH_PER_UNIT, ActionKind, ActionTerms
 from oms.commands import ApplyCorporateAction, CommandKind, ExerciseRights
 from oms.events import (
@@ -211,7 +211,8 @@ def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) ->
     sentence = f"{done.positions:,} positions; {money_text(done.paid)} paid, net of short ones"
     if terms.action == ActionKind.SPLIT:
         sentence = (
-            f"{symbol}: {terms.new_shares} for {terms.old_shares}; {canceled} orders canceled"
+            f"{symbol}: {terms.new_shares} for {terms.old_shares}; "
+            f"{counted(canceled, 'order')} canceled"
         )
     facts = {"symbol": symbol, "positions": done.positions, "paid": done.paid, "canceled": canceled}
     calls = breaches(config, events)

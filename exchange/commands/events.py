@@ -122,9 +122,17 @@ def show_range(config: Config, name: str | None) -> None:
 
 
 @verb(events, "schema", "exchange events schema > events.schema.json")
-def schema() -> None:
+@click.option(
+    "--topic",
+    type=click.Choice(("orders", "trades", "ticks", "dead-letters")),
+    help="Print the schema of the records in this Kafka topic instead.",
+)
+def schema(topic: str | None) -> None:
     """Print the JSON Schema of the events."""
-    click.echo(json.dumps(json_schema(), indent=2))
+    from posttrade.bus import formats
+
+    found = formats.json_schema(formats.Topic(topic)) if topic else json_schema()
+    click.echo(json.dumps(found, indent=2))
 
 
 @verb(events, "reference", "exchange events reference > docs/event-reference.md")

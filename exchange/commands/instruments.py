@@ -22,6 +22,7 @@ from exchange.commands.nodes import (
     proposals_in,
 )
 from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, check_symbol, cli
+from exchange.commands.reference import date_of, field_options, set_rows, take_rows
 from exchange.commands.risk import check_restrictable, set_restricted
 from exchange.config.csv_file import read_csv_members
 from exchange.config.differences import INSTRUMENT_RULES
@@ -107,12 +108,14 @@ def _given(said: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
 @click.argument("symbol")
 @click.option("--reference-price", required=True, help="Middle of the first price band.")
 @_with_values
+@field_options("instrument")
 def add(config: Config, symbol: str, reference_price: str, **said: Any) -> None:
     """List an instrument while the exchange trades.
 
     It is closed until the schedule or `exchange market open SYMBOL` opens it. Many at once come
     from exchange.toml: `exchange apply`.
     """
+    identifiers = take_rows("instrument", symbol, said)
     rules, terms = _given(said)
     named = read_table("instruments add", InstrumentSection, {"symbol": symbol})
     new = replace(named, reference_price=price_of(reference_price), **rules)
@@ -125,9 +128,11 @@ def add(config: Config, symbol: str, reference_price: str, **said: Any) -> None:
     prices = (new.tick_size, new.lot_size, new.reference_price)
     row = (symbol, *prices, new.price_band_bps, new.max_quantity)
     command = commands.AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (row,), (), ())
-    then = f"; then set {joined(terms)} with exchange instruments change {symbol}" if terms else ""
+    later = [*terms, *(row[2] for row in identifiers)]
+    then = f"; then set {joined(later)} with exchange instruments change {symbol}" if later else ""
     act_or_fail(config, command, then)
-    end_if_waiting(_set_terms(config, _by_symbol(config), {symbol: terms}))
+    waiting = set_rows(config, identifiers, date_of(config, ""))
+    end_if_waiting(waiting + _set_terms(config, _by_symbol(config), {symbol: terms}))
     sentence = (
         f"{symbol} is listed, and closed until the schedule or `exchange market open {symbol}` "
         "opens it; put it into exchange.toml, too"
@@ -138,14 +143,16 @@ def add(config: Config, symbol: str, reference_price: str, **said: Any) -> None:
 @acting_verb(instruments, "change", "exchange instruments change AAPL --margin-bps 5000")
 @click.argument("symbol")
 @_with_values
+@field_options("instrument")
 def change(config: Config, symbol: str, **said: Any) -> None:
     """Change the values of an instrument; those that are not named stay.
 
     Tick size, lot size, price band and largest quantity change only while it is closed, and
     another tick size cancels its open orders. All other values change at any time.
     """
+    identifiers = take_rows("instrument", symbol, said)
     rules, terms = _given(said)
-    if not rules and not terms:
+    if not (rules or terms or identifiers):
         raise click.UsageError("name a value, such as --tick-size 0.05 or --margin-bps 5000")
     known = _by_symbol(config)
     check_symbol(symbol, list(known))
@@ -155,10 +162,12 @@ def change(config: Config, symbol: str, **said: Any) -> None:
         row: Any = (symbol, *map(rules.get, INSTRUMENT_RULES))
         command = commands.ChangeInstruments(CommandKind.CHANGE_INSTRUMENTS, (row,))
         waiting = proposals_in(act(config, command))
+    waiting += set_rows(config, identifiers, date_of(config, ""))
     end_if_waiting(waiting + _set_terms(config, known, {symbol: terms}))
     hint = "; put its new rules into exchange.toml, too" if rules else ""
     now = _by_symbol(config)[symbol]
-    if all(now.get(name) == known[symbol].get(name) for name in (*rules, *terms, "status")):
+    names = (*rules, *terms, "status")
+    if not identifiers and all(now.get(name) == known[symbol].get(name) for name in names):
         report(now, f"{symbol} has these values already: nothing is changed")
     else:
         report(now, f"{symbol} is changed{hint}")

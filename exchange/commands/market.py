@@ -23,7 +23,17 @@ from exchange.commands.options import (
 from exchange.config.file import Config
 from exchange.config.protection import protection_command
 from exchange.node_queries import configuration
-from exchange.output import Table, first_lines, listed, report, say, tell, time_text, wants_json
+from exchange.output import (
+    Table,
+    counted,
+    first_lines,
+    listed,
+    report,
+    say,
+    tell,
+    time_text,
+    wants_json,
+)
 from matching.types import TimeInForce
 from oms import commands
 from oms.commands import CommandKind
@@ -269,7 +279,7 @@ def emergency_close(config: Config, symbol: str, yes: bool) -> None:
     closed = [action.symbol for action in _actions(events)]
     canceled = sum(OrdersCanceled(*e).canceled for e in events if _is_answer_for_all(e))
     what = listed(closed) or "nothing, all were already closed"
-    sentence = f"closed in an emergency: {what}; {canceled} orders canceled"
+    sentence = f"closed in an emergency: {what}; {counted(canceled, 'order')} canceled"
     report({"closed": closed, "canceled": canceled}, sentence)
 
 
@@ -294,7 +304,7 @@ def protect(config: Config) -> None:
         edges = [format_price(band.band_low), format_price(band.band_high)]
         bands[band.symbol] = edges if band.reference_price else None
     lines = [f"{name}: {' to '.join(each) if each else 'no band'}" for name, each in bands.items()]
-    sentence = f"protected as configured; {canceled} orders canceled"
+    sentence = f"protected as configured; {counted(canceled, 'order')} canceled"
     report({"bands": bands, "canceled": canceled}, *first_lines(lines), sentence)
 
 

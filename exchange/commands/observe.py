@@ -8,8 +8,10 @@ from typing import Any
 
 import click
 
+from cluster import topology
 from cluster.admin import NoQuorum, Unreachable, state_hash
 from cluster.settings import Durability
+from exchange.commands.archive import archive_key_option, is_archive, opened, replayed
 from exchange.commands.backup import EXISTING, key_option, keys_in
 from exchange.commands.nodes import on_nodes
 from exchange.commands.options import (
@@ -18,6 +20,7 @@ from exchange.commands.options import (
     EXIT_PROBLEM,
     EXIT_UNREACHABLE,
     FOLDER,
+    PATH,
     Failed,
     cli,
     config_verb,
@@ -25,10 +28,11 @@ from exchange.commands.options import (
     reraised,
     verb,
 )
-from exchange.config.file import Config
+from exchange.config.file import Config, load
 from exchange.config.keys import ConfigError
 from exchange.http_client import leader_of, node_statuses
 from exchange.output import Table, joined, report, time_text
+from exchange.posttrade_status import post_trade_lines, post_trade_status
 from exchange.traders_status import read_status, status_line
 from oms.price import format_price
 
@@ -41,7 +45,8 @@ def status(config: Config) -> int:
     """Show the leader, and the role, log and state of each node.
 
     The leader sends ITCH line A, the standby line B. commit, applied and lag count log entries,
-    event_seq events. Exit 3 when no node answers, 4 when the answering nodes have no quorum.
+    event_seq events. Further lines describe observers, sites and the witness, if there are any.
+    Exit 3 when no node answers, 4 when the answering nodes have no quorum.
     """
     facts = _status(config)
     answering = [node for node in facts["nodes"] if node["reachable"]]
@@ -49,13 +54,28 @@ def status(config: Config) -> int:
     title = f"{leader}; durability: {facts['durability']}"
     if not answering:
         title = "no node answers: is the exchange up?"
-    lines = [facts["problem"]] if facts["problem"] else []
+    members = facts["topology"]
+    lines = [] if topology.is_plain(members) or not answering else [*topology.lines(members)]
+    lines += [facts["problem"]] if facts["problem"] else []
+    lines += [f"WARNING: {title}. {text}" for title, text in topology.problems(members)]
     answering.sort(key=lambda node: node["node_id"] != facts["leader"])
     for node in answering:
         if node.get("disk_warning") is not None:
             lines.append(f"WARNING: node {node['node_id']}: {node['disk_warning']}")
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
         lines += [f"WARNING: {sentence}" for sentence in node.get("warnings", ())]
+    lines += [
+        f"WARNING: {node['signer_warning']}" for node in answering if "signer_warning" in node
+    ]
+    if config.addresses.posttrade is not None:
+        newest: Any = max(answering, key=lambda node: node.get("event_seq", 0), default={})
+        events = newest.get("event_seq", 0), newest.get("event_gaps", ())
+        facts["posttrade"] = asyncio.run(post_trade_status(config.addresses.posttrade, *events))
+        here = config.sites.here
+        if here and newest.get("active_site", here) != here:
+            lines.append(f"post-trade: runs only at site {newest['active_site']}")
+        elif answering:
+            lines += post_trade_lines(facts["posttrade"])
     if (traders := read_status(config)) is not None:
         facts["traders"] = traders
         lines.append(status_line(traders))
@@ -66,7 +86,7 @@ def status(config: Config) -> int:
 
 
 def _status(config: Config) -> dict[str, Any]:
-    addresses = dict(enumerate(config.addresses.node_http, 1))
+    addresses = config.node_addresses("node_http")
     statuses = asyncio.run(node_statuses(addresses))
     leader = leader_of(statuses)
     hashes: dict[int, tuple[int, str] | None] = {}
@@ -98,6 +118,7 @@ def _status(config: Config) -> dict[str, Any]:
         "quorum": has_quorum,
         "durability": max(promises, key=list(Durability).index, default=None),
         "nodes": nodes,
+        "topology": topology.topology(statuses.values(), config.node_ids, config.observer_ids),
         "problem": problem,
     }
 
@@ -165,16 +186,45 @@ def _nodes_in(folder: Path) -> list[Path]:
 
 
 @verb(cli, "replay", "exchange replay data/node-1 --at 120000")
-@click.argument("folder", metavar="DIR", type=FOLDER)
+@click.argument("folder", metavar="DIR|ARCHIVE")
 @click.option("--at", type=click.IntRange(1), help="Up to this event; default: all.")
+@click.option("--time", "moment", metavar="TIME", help="Of an archive: up to this time.")
+@archive_key_option
+@click.option("--config", type=PATH, help="For an archive: the file with its keys.")
 @report_option
-def replay(folder: Path, at: int | None) -> int:
-    """Rebuild a state from the folder of a node.
+def replay(folder: str, at: int | None, moment: str | None, **options: Path | None) -> int:
+    """Rebuild a state from the folder of a node, or from an archive.
 
-    Loads the newest suitable snapshot and replays the journal, as a restart would, up to the log
-    entry that contains event EVENT_SEQ. Prints the position, the state hash and the open orders.
-    DIR is a node's folder, such as data/node-1; it is not changed.
+    Loads the newest suitable snapshot and replays the commands, as a restart would, up to the log
+    entry that contains the event of --at. Prints the position, the state hash and the open orders.
+    DIR is a node's folder, such as data/node-1, and ARCHIVE a folder or s3://BUCKET/PREFIX. Neither
+    is changed.
+
+    TIME is a date with a time, a date (its end) or a time of today, in the time zone of the archive
+    unless it names an offset: '2030-01-31 09:30:00.25'.
     """
+    if at and moment:
+        raise click.UsageError("choose --at or --time")
+    is_bucket = folder.startswith("s3://")
+    if is_bucket or is_archive(Path(folder)):
+        config = load(options["config"]) if is_bucket or not options["key"] else None
+        with opened(config, folder, options["key"]) as archive:
+            facts = replayed(archive, at, moment)
+    else:
+        path = FOLDER.convert(folder, None, click.get_current_context())
+        facts = _replay_node(Path(str(path)), at, moment)
+    shown = {name: value for name, value in facts.items() if name not in ("books", "time_ns")}
+    shown["time"] = time_text(facts["time_ns"])
+    books = [
+        {"symbol": symbol, "bids": bids, "asks": asks}
+        | {"best bid": bid and format_price(bid), "best ask": ask and format_price(ask)}
+        for symbol, bids, asks, bid, ask in facts["books"]
+    ]
+    report(facts, Table.of_values(folder, shown), Table("Books", books))
+    return EXIT_OK
+
+
+def _replay_node(folder: Path, at: int | None, moment: str | None) -> dict[str, Any]:
     from cluster.snapshots.rebuild import rebuild
     from cluster.snapshots.store import SnapshotStore
     from cluster.storage.disk import RealDisk
@@ -185,17 +235,14 @@ def replay(folder: Path, at: int | None) -> int:
     disk, wal = RealDisk(), folder / "wal"
     if not wal.is_dir():
         nodes = _nodes_in(folder)
-        hint = f"; did you mean {nodes[0]}?" if nodes != [folder] else ""
+        hint = (
+            f"; did you mean {nodes[0]}?"
+            if nodes != [folder]
+            else " (and no manifests/, as an archive has)"
+        )
         raise click.UsageError(f"{folder}: not a node folder: it has no wal/{hint}")
+    if moment is not None:
+        raise click.UsageError(f"--time is for an archive, and {folder} is a node's: use --at")
     with reraised(JournalError, Failed):
         snapshots = SnapshotStore(disk, folder / "snapshots")
-        facts = describe(rebuild(ExchangeService, disk, wal, snapshots, upto_event_seq=at))
-    shown = {name: value for name, value in facts.items() if name not in ("books", "time_ns")}
-    shown["time"] = time_text(facts["time_ns"])
-    books = [
-        {"symbol": symbol, "bids": bids, "asks": asks}
-        | {"best bid": bid and format_price(bid), "best ask": ask and format_price(ask)}
-        for symbol, bids, asks, bid, ask in facts["books"]
-    ]
-    report(facts, Table.of_values(str(folder), shown), Table("Books", books))
-    return EXIT_OK
+        return describe(rebuild(ExchangeService, disk, wal, snapshots, upto_event_seq=at))

@@ -57,7 +57,7 @@ def kill() -> None:
 @changing_verb(kill, "leader", "exchange kill leader --config my-exchange/exchange.toml")
 def kill_leader(config: Config) -> None:
     """Send SIGKILL to the leader of a local `exchange up`."""
-    found = asyncio.run(node_statuses(dict(enumerate(config.addresses.node_http, 1))))
+    found = asyncio.run(node_statuses(config.node_addresses("node_http")))
     if not found:
         raise ExitWith(EXIT_UNREACHABLE, "no node answers: is `exchange up` running?")
     if (leader := leader_of(found)) is None:
@@ -83,15 +83,20 @@ def kill_leader(config: Config) -> None:
 
 @changing_verb(cli, "transfer", "exchange transfer --to 2")
 @click.option("--to", type=int, help="The new leader; default: the most up-to-date follower.")
-def transfer(config: Config, to: int | None) -> None:
+@click.option("--from", "from_id", type=int, help="Do nothing unless this node leads.")
+def transfer(config: Config, to: int | None, from_id: int | None) -> None:
     """Hand leadership over without an outage.
 
-    For maintenance of the leader: nothing is lost or refused.
+    For maintenance of the leader: nothing is lost or refused. Run it with --from before a node is
+    stopped, as the Helm chart does.
     """
     check_nodes(config, "--to", to)
+    check_nodes(config, "--from", from_id)
     with reraised(ValueError, click.UsageError):
-        old, new, seconds = on_nodes(config, admin.transfer, to)
+        old, new, seconds = on_nodes(config, admin.transfer, to, only_from=from_id)
     sentence = f"node {new} is the leader; node {old} has handed over ({1000 * seconds:.0f} ms)"
+    if old == new:
+        sentence = f"node {new} is the leader; node {from_id} has nothing to hand over"
     report({"from": old, "to": new, "ms": round(1000 * seconds, 1)}, sentence)
 
 
@@ -164,6 +169,9 @@ def rescue(config: Config, folder: Path, node_id: int, to: Path | None, yes: boo
     with reraised(RescueError, Failed), stopped(folder):
         check_target(target)
         survivor = inspect(ExchangeService, folder)
+        if config.learned is not None and survivor.voters and node_id not in survivor.voters:
+            voters = joined(survivor.voters)
+            raise Failed(f"--as {node_id}: by the log in {folder}, nodes {voters} vote")
         gateways = [config.data_dir / each.name for each in config.processes(FIX)]
         passed = max((seq for each in gateways for seq in _last_events(each)), default=None)
         for line in (*_what_may_be_lost(survivor), _advice_on_gateway(survivor, passed)):
@@ -174,6 +182,7 @@ def rescue(config: Config, folder: Path, node_id: int, to: Path | None, yes: boo
         term = make_member(ExchangeService, survivor, node_id, target, is_rescued)
     made = {"gateway_event_seq": passed, "made": str(target), "as": node_id, "made_term": term}
     facts = asdict(survivor) | made | undone_facts(*_UNDONE)
+    del facts["voters"]
     report(facts, f"created {target}: node {node_id}, starting in term {term}")
 
 

@@ -23,6 +23,7 @@ from exchange import commands, verb_index
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.settings import node_addresses
 from exchange.config.text_file import first_line
+from exchange.loading import loading
 from exchange.output import LONGEST_LIST, joined, say
 
 EXIT_OK = 0
@@ -37,6 +38,9 @@ FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 FOLDER: Final = click.Path(path_type=Path, exists=True, file_okay=False)
 COUNT: Final = click.IntRange(0, 10**15)
 CONFIG_HELP: Final = "Configuration file.  [default: ./exchange.toml, else built-in defaults]"
+_TOOLS: Final = ("demo", "bench", "simulate", "play", "backtest", "traders")
+"""These verbs test an exchange from outside. They are imported by name, because no module of the
+program may depend on the harness."""
 _LONGEST_PASSWORD_LINE: Final = 1 << 16
 _BUILD = ", compiled" if native.IS_COMPILED else f"\nThe core is not compiled: {native.WHY_NOT}"
 
@@ -58,6 +62,15 @@ Failed = partial(ExitWith, EXIT_PROBLEM)
 class _Group(click.Group):
     """Answers an unknown verb with the verbs that may be meant, also those of other groups."""
 
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        if cmd_name not in self.commands:
+            _import_all_verbs()
+        return super().get_command(ctx, cmd_name)
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        _import_all_verbs()
+        return super().list_commands(ctx)
+
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
@@ -74,20 +87,15 @@ def _words_of(ctx: click.Context) -> list[str]:
 
 
 class _Verbs(_Group):
-    """Imports the verbs that run a process first, and the others only if one of them is wanted. A
-    smaller node starts sooner, and after a kill the kernel closes its connections sooner."""
+    """Imports only the module of the wanted verb. A smaller process starts sooner, and after a kill
+    the kernel closes its connections sooner."""
 
     group_class = _Group
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        import_module("exchange.commands.run")
         if cmd_name not in self.commands:
-            _import_all_verbs()
+            _import_verbs(verb_index.module_of(cmd_name))
         return super().get_command(ctx, cmd_name)
-
-    def list_commands(self, ctx: click.Context) -> list[str]:
-        _import_all_verbs()
-        return super().list_commands(ctx)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         names = self.list_commands(ctx)
@@ -103,13 +111,23 @@ class _Verbs(_Group):
 
 
 @cache
+def _import_verbs(module: str) -> None:
+    """Add the verbs of one module to `cli`, if there is such a module."""
+    with loading():
+        if module in _TOOLS:
+            import_module(f"harness.verbs.{module}").register(cli)
+        elif module in _modules():
+            import_module(f"exchange.commands.{module}")
+
+
+@cache
+def _modules() -> list[str]:
+    return [part.name for part in pkgutil.iter_modules(commands.__path__)]
+
+
 def _import_all_verbs() -> None:
-    for part in pkgutil.iter_modules(commands.__path__):
-        import_module(f"exchange.commands.{part.name}")  # adds its verbs to `cli`
-    # These verbs test an exchange from outside. They are imported by name, because no module of the
-    # program may depend on the harness.
-    for tool in ("demo", "bench", "simulate", "play", "backtest", "traders"):
-        import_module(f"harness.verbs.{tool}").register(cli)
+    for module in (*_modules(), *_TOOLS):
+        _import_verbs(module)
 
 
 @click.group(
@@ -222,7 +240,7 @@ def name_exchange(config: Config) -> None:
     meant, found = configured_exchange(config), {}
     with contextlib.suppress(Unreachable):  # the verb itself reports unreachable nodes
         found = asyncio.run(running_exchanges(config))
-    majority = exchange_of_majority(found.values(), len(config.node_ids))
+    majority = exchange_of_majority(found.values(), len(config.voter_ids))
     for node, cluster_id in found.items():
         if meant and cluster_id not in ("", meant):
             foreign = (
@@ -262,8 +280,13 @@ def check_nodes(config: Config, option: str, *node_ids: int | None) -> None:
 
 def confirm(yes: bool, question: str, otherwise: str) -> None:
     """Ask, unless --yes was given. Raises ExitWith if the answer is no."""
-    if not yes and not click.confirm(question, err=True):
-        raise Failed(otherwise)
+    try:
+        if not yes and not click.confirm(question, err=True):
+            raise Failed(otherwise)
+    except click.Abort:
+        if not sys.stdin.isatty():
+            click.echo("\nno terminal can answer this question: --yes confirms it", err=True)
+        raise
 
 
 def read_password() -> str:

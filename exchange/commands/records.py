@@ -13,18 +13,23 @@ from typing import Any, Final
 
 import click
 
+from cluster.access import OPERATOR
 from cluster.errors import ClientRefused
+from cluster.server.plain_text import no_formula
 from exchange.commands.events import event_reader
 from exchange.commands.options import Failed, Function, cli, config_verb, reraised
 from exchange.config.file import Config
-from exchange.output import Table, no_formula, report, say, time_text, wants_json
+from exchange.output import Table, report, say, time_text, wants_json, warn
 from gateway.http.amounts import average_text, money_text
 from gateway.records.log_search import LogSearch
 from gateway.records.open_orders import open_orders
 from gateway.records.rows import NEVER_NS, Found, Members, Row, TradeQuery
+from gateway.records.store_search import new_search
+from oms.terms import Instruction
 
 LIMIT: Final = 100
 TABLE_ROWS_MAX: Final = 10_000
+_STORE_S: Final = 60.0
 _PAGE: Final = 10_000
 _YEARS: Final = range(1971, 2262)
 _ORDER_COLUMNS: Final = (
@@ -133,6 +138,8 @@ def _cells(row: Row, zone: tzinfo) -> Row:
         cells["average_price"] = average_text(row["filled_value"], row["filled"])
     if "terms" in row:
         cells["terms"] = " ".join(_term(key, value, zone) for key, value in row["terms"].items())
+        if "link" in row:
+            cells["terms"] = f"{cells['terms']} ({row['link']})".lstrip()
     if "is_busted" in row:
         cells["is_busted"] = "yes" if row["is_busted"] else "no"
     return cells
@@ -141,6 +148,9 @@ def _cells(row: Row, zone: tzinfo) -> Row:
 def _term(name: str, value: int, zone: tzinfo) -> str:
     if name == "expire_time_ns":
         return f"expires={time_text(value, zone)}"
+    if name == "instructions":
+        flags = (str(flag.name) for flag in Instruction if value & flag)
+        return " ".join(flag.lower().replace("_", "-") for flag in flags)
     return f"{name}={money_text(value) if name in _MONEY else value}"
 
 
@@ -154,7 +164,13 @@ def _run(work: Coroutine[Any, Any, Any]) -> Any:
 
 
 def _search(config: Config) -> LogSearch:
-    return LogSearch(partial(event_reader, config, None))
+    from exchange.store_reader import store_asker
+
+    def on_away(sentence: str) -> None:
+        warn(f"only the events of the nodes are searched: {sentence}")
+
+    store = store_asker(config, OPERATOR, _STORE_S, on_away)
+    return new_search(partial(event_reader, config, None), store)
 
 
 def _members(options: Row) -> Members:
@@ -174,7 +190,8 @@ def orders(config: Config, order: str, name: str, side: str | None, **options: A
 
     ORDER is the exchange's number of an order: OrderID(37) in FIX. Any other text is the client's
     name for it, as with --name: ClOrdID(11), the UserRefNum of OUCH, or the clientOrderId of the
-    web. Finished and rejected orders are found as long as the nodes keep their events.
+    web. Finished and rejected orders are found as long as the reporting store or the nodes keep
+    them.
     """
     if order and name:
         raise click.UsageError("choose ORDER or --name")
@@ -226,12 +243,12 @@ def _show_orders(config: Config, order_id: int, name: str, options: Row) -> None
     if not found.rows:
         what = f"number {order_id}" if order_id else f"name {name!r}"
         whose = " among those selected" if any(_members(options)) else ""
-        kept = " in the events that the nodes keep" if found.is_start_deleted else ""
+        kept = " in the events that are kept" if found.is_start_deleted else ""
         other = f"; for a client's name, use --name {order_id}" if order_id else ""
         raise Failed(f"no order has the {what}{whose}{kept}{other}")
     remarks = [
-        f"the history of order {row['order_id']} is incomplete: the nodes have deleted its start, "
-        "or it is too long. `exchange events read` prints all events that they keep"
+        f"the history of order {row['order_id']} is incomplete: its start is deleted, or it is too "
+        "long. `exchange events read` prints all events that the nodes keep"
         for row in found.rows
         if not row["is_history_whole"]
     ]
@@ -279,14 +296,15 @@ def _short(moment: str) -> str:
 # --- trades ---------------------------------------------------------------------------------------
 
 
-def _time_ns(option: str, text: str, zone: tzinfo) -> int:
-    """A date stands for its start in --from, and for its end in --to."""
+def time_option(option: str, text: str, zone: tzinfo, day: date | None = None) -> int:
+    """A date stands for its start in --from, and for its end in other options. A time alone is one
+    of `day`, or else of today."""
     try:
         if len(text) >= len("2030-01-31") and text[4] == "-":
             moment = datetime.fromisoformat(text)
             is_day = len(text) == len("2030-01-31")
         else:
-            today: date = datetime.now(zone).date()
+            today = day or datetime.now(zone).date()
             moment, is_day = datetime.combine(today, time.fromisoformat(text.zfill(5))), False
             if ":" not in text:
                 raise ValueError(text)
@@ -296,7 +314,7 @@ def _time_ns(option: str, text: str, zone: tzinfo) -> int:
     if moment.year not in _YEARS:
         problem = f"{text} is not in the years {_YEARS[0]} to {_YEARS[-1]}"
         raise click.BadParameter(problem, param_hint=option)
-    moment += timedelta(days=is_day and option == "--to")
+    moment += timedelta(days=is_day and option != "--from")
     moment = moment if moment.tzinfo else moment.replace(tzinfo=zone)
     return int(moment.replace(microsecond=0).timestamp()) * 10**9 + moment.microsecond * 1000
 
@@ -312,12 +330,12 @@ def trades(
     """List trades, the newest first, with the match numbers that `exchange bust` takes.
 
     MATCH selects one trade. TIME is a date, a date with a time, or a time of today, in
-    trading_day.time_zone unless it names an offset. Trades are found as long as the nodes keep
-    their events.
+    trading_day.time_zone unless it names an offset. Trades are found as long as the reporting
+    store or the nodes keep them.
     """
     zone = config.trading_day.time_zone
-    from_ns = _time_ns("--from", start, zone) if start else 0
-    to_ns = _time_ns("--to", end, zone) if end else NEVER_NS
+    from_ns = time_option("--from", start, zone) if start else 0
+    to_ns = time_option("--to", end, zone) if end else NEVER_NS
     if to_ns <= from_ns:
         raise click.UsageError(f"--to {end} is not after --from {start}")
     output = _Output("trades", _TRADE_COLUMNS, zone, options)
@@ -338,7 +356,7 @@ def trades(
         remark = f"the list ends after the latest {output.count:,}; {output.how_to_get_the_rest}"
     elif found.is_start_deleted:
         since = found.searched_from_ns and f" before {time_text(found.searched_from_ns, zone)}"
-        remark = f"the nodes have deleted their oldest events: trades{since or ''} may be missing"
+        remark = f"the oldest events are deleted: trades{since or ''} may be missing"
     facts = {"is_complete": not found.next, "is_start_deleted": found.is_start_deleted}
     output.end(f"trades; times in {zone}" if output.count else "trades", _trade_line, facts, remark)
 

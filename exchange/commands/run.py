@@ -1,13 +1,15 @@
-"""up, node, the gateways, marketdata, healthcheck: the processes."""
+"""up, process, node, the gateways, marketdata, healthcheck: the processes."""
 
 from __future__ import annotations
 
 import asyncio
+import os
 from functools import partial
 from pathlib import Path
 
 import click
 
+from cluster.server.tls import is_node_name
 from cluster.settings import Address
 from exchange.commands import options
 from exchange.commands.options import EXIT_USAGE, PATH, ExitWith, Failed, cli, config_option, verb
@@ -16,10 +18,18 @@ from exchange.config.process_table import NODE, OUCH, PROCESSES, ProcessKind
 from exchange.config.sections import Addresses
 from exchange.config.simulated_traders import users_at
 from exchange.config.warnings import warnings
+from exchange.exchange_ids import learn_nodes
 from exchange.healthcheck import check
 from exchange.output import joined, program, say
-from exchange.processes import check_data_dir, end_with_parent, running_pid
+from exchange.processes import (
+    check_data_dir,
+    command_line,
+    end_with_parent,
+    find_process,
+    running_pid,
+)
 from exchange.traders_status import guard_of
+from exchange.tuning import environment_of
 
 _supervised_option = click.option("--supervised", type=int, default=None, hidden=True)
 """The pid of `exchange up`, which passes it to its children."""
@@ -38,14 +48,29 @@ _supervised_option = click.option("--supervised", type=int, default=None, hidden
     is_flag=True,
     help="Also run `exchange traders`: a moving market, with simulated money. For tests only.",
 )
+@click.option(
+    "--restart",
+    is_flag=True,
+    help="Start a process again when it ends: after 0.1 s, or up to 30 s if it keeps ending.",
+)
 @_supervised_option
-def up(config_path: Path | None, folder: Path | None, traders: bool, supervised: int | None) -> int:
+def up(
+    config_path: Path | None,
+    folder: Path | None,
+    traders: bool,
+    restart: bool,
+    supervised: int | None,
+) -> int:
     """Run a whole exchange on this machine, in the foreground.
 
     Prints {"event":"ready",...} when orders are accepted. Its "not_ready" lists slower processes;
     {"event":"process_ready",...} follows for each. Prints {"event":"exited",...} when a process
-    ends; none is restarted. SIGTERM or Ctrl-C stops all processes; the last line is
-    {"event":"stopped",...}.
+    ends, and with --restart {"event":"restarted",...} when it is started again. A restart by
+    `exchange roll` prints {"event":"rolled",...}, and `exchange nodes` causes "added" and
+    "removed". SIGTERM or Ctrl-C stops all processes; the last line is {"event":"stopped",...}.
+
+    With [sites] it runs the processes of sites.here. While the other site takes the orders, it
+    prints {"event":"standby",...} and waits.
     """
     from exchange.supervisor import Supervisor
 
@@ -54,7 +79,8 @@ def up(config_path: Path | None, folder: Path | None, traders: bool, supervised:
     if config_path is not None and folder is not None:
         raise click.UsageError("--config and --dir exclude each other")
     config = load(config_path if folder is None else folder / FILE_NAME)
-    pids = {process.name: running_pid(config, process.name) for process in config.processes()}
+    own = config.local_processes() if config.sites.of_nodes else config.processes()
+    pids = {process.name: running_pid(config, process.name) for process in own}
     if running := [f"{name} (pid {pid})" for name, pid in pids.items() if pid is not None]:
         problem = f"already running on {config.data_dir}: {joined(running)}"
         remedy = "stop them, or: exchange init other-folder --base-port 10000"
@@ -74,7 +100,7 @@ def up(config_path: Path | None, folder: Path | None, traders: bool, supervised:
     unwise = warnings(config)
     for sentence in unwise if supervised is None else ():  # a program finds them in the logs
         say(f"warning: {sentence}")
-    return asyncio.run(Supervisor(config, has_traders=traders).run())
+    return asyncio.run(Supervisor(config, has_traders=traders, restarts=restart).run())
 
 
 def _check_traders(config: Config) -> None:
@@ -82,6 +108,25 @@ def _check_traders(config: Config) -> None:
     guard = guard_of(config, takes_two_operators=config.operators.approvals > 1)
     if guard and not any(users_at(config.data_dir / one.name) for one in config.processes(OUCH)):
         raise ExitWith(EXIT_USAGE, f"start it without --traders: {guard}")
+
+
+@verb(cli, "process", "exchange process node-1")
+@click.argument("name")
+@config_option
+def process(name: str, config: Config) -> None:
+    """Run one process by its name, for a service manager.
+
+    NAME is that of its log, such as node-1, gateway-fix or gateway-ouch-2. The process keeps the
+    pid of this command, and has the environment that `exchange up` would give it.
+    """
+    if is_node_name(name) and (number := int(name.removeprefix("node-"))) not in config.node_ids:
+        config = learn_nodes(config, number)
+    try:
+        found = find_process(config, name)
+    except KeyError as error:
+        raise click.UsageError(error.args[0]) from error
+    line = command_line(config, found, supervised=False)
+    os.execve(line[0], line, environment_of(config.tuning, found))
 
 
 @cli.group(epilog="Example: exchange gateway fix")
@@ -97,6 +142,8 @@ def _add_process(kind: ProcessKind) -> None:
     def run(config: Config, supervised: int | None, number: int = 1) -> int:
         from exchange.wiring import run_process
 
+        if kind is NODE and number not in config.node_ids:
+            config = learn_nodes(config, number)
         return run_process(config, config.process(kind, number), supervised)
 
     example, id_option = f"exchange {kind.verb}", partial(click.option, "--id", "number", type=int)

@@ -5,18 +5,20 @@ from __future__ import annotations
 import asyncio
 import csv
 import sys
+from contextlib import closing
 from datetime import date, datetime, time, timedelta, tzinfo
 from typing import Any, Final
 
 import click
 
 from cluster.errors import ClientRefused
+from cluster.server.plain_text import no_formula
 from exchange.commands.accounts import accounts, amount_of
 from exchange.commands.events import event_reader
 from exchange.commands.nodes import act_or_fail
 from exchange.commands.options import COUNT, Failed, acting_verb, config_verb, reraised
 from exchange.config.file import Config
-from exchange.output import Table, no_formula, report, say, time_text, wants_json
+from exchange.output import Table, report, say, time_text, wants_json, warn
 from exchange.statements import Excerpt, read_excerpt
 from oms import commands
 from oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
@@ -27,6 +29,7 @@ from oms.handlers.transfer_commands import note_problem
 from oms.local_time import local_time_ns
 from oms.operators.settings import money_text, price_text
 from oms.price import PAYMENT_DECIMALS
+from posttrade.consumer import Unavailable
 
 TABLE_LINES: Final = 1_000
 """The table shows the last so many lines. --csv and --json have all."""
@@ -54,17 +57,41 @@ def _date(text: str) -> date:
 @click.argument("account")
 @click.option("--from", "first", type=_date, metavar="DATE", help="The first day.")
 @click.option("--to", "last", type=_date, metavar="DATE", help="The last day.")
+@click.option("--day", metavar="DATE", help="The daily statement: 2030-01-31, today, yesterday.")
+@click.option("--month", metavar="MONTH", help="The monthly statement: 2030-01, this, last.")
 @click.option("--csv", "as_csv", is_flag=True, help="Print CSV for a spreadsheet.")
+@click.option("--html", "as_html", is_flag=True, help="Print a page, with --day or --month.")
 def statement(
-    config: Config, account: str, first: date | None, last: date | None, as_csv: bool
+    config: Config,
+    account: str,
+    first: date | None,
+    last: date | None,
+    day: str | None,
+    month: str | None,
+    as_csv: bool,
+    as_html: bool,
 ) -> None:
     """List the trades, fees, busts and bookings of an account.
 
-    Each line has the cash and the position after it. The statement is made of the events that
-    the nodes keep, and says how far back they reach. Dates are those of trading_day.time_zone.
+    Each line has the cash and the position after it. The statement is made of the events that the
+    reporting store or the nodes keep, and says how far back they reach. Dates are those of
+    trading_day.time_zone.
+
+    With --day or --month it also has the settled and unsettled balances, settlement dates, fails
+    and penalties. That needs the store, whose days are in UTC on an exchange without a schedule.
     """
-    if as_csv and wants_json():
-        raise click.UsageError("choose --csv or --json")
+    if as_csv + as_html + wants_json() > 1:
+        raise click.UsageError(f"choose --csv{', --html' * as_html} or --json")
+    if (day is not None) + (month is not None) + bool(first or last) > 1:
+        raise click.UsageError("choose --day, --month, or --from and --to")
+    if day is not None or month is not None:
+        from exchange.commands.confirmations import period_named, print_period_statement
+
+        period = period_named(config, day, month)
+        print_period_statement(config, account, period, "html" * as_html + "csv" * as_csv)
+        return
+    if as_html:
+        raise click.UsageError("--html needs --day or --month")
     if first and last and last < first:
         raise click.UsageError(f"--to {last} is before --from {first}")
     zone = config.trading_day.time_zone
@@ -72,7 +99,12 @@ def statement(
     stop_ns = local_time_ns(last + timedelta(days=1), time(), zone) if last else _NEVER_NS
     excerpt = Excerpt(Statement(account), range(start_ns, stop_ns))
     with reraised(ClientRefused, Failed), reraised(ValueError, Failed):
-        asyncio.run(_read(config, excerpt))
+        try:
+            asyncio.run(_read(config, excerpt, uses_store=config.has_store))
+        except Unavailable as error:
+            warn(f"only the events of the nodes are read: {error}")
+            excerpt = Excerpt(Statement(account), excerpt.period)
+            asyncio.run(_read(config, excerpt, uses_store=False))
     lines = excerpt.lines()
     remarks = [f"the statement reaches back to {time_text(excerpt.since_ns, zone)}"]
     if any(line.reason == UNEXPLAINED for line in lines):
@@ -101,7 +133,9 @@ def statement(
     report(facts, Table(f"statement of {account}; times in {zone}", rows), *remarks)
 
 
-async def _read(config: Config, excerpt: Excerpt) -> None:
+async def _read(config: Config, excerpt: Excerpt, *, uses_store: bool) -> None:
+    from exchange.store_reader import StoreReader
+
     name, of_all = excerpt.statement.account, event_reader(config, None)
     end, balances = await of_all.ask("balances", name)
     if balances is None:
@@ -109,7 +143,10 @@ async def _read(config: Config, excerpt: Excerpt) -> None:
     if not balances["is_counted"]:
         raise Failed(NOT_COUNTED)
     reader = event_reader(config, None, ("", *balances["sessions"]), kinds=KINDS)
-    await read_excerpt((reader, of_all), excerpt, end, balances["cash"], balances["positions"])
+    asked = {"account": name, "from_ns": excerpt.period.start}
+    with closing(StoreReader(config).answer("account_events", asked)) as stored:
+        held = balances["cash"], balances["positions"]
+        await read_excerpt((reader, of_all), excerpt, end, *held, stored if uses_store else None)
 
 
 def _cells(line: Line, zone: tzinfo) -> dict[str, Any]:

@@ -16,6 +16,7 @@ from pathlib import Path
 import click
 
 from cluster.gaps import Gap
+from cluster.settings import Address
 from exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
@@ -26,7 +27,7 @@ from exchange.commands.options import (
     read_password,
 )
 from exchange.config.file import Config
-from exchange.config.keys import ConfigError
+from exchange.config.keys import ConfigError, several
 from exchange.config.settings import line_settings
 from exchange.http_client import CONNECT_ERRORS, get_json, node_statuses
 from exchange.output import print_json, print_table, say, wants_json
@@ -50,7 +51,12 @@ PROGRESS_EVERY_S = 5.0
 @click.option(
     "--capture", metavar="NEW", type=PATH, help="Write all messages to this new BinaryFILE instead."
 )
-@click.option("--tcp", is_flag=True, help="Read the feed from addresses.itch instead of multicast.")
+@click.option("--tcp", is_flag=True, help="Read the feed from addresses.itch instead of the lines.")
+@click.option(
+    "--listen",
+    metavar="HOST:PORT",
+    help="Receive unicast as this one of feed_receivers.",
+)
 @click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
 def tape(
     config: Config,
@@ -59,11 +65,12 @@ def tape(
     validate: bool,
     capture: Path | None,
     tcp: bool,
+    listen: str | None,
     count: int | None,
 ) -> int:
     """Print decoded ITCH messages, one per line.
 
-    Live from both multicast lines, until Ctrl-C; or those of FILE, which is a BinaryFILE, a
+    Live from both lines, until Ctrl-C; or those of FILE, which is a BinaryFILE, a
     folder with *.messages files of a stopped exchange, or one such file.
 
     --validate rebuilds the books from the messages alone, from the very first, and prints
@@ -72,11 +79,22 @@ def tape(
     --capture writes all messages that are kept, and may be combined with it.
 
     --tcp logs in as the user of GLIMPSE. If the file has only the hash of the password, the command
-    prompts for it or reads the first line of stdin.
+    prompts for it or reads the first line of stdin. It is the default on an exchange without
+    multicast.
     """
     if tcp and source is not None:
         raise click.UsageError("--tcp and FILE exclude each other")
-    read_live = _over_tcp(config) if tcp else partial(_over_multicast, config)
+    if listen is not None and (tcp or source is not None):
+        raise click.UsageError("--listen excludes --tcp and FILE")
+    if not (config.addresses.multicast or listen or source or tcp):
+        if config.addresses.itch is None:
+            raise click.UsageError(
+                "addresses.multicast is false: give --listen with one of "
+                "addresses.feed_receivers, or set addresses.itch"
+            )
+        tcp = True
+    receiver = None if listen is None else _receiver(config, listen)
+    read_live = _over_tcp(config) if tcp else partial(_over_lines, config, listen=receiver)
     first = None
     if source is None and (from_start or validate or capture is not None):
         first = asyncio.run(_first_kept(config))
@@ -179,14 +197,24 @@ async def _first_kept(config: Config) -> int:
         return 1
 
 
-async def _over_multicast(
-    config: Config, first: int | None, on_gap: Callable[[Gap], None]
+def _receiver(config: Config, wanted: str) -> Address:
+    """Where one of addresses.feed_receivers listens. Raises UsageError for any other address."""
+    known = {str(each): each for each in config.addresses.feed_receivers}
+    if wanted not in known:
+        raise click.UsageError(
+            f"--listen {wanted}: the nodes send only to addresses.feed_receivers, which has "
+            f"{several(list(known)) or 'no address'}"
+        )
+    return Address(config.addresses.bind_host or known[wanted].host, known[wanted].port)
+
+
+async def _over_lines(
+    config: Config, first: int | None, on_gap: Callable[[Gap], None], listen: Address | None = None
 ) -> Messages:
-    messages = live(
-        line_settings(config), rerequest=config.addresses.rerequest, start_at=first, on_gap=on_gap
-    )
-    if not await node_statuses(dict(enumerate(config.addresses.node_http, 1))):
-        where = f"{config.addresses.line_a} and {config.addresses.line_b}"
+    lines = line_settings(config, listen)
+    messages = live(lines, rerequest=config.addresses.rerequest, start_at=first, on_gap=on_gap)
+    if not await node_statuses(config.node_addresses("node_http")):
+        where = f"{lines.line_a} and {lines.line_b}"
         say(f"no node answers; waiting for messages on {where}")
     async with contextlib.aclosing(messages):  # type: ignore[type-var]
         async for numbered in messages:

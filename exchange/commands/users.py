@@ -22,18 +22,22 @@ from oms.commands import (
     AddUserKey,
     Command,
     CommandKind,
+    LinkUser,
     QueryUsers,
+    ResetFactor,
     RevokeUser,
     RevokeUserKey,
     SetPassword,
+    SetRateClass,
 )
 from oms.events import EventKind, UsersReported
 from oms.events.users import UserRole
 from oms.state.users import User
 
-_ROLES = (UserRole.TRADER, UserRole.VIEWER, UserRole.RISK, UserRole.OPERATOR)
+_ROLES = (UserRole.TRADER, UserRole.VIEWER, UserRole.RISK, UserRole.OPERATOR, UserRole.COMPLIANCE)
 ROLES = {role.name.lower(): role for role in _ROLES}
 _PASSWORD_BYTES = 12
+_OPTIONAL_COLUMNS = ("second_factor", "recovery_codes", "subject", "rate_class")
 
 _ask_password_option = click.option(
     "--ask-password",
@@ -55,8 +59,7 @@ def users() -> None:
 @click.option(
     "--account",
     default="",
-    help="Account that the user trades for. Operators have none, nor have viewers of the "
-    "operations page.",
+    help="Account that the user trades for. Users of the operations page have none.",
 )
 @click.option("--firm", default="", help="Firm of a user with the role risk.")
 @click.option(
@@ -66,7 +69,7 @@ def users() -> None:
     show_default=True,
     help="A viewer sees the orders and positions of the account, and changes nothing. A risk user "
     "sees the accounts of a firm, and has its limits and its kill switch. An operator runs the "
-    "market on the operations page.",
+    "market on the operations page. A compliance officer sees that page.",
 )
 @_ask_password_option
 def add(config: Config, name: str, account: str, firm: str, role: str, ask_password: bool) -> None:
@@ -115,10 +118,12 @@ def _lines(shown: dict[str, str]) -> list[str]:
 
 @config_verb(users, "list", "exchange users list")
 def list_users(config: Config) -> None:
-    """Show each user, the account or firm, the role and the ids of the keys."""
+    """Show each user, the account or firm, the role, the ids of the keys, and how it logs in."""
     rows = user_rows(config)
     shown = [row | {"firm": row.get("firm", ""), "keys": " ".join(row["keys"])} for row in rows]
-    report(rows, Table("users", shown, ["name", "account", "firm", "role", "keys"]))
+    used = [key for key in _OPTIONAL_COLUMNS if any(key in row for row in rows)]
+    shown = [dict.fromkeys(used, "") | row for row in shown]
+    report(rows, Table("users", shown, ["name", "account", "firm", "role", "keys", *used]))
 
 
 def user_rows(config: Config) -> list[dict[str, Any]]:
@@ -130,6 +135,9 @@ def user_rows(config: Config) -> list[dict[str, Any]]:
         {"name": user.name, "account": user.account, "role": UserRole(user.role).name.lower()}
         | {"keys": [key_id for key_id, _ in user.keys]}
         | ({"firm": user.firm} if user.firm else {})
+        | ({"second_factor": "totp", "recovery_codes": len(user.recovery)} if user.secret else {})
+        | dict(zip(("issuer", "subject"), user.subject, strict=False))
+        | ({"rate_class": user.rate_class} if user.rate_class else {})
         for answer in (UsersReported(*e) for e in events if e[0] == EventKind.USERS_REPORTED)
         if answer.request_id == question.request_id
         for user in starmap(User, answer.users)
@@ -142,12 +150,58 @@ def user_rows(config: Config) -> list[dict[str, Any]]:
 def set_password(config: Config, name: str, ask_password: bool) -> None:
     """Give NAME a new password; it is printed once.
 
-    All logins of the user end. API keys and open orders stay.
+    All logins of the user end. API keys, the second factor and open orders stay. A user who logged
+    in through the provider no longer does.
     """
     hashed, shown = _new_password(ask_password)
     _act_with_secrets(config, SetPassword(CommandKind.SET_PASSWORD, name, (hashed,)), name, shown)
     sentence = f"{name} has a new password.{' This is shown once:' if shown else ''}"
     report({"name": name, **shown}, sentence, *_lines(shown))
+
+
+@acting_verb(users, "reset-factor", "exchange users reset-factor ann --reason 'lost her phone'")
+@click.argument("name")
+def reset_factor(config: Config, name: str) -> None:
+    """Remove the second factor of NAME, who has lost it.
+
+    All logins of the user end. Make sure that the request comes from that person.
+    """
+    act_or_fail(config, ResetFactor(CommandKind.RESET_FACTOR, name))
+    report({"name": name}, f"{name} has no second factor, and can set one up at the next login")
+
+
+@acting_verb(users, "link", "exchange users link ann 248289761001")
+@click.argument("name")
+@click.argument("subject")
+@click.option("--issuer", help="The provider's issuer.  [default: login.provider_issuer]")
+def link(config: Config, name: str, subject: str, issuer: str | None) -> None:
+    """Let NAME log in through the OpenID provider, which knows the person as SUBJECT.
+
+    SUBJECT is the claim `sub` of the provider's tokens. The password and all logins of the user
+    end; `exchange users password` undoes this.
+    """
+    issuer = issuer or config.login.provider_issuer
+    if not issuer:
+        raise click.UsageError("exchange.toml has no login.provider_issuer: set it first")
+    act_or_fail(config, LinkUser(CommandKind.LINK_USER, name, issuer, subject))
+    facts = {"name": name, "issuer": issuer, "subject": subject}
+    report(facts, f"{name} logs in through {issuer}, and has no password")
+
+
+@acting_verb(users, "class", "exchange users class ann market-maker")
+@click.argument("name")
+@click.argument("rate_class", metavar="[CLASS]", default="")
+@click.option("--of-role", is_flag=True, help="Return to the limit of the user's role.")
+def set_class(config: Config, name: str, rate_class: str, of_role: bool) -> None:
+    """Give NAME the rate limit of CLASS, one of the rate_classes in exchange.toml."""
+    if bool(rate_class) == of_role:
+        raise click.UsageError("give a CLASS, or --of-role")
+    if rate_class and rate_class not in (known := config.by_name("rate_classes")):
+        listed = ", ".join(known) or "none"
+        raise click.UsageError(f"{rate_class} is not among the [[rate_classes]]: they are {listed}")
+    act_or_fail(config, SetRateClass(CommandKind.SET_RATE_CLASS, name, rate_class))
+    whose = f"class {rate_class}" if rate_class else "the role"
+    report({"name": name, "rate_class": rate_class}, f"{name} has the rate limit of {whose}")
 
 
 @acting_verb(users, "key", "exchange users key ann")

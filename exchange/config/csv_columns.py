@@ -31,9 +31,22 @@ _USUAL: Final = {
         # Beside one of the others, a broker's column Price is the price of the market.
         "price": "price average_price avg_price average_cost avg_cost cost_per_share unit_cost "
         "purchase_price",
+        "shares": "shares_outstanding outstanding_shares shares_in_issue issued_shares "
+        "number_of_shares total_shares index_shares quantity",
+        "free_float": "float freefloat free_float_% free_float_(%) float_% float_(%) iwf "
+        "free_float_factor float_factor investable_weight_factor",
         "sector": "gics_sector",
         "average_volume": "avg_volume average_daily_volume adv",
         "hard_to_borrow": "htb",
+        "date": "as_of as_of_date statement_date business_date balance_date position_date "
+        "report_date value_date",
+        "asset": "symbol ticker ticker_symbol instrument security_id",
+        "settled_quantity": "settled settled_qty settled_shares settled_position settled_units",
+        "balance": "closing_balance ending_balance ledger_balance cash_balance settled_balance "
+        "amount holding holdings",
+        "their_asset": "isin cusip sedol",
+        "currency": "ccy currency_code",
+        "sign": "d/c c/d dr/cr cr/dr debit/credit credit/debit long/short",
         "team": "teams team_name name group",
     }.items()
 }

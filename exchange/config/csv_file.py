@@ -67,6 +67,10 @@ AVERAGE_PRICE: Final = Kind(
     matching(r"[0-9]{1,9}(\.[0-9]{1,20})?", Decimal), "a price of 0 or more", "187.253125", str
 )
 """A price that no order has, so that it may be 0 and have any decimals."""
+BALANCE: Final = Kind(
+    matching(r"-?[0-9]{1,14}(\.[0-9]{1,12})?", Decimal), "a number of up to 14 digits", "-1250.50"
+)
+"""Cash or shares in the records of another party."""
 
 
 class _Row(NamedTuple):
@@ -84,12 +88,13 @@ def read_csv_members(
     columns: Sequence[str] = (),
     warn: Warn = lambda sentence: None,
     option: str = COLUMN_OPTION,
+    example: str = "",
 ) -> list[Member]:
     """The members of a file. `section` declares their keys, and `identity` is the one that every
     line has. `columns` are the user's choices, each KEY=HEADING, and `option` is the format in
-    which the user makes one. Raises ConfigError."""
+    which the user makes one. `example` describes a right file. Raises ConfigError."""
     known = keys_of(section)
-    example = f'a first line "{",".join(list(known)[:3])}", then one for each'
+    example = example or f'a first line "{",".join(list(known)[:3])}", then one for each entry'
     text = read_text_file(path, example)
     where = str(path)
     try:
@@ -265,6 +270,8 @@ def _unit_of(name: str, key: Key) -> Unit | None:
         return Unit.PRICE
     if key.kind is AMOUNT:
         return Unit.AMOUNT
+    if key.kind is BALANCE:
+        return Unit.BALANCE
     if type(key.default) is not int:
         return None
     return Unit.BPS if name.endswith("_bps") else Unit.WHOLE
@@ -299,7 +306,9 @@ def _members(
     for table, name, number in numbers:
         if (text := notation.plain(number)) is not None:
             whole, _, decimals = text.partition(".")
-            if number.unit is not Unit.PRICE and not decimals.strip("0"):
+            if number.unit is Unit.BALANCE:
+                table[name] = text
+            elif number.unit is not Unit.PRICE and not decimals.strip("0"):
                 table[name] = int(whole)
             elif number.unit in (Unit.PRICE, Unit.AMOUNT):
                 # The decimal mark is settled, so the key need not doubt a third decimal.

@@ -16,11 +16,13 @@ from exchange.config.keys import ConfigError
 
 _LONGEST: Final = 40
 _CODES: Final = "USD|EUR|GBP|CHF|CAD|AUD|JPY|CNY|HKD|SGD|INR|SEK|NOK|DKK|PLN|BRL|ZAR"
+CURRENCY_CODES: Final = frozenset(_CODES.split("|"))
 _CODE_OF_SIGN: Final = {"US$": "USD", "$": "USD", "€": "EUR", "£": "GBP", "¥": "JPY", "₹": "INR"}
 _CURRENCY: Final = re.compile("|".join([*map(re.escape, _CODE_OF_SIGN), _CODES]))
 _MINUS: Final = "-\u2212"
 _GROUP_BLANKS: Final = re.compile("(?<=[0-9])[ \u00a0\u2009\u202f'\u2019](?=[0-9]{3}(?![0-9]))")
 _EXPONENT: Final = re.compile("[0-9]([.,][0-9]{1,15})?E[+-]?[0-9]{1,2}", re.IGNORECASE)
+_CREDIT_OR_DEBIT: Final = re.compile("([0-9].*?) *(CR|DR)", re.IGNORECASE)
 _EITHER: Final = re.compile("[1-9][0-9]{0,2}[.,][0-9]{3}")
 _WHOLE: Final = {
     ".": re.compile(r"[0-9]+|[0-9]{1,3}(,[0-9]{3})+|[0-9]{1,2}(,[0-9]{2})+,[0-9]{3}"),
@@ -38,6 +40,7 @@ class Unit(Enum):
     AMOUNT = auto()
     WHOLE = auto()
     BPS = auto()
+    BALANCE = auto()  # cash or shares, with a sign
 
 
 class Number(NamedTuple):
@@ -55,14 +58,16 @@ class Number(NamedTuple):
 def number_in(place: str, cell: str, unit: Unit) -> Number:
     """Take the sign, the currency and the blanks between thousands off a cell."""
     text, currency = cell if len(cell) <= _LONGEST else "", ""
-    if unit in (Unit.PRICE, Unit.AMOUNT) and (found := _CURRENCY.search(text)):
+    if unit in (Unit.PRICE, Unit.AMOUNT, Unit.BALANCE) and (found := _CURRENCY.search(text)):
         before, after = text[: found.start()], text[found.end() :]
         if not (before.strip(f" (+{_MINUS}") and after.strip(f" ){_MINUS}")):
             text, currency = (before + after).strip(), found[0]
     is_percent = unit is Unit.BPS and text.endswith("%")
     text = text.removesuffix("%") if is_percent else text
     is_negative = True
-    if text == "-" and currency:  # zero, as accountants write it
+    if unit is Unit.BALANCE and (marked := _CREDIT_OR_DEBIT.fullmatch(text)):
+        text = f"{'-' * (marked[2].upper() == 'DR')}{marked[1]}"
+    if text == "-" and (currency or unit is Unit.BALANCE):  # zero, as accountants write it
         text, is_negative = "0", False
     elif text[:1] + text[-1:] == "()":
         text = text[1:-1]
@@ -159,9 +164,10 @@ class Notation:
         is_plain = self._has_commas and mark == "." and not number.currency
         if is_plain and (is_price or decimals == "000"):
             if "," in self._witnesses or not (is_price or self._witnesses):
+                reading = f"{whole}.{decimals}".removesuffix(".000")
                 self.warnings.setdefault(
                     "point",
-                    f"{number.place}: {number.cell!r} is read as {whole}.{decimals}, because "
+                    f"{number.place}: {number.cell!r} is read as {reading}, because "
                     f"commas divide the cells. If it means {whole}{decimals}, write that",
                 )
             return mark

@@ -10,9 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
+from exchange.config.fair_access import other_rules, rule_text
 from exchange.config.file import FILE_NAME, Config, reference_data
 from exchange.config.keys import several
 from exchange.config.protection import KEY_OF_RULE, protection_command
+from exchange.config.routing import routing_command
 from exchange.config.simulated_traders import ACCOUNTS, SESSIONS
 from oms.faults import COUNTERPARTY
 from oms.price import format_exactly, format_price
@@ -57,7 +59,28 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
             f"sessions of the exchange that the file does not have: {several(left)}: they can "
             "trade until `exchange apply` logs them out and cancels their orders"
         )
-    return [*found, *_of_protection(config, held)]
+    found += _of_fair_access(config, held)
+    if has_other_routing(config, held):
+        found.append(f"[routing] and [[venues]]: the exchange has other values; {_CHANGE}")
+    return [*found, *_of_protection(config, held), *kyc_differences(config, held)]
+
+
+def kyc_differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
+    """A sentence for each rule of [kyc] that the exchange has otherwise."""
+    keys = "required", "webhook_secret_file"
+    return [
+        f"kyc.{key}: set in the file, not on the exchange; {_APPLY}"
+        if ours
+        else f"kyc.{key}: set on the exchange, not in the file; {_CHANGE}"
+        for key, ours, theirs in zip(keys, config.kyc.rules, held.kyc_rules, strict=True)
+        if ours != theirs
+    ]
+
+
+def has_other_routing(config: Config, held: ReplicatedConfiguration) -> bool:
+    """Whether the venues differ. Without any, the other settings of routing do not matter."""
+    ours = routing_command(config.routing, config.venues)
+    return bool(ours.venues or any(held.routing[2:])) and ours[1:] != held.routing
 
 
 def sessions_left(config: Config, held: ReplicatedConfiguration) -> list[str]:
@@ -114,6 +137,16 @@ def _compare_fields(section: str, ours: Mapping[str, Any], theirs: Mapping[str, 
             remedy = _REMEDIES.get(field, _NEW_CLUSTER)
             found.append(f"{section}.{field}: {several(differ)}; {remedy}")
     return found
+
+
+def _of_fair_access(config: Config, held: ReplicatedConfiguration) -> list[str]:
+    listed = {each.symbol for each in held.instruments}
+    differ = [
+        f"{ours.symbol} {rule_text(ours)} in the file, {rule_text(theirs)} on the exchange"
+        for ours, theirs in other_rules(config.instruments, held.access_rules)
+        if ours.symbol in listed
+    ]
+    return [f"instruments.delay_ms and batch_ms: {several(differ)}; {_CHANGE}"] if differ else []
 
 
 def _of_protection(config: Config, held: ReplicatedConfiguration) -> list[str]:

@@ -29,7 +29,7 @@ from gateway.fix.session_layer.settings import FixClientSettings
 from gateway.ouch.settings import OuchUserSettings
 from protocols.soupbintcp import normalized_credential
 
-_BETWEEN_PROCESSES: Final = ("node_raft", "node_client")
+_BETWEEN_PROCESSES: Final = ("node_raft", "node_client", "witness")
 _WITHOUT_ORDERS: Final = (MARKET_DATA, FIX_MARKET_DATA, OPERATIONS)
 _KNOWN_PASSWORD: Final = OuchUserSettings().password
 """The default password of OUCH and GLIMPSE clients."""
@@ -91,6 +91,8 @@ def findings(config: Config, processes: Collection[str] = ()) -> list[Finding]:
         *_between_processes(config, everything, servers),
         *(finding for server in servers for finding in _at_client_port(config, server)),
         *_at_other_ports(config, servers),
+        *_to_kafka(config, servers),
+        *_to_venues(config, servers),
         *_in_files(config, servers),
     ]
     return [Finding(each.text) for each in found] if config.allow_plaintext_on_network else found
@@ -221,6 +223,13 @@ def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]
                 f"drop_copy_sessions.{reader.comp_id}.sessions is empty, so it reads the "
                 'reports of all firms; list the sessions, or write ["*"] if that is intended'
             )
+    for_web = by_key.get("posttrade_web")
+    if for_web and for_web.is_in_network and config.tls.authority is None:
+        yield Finding(
+            f"the records and secrets of web users cross the network in clear on {for_web}: set "
+            "tls.authority (exchange init --tls creates certificates)",
+            is_unsafe=True,
+        )
     keys = config.marketdata
     is_known = keys.glimpse_password_hash is None and _is_known(keys.glimpse_password)
     for server in servers:
@@ -236,6 +245,27 @@ def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]
             f"{_named(pages)} show the members' addresses and message counts to anyone who "
             "reaches them: restrict them to operators, or set addresses.monitoring_bind_host"
         )
+
+
+def _to_kafka(config: Config, servers: list[_Server]) -> Iterator[Finding]:
+    hosts = [broker.rpartition(":")[0].strip("[]") for broker in config.kafka.brokers]
+    is_used = any(server.key == "posttrade" for server in servers)
+    if is_used and not config.kafka.tls and not all(is_loopback(h) or h == "::1" for h in hosts):
+        yield Finding(
+            "the bridge sends all members' orders to kafka.brokers without TLS: set kafka.tls",
+            is_unsafe=True,
+        )
+
+
+def _to_venues(config: Config, servers: list[_Server]) -> Iterator[Finding]:
+    for venue in config.venues if any(each.key == "router_http" for each in servers) else ():
+        addresses = filter(None, (venue.address, venue.market_data_address))
+        if venue.tls_authority is None and not all(is_loopback(each.host) for each in addresses):
+            yield Finding(
+                f"the router sends its password and orders to {venue.name} without TLS: set "
+                f"venues.{venue.name}.tls_authority",
+                is_unsafe=True,
+            )
 
 
 def _in_files(config: Config, servers: list[_Server]) -> Iterator[Finding]:

@@ -7,10 +7,19 @@ from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any, Final, TypeAlias
 
+from msgspec import Meta
+
 from exchange.config.keys import NAMES, ConfigError, Kind, matching
-from oms.accounts.fee_rates import LIQUIDITIES, TIER_NAME, Rate, Schedule, parse_rate, row_problem
+from oms.accounts.fee_rates import (
+    ACCOUNTS_TOGETHER,
+    LIQUIDITIES,
+    TIER_NAME,
+    Rate,
+    Schedule,
+    parse_rate,
+    row_problem,
+)
 from oms.commands import CommandKind, SetFees
-from oms.handlers.fee_commands import ACCOUNTS_TOGETHER
 
 Rates: TypeAlias = tuple[tuple[str, Rate], ...]
 """Names of LIQUIDITIES with their rates."""
@@ -62,6 +71,8 @@ class FeeSection:
     """Other rates for prices below 1.00."""
     accounts: Annotated[tuple[str, ...], NAMES] = ()
     """Accounts in this tier."""
+    monthly_shares: Annotated[int, Meta(ge=0, le=10**15)] = 0
+    """Shares in a month from which `exchange fees propose` proposes this tier; 0: it never does."""
 
 
 def fees_command(sections: Sequence[FeeSection]) -> SetFees:

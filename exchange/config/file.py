@@ -22,20 +22,42 @@ from msgspec import Meta
 
 from cluster.access import EVERYBODY
 from cluster.codec import MAX_OWNERS
+from cluster.directory import read_learned
+from cluster.identity import listed
+from cluster.membership import Membership
 from cluster.settings import NO_KEY, Address
 from exchange.config import keys, members, sections
+from exchange.config.archive import ArchiveSection, check_archive
+from exchange.config.clearing import ClearingSection, check_clearing
 from exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
 from exchange.config.defaults import Tables, account_warnings, instrument_warnings
+from exchange.config.fair_access import check_access_rules
 from exchange.config.fees import FeeSection, check_fees
+from exchange.config.kafka import Kafka, check_kafka
 from exchange.config.keys import HIGHEST_PORT, ConfigError, keys_of, several, toml_text
-from exchange.config.process_table import LISTENERS, OPERATORS_HTTP, PROCESSES, Process, ProcessKind
+from exchange.config.kyc import KycSection
+from exchange.config.login import Login, RateClassSection, check_login
+from exchange.config.notifications import Notifications, check_notifications
+from exchange.config.process_table import (
+    LISTENERS,
+    NODE,
+    OPERATORS_HTTP,
+    PROCESSES,
+    UNICAST_FEED,
+    Process,
+    ProcessKind,
+)
 from exchange.config.protection import Protection, check_protection
 from exchange.config.risk import Operators, Risk, check_margin
+from exchange.config.routing import RoutingSection, VenueSection, check_routing
 from exchange.config.sections import Addresses
+from exchange.config.sites import Sites, check_sites
 from exchange.config.text_file import read_text_file, toml_problem
 from exchange.config.trading_day import TradingDaySection, check_trading_day
+from exchange.config.tuning import Tuning, check_tuning
 from gateway.fix.session_layer.settings import FixSessionSettings
 from gateway.ouch.settings import OuchUserSettings
+from marketdata.settings import unicast_lines
 from oms.state.reference_data import (
     HIGHEST_STOCK_LOCATE,
     Account,
@@ -68,6 +90,8 @@ class Config:
     passwords or log on without one. Use it only on a network that is private to the exchange."""
     log_level: sections.LogLevel = sections.LogLevel.INFO
     """Lowest level of the lines in DATA/log."""
+    log_format: sections.LogFormat = sections.LogFormat.TEXT
+    """With "json", each line is an object with time, level, process, logger and message."""
     instrument_columns: Annotated[tuple[str, ...], keys.COLUMNS] = ()
     """Columns of the CSV file of instruments whose headings are not usual ones. The key "skip"
     leaves a column out."""
@@ -75,16 +99,31 @@ class Config:
     """The same for the CSV file of accounts."""
     addresses: Addresses = field(default_factory=Addresses)
     cluster: sections.Cluster = field(default_factory=sections.Cluster)
+    sites: Sites = field(default_factory=Sites)
     tls: sections.Tls = field(default_factory=sections.Tls)
     fix: sections.Fix = field(default_factory=sections.Fix)
     ouch: sections.Ouch = field(default_factory=sections.Ouch)
     web: sections.Web = field(default_factory=sections.Web)
     operations: sections.Operations = field(default_factory=sections.Operations)
+    login: Login = field(default_factory=Login)
     marketdata: sections.MarketData = field(default_factory=sections.MarketData)
+    posttrade: sections.PostTrade = field(default_factory=sections.PostTrade)
+    store: sections.Store = field(default_factory=sections.Store)
+    kafka: Kafka = field(default_factory=Kafka)
+    notifications: Notifications = field(default_factory=Notifications)
+    history: sections.History = field(default_factory=sections.History)
+    surveillance: sections.Surveillance = field(default_factory=sections.Surveillance)
+    archive: ArchiveSection = field(default_factory=ArchiveSection)
+    audit: sections.Audit = field(default_factory=sections.Audit)
+    trace: sections.Trace = field(default_factory=sections.Trace)
     trading_day: TradingDaySection = field(default_factory=TradingDaySection)
     protection: Protection = field(default_factory=Protection)
     risk: Risk = field(default_factory=Risk)
+    clearing: ClearingSection = field(default_factory=ClearingSection)
+    kyc: KycSection = field(default_factory=KycSection)
+    routing: RoutingSection = field(default_factory=RoutingSection)
     operators: Operators = field(default_factory=Operators)
+    tuning: Tuning = field(default_factory=Tuning)
     instruments: tuple[members.InstrumentSection, ...] = members.DEFAULT_INSTRUMENTS
     accounts: tuple[members.AccountSection, ...] = members.DEFAULT_ACCOUNTS
     fix_sessions: tuple[FixSessionSettings, ...] = members.DEFAULT_FIX_SESSIONS
@@ -92,15 +131,45 @@ class Config:
     market_data_sessions: tuple[members.MarketDataSessionSection, ...] = ()
     ouch_users: tuple[OuchUserSettings, ...] = members.DEFAULT_OUCH_USERS
     fees: tuple[FeeSection, ...] = ()
+    rate_classes: tuple[RateClassSection, ...] = ()
+    venues: tuple[VenueSection, ...] = ()
     source: Annotated[Path | None, NO_KEY] = None
     """The file it was read from; None: built-in defaults."""
     file_warnings: list[str] = field(default_factory=list, compare=False)
     """The parts of its lists that were skipped, are open to doubt, or were taken from defaults."""
+    only_site: Annotated[str, NO_KEY] = ""
+    """Set in a process that uses only the nodes of this site."""
+    learned: Annotated[Membership | None, NO_KEY] = None
+    """The nodes by DATA/nodes.json, which replace those of the file; None without that file."""
 
     @property
     def node_ids(self) -> tuple[int, ...]:
-        """Numbers of the nodes, from 1."""
-        return tuple(range(1, len(self.addresses.node_raft) + 1))
+        """Numbers of the nodes, ascending."""
+        return tuple(self.node_addresses("node_raft"))
+
+    def node_addresses(self, key: str) -> dict[int, Address]:
+        """The address of each node for addresses.KEY. That in the file has priority."""
+        written = dict(enumerate(self.addresses_of(key), 1))
+        if self.learned is None:
+            return written
+        port = key.removeprefix("node_")
+        return {one.id: written.get(one.id, getattr(one, port)) for one in self.learned.nodes}
+
+    def as_written(self) -> Config:
+        """The same with the nodes of the file, with which an exchange starts."""
+        return replace(self, learned=None)
+
+    @property
+    def observer_ids(self) -> tuple[int, ...]:
+        """Numbers of the nodes that do not vote."""
+        if self.learned is not None:
+            return self.learned.observer_ids
+        return tuple(sorted({*self.cluster.observers, *self.sites.observer_ids}))
+
+    @property
+    def voter_ids(self) -> tuple[int, ...]:
+        """Numbers of the other nodes."""
+        return tuple(node for node in self.node_ids if node not in self.observer_ids)
 
     @property
     def sessions(self) -> dict[str, str]:
@@ -118,8 +187,8 @@ class Config:
     def copied_by(self, reader: members.DropCopySessionSection) -> tuple[str, ...]:
         """The sessions whose reports a drop copy has."""
         groups = {EVERYBODY: self.sessions, ALL_WEB_SESSIONS: self.web_sessions}
-        listed = reader.sessions if reader.sessions or reader.firms else (EVERYBODY,)
-        named = [groups.get(name, (name,)) for name in listed]
+        given = reader.sessions if reader.sessions or reader.firms else (EVERYBODY,)
+        named = [groups.get(name, (name,)) for name in given]
         if reader.firms:
             own = {each.account: None for each in self.accounts if each.firm in reader.firms}
             named.append([name for name, account in self.sessions.items() if account in own])
@@ -135,6 +204,16 @@ class Config:
         table, _, name = key.partition(".")
         return getattr(getattr(self, table, None), name, None)
 
+    @property
+    def has_store(self) -> bool:
+        """Whether a post-trade process writes the reporting store."""
+        return self.addresses.posttrade is not None and self.store.enabled
+
+    @property
+    def has_surveillance(self) -> bool:
+        """Whether a post-trade process raises alerts."""
+        return self.addresses.posttrade is not None and self.surveillance.enabled
+
     def processes(self, *kinds: ProcessKind) -> list[Process]:
         """The processes of these kinds, () being all, in the order in which they are started."""
         return [
@@ -144,8 +223,32 @@ class Config:
             for process in self.places(kind)
         ]
 
+    @property
+    def node_sites(self) -> dict[int, str]:
+        """The site of each node that has one."""
+        written = self.sites.by_node
+        if self.learned is None or not written:
+            return written
+        named = ((one.id, one.site or written.get(one.id)) for one in self.learned.nodes)
+        return {node: site for node, site in named if site}
+
+    def local_processes(self) -> list[Process]:
+        """The processes of this file's site, which is all of them without [sites]."""
+        sites, here = self.node_sites, self.sites.here
+        return [
+            each
+            for each in self.processes()
+            if each.client_id or (each.kind is NODE and sites.get(each.number, here) == here)
+        ]
+
     def places(self, kind: ProcessKind) -> list[Process]:
         """The processes that have addresses, whether they run or not."""
+        if kind is NODE:
+            of_nodes = {key: self.node_addresses(key) for key in kind.ports}
+            return [
+                Process(kind, node, "", {key: each[node] for key, each in of_nodes.items()})
+                for node in self.node_ids
+            ]
         client_id = self.value(kind.client_id)
         found = []
         names = [*kind.ports, *filter(self.addresses_of, kind.optional_ports)]
@@ -163,8 +266,15 @@ class Config:
     def process(self, kind: ProcessKind, number: int = 1) -> Process:
         """One process. Raises ConfigError for one that is not configured."""
         found = self.processes(kind)
-        if 1 <= number <= len(found):
-            return found[number - 1]
+        for process in found:
+            if process.number == number:
+                return process
+        if kind is NODE and self.learned is not None:
+            state = "has been removed"
+            if not self.learned.has_removed(number):
+                state = "is unknown here (`exchange nodes add` adds a node)"
+            problem = f"node {number} {state}: the nodes are {listed(self.node_ids)}"
+            raise ConfigError("--id", problem, f"exchange node --id {self.node_ids[0]}")
         if not found and kind.runs_without_clients:
             example = ", ".join(
                 f'{key} = ["127.0.0.1:{port}"]' for port, key in enumerate(kind.ports, 8090)
@@ -178,7 +288,10 @@ class Config:
 
     def bind(self, key: str, number: int = 1) -> Address:
         """Where process `number` of its kind listens for addresses.KEY."""
-        address = self.addresses_of(key)[number - 1]
+        is_of_node = key in NODE.ports
+        address = (
+            self.node_addresses(key)[number] if is_of_node else self.addresses_of(key)[number - 1]
+        )
         host = self.addresses.bind_host or address.host
         if key in OPERATORS_HTTP:
             host = self.addresses.monitoring_bind_host or host
@@ -203,6 +316,8 @@ LISTS: dict[str, tuple[type[Any], str]] = {
     "market_data_sessions": (members.MarketDataSessionSection, "comp_id"),
     "ouch_users": (OuchUserSettings, "username"),
     "fees": (FeeSection, "tier"),
+    "rate_classes": (RateClassSection, "name"),
+    "venues": (VenueSection, "name"),
 }
 """Arrays of tables, and the key that identifies each member."""
 CSV_LISTS = {"instruments": "instrument_columns", "accounts": "account_columns"}
@@ -240,6 +355,12 @@ def tcp_addresses(config: Config) -> list[tuple[Address, str]]:
     return _named_addresses(config, names)
 
 
+def unicast_addresses(config: Config) -> list[tuple[Address, str]]:
+    """Both UDP addresses of every unicast receiver of the feed, with its key."""
+    receivers = _named_addresses(config, UNICAST_FEED)
+    return [(line, name) for address, name in receivers for line in unicast_lines(address)]
+
+
 def _named_addresses(config: Config, names: Iterable[str]) -> list[tuple[Address, str]]:
     return [(address, name) for name in names for address in config.addresses_of(name)]
 
@@ -268,7 +389,9 @@ def load(path: Path | None) -> Config:
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise ConfigError(str(path), toml_problem(text, str(error)), example) from error
-    return replace(resolved(document, path.resolve().parent), source=path.resolve())
+    # A link is not followed, so that a reload finds its new target. Kubernetes updates files so.
+    source = path.parent.resolve() / path.name
+    return replace(resolved(document, path.resolve().parent), source=source)
 
 
 def resolved(document: dict[str, Any], folder: Path) -> Config:
@@ -280,17 +403,38 @@ def resolved(document: dict[str, Any], folder: Path) -> Config:
             values = same_names(keys_of(TABLES[key]), value)
             return replace(value, **{n: resolve(f"{key}.{n}", v) for n, v in values.items()})
         if isinstance(value, Path):
+            if key == "kyc.webhook_secret_file":  # read at each delivery, and a link may change
+                return (folder / value).parent.resolve() / value.name
             return (folder / value).resolve()
-        if isinstance(value, Address):
+        if isinstance(value, Address) and key.startswith("addresses."):  # not a foreign server
             return _shifted(key, value, config.base_port)
         return tuple(resolve(key, item) for item in value) if type(value) is tuple else value
 
     changed = ("data_dir", *TABLES)
-    return replace(config, **{key: resolve(key, getattr(config, key)) for key in changed})
+    return with_learned(
+        replace(config, **{key: resolve(key, getattr(config, key)) for key in changed})
+    )
+
+
+def with_learned(config: Config) -> Config:
+    """The Config with the nodes that DATA/nodes.json names now."""
+    try:
+        found = read_learned(config.data_dir)
+    except ValueError as error:
+        if str(error) not in config.file_warnings:
+            config.file_warnings.append(str(error))
+        return config
+    if found is None or config.cluster.id not in ("", found.cluster_id):
+        return config
+    return replace(config, learned=found.membership)
 
 
 def _shifted(key: str, address: Address, base_port: int) -> Address:
     port = address.port + base_port
+    has_two_ports = key.removeprefix("addresses.") in UNICAST_FEED
+    if has_two_ports and port == HIGHEST_PORT:
+        problem = f"port {port} leaves no port for line B, which takes the next one"
+        raise ConfigError(key, problem, f'"{address.host}:5001"')
     if not 1 <= port <= HIGHEST_PORT:
         problem = f"{base_port} moves {key} ({address}) to port {port}, which does not exist"
         raise ConfigError("base_port", problem, "10000")
@@ -321,15 +465,30 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
         source = Path(document[name]).name if is_csv else f"[[{name}]]"
         notes += check(source, written.get(name, {}), has_columns=is_csv)
     config = Config(**values, file_warnings=notes)
+    has_witness = config.addresses.witness is not None
+    check_sites(
+        config.sites, len(config.addresses.node_raft), config.cluster.id, has_witness=has_witness
+    )
     _check_addresses(config)
+    _check_unicast_feed(config)
     _check_clients(config)
     _check_client_ids(config)
     _check_timeouts(config)
     _check_reference_data(config)
     _check_client_tls(config)
     check_protection(config.protection, config.instruments)
+    check_access_rules(config.instruments)
     check_margin(config.risk)
+    check_tuning(config.tuning, config.processes())
+    check_login(config.login, config.rate_classes, counts_cash=config.risk.enabled)
+    check_kafka(config.kafka, config.addresses.posttrade is not None)
+    has_post_trade = bool(config.addresses.posttrade and config.addresses.posttrade_web)
+    check_notifications(config.notifications, has_post_trade)
+    check_archive(config.archive, has_process=config.addresses.posttrade is not None)
     check_fees(config.fees, config.by_name("accounts"), config.risk.enabled)
+    named = config.by_name("instruments"), config.by_name("accounts")
+    check_clearing(config.clearing, *named, config.risk.enabled)
+    check_routing(config.venues, has_router=config.addresses.router_http is not None)
     check_trading_day(config.trading_day, config.cluster.clock_tick_ms)
     return config
 
@@ -400,7 +559,16 @@ def _read_list(
 
 def _check_addresses(config: Config) -> None:
     """Each process has all its ports, and no address has two listeners."""
-    if len(config.node_ids) not in (3, 5):
+    if unknown := set(config.cluster.observers) - set(config.node_ids):
+        problem = (
+            f"there is no node {min(unknown)}: add its addresses to addresses.node_raft, "
+            "node_client and node_http"
+        )
+        raise ConfigError("cluster.observers", problem, "[4]")
+    if config.cluster.observers and len(config.voter_ids) not in (3, 5):
+        problem = f"the number of nodes that vote is {len(config.voter_ids)}, not 3 or 5"
+        raise ConfigError("cluster.observers", problem, "[4]")
+    if len(config.voter_ids) not in (3, 5):
         problem = f"the number of nodes is {len(config.node_ids)}, not 3 or 5"
         raise ConfigError("addresses.node_raft", problem, keys.ADDRESSES.example)
     for first, *others in (kind.ports for kind in PROCESSES):
@@ -411,11 +579,13 @@ def _check_addresses(config: Config) -> None:
                 example = toml_text(getattr(Addresses(), name))
                 raise ConfigError(f"addresses.{name}", problem, example)
     udp = _named_addresses(config, ("line_a", "line_b", "rerequest"))
-    for named in (tcp_addresses(config), udp):
+    for named in (tcp_addresses(config), udp + unicast_addresses(config)):
         seen: dict[Address, str] = {}
         for address, name in named:
             if address in seen:
                 problem = f"{address} is also the address of addresses.{seen[address]}"
+                if name in UNICAST_FEED:
+                    problem += " (a receiver of the feed takes its port and the next one)"
                 free = max(other.port for other in seen) % HIGHEST_PORT + 1
                 raise ConfigError(f"addresses.{name}", problem, f'"{address.host}:{free}"')
             seen[address] = name
@@ -425,6 +595,21 @@ def _check_addresses(config: Config) -> None:
         if is_loopback(address.host) and not is_loopback(host) and host not in ("", "0.0.0.0"):
             problem = f"{address} is on loopback, but addresses.monitoring_bind_host is {host!r}"
             raise ConfigError(f"addresses.{name}", problem, f'"{host}:{address.port}"')
+
+
+def _check_unicast_feed(config: Config) -> None:
+    """Each process that reads the feed can get it."""
+    for kind in (kind for kind in PROCESSES if kind.feed):
+        readers, found = config.addresses_of(kind.ports[0]), len(config.addresses_of(kind.feed))
+        if found == len(readers) or (not found and config.addresses.multicast):
+            continue
+        problem = f"{found} addresses, but addresses.{kind.ports[0]} has {len(readers)}"
+        if not found:
+            problem = f"is not set, so with multicast = false {kind.title} would get no feed"
+        port = 5001 if kind.name == "marketdata" else 5003
+        lines = [f"{each.host}:{port + 2 * place}" for place, each in enumerate(readers)]
+        example = toml_text(lines[0] if len(lines) == 1 else lines)
+        raise ConfigError(f"addresses.{kind.feed}", problem, example)
 
 
 def _check_clients(config: Config) -> None:

@@ -30,6 +30,8 @@ from oms.price import HIGHEST_PRICE, format_price, parse_amount, parse_price
 from oms.state.reference_data import LONGEST_SYMBOL, is_symbol
 
 HIGHEST_PORT: Final = 65_535
+FEED_RECEIVERS_MAX: Final = 32
+"""The leader sends each datagram to each receiver before it answers an order."""
 LONGEST_LABEL: Final = 120
 _HIGHEST_AMOUNT: Final = 10**12
 _UNIT: Final = 10_000
@@ -141,8 +143,17 @@ def _read_group(value: Any) -> Address:
     return address
 
 
-def _gateways(least: int) -> Reader:
-    read = list_of(_read_address, least)
+def _read_receiver(value: Any) -> Address:
+    address = _read_address(value)
+    if address.host.replace(".", "").isdecimal():
+        host = IPv4Address(address.host)
+        if host.is_multicast or host.is_unspecified or host.is_reserved:
+            raise ValueError
+    return address
+
+
+def _gateways(least: int, read_one: Reader = _read_address) -> Reader:
+    read = list_of(read_one, least)
     return lambda value: read([value] if isinstance(value, str) else value)
 
 
@@ -155,6 +166,15 @@ def _read_caseless_hash(value: Any) -> PasswordHash:
     if not found.is_caseless:
         raise ValueError
     return found
+
+
+def _read_database_url(value: Any) -> str:
+    """Messages show the URL, so it must not have a password."""
+    url: str = matching(r"(postgres(ql)?://\S*)?")(value)
+    masked = re.sub(r"(://[^/@:]*:).*@", r"\1***@", re.sub("password=[^&]*", "password=***", url))
+    if masked != url:
+        raise _WrongItem(masked)
+    return url
 
 
 def _read_price(value: Any) -> int:
@@ -282,6 +302,18 @@ GROUP = Kind(
     "group:port with an IPv4 multicast group (224.0.0.0 - 239.255.255.255; port 1-65535)",
     '"239.10.10.1:5001"',
 )
+_RECEIVER: Final = "host:port with the name or IPv4 address of one machine"
+RECEIVER_OR_NOTHING = Kind(or_nothing(_read_receiver), f'{_RECEIVER}, or ""', '"10.0.1.20:5001"')
+GATEWAY_RECEIVERS = Kind(
+    _gateways(0, _read_receiver),
+    f"{_RECEIVER}, or a list with one per gateway, which may be empty",
+    '["10.0.1.21:5003"]',
+)
+RECEIVERS = Kind(
+    list_of(_read_receiver, most=FEED_RECEIVERS_MAX),
+    f"{_RECEIVER}, in a list of at most {FEED_RECEIVERS_MAX}",
+    '["10.0.9.5:5001"]',
+)
 INTERFACE = Kind(
     _reader(str, lambda address: not IPv4Address(address).is_multicast),
     "the IPv4 address of a network interface (0.0.0.0: the one of the default route)",
@@ -291,6 +323,9 @@ NETWORKS = Kind(
     list_of(matching(".+", ip_network)),
     "a network (address/bits, zero after the bits) or an address, in a list",
     '["10.0.0.0/8", "192.0.2.7"]',
+)
+NODE_NUMBERS = Kind(
+    list_of(_reader(int, lambda number: number >= 1)), "a node's number, in a list", "[4]"
 )
 HOST_NAMES = Kind(
     list_of(matching(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*")),
@@ -307,6 +342,11 @@ CASELESS_HASH = Kind(
     or_nothing(_read_caseless_hash),
     'the output of `exchange hash-password --ouch`, or ""',
     '"scrypt-caseless$16384$8$1$2f...$9c..."',
+)
+DATABASE_URL = Kind(
+    _read_database_url,
+    'a URL of PostgreSQL without a password, or ""',
+    '"postgresql://exchange@db.example.com/records"',
 )
 PATH = Kind(_read_path, "a path, absolute or relative to this file", '"data"')
 PATH_OR_NOTHING = Kind(or_nothing(_read_path), f'{PATH.allowed}, or ""', '"tls/ca.pem"')

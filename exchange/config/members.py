@@ -52,6 +52,11 @@ class InstrumentSection:
     none."""
     index_weight: Annotated[int, Meta(ge=0, le=1_000_000_000, examples=[1])] = 0
     """Weight in the index that the circuit breakers watch; 0: not in the index."""
+    delay_ms: Annotated[int, Meta(ge=0, le=1_000, examples=[3])] = 0
+    """An order that could trade on arrival waits this long, while cancels do not; 0: no delay."""
+    batch_ms: Annotated[int, Meta(ge=0, le=1_000, examples=[3])] = 0
+    """Instead of `delay_ms`: such orders form batches of this length, in which the firms take turns
+    in a random sequence; 0: no batches."""
     name: Annotated[str, LABEL] = field(default="", compare=False)
     """Name of the company, for the trading page and the lists of the web gateway. The log does not
     hold it: a web gateway reads it when it starts."""

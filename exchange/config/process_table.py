@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from cluster.access import Role
-from cluster.server.tls import client_name, node_name
+from cluster.server.tls import WITNESS_NAME, client_name, node_name
 from cluster.settings import Address
 
 
@@ -29,7 +29,7 @@ class ProcessKind(NamedTuple):
     """Keys of its TCP ports in [addresses]. One process runs for each address of the first key;
     /healthz and /readyz answer at the last."""
     client_id: str = ""
-    """Key of its client ID at the nodes. A node has none."""
+    """Key of its client ID at the nodes. A node and the witness have none."""
     role: Role = Role.GATEWAY
     """The role of its certificate at the nodes."""
     listener: str = ""
@@ -45,6 +45,8 @@ class ProcessKind(NamedTuple):
     """The first process has -1 at the end of its names."""
     optional_ports: tuple[str, ...] = ()
     """Keys of further ports for clients, which it opens only if the file has their address."""
+    feed: str = ""
+    """Key of the addresses at which it gets the feed by unicast; "": it does not read the feed."""
 
     @property
     def name(self) -> str:
@@ -94,13 +96,15 @@ class Process(NamedTuple):
     @property
     def name_in_certificate(self) -> str:
         """The name in its certificate, and of the files that hold it."""
+        if self.kind is WITNESS:
+            return WITNESS_NAME
         return client_name(self.client_id) if self.client_id else node_name(self.number)
 
 
 NODE: Final = ProcessKind(
     verb="node",
     title="a node",
-    task="log, matching engine, multicast line",
+    task="log, matching engine, feed line",
     service="exchange.wiring:node",
     ports=("node_raft", "node_client", "node_http"),
     is_always_numbered=True,
@@ -162,6 +166,7 @@ MARKET_DATA: Final = ProcessKind(
     role=Role.READER,
     listener="marketdata.glimpse_tls_",
     optional_ports=("itch",),
+    feed="marketdata_feed",
     has_public_http=True,
 )
 FIX_MARKET_DATA: Final = ProcessKind(
@@ -174,6 +179,15 @@ FIX_MARKET_DATA: Final = ProcessKind(
     role=Role.READER,
     listener="fix.tls_",
     clients="market_data_sessions",
+    feed="fix_market_data_feed",
+)
+ROUTER: Final = ProcessKind(
+    verb="gateway router",
+    title="the router",
+    task="prices and orders at other venues",
+    service="exchange.wiring:router",
+    ports=("router_http",),
+    client_id="routing.client_id",
 )
 OPERATIONS: Final = ProcessKind(
     verb="operations",
@@ -186,9 +200,40 @@ OPERATIONS: Final = ProcessKind(
     listener="operations.tls_",
     has_public_http=True,
 )
-PROCESSES: Final = (NODE, FIX, OUCH, WEB, DROP_COPY, MARKET_DATA, FIX_MARKET_DATA, OPERATIONS)
+POST_TRADE: Final = ProcessKind(
+    verb="posttrade",
+    title="the post-trade process",
+    task="the records of orders and trades",
+    service="exchange.posttrade_parts:post_trade",
+    ports=("posttrade",),
+    client_id="posttrade.client_id",
+    optional_ports=("posttrade_web",),
+    role=Role.RECORDER,
+)
+WITNESS: Final = ProcessKind(
+    verb="witness",
+    title="the witness",
+    task="leases, so that only one of two sites takes orders",
+    service="exchange.wiring:witness",
+    ports=("witness", "witness_http"),
+)
+PROCESSES: Final = (
+    NODE,
+    FIX,
+    OUCH,
+    WEB,
+    DROP_COPY,
+    MARKET_DATA,
+    FIX_MARKET_DATA,
+    ROUTER,
+    POST_TRADE,
+    OPERATIONS,
+    WITNESS,
+)
 """In the order in which they are started."""
 
+UNICAST_FEED: Final = (*(kind.feed for kind in PROCESSES if kind.feed), "feed_receivers")
+"""Keys of the addresses to which the nodes send the feed by unicast."""
 LISTENERS: Final = tuple(dict.fromkeys(kind.listener for kind in PROCESSES if kind.listener))
 """Prefixes of the keys of certificates presented to clients."""
 OPERATORS_HTTP: Final = tuple(kind.http for kind in PROCESSES if not kind.has_public_http)

@@ -35,6 +35,13 @@ class LogLevel(StrEnum):
     ERROR = "error"
 
 
+class LogFormat(StrEnum):
+    """The form of a line in DATA/log."""
+
+    TEXT = "text"
+    JSON = "json"
+
+
 _OPENING_STATE = keys.choice(
     {"open": TradingState.TRADING, "halted": TradingState.HALTED, "closed": TradingState.CLOSED}
 )
@@ -90,12 +97,35 @@ class Addresses:
     operations: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
     """The operations page; [] starts none. `exchange users add NAME --role operator` adds its
     users."""
+    router_http: Address | None = None
+    """HTTP of the [router](routing.md), for operators; "": that process does not run."""
+    posttrade: Address | None = None
+    """HTTP of the post-trade process, for operators; "": that process does not run. `exchange init`
+    writes "127.0.0.1:8095"."""
+    posttrade_web: Address | None = None
+    """Where the post-trade process answers web gateways; "": they offer nothing that needs it.
+    `exchange init` writes "127.0.0.1:8096"."""
+    witness: Address | None = None
+    """The witness of a [second site](second-site.md); "": there is none."""
+    witness_http: Address | None = None
+    """HTTP of the witness, for operators."""
     line_a: Annotated[Address, keys.GROUP] = feed.LINE_A
     """ITCH over MoldUDP64, line A (sent by the leader)."""
     line_b: Annotated[Address, keys.GROUP] = feed.LINE_B
     """Line B (sent by a follower)."""
     multicast_interface: Annotated[str, keys.INTERFACE] = LOOPBACK
     """Network interface that both lines are sent and received on."""
+    multicast: bool = True
+    """false: the nodes send nothing to line_a and line_b, and the feed reaches only the unicast
+    addresses of the next three keys."""
+    marketdata_feed: Annotated[Address | None, keys.RECEIVER_OR_NOTHING] = None
+    """Where the market-data process gets the feed by unicast: line A at this UDP port, and line B
+    at the next one. "": it joins the multicast groups."""
+    fix_market_data_feed: Annotated[tuple[Address, ...], keys.GATEWAY_RECEIVERS] = ()
+    """The same for the market-data gateways; []: they join the multicast groups."""
+    feed_receivers: Annotated[tuple[Address, ...], keys.RECEIVERS] = ()
+    """Further receivers that get both lines by unicast, such as members or `exchange tape
+    --listen`."""
     rerequest: Address = feed.REREQUEST
     """MoldUDP64 re-requests (UDP)."""
     glimpse: Address = feed.GLIMPSE
@@ -114,6 +144,9 @@ class Cluster(ReplicationSettings):
     id: Annotated[str, keys.EXCHANGE_ID] = ""
     """Unique id of this exchange, written by `exchange init`. Data folders, nodes and gateways with
     another id are refused. "": the id that the data folders have, or a new one."""
+    observers: Annotated[tuple[int, ...], keys.NODE_NUMBERS] = ()
+    """Numbers of the nodes that follow the log without a vote. Like all nodes, each has its entry
+    in addresses.node_raft, node_client and node_http. Three or five other nodes must vote."""
     opening_state: Annotated[TradingState, _OPENING_STATE] = TradingState.TRADING
     """Initial state of every instrument of a new cluster: open, halted or closed. Closed
     instruments wait for `exchange market open`. With [trading_day], open means that the schedule
@@ -220,6 +253,66 @@ class Operations:
     browsers use plain HTTP."""
     tls_key: Path | None = None
     """Its private key (PEM, mode 0600)."""
+
+
+@dataclass(frozen=True, slots=True)
+class PostTrade:
+    """The [post-trade process](posttrade.md)."""
+
+    client_id: Annotated[str, Text(20, "posttrade")] = "posttrade"
+    """Name under which the process connects to the nodes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Store:
+    """The [reporting store](store.md), which the post-trade process writes."""
+
+    enabled: bool = True
+    """false: the post-trade process writes no store, and there are no reports."""
+    postgres: Annotated[str, keys.DATABASE_URL] = ""
+    """The PostgreSQL database that holds the store; "": SQLite, in DATA/store/store.db."""
+    password_file: Path | None = None
+    """File with the password of that database; "": none, or the one in ~/.pgpass."""
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """The [market data of past days](history.md), which the post-trade process records."""
+
+    enabled: bool = True
+    """false: the post-trade process records and serves no history."""
+    kept_days: Annotated[int, Meta(ge=1, le=36_500)] = 400
+    """Calendar days for which a day is kept."""
+    max_bytes: Annotated[int, Meta(ge=1 << 20, le=1 << 50)] = 16 << 30
+    """Size of DATA/history beyond which the oldest days are deleted. The newest day
+    always stays."""
+
+
+@dataclass(frozen=True, slots=True)
+class Surveillance:
+    """[Alerts](surveillance.md) about market abuse and money laundering. The parameters of the
+    rules are in the log: `exchange alerts set` changes them."""
+
+    enabled: bool = False
+    """true: the post-trade process looks for the patterns. `exchange init` writes true."""
+
+
+@dataclass(frozen=True, slots=True)
+class Audit:
+    """[Proofs](proofs.md) of events."""
+
+    checkpoint_s: Annotated[int, Meta(ge=0, le=3_600)] = 60
+    """How often each node hashes its new events and signs a checkpoint; 0: the nodes sign nothing,
+    and no event can be proved."""
+
+
+@dataclass(frozen=True, slots=True)
+class Trace:
+    """[Traces](traces.md) of sampled orders."""
+
+    one_in: Annotated[int, Meta(ge=0, le=1_000_000)] = 1_000
+    """One in so many requests of each gateway is traced, and its first 100; 0: none. All processes
+    need the same value."""
 
 
 @dataclass(frozen=True)

@@ -2,22 +2,36 @@
 
 from __future__ import annotations
 
+import os
 import ssl
 from collections.abc import Iterator
 from dataclasses import fields, replace
 from typing import Any, Final
 
-from cluster.access import OPERATOR, Grant, Role
+from cluster.access import EVERYBODY, OPERATOR, Grant, Role
+from cluster.directory import NodeDirectory
+from cluster.membership import Member, Membership, with_addresses
 from cluster.server.admission.tls import ListenerTls
 from cluster.server.tls import TlsError, client_context, client_name
-from cluster.settings import Address, NodeSettings, TlsSettings
+from cluster.settings import Address, NodeSettings, SiteRules, TlsSettings
 from exchange.config import process_table as kinds
+from exchange.config.clearing import clearing_commands
+from exchange.config.fair_access import access_rules
 from exchange.config.fees import fees_command
-from exchange.config.file import LISTENER_KEYS, Config, reference_data, same_names, tcp_addresses
+from exchange.config.file import (
+    LISTENER_KEYS,
+    Config,
+    reference_data,
+    same_names,
+    tcp_addresses,
+    with_learned,
+)
 from exchange.config.keys import ConfigError
+from exchange.config.kyc import first_kyc_commands
 from exchange.config.process_table import Process, ProcessKind
 from exchange.config.protection import protection_command
 from exchange.config.risk import ledger_command, margin_commands
+from exchange.config.routing import routing_command
 from exchange.config.simulated_traders import users_at
 from exchange.config.trading_day import early_closing, phases
 from exchange.outage import OUTAGE_S, CallsAfterOutage
@@ -26,21 +40,24 @@ from gateway.fix.session_layer.schedule import SessionSchedule
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.operations.settings import OperationsSettings, Watched
 from gateway.ouch.settings import OuchGatewaySettings
-from gateway.web.settings import WebGatewaySettings
-from marketdata.settings import FeedSettings, LineSettings, MarketDataSettings
+from gateway.web.settings import PostTradeSettings, WebGatewaySettings
+from marketdata.settings import FeedSettings, LineSettings, MarketDataSettings, unicast_lines
 from oms.commands import (
     Command,
     CommandKind,
     LoadReferenceData,
+    SetAccessRules,
     SetApprovals,
     SetTradingState,
     StateOpening,
 )
 from oms.events import TradingState
+from oms.events.routing import OF_THE_ROUTER
 from oms.state.protection_rules import NO_PROTECTION
 
 AUTHORITY: Final = "ca.pem"
 """File name of the development authority's certificate."""
+WEB_LOGINS_KEY: Final = "web-logins.key"
 MEMBERS: Final = "members"
 """Base name of the certificate and key that are presented to members."""
 
@@ -53,6 +70,7 @@ def _same(settings: Any, section: Any) -> dict[str, Any]:
 def http_names(config: Config) -> tuple[str, ...]:
     """The host names that the HTTP servers of this exchange accept."""
     hosts = {address.host for address, _ in tcp_addresses(config)}
+    hosts |= {address.host for address in config.node_addresses("node_http").values()}
     return (*sorted(hosts), *config.addresses.monitoring_hosts)
 
 
@@ -81,6 +99,10 @@ def first_grants(config: Config) -> dict[str, Grant]:
                 served = {name: one for one in served.values() for name in config.copied_by(one)}
             elif process.kind is kinds.FIX_MARKET_DATA:
                 served = {}  # its clients are no trading sessions
+            elif process.kind is kinds.ROUTER:
+                served = {OF_THE_ROUTER: None}
+            elif process.kind is kinds.POST_TRADE:
+                served = {EVERYBODY: None}
             grants[process.client_id] = Grant(process.kind.role, tuple(served))
     return grants
 
@@ -103,14 +125,42 @@ def client_tls(config: Config, process: str = OPERATOR) -> ssl.SSLContext | None
         raise tls_problem(error) from error
 
 
+def any_client_tls(config: Config) -> ssl.SSLContext | None:
+    """The same for the questions that a node answers to every certificate: whether it runs, and in
+    which exchange. A machine without the operator's key uses that of one of its processes."""
+    for process in (OPERATOR, *(each.name for each in config.processes())):
+        if (files := tls_settings(config, process)) and os.path.exists(files.private_key):
+            return client_tls(config, process)
+    return client_tls(config)
+
+
 def tls_problem(error: TlsError) -> ConfigError:
     """A certificate problem as a ConfigError."""
     return ConfigError("tls.certificates", str(error), "exchange init other-folder --tls")
 
 
-def node_addresses(config: Config) -> dict[int, Address]:
-    """Client protocol address of each node."""
-    return dict(enumerate(config.addresses.node_client, 1))
+def node_addresses(config: Config) -> NodeDirectory:
+    """Client protocol address of each node. The clients that use the result keep it up to date."""
+    written, learned = written_membership(config), with_learned(config).learned
+    now = written if learned is None else with_addresses(learned, written.nodes)
+    is_kept = config.source is not None or config.data_dir.is_dir()
+    sites, only = config.sites.by_node, config.only_site
+
+    def is_used(node: Member) -> bool:
+        return not only or (node.site or sites.get(node.id, only)) == only
+
+    folder = config.data_dir if is_kept else None
+    return NodeDirectory(now, written.nodes, config.cluster.id, folder, is_used)
+
+
+def written_membership(config: Config) -> Membership:
+    """The nodes of the file."""
+    file = config.as_written()
+    ports = zip(*map(file.addresses_of, kinds.NODE.ports), strict=True)
+    nodes = [Member(n, raft, client, http) for n, (raft, client, http) in enumerate(ports, 1)]
+    voters = tuple(one for one in nodes if one.id not in file.observer_ids)
+    observers = tuple(one for one in nodes if one.id in file.observer_ids)
+    return Membership(voters=voters, observers=observers, last_id=len(nodes))
 
 
 def node_settings(config: Config, node_id: int) -> NodeSettings:
@@ -120,14 +170,21 @@ def node_settings(config: Config, node_id: int) -> NodeSettings:
         **_same(NodeSettings, config.cluster),
         node_id=node_id,
         raft_addresses=dict(enumerate(config.addresses.node_raft, 1)),
-        client_addresses=node_addresses(config),
+        client_addresses=dict(enumerate(config.addresses.node_client, 1)),
+        http_addresses=dict(enumerate(config.addresses.node_http, 1)),
+        observer_ids=config.as_written().observer_ids,
+        learned=config.learned,
         raft_bind=config.bind("node_raft", node_id),
         client_bind=config.bind("node_client", node_id),
         http_bind=config.bind("node_http", node_id),
         http_names=http_names(config),
         data_dir=config.data_dir / process.name,
         cluster_id=config.cluster.id,
+        sites=config.sites.by_node,
+        site_rules=SiteRules(**_same(SiteRules, config.sites)),
+        witness=config.addresses.witness,
         grants=first_grants(config) if config.tls.roles else {},
+        archive_warn_after_s=config.archive.warn_after_s if config.archive.is_configured else None,
         first_commands=tuple(_first_commands(config)),
         tls=tls_settings(config, process.name),
     )
@@ -141,10 +198,16 @@ def _first_commands(config: Config) -> Iterator[Command]:
         yield from margin_commands(config.risk)
     if config.fees:
         yield fees_command(config.fees)
+    yield from clearing_commands(config.clearing, has_ledger=config.has_store, is_new=True)
     yield StateOpening(CommandKind.STATE_OPENING, only_if_due=False)
+    yield from first_kyc_commands(config.kyc, [each.account for each in config.accounts])
     protection = protection_command(config.protection, config.instruments)
     if protection[1:] != (NO_PROTECTION, ()):
         yield protection
+    if rules := access_rules(config.instruments):
+        yield SetAccessRules(CommandKind.SET_ACCESS_RULES, rules)
+    if config.venues:
+        yield routing_command(config.routing, config.venues)
     state = config.cluster.opening_state
     if not (config.trading_day.enabled and state is TradingState.TRADING):  # the schedule opens it
         yield SetTradingState(CommandKind.SET_TRADING_STATE, "", int(state), "")
@@ -253,11 +316,24 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
     process = config.process(kinds.WEB, number)
     return WebGatewaySettings(
         **_gateway(WebGatewaySettings, config, process, config.web),
-        token_key=config.data_dir / "web-logins.key",
+        token_key=config.data_dir / WEB_LOGINS_KEY,
+        factor_key=config.data_dir / "web-factors.key",
+        login=config.login,
+        rate_classes=config.rate_classes,
+        post_trade=_post_trade_settings(config, process),
+        kyc_secret_file=config.kyc.webhook_secret_file,
         marketdata=config.addresses.marketdata_http,
         time_zone=config.trading_day.time_zone,
         company_names={each.symbol: each.name for each in config.instruments if each.name},
     )
+
+
+def _post_trade_settings(config: Config, gateway: Process) -> PostTradeSettings | None:
+    address = config.addresses.posttrade_web
+    if address is None or config.addresses.posttrade is None:
+        return None
+    name = config.process(kinds.POST_TRADE).name_in_certificate
+    return PostTradeSettings(address, client_tls(config, gateway.name), name)
 
 
 def operations_settings(config: Config, number: int) -> OperationsSettings:
@@ -271,6 +347,7 @@ def operations_settings(config: Config, number: int) -> OperationsSettings:
             http=each.http,
             takes_orders=each.kind.takes_orders,
             has_sessions=each.kind.takes_orders or bool(each.kind.clients),
+            has_parts=each.kind is kinds.POST_TRADE,
         )
         for each in config.processes()
         if each.kind not in (kinds.NODE, kinds.OPERATIONS)
@@ -281,6 +358,8 @@ def operations_settings(config: Config, number: int) -> OperationsSettings:
         processes=tuple(watched),
         marketdata=config.addresses.marketdata_http,
         token_key=config.data_dir / "operations-logins.key",
+        factor_key=config.data_dir / "operations-factors.key",
+        login=config.login,
         http_names=http_names(config),
         tls=listener_tls(config, kinds.OPERATIONS),
         client_id=process.client_id,
@@ -294,19 +373,31 @@ def feed_settings(config: Config, node_id: int) -> FeedSettings:
         **_same(FeedSettings, config.marketdata) | vars(line_settings(config)),
         store_dir=config.data_dir / f"node-{node_id}" / "itch",
         store_bytes=config.cluster.day_files_bytes,
+        has_archive=config.archive.is_configured,
+        multicast=config.addresses.multicast,
+        receivers=tuple(each for key in kinds.UNICAST_FEED for each in config.addresses_of(key)),
     )
 
 
-def line_settings(config: Config) -> LineSettings:
-    """The two lines, as receivers need them."""
+def line_settings(config: Config, listen: Address | None = None) -> LineSettings:
+    """The two lines, as receivers need them: the multicast groups, or the ports of the unicast
+    receiver that listens at `listen`."""
     addresses, marketdata = config.addresses, config.marketdata
+    line_a, line_b = unicast_lines(listen) if listen else (addresses.line_a, addresses.line_b)
     return LineSettings(
         session=marketdata.feed_session,
-        line_a=addresses.line_a,
-        line_b=addresses.line_b,
+        line_a=line_a,
+        line_b=line_b,
         interface=addresses.multicast_interface,
         receive_buffer_bytes=marketdata.receive_buffer_bytes,
     )
+
+
+def lines_of(config: Config, process: Process) -> LineSettings:
+    """The two lines of a process that reads the feed."""
+    key = process.kind.feed
+    listen = config.bind(key, process.number) if config.addresses_of(key) else None
+    return line_settings(config, listen)
 
 
 def marketdata_settings(config: Config) -> MarketDataSettings:
@@ -317,10 +408,11 @@ def marketdata_settings(config: Config) -> MarketDataSettings:
         store_dir=config.data_dir / kinds.MARKET_DATA.name,
         store_bytes=config.cluster.day_files_bytes,
         time_zone=config.trading_day.time_zone,
-        lines=line_settings(config),
+        lines=lines_of(config, config.process(kinds.MARKET_DATA)),
         rerequest_bind=config.bind("rerequest"),
         http_bind=config.bind("marketdata_http"),
         http_names=http_names(config),
+        notes_arrivals=bool(config.trace.one_in),
         glimpse_bind=config.bind("glimpse"),
         itch_bind=config.bind("itch") if config.addresses.itch else None,
     )

@@ -76,6 +76,8 @@ _ALWAYS: Final = {
 _RETENTIONS: Final = {
     "kept_days": "for which sent messages can be resent; 0: no limit",
     "fix_market_data": "books and trades over FIX",
+    "posttrade": "the store of orders and trades",
+    "settled_cash": "only settled cash can be withdrawn",
     "intraday_candle_days": "for which candles below a day are kept; 0: no limit",
 }
 """Comments of keys that are written only for a new exchange."""

@@ -19,7 +19,7 @@ CALLS_MAX: Final = 24
 _WEEKDAYS: Final = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 
 
-def _read_date(value: Any) -> date:
+def read_date(value: Any) -> date:
     if type(value) is date:  # TOML's own local date
         return value
     if not isinstance(value, str) or len(value) != len("YYYY-MM-DD"):
@@ -32,7 +32,7 @@ def _read_call(text: str) -> tuple[time, time]:
     return read_time(begins), read_time(ends)
 
 
-_DATES = Kind(list_of(_read_date), "a date YYYY-MM-DD, in a list", '["2026-12-25"]')
+_DATES = Kind(list_of(read_date), "a date YYYY-MM-DD, in a list", '["2026-12-25"]')
 _TIME_OR_NOTHING = Kind(keys.or_nothing(read_time), f'{keys.TIME.allowed}, or ""', '"09:28:00"')
 _CALLS = Kind(
     list_of(matching(".+", _read_call), most=CALLS_MAX),

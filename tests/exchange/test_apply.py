@@ -57,6 +57,7 @@ async def reports_of_a_trade(local: LocalExchange) -> list[tuple[str | None, str
     return [(report.get(150), report.get(39)) for report in reports]
 
 
+@pytest.mark.long_variants
 @pytest.mark.processes
 @pytest.mark.parametrize("tls", [False, True], ids=["plain", "with roles"])
 def test_what_is_new_in_the_file_takes_part_at_once(tls: bool, tmp_path: Path) -> None:

@@ -218,6 +218,7 @@ def five_nodes() -> dict[str, str]:
     return changes
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_five_nodes_become_three_and_clients_go_on(tmp_path: Path) -> None:
     base_port = free_base_port()
@@ -349,6 +350,7 @@ def test_another_exchange_is_made_only_as_a_copy_with_names_of_its_own(
     assert "marketdata.feed_session" in refusal(confusing, backup, "--as-copy")
 
 
+@pytest.mark.long
 def test_nodes_restored_one_by_one_are_one_cluster_and_refuse_one_that_was_left_out(
     production: Production, target: Path
 ) -> None:

@@ -113,9 +113,9 @@ async def damage_and_repair(machines, backup):
     await asyncio.gather(*map(machines.start_apart, (WEB, MARKET_DATA)))
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_history_survives_damage_and_a_restore_in_place(tmp_path, monkeypatch):
-    monkeypatch.setattr("os.nice", lambda _: 0)
     async with AsyncExitStack() as stack:
         machines = Machines(tmp_path, await stack.enter_async_context(aiohttp.ClientSession()))
         nodes, apart = machines.nodes, machines.apart

@@ -174,6 +174,7 @@ PROMISED = {
 """Of every throughput run, by docs/performance.md."""
 
 
+@pytest.mark.long_variants
 @pytest.mark.processes
 @pytest.mark.parametrize("entry", ["fix", "ouch"])
 def test_throughput_prints_what_the_contract_says(entry: str) -> None:
@@ -213,6 +214,7 @@ def test_throughput_prints_what_the_contract_says(entry: str) -> None:
         "--entry=fix --flow=self-trade --drop-copy --fix-version=FIX.5.0SP2 --tls",
     ],
 )
+@pytest.mark.long
 def test_a_flow_with_special_orders_trades_and_reconciles(options: str) -> None:
     load = ("--rate=1000", "--seconds=2", "--warm-up=0.3", "--clients=2", "--symbols=2")
     facts = bench("throughput", *load, *options.split())
@@ -223,6 +225,7 @@ def test_a_flow_with_special_orders_trades_and_reconciles(options: str) -> None:
     assert 0 <= facts["python_share"] <= 1
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_throughput_at_a_rate_counts_from_when_a_request_was_due() -> None:
     facts = bench(
@@ -238,6 +241,7 @@ def test_throughput_at_a_rate_counts_from_when_a_request_was_due() -> None:
     assert facts["problems"] == []
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_throughput_loses_nothing_when_the_leader_is_killed_in_the_middle() -> None:
     facts = bench(
@@ -250,6 +254,7 @@ def test_throughput_loses_nothing_when_the_leader_is_killed_in_the_middle() -> N
     assert facts["problems"] == []
 
 
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.parametrize("entry", ["fix", "ouch"])
 def test_latency_prints_the_limit_of_the_machine(entry: str) -> None:
@@ -266,6 +271,7 @@ def test_latency_prints_the_limit_of_the_machine(entry: str) -> None:
     assert facts["hash_equal"]
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_subscribers_get_the_books_and_the_trades_of_the_feed() -> None:
     facts = bench("subscribers", "--subscribers=3", "--rate=300", "--seconds=0.5")
@@ -273,6 +279,7 @@ def test_subscribers_get_the_books_and_the_trades_of_the_feed() -> None:
     assert min(facts["fix_messages"], facts["cpu_us_per_fix_message"]) > 0
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_fanout_measures_both_lines_from_the_commit() -> None:
     facts = bench("fanout", "--rate=300", "--seconds=1", "--warm-up=0.5", "--readers=5")
@@ -305,6 +312,7 @@ def test_delays_are_those_of_datagrams_whose_commit_is_known_and_was_measured() 
 
 @pytest.mark.processes
 @pytest.mark.parametrize("fault", ["kill", "stop", "partition"])
+@pytest.mark.long
 def test_failover_measures_a_gap_and_loses_nothing(fault: str) -> None:
     if fault == "partition" and (problem := missing()) is not None:
         pytest.skip(problem)
@@ -347,6 +355,7 @@ def test_a_soak_tells_what_has_grown() -> None:
         assert {"node-1", "node-2", "node-3"} <= facts[growth].keys()
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_recovery_measures_load_replay_and_pause() -> None:
     state = "--orders", "400", "--symbols", "10", "--special", "20", "--names", "300"
@@ -365,6 +374,7 @@ def test_recovery_measures_load_replay_and_pause() -> None:
     assert (facts["lost"], facts["duplicated"], facts["problems"]) == (0, 0, [])
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_reader_catches_up_at_a_follower_and_measures_each_condition() -> None:
     facts = bench("reader", "--commands", "2000", "--seconds", "0.6")

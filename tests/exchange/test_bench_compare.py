@@ -64,6 +64,7 @@ def script(path, text):
     return path
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_the_other_program_runs_the_exchange_apart_from_this_tree(tmp_path):
     """The other installation is this one without its core."""

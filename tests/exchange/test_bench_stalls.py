@@ -17,6 +17,7 @@ def bench(*options: str) -> subprocess.CompletedProcess:
     return subprocess.run(line, capture_output=True, text=True, timeout=scaled(120), check=False)
 
 
+@pytest.mark.long
 def test_a_wait_above_the_limit_fails_the_run():
     only = "--only", "mass-cancel,stop-chain"
     done = bench("--orders", "10000", *only, "--limit-ms", "0.1", "--json")

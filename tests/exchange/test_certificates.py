@@ -33,7 +33,7 @@ NAMES = {
     "client-operator",
 }
 MADE = NAMES | {"client-web-1", "client-operations", "client-drop-copy", "ca", "members"}
-MADE |= {"client-fix-md"}
+MADE |= {"client-fix-md", "client-posttrade"}
 TWO_YEARS_AGO = timedelta(days=731)
 
 

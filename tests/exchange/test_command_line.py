@@ -31,6 +31,7 @@ from exchange.config.file import load, reference_data
 from exchange.config.settings import feed_settings
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import pid_path, running_pid
+from exchange.verb_index import module_of
 from harness.deadlines import scaled
 from harness.local import LocalExchange, local_exchange
 from harness.ports import free_base_port
@@ -102,6 +103,12 @@ def test_a_node_loads_neither_other_verbs_nor_their_libraries(tmp_path: Path) ->
                 node.kill()
     assert "cluster.consensus.member" in loaded
     assert not loaded & {"aiohttp", "rich", "harness", "exchange.commands.market"}
+
+
+@pytest.mark.parametrize("name", cli.list_commands(click.Context(cli)))
+def test_each_verb_is_found_without_importing_the_others(name: str) -> None:
+    """A verb in a module of another name needs an entry in `_MODULES` of exchange/verb_index.py."""
+    assert cli.commands[name].callback.__module__.rpartition(".")[2] == module_of(name)
 
 
 def test_the_verbs_of_the_contract_are_there() -> None:
@@ -501,3 +508,10 @@ def test_bust_says_where_the_number_of_a_trade_is(nobody: str) -> None:
         assert refused.returncode == 2
         assert f"'{number}' is not a match number" in refused.stderr
         assert "TrdMatchID(880)" in refused.stderr
+
+
+def test_a_verb_that_needs_no_state_machine_starts_without_loading_it() -> None:
+    program = "import sys, exchange.cli, exchange.commands.run; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert "exchange.config.file" in loaded
+    assert [name for name in loaded if name.endswith((".exchange_state", ".handlers"))] == []

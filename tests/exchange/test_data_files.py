@@ -64,7 +64,6 @@ def data(tmp_path, monkeypatch):
     """The data folder of a killed exchange, whose exchange.toml is in the working directory."""
     folder = unpacked("d73f73d-killed", tmp_path)
     monkeypatch.chdir(folder)
-    monkeypatch.setattr("os.nice", lambda _: 0)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     return on_free_ports(folder / "exchange.toml").data_dir
 
@@ -149,6 +148,7 @@ def test_a_reset_sets_everything_aside_but_logs_and_unknown_files(data):
     (data / "log" / "node-1.log").write_text("a line")
     (data / "notes").write_text("mine")
     before = files_in(data)
+    assert "--yes confirms it" in CliRunner().invoke(cli, ["reset"], input="").stderr
     assert "nothing was moved" in str(CliRunner().invoke(cli, ["reset"], input="n\n").exception)
     assert files_in(data) == before
     aside = Path(json.loads(typed("reset", "--yes", "--json").text)["to"])

@@ -50,6 +50,7 @@ async def use(lab: OperationsLab, name: str) -> None:
         assert (await lab.log_in("olga")).status == 200
 
 
+@pytest.mark.long
 def test_each_process_starts_with_each_of_its_small_files_empty(tmp_path: Path) -> None:
     async def run(runner: asyncio.Runner) -> None:
         async with operations_lab(tmp_path, runner) as lab:

@@ -47,6 +47,7 @@ async def lines(local, *words):
     return [json.loads(line) for line in (await run(local, "events", "read", *words)).splitlines()]
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_events_as_lines_with_roles(tmp_path):
     async with local_exchange(tmp_path, tls=True) as local:
@@ -94,6 +95,7 @@ async def test_events_as_lines_with_roles(tmp_path):
                 await child.wait()
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_the_consumer_of_the_guide_continues_and_notices_a_restore(tmp_path):
     (program,) = re.findall(r"```python\n(.*?)```", (DOCS / "events.md").read_text(), re.DOTALL)

@@ -18,7 +18,7 @@ from harness.local import LocalExchange, new_local_exchange, wait_for
 from harness.trading.fix_client import FixClient
 from harness.trading.ouch_client import OuchClient
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.no_forks]
 
 
 def under_load(tmp_path: Path, story: Story, least_requests: int) -> None:
@@ -29,6 +29,7 @@ def under_load(tmp_path: Path, story: Story, least_requests: int) -> None:
     assert drill.requests >= least_requests
 
 
+@pytest.mark.long
 def test_every_node_restarted_in_turn_under_load_loses_nothing(tmp_path: Path) -> None:
     async def restart_each_node(drill: Drill) -> None:
         exchange = drill.exchange
@@ -88,6 +89,7 @@ def test_without_a_majority_everybody_is_told_at_once_and_nothing_refused_is_ent
     under_load(tmp_path, stop_the_followers, least_requests=200)
 
 
+@pytest.mark.long
 def test_the_market_data_process_killed_in_the_middle_has_every_book_again(tmp_path: Path) -> None:
     async def kill_market_data(drill: Drill) -> None:
         await drill.exchange.kill("marketdata")

@@ -181,7 +181,7 @@ def test_other_cash_is_refused(listed, cell):
 def test_a_doubtful_number_that_earlier_releases_read_keeps_its_value(listed):
     config = listed("accounts", "account,cash\nA,250.000")
     assert opening_cash(config) == [250_0000]
-    assert "'250.000' is read as 250.000, because commas divide" in config.file_warnings[0]
+    assert "'250.000' is read as 250, because commas divide" in config.file_warnings[0]
 
 
 def test_the_limit_of_an_order_is_in_currency_under_its_new_key_only(listed):

@@ -9,7 +9,7 @@ from operations_lab import ADDRESS
 from web_lab import TWO_GATEWAYS
 
 from harness import ports
-from harness.local import WITH_WEB
+from harness.local import WITH_WEB, new_local_exchange
 
 
 def another_process_reserves(*each: list[int]) -> list[bool]:
@@ -48,6 +48,24 @@ def test_the_ports_of_web_gateways_and_the_operations_page_are_reserved_too() ->
     for text in (*WITH_WEB.values(), *TWO_GATEWAYS.values(), *ADDRESS.values()):
         for address in tomllib.loads(f"addresses = {text}")["addresses"]:
             assert int(address.rpartition(":")[2]) in ports.usual_ports()
+
+
+def test_the_further_ports_of_an_exchange_are_reserved_too(tmp_path) -> None:
+    changes = {"addresses.ouch_http": '["127.0.0.1:8777"]'}
+    (address,) = new_local_exchange(tmp_path, changes).config.addresses.ouch_http
+    assert is_locked(address.port)
+
+
+def test_the_ports_of_added_nodes_are_reserved_too() -> None:
+    assert {7004, 7104, 7204, 7008} <= set(ports.usual_ports())
+
+
+def test_another_temporary_folder_does_not_hide_the_reservations(tmp_path) -> None:
+    program = (
+        f"import tempfile; from harness import ports; tempfile.tempdir = '{tmp_path}';"
+        f"print(ports.reserve([{ports.free_port()}]))"
+    )
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"
 
 
 def test_a_port_in_use_is_not_given() -> None:

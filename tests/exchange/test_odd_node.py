@@ -41,6 +41,7 @@ async def foreign_leader(folder):
         await other.stop()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["older", "short frame", "foreign"])
 async def test_a_majority_serves_all_processes_and_verbs(tmp_path, kind):
     odd = foreign_leader(tmp_path / "other") if kind == "foreign" else odd_node(ODD_ANSWERS[kind])

@@ -73,6 +73,7 @@ async def trade(local, user, comp_id, day, restored_s=0):
     return seller.messages
 
 
+@pytest.mark.long_variants
 @pytest.mark.parametrize("kept_days", [2, 0])
 async def test_new_processes_and_members_need_no_first_event(tmp_path, kept_days):
     async with old_exchange(tmp_path, CHANGES, kept_days=kept_days, more=READER) as local:
@@ -117,6 +118,7 @@ async def test_new_processes_and_members_need_no_first_event(tmp_path, kept_days
             assert again.messages[:3] == messages
 
 
+@pytest.mark.long
 async def test_gateways_take_from_a_follower_what_the_leader_has_lost(tmp_path):
     async with old_exchange(tmp_path, kept_days=1) as local:
         (ouch,) = (one for one in local.config.processes() if one.name == "gateway-ouch-1")

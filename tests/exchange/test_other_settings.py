@@ -143,6 +143,7 @@ def test_a_node_with_other_settings_is_refused_or_shown(tmp_path: Path) -> None:
 
 
 @pytest.mark.processes
+@pytest.mark.long
 def test_a_test_system_in_the_same_network_changes_nothing(tmp_path: Path) -> None:
     """Its feed comes by the same groups and ports, and an operator has the wrong file at hand."""
     lower, higher = sorted((free_base_port(), free_base_port()))

@@ -15,13 +15,11 @@ from cluster.codec import batch_payload
 from cluster.replica import Replica
 from cluster.storage.disk import RealDisk
 from cluster.storage.replay import recover
-from exchange.config.sections import Addresses
 from exchange.http_client import get_json
 from exchange.journals import read_journals
 from exchange.service import ExchangeService
 from gateway.ouch.outbound import Outbound
 from harness.local import LocalExchange, local_exchange, wait_for
-from harness.ports import free_base_port
 from harness.trading.ouch_client import OuchClient
 from oms.state.cancels import CANCELED_TOGETHER
 from protocols import ouch50
@@ -47,12 +45,10 @@ GATEWAYS = ("gateway-ouch-1", "gateway-ouch-2")
 
 def two_gateways() -> dict[str, str]:
     """Changes of the configuration."""
-    changes = {}
-    for name in ("ouch", "ouch_http"):
-        default = getattr(Addresses(), name)[0].port
-        first, second = (free_base_port() + default for _ in range(2))
-        changes[f"addresses.{name}"] = f'["127.0.0.1:{first}", "127.0.0.1:{second}"]'
-    return changes
+    return {
+        "addresses.ouch": '["127.0.0.1:9101", "127.0.0.1:9102"]',
+        "addresses.ouch_http": '["127.0.0.1:9202", "127.0.0.1:9205"]',
+    }
 
 
 class Trader(OuchTrader):

@@ -167,6 +167,7 @@ def test_two_firms_keep_the_recorded_order_through_a_leader_kill(tmp_path):
     asyncio.run(run())
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRIES)
 def test_the_hour_of_aapl_with_a_leader_kill(tmp_path, entry):
@@ -186,6 +187,7 @@ def test_the_hour_of_aapl_with_a_leader_kill(tmp_path, entry):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRIES)
+@pytest.mark.long
 def test_the_order_holds_through_an_outage_and_a_killed_gateway(tmp_path, entry):
     flow, path = lobster_file(tmp_path, 8_000, halts=False)
     gateway = {"fix": "gateway-fix", "ouch": "gateway-ouch-1"}[entry]
@@ -210,6 +212,7 @@ def test_the_order_holds_through_an_outage_and_a_killed_gateway(tmp_path, entry)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRIES)
+@pytest.mark.long
 def test_orders_that_a_long_outage_has_dropped_are_sent_again(tmp_path, entry):
     path, sizes = tmp_path / LOBSTER_NAME, range(1, 21)
     path.write_text("".join(f"{34200 + size / 2},1,{size},{size},990000,1\n" for size in sizes))
@@ -235,6 +238,7 @@ def test_orders_that_a_long_outage_has_dropped_are_sent_again(tmp_path, entry):
     asyncio.run(run())
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_plays_follow_each_other_and_the_clock(tmp_path):
     flow, path = lobster_file(tmp_path, 300, apart_ns=100_000_000)
@@ -300,6 +304,7 @@ def test_the_share_of_python_is_that_of_the_best_node_that_saw_the_play(after, s
     assert python_share(dict.fromkeys((1, 2, 3), (100, 10)), after) == share
 
 
+@pytest.mark.long_variants
 @pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRIES)
 def test_a_user_trades_with_the_play_and_ctrl_c_ends_it(tmp_path, entry):
@@ -335,6 +340,7 @@ def test_a_user_trades_with_the_play_and_ctrl_c_ends_it(tmp_path, entry):
     asyncio.run(run())
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_obstacles_are_named_and_limits_are_kept(tmp_path):
     flow, path = lobster_file(tmp_path, 150, halts=False)
@@ -394,6 +400,7 @@ async def exchange_with_tls(folder, changes):
         await local.stop()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_an_exchange_with_tls_and_passwords(tmp_path, lab):
     flow, path = lobster_file(tmp_path, 200)

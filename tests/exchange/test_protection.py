@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from edited_files import set_key
+from test_roll import verb as verb_in_this_process
 
 from exchange.config.file import parse
 from exchange.config.keys import ConfigError
@@ -99,7 +100,8 @@ async def refused_verb(exchange: LocalExchange, *words: str) -> tuple[int, str]:
 
 
 async def state_of(exchange: LocalExchange, symbol: str) -> tuple[str, str]:
-    facts = await verb(exchange, "market", "status")
+    """Asked in this process, because a pause may be shorter than the start of another one."""
+    facts = await verb_in_this_process(exchange, "market", "status")
     (one,) = [each for each in facts["instruments"] if each["symbol"] == symbol]
     return one["trading_state"], one["reason"]
 
@@ -121,6 +123,7 @@ async def story(exchange: LocalExchange) -> None:
     protect_aapl(exchange.config.source)
     assert (await verb(exchange, "market", "protect"))["bands"]["AAPL"] == ["95.00", "105.00"]
 
+    assert await state_of(exchange, "AAPL") == ("trading", "")
     ledger.enter("beyond", "AAPL", "1", 100, "105.01")
     ledger.enter("at the edge", "AAPL", "1", 100, "105.00")
     await settle([ledger], 10)

@@ -300,6 +300,7 @@ def test_each_node_replays_to_the_state_of_the_release(
         assert (state["event_seq"], state["state_hash"]) == (node["event_seq"], node["state_hash"])
 
 
+@pytest.mark.long_variants
 @pytest.mark.processes
 @BOTH_BUILDS
 def test_the_folder_opens_whole_and_again_after_new_snapshots(
@@ -325,6 +326,7 @@ def test_the_folder_opens_whole_and_again_after_new_snapshots(
 
 
 @pytest.mark.processes
+@pytest.mark.long
 def test_the_folder_opens_years_later_without_the_proposals_that_have_expired(
     tmp_path: Path,
 ) -> None:
@@ -342,6 +344,7 @@ def without_old_events(data: Path) -> None:
         path.unlink()
 
 
+@pytest.mark.long_variants
 @pytest.mark.processes
 @pytest.mark.parametrize(
     "removed",
@@ -391,6 +394,7 @@ def test_the_folder_opens_without_its_old_events_and_takes_a_new_user(
     asyncio.run(while_running(exchange, expected, takes_a_new_user))
 
 
+@pytest.mark.long_variants
 @pytest.mark.processes
 @BOTH_BUILDS
 def test_the_backup_is_restored_whole(

@@ -48,6 +48,7 @@ def test_what_a_stopped_release_holds_can_be_compared_with_its_file(tmp_path: Pa
     assert differences(config, held) == []
 
 
+@pytest.mark.long_variants
 @pytest.mark.processes
 @BOTH_BUILDS
 def test_a_folder_of_a_release_opens_whole(
@@ -112,6 +113,7 @@ def test_a_folder_of_a_release_opens_whole(
         source.write_text(source.read_text() + NEW)
         added = await verb_of(source, "apply")
         assert [len(added[kind]) for kind in ("instruments", "accounts", "sessions")] == [1, 1, 2]
+        assert {row["state"] for row in (await verb_of(source, "kyc", "list"))["kyc"]} == {"ACTIVE"}
         await verb_of(source, "market", "open", "NEWCO")
         user = OuchClient(config.addresses.ouch, "OUCH77", lambda number, message: None)
         await user.start()

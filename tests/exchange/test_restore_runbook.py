@@ -29,7 +29,10 @@ from oms.events import EventKind
 from protocols import soupbintcp
 
 RUNBOOKS = (Path(__file__).parents[2] / "docs/runbooks.md").read_text()
-UNDONE = ["revocations", "kill_switches", "statuses", "lowered_limits", "password_changes"]
+UNDONE = [
+    *("revocations", "kill_switches", "statuses", "lowered_limits", "password_changes"),
+    "kyc_states",
+]
 DROP_COPY = '\n[[drop_copy_sessions]]\ncomp_id = "RISK1"\nsessions = ["CLIENT1", "CLIENT2"]\n'
 
 
@@ -307,6 +310,7 @@ async def restore_and_rescue(venue, folder):
     assert {line["reason"] for line in statement["lines"]} == {"opening_balance"}
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_clients_are_told_of_a_restore_and_of_a_rescue_after_it(tmp_path):
     changes = WITH_WEB | {"addresses.operations": "[]"}

@@ -103,8 +103,19 @@ def test_each_certificate_opens_what_its_role_needs(tmp_path: Path) -> None:
             assert {row["comp_id"]: row["state"] for row in rows}["CLIENT1"] == "active"
             cut = await verb("sessions", "--disconnect", "CLIENT1", *elsewhere)
             assert cut.returncode == 0, cut.stderr
+            part = await verb("backup", str(tmp_path / "part"), "--no-node", *elsewhere)
+            assert part.returncode == 0, part.stderr
+            whole = await verb("backup", str(tmp_path / "whole"), *elsewhere)
+            assert (whole.returncode, "client-elsewhere" in whole.stderr) == (2, True)
+            assert "still running" in (await verb("reset", "--yes", *elsewhere)).stderr
+            whole = await verb("backup", str(tmp_path / "whole"), "--config", mine)
+            assert whole.returncode == 0, whole.stderr
             await client.stop()
         finally:
             await exchange.stop()
+        restore = ("restore", str(tmp_path / "whole"), "--process", "gateway-fix")
+        for words in (("reset", "--for-restore"), restore):
+            done = await verb(*words, "--yes", *elsewhere)
+            assert done.returncode == 0, done.stderr
 
     asyncio.run(scenario())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import json
+import re
 import stat
 from pathlib import Path
 from typing import Any
@@ -142,7 +143,8 @@ def large(tmp_path: Path) -> Path:
 def test_check_config_shows_the_first_ones_and_json_has_all(large: Path) -> None:
     shown = run("check-config", "--config", large)
     assert shown.exit_code == 0, shown.output
-    assert len(shown.stdout.splitlines()) < 500
+    assert set(re.findall(r"instruments\[(\d+)\]", shown.stdout)) == {"1", "2", "3"}
+    assert re.findall(r"S\d{4}", shown.stdout) == ["S0000", "S0001"]
     assert "instruments[4..8000]" in shown.stdout
     assert "7,997 more; see --json" in shown.stdout
     facts = json.loads(run("check-config", "--json", "--config", large).stdout)

@@ -145,6 +145,7 @@ async def trade_through_a_failover(exchange: LocalExchange, stranger: Path) -> l
 
 
 @pytest.mark.processes
+@pytest.mark.long
 def test_an_exchange_with_tls_from_init_to_the_death_of_its_leader(tmp_path: Path) -> None:
     folder, base_port = tmp_path / "x", str(free_base_port())
     made = exchange_command(

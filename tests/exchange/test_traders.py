@@ -35,6 +35,7 @@ async def run(exchange, *words, code=0):
     return out.decode(), err.decode()
 
 
+@pytest.mark.long
 async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
     exchange = new_local_exchange(tmp_path, with_prices=True)
     exchange.up_options = ["--traders"]
@@ -110,6 +111,7 @@ async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
         await exchange.stop()
 
 
+@pytest.mark.long
 async def test_an_exchange_with_tls_gets_simulated_money_only_on_request(tmp_path):
     path = write_exchange_folder(
         tmp_path, free_base_port(), COMMON_CHANGES, tls=True, for_members=True

@@ -15,9 +15,11 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
+from click.testing import CliRunner
 
 from cluster import admin
 from cluster.admin import state_hash
+from exchange.cli import cli
 from exchange.config.settings import node_addresses
 from exchange.outage import OUTAGE_S
 from harness.capture import FeedCapture, capture_of
@@ -62,11 +64,9 @@ def schedule(seconds: Sequence[int] = (0, 6, 14, 20)) -> dict[str, str]:
 
 
 def market_status(exchange: LocalExchange) -> dict[str, Any]:
-    """What `exchange market status --json` prints."""
-    line = [sys.executable, "-m", "exchange", "market", "status", "--json", "--config"]
-    printed = subprocess.run(
-        [*line, str(exchange.config.source)], capture_output=True, check=True
-    ).stdout
+    """What `exchange market status --json` prints. A new process might miss a short phase."""
+    line = ["market", "status", "--json", "--config", str(exchange.config.source)]
+    printed = CliRunner().invoke(cli, line, standalone_mode=False, catch_exceptions=False).stdout
     facts: dict[str, Any] = json.loads(printed)
     return facts
 
@@ -241,6 +241,7 @@ async def run_through_an_outage(exchange: LocalExchange) -> None:
 
 
 @pytest.mark.xdist_group("waits for the end of an outage")
+@pytest.mark.long
 def test_who_comes_back_after_an_outage_over_opening_and_close_can_cancel(tmp_path: Path) -> None:
     changes = schedule((0, 1, 2, 3)) | {"trading_day.call_after_outage_s": str(CALL_S)}
     asyncio.run(run_through_an_outage(new_local_exchange(tmp_path / "x", changes)))

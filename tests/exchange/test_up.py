@@ -25,7 +25,7 @@ from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
 from harness.trading.reconcile import check_sessions
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.no_forks]
 
 
 async def command(
@@ -183,6 +183,7 @@ def test_market_data_that_starts_again_has_the_books_of_the_nodes(tmp_path: Path
     asyncio.run(run())
 
 
+@pytest.mark.long
 def test_a_second_exchange_on_the_same_folder_is_refused(tmp_path: Path) -> None:
     async def run() -> tuple[int, str]:
         async with local_exchange(tmp_path) as exchange:
@@ -210,6 +211,7 @@ def test_a_killed_up_leaves_no_process_behind(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.long
 def test_an_ouch_gateway_started_by_hand_is_known_by_its_pid_file(tmp_path: Path) -> None:
     """As a container starts it; its health check and `exchange kill` look for it."""
 
@@ -264,6 +266,7 @@ def test_whoever_starts_an_exchange_and_is_killed_leaves_no_process_behind(tmp_p
     asyncio.run(run())
 
 
+@pytest.mark.long
 def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -281,18 +284,20 @@ def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
     async def run() -> None:
         up = asyncio.create_task(supervisor.Supervisor(config).run())
         await wait_for(lambda: told or up.done(), "orders are accepted", 30)
-        assert [(event["event"], event["not_ready"]) for event in told] == [
-            ("ready", ["marketdata"])
-        ]
+        late = told[0]["not_ready"]  # two nodes accept orders, so the third may be among them
+        assert told[0]["event"] == "ready"
+        assert [name for name in late if not name.startswith("node-")] == ["marketdata"]
+        await wait_for(lambda: len(told) == len(late), "all nodes are ready", 30)
         books_are_complete.set()
-        await wait_for(lambda: len(told) > 1, "market data is ready", 30)
-        assert (told[1]["event"], told[1]["process"]) == ("process_ready", "marketdata")
+        await wait_for(lambda: len(told) > len(late), "market data is ready", 30)
+        assert (told[-1]["event"], told[-1]["process"]) == ("process_ready", "marketdata")
         signal.raise_signal(signal.SIGTERM)
         assert await up == 0
 
     asyncio.run(run())
 
 
+@pytest.mark.long
 def test_up_ends_when_a_process_cannot_start(tmp_path: Path) -> None:
     """A second `up` on the ports of the first: the first one's answers must not count."""
 

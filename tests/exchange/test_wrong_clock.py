@@ -138,6 +138,7 @@ async def wrong_for_some_seconds(exchange: WrongClocks, trader: Trader, ahead_s:
     assert "WARNING" not in shown(exchange)
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_no_order_expires_and_no_time_is_wrong_while_the_clock_of_the_leader_is(tmp_path: Path):
     async def story(exchange: WrongClocks, trader: Trader) -> None:

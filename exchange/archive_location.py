@@ -1,0 +1,154 @@
+"""Opens the archive that the configuration or an argument names, and makes its writer."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, BinaryIO, Final
+
+from cluster.reader import EventReader
+from exchange.config import settings
+from exchange.config.archive import BUCKET_URL, ArchiveSection, check_bucket_keys
+from exchange.config.file import Config
+from exchange.config.keys import ConfigError
+from exchange.config.process_table import POST_TRADE, Process
+from exchange.exchange_ids import configured_exchange
+from oms.events.table import Category, kinds_of
+from posttrade.consumer import EventSource, Unavailable
+
+if TYPE_CHECKING:
+    from cluster.retention.client import ArchiveClient
+    from posttrade.archive.archiver import Archiver, Supplement
+    from posttrade.archive.reading import Archive
+
+_PATIENCE_S: Final = 5.0
+
+
+class _Age:
+    """The cipher of encrypted backups, as a posttrade.archive.reading.Cipher."""
+
+    def __init__(self, path: Path) -> None:
+        from exchange.backups.encryption import read_keys
+
+        with self._errors():
+            self._keys = read_keys(path)
+
+    @contextmanager
+    def _errors(self, instead: str = "") -> Iterator[None]:
+        from exchange.backups.manifest import BackupError
+
+        try:
+            yield
+        except BackupError as error:
+            raise Unavailable(instead or str(error).replace("backups", "archives")) from error
+
+    @property
+    def can_read(self) -> bool:
+        return bool(self._keys.secret)
+
+    @contextmanager
+    def writing(self, write: Callable[[bytes], object]) -> Iterator[BinaryIO]:
+        from exchange.backups.encryption import encrypting
+
+        with encrypting(write, self._keys) as file:
+            yield file
+
+    @contextmanager
+    def reading(self, path: Path) -> Iterator[BinaryIO]:
+        from exchange.backups.encryption import decrypting
+
+        # The file has passed its checksum, so only the key can be wrong.
+        wrong = f"the archive has a part that was not encrypted for a key in {self._keys.path}"
+        remedy = "add the secret key with which it was written to that file"
+        with self._errors(f"{wrong}: {remedy}"), decrypting(path, self._keys) as file:
+            yield file
+
+
+def open_archive(
+    config: Config | None, location: str = "", key: Path | None = None
+) -> Archive | None:
+    """Return the archive in a folder or at s3://BUCKET/PREFIX, by default the configured one; None
+    if there is none. Raises ConfigError and Unavailable."""
+    section = ArchiveSection() if config is None else config.archive
+    return _open(section, location, key) if location or section.is_configured else None
+
+
+def _open(
+    section: ArchiveSection,
+    location: str = "",
+    key: Path | None = None,
+    scratch: Path | None = None,
+) -> Archive:
+    from posttrade.archive.bucket import Bucket, BucketSettings
+    from posttrade.archive.reading import Archive
+    from posttrade.archive.storage import Folder
+
+    location, key = location or section.s3 or str(section.folder), key or section.key
+    cipher = None if key is None else _Age(key)
+    if not location.startswith("s3://"):
+        return Archive(Folder(Path(location)), cipher)
+    bucket = BucketSettings(
+        BUCKET_URL.value_of("ARCHIVE", location),
+        section.s3_endpoint,
+        section.s3_region,
+        section.s3_access_key,
+        check_bucket_keys(section),
+        section.s3_authority,
+        section.s3_lock,
+    )
+    return Archive(Bucket(bucket, scratch), cipher)
+
+
+def _work_folder(config: Config) -> Path:
+    return config.data_dir / POST_TRADE.name / "archive"
+
+
+def _opener(config: Config) -> Callable[[], Archive]:
+    """For the post-trade process, whose downloads pass through its own folder."""
+    folder = config.archive.folder
+    if folder is not None and folder.is_relative_to(config.data_dir):
+        problem = "it is in the data folder, which a restore or a reset sets aside"
+        raise ConfigError("archive.folder", problem, '"archive"')
+    _work_folder(config).mkdir(parents=True, exist_ok=True)
+    return partial(_open, config.archive, scratch=_work_folder(config))
+
+
+def event_source(
+    config: Config,
+    reader: EventReader,
+    categories: Collection[str],
+    kinds: Collection[int] | None = None,
+) -> EventSource:
+    """Return a reader of these events of all sessions with the archive, if any, behind it."""
+    if not config.archive.is_configured:
+        return reader
+    from posttrade.archive.source import ArchiveThenNodes
+
+    wanted = kinds_of(map(Category, categories)) - kinds_of([Category.SECRET])
+    return ArchiveThenNodes(_opener(config), reader, wanted if kinds is None else wanted & {*kinds})
+
+
+def archive_client(config: Config, process: Process | None = None) -> ArchiveClient:
+    """A client with the certificate of a process, or else of the operator."""
+    from cluster.admin import tool_name
+    from cluster.retention.client import ArchiveClient
+
+    return ArchiveClient(
+        process.client_id if process else tool_name(),
+        settings.node_addresses(config),
+        tls=settings.client_tls(config, process.name) if process else settings.client_tls(config),
+        cluster_id=configured_exchange(config),
+        patience_s=_PATIENCE_S,
+    )
+
+
+def archiver(config: Config, process: Process, supplements: Sequence[Supplement]) -> Archiver:
+    """The part of the post-trade process. The configuration must have an archive."""
+    from posttrade.archive.archiver import Archiver, ArchiverSettings
+
+    own = config.archive
+    limits = own.part_bytes, own.part_after_s, own.retention_days
+    archiving = ArchiverSettings(_work_folder(config), config.trading_day.time_zone, *limits)
+    return Archiver(archiving, _opener(config), archive_client(config, process), supplements)

@@ -1,0 +1,392 @@
+"""alerts: list, show and close the alerts of surveillance, set its rules, and run it again."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from datetime import date, datetime, timedelta, tzinfo
+from functools import partial
+from itertools import zip_longest
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from cluster.admin import tool_name
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.reader import EventReader
+from exchange.alert_reader import AlertReader
+from exchange.commands.archive import archive_key_option, location_argument, opened
+from exchange.commands.nodes import act, act_or_fail, end_if_waiting, proposals_in, reason
+from exchange.commands.options import (
+    PATH,
+    Failed,
+    acting_verb,
+    cli,
+    config_verb,
+    reraised,
+)
+from exchange.commands.records import time_option
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.keys import ConfigError
+from exchange.exchange_ids import configured_exchange
+from exchange.output import Table, counted, report, say, time_text, warn
+from exchange.store_location import store_zone
+from oms.commands import NoteSurveillance
+from oms.price import format_amount, format_price
+from posttrade.consumer import Unavailable
+from posttrade.surveillance import notes
+from posttrade.surveillance.parameters import RULES, Parameters
+
+RUN_ROWS_MAX: Final = 1_000
+"""The alerts that a run prints. Its file has all."""
+_COLUMNS: Final = ("id", "time", "symbol", "accounts", "summary")
+_rule_option = partial(click.option, "--rule", type=click.Choice(RULES), metavar="RULE")
+
+
+@cli.group(epilog="Example: exchange alerts list")
+def alerts() -> None:
+    """List and close the alerts about market abuse and money laundering."""
+
+
+@contextmanager
+def _as_usage() -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise click.UsageError(str(error)) from None
+
+
+def _nodes(config: Config) -> EventReader:
+    return EventReader(
+        tool_name(),
+        settings.node_addresses(config),
+        tls=settings.client_tls(config),
+        cluster_id=configured_exchange(config),
+        patience_s=0,
+    )
+
+
+def _log_end(config: Config) -> int:
+    """0 while the nodes cannot be asked: the alerts can still be read."""
+    with suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
+        return asyncio.run(_nodes(config).extent()).end.number
+    return 0
+
+
+def _refuse_unknown(config: Config, account: str, symbol: str) -> None:
+    """A misspelled name must not look like an account without alerts."""
+    try:
+        with suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
+            asyncio.run(_nodes(config).ask("selected_sessions", "", account, "", symbol))
+    except ValueError as error:
+        if str(error).startswith("there is no "):  # else this certificate may not ask
+            raise Failed(str(error)) from error
+
+
+def _ask(config: Config, question: str, **values: Any) -> dict[str, Any]:
+    """The answer includes all that has happened before the call, or comes with a warning."""
+    end = _log_end(config) if config.has_surveillance else 0
+    with reraised(Unavailable, Failed), _as_usage():
+        answer = AlertReader(config).answer(question, values | {"at_least": end})
+    if answer["event_seq"] < end:
+        behind = counted(end - answer["event_seq"], "event")
+        warn(f"surveillance is {behind} behind the exchange: see `exchange status`")
+    return answer
+
+
+def _alert(config: Config, alert_id: str) -> dict[str, Any]:
+    alert: dict[str, Any] | None = _ask(config, "show", id=alert_id)["alert"]
+    if alert is None:
+        raise Failed(f"there is no alert {alert_id!r}: `exchange alerts list --all` lists all")
+    return alert
+
+
+def _row(alert: Mapping[str, Any], zone: tzinfo) -> dict[str, Any]:
+    time = time_text(alert["time_ns"], zone)[:19].replace("T", " ")
+    return {**alert, "time": time, "accounts": " ".join(alert["accounts"])}
+
+
+@config_verb(alerts, "list", "exchange alerts list --rule layering --from 2030-01-31")
+@click.option("--closed", "status", flag_value="closed", help="List the closed ones instead.")
+@click.option("--all", "status", flag_value="all", help="List the open and the closed ones.")
+@_rule_option(help=f"Only those of one rule: {', '.join(RULES)}.")
+@click.option("--account", default="", help="Only those that name this account.")
+@click.option("--symbol", default="", help="Only those in this instrument.")
+@click.option("--from", "start", metavar="TIME", help="The first day, or the earliest time.")
+@click.option("--to", "end", metavar="TIME", help="The last day, or the time before which to end.")
+@click.option("--limit", type=click.IntRange(1, 1_000), default=50, help="Alerts on one page.")
+@click.option("--before", default="", metavar="CURSOR", help="Continue an earlier list.")
+def list_alerts(
+    config: Config, status: str | None, start: str | None, end: str | None, **values: Any
+) -> None:
+    """List the open alerts, the newest first."""
+    zone = store_zone(config)
+    values["status"] = "" if status == "all" else status or "open"
+    values["rule"] = values["rule"] or ""
+    for name, option, text in ("from_ns", "--from", start), ("to_ns", "--to", end):
+        if text is not None:
+            values[name] = time_option(option, text, zone)
+    found = _ask(config, "list", **values)
+    if not found["alerts"] and (values["account"] or values["symbol"]):
+        _refuse_unknown(config, values["account"], values["symbol"])
+    if found["next"]:
+        shown = f"these are {len(found['alerts']):,} of {found['total']:,} alerts"
+        say(f"{shown}; --before {found['next']} continues the list")
+    columns = (*_COLUMNS, "status") if status else _COLUMNS
+    title = f"{values['status']} alerts".strip()
+    report(found, Table(title, (_row(each, zone) for each in found["alerts"]), columns))
+
+
+@config_verb(alerts, "show", "exchange alerts show layering-4711")
+@click.argument("alert_id", metavar="ALERT")
+def show(config: Config, alert_id: str) -> None:
+    """Show an alert with its parameters, its evidence, and the book before and after."""
+    alert, zone = _alert(config, alert_id), store_zone(config)
+    who = ", ".join(alert["accounts"]) + (f" in {alert['symbol']}" if alert["symbol"] else "")
+    parts: list[str | Table] = [
+        f"{alert['id']}: {who}, {time_text(alert['time_ns'], zone)}",
+        alert["summary"],
+        _status_text(alert, zone),
+        f"metrics: {_pairs(alert['metrics'])}",
+        f"parameters of version {alert['version']}: {_pairs(alert['parameters'])}",
+    ]
+    with_dates = alert["time_ns"] - alert["start_ns"] > 3_600 * 10**9 or not alert["symbol"]
+    parts.append(Table("evidence", (_step(each, zone, with_dates) for each in alert["evidence"])))
+    for name in ("before", "after") if alert["symbol"] else ():
+        parts.append(_book(name, alert[f"book_{name}"], zone))
+    report(alert, *parts)
+
+
+def _pairs(values: Mapping[str, Any]) -> str:
+    return " ".join(f"{name}={value}" for name, value in values.items())
+
+
+def _status_text(alert: Mapping[str, Any], zone: tzinfo) -> str:
+    if (closed := alert["closed"]) is None:
+        return "open"
+    return f"closed by {closed['by']} at {time_text(closed['time_ns'], zone)}: {closed['reason']}"
+
+
+def _clock(time_ns: int, zone: tzinfo, with_date: bool = False) -> str:
+    start = 0 if with_date else len("2030-01-31T")
+    return f"{time_text(time_ns, zone)[start:19].replace('T', ' ')}.{time_ns // 10**6 % 1_000:03}"
+
+
+def _step(step: Mapping[str, Any], zone: tzinfo, with_date: bool) -> dict[str, Any]:
+    what = f"{step['what']} ({step['note']})" if step["note"] else step["what"]
+    row = {"event": str(step["event_seq"]), "time": _clock(step["time_ns"], zone, with_date)}
+    row |= {"account": step["account"], "what": what}
+    if not step["side"]:
+        return row | {"amount": format_amount(step["amount"])}
+    price = format_price(step["price"]) if step["price"] else "market"
+    terms = f"{step['side']} {step['quantity']:,} at {price}"
+    return row | {"order": str(step["order_id"]), "terms": terms}
+
+
+def _book(name: str, book: Mapping[str, Any], zone: tzinfo) -> Table:
+    def cells(level: Sequence[int] | None) -> tuple[str, str]:
+        return (format_price(level[0]), f"{level[1]:,}") if level else ("", "")
+
+    columns = ("bid shares", "bid", "ask", "ask shares")
+    rows = (
+        dict(zip(columns, (*cells(bid)[::-1], *cells(ask)), strict=True))
+        for bid, ask in zip_longest(book["bids"], book["asks"])
+    )
+    return Table(f"book {name}, {_clock(book['time_ns'], zone)}", rows, columns)
+
+
+@acting_verb(alerts, "close", "exchange alerts close layering-4711 --reason 'reported as case 17'")
+@click.argument("alert_ids", metavar="ALERT...", nargs=-1, required=True)
+def close(config: Config, alert_ids: Sequence[str]) -> None:
+    """Close alerts with a reason.
+
+    The log keeps your name, the time and the reason. --reason is required.
+    """
+    if not reason().strip():
+        raise click.UsageError("say with --reason what the review has found")
+    alert_ids, zone = list(dict.fromkeys(alert_ids)), store_zone(config)
+    for alert in [_alert(config, each) for each in alert_ids]:
+        if alert["closed"]:
+            raise Failed(f"{alert['id']} was {_status_text(alert, zone)}; nothing was changed")
+    with _as_usage():
+        commands = [notes.closing(each, reason()) for each in alert_ids]
+    _submit(config, commands)
+    closed = [_alert(config, each) for each in alert_ids]
+    lines = (
+        f"{each['id']}: {_status_text(each, zone) if each['closed'] else 'the log has the closing'}"
+        for each in closed
+    )
+    report({"closed": {each["id"]: each["closed"] for each in closed}}, *lines)
+
+
+def _submit(config: Config, commands: Sequence[NoteSurveillance]) -> None:
+    waiting: list[int] = []
+    act(config, *commands, on_answer=lambda events: waiting.extend(proposals_in(events)))
+    end_if_waiting(waiting)
+
+
+# --- settings -------------------------------------------------------------------------------------
+
+
+def _changes(words: Sequence[str]) -> dict[str, str]:
+    changes = {}
+    for word in words:
+        name, is_pair, value = word.partition("=")
+        if not is_pair:
+            raise click.UsageError(f"{word!r} is not RULE.NAME=VALUE, such as layering.orders=4")
+        with _as_usage():
+            Parameters().changed(name, value)
+        changes[name] = value
+    return changes
+
+
+@config_verb(alerts, "settings", "exchange alerts settings --rule layering")
+@_rule_option(help="Only the parameters of this rule.")
+def show_settings(config: Config, rule: str | None) -> None:
+    """Show the parameters of the rules, the related accounts and the omnibus accounts."""
+    facts, defaults = _ask(config, "settings"), dict(Parameters().named())
+    if rule:
+        facts["parameters"] = {rule: facts["parameters"][rule]}
+    rows = (
+        {"parameter": name, "value": value, "default": defaults[name]}
+        for name, value in notes.Settings.from_json(facts).parameters.named()
+        if name.partition(".")[0] in facts["parameters"]
+    )
+    groups = ({"group": name, "accounts": " ".join(of)} for name, of in facts["related"].items())
+    omnibus = f"omnibus accounts: {' '.join(facts['omnibus']) or 'none'}"
+    report(facts, Table("parameters", rows), Table("related accounts", groups), omnibus)
+
+
+@acting_verb(alerts, "set", "exchange alerts set layering.orders=4 layering.window_s=10")
+@click.argument("words", metavar="RULE.NAME=VALUE...", nargs=-1, required=True)
+def set_parameters(config: Config, words: Sequence[str]) -> None:
+    """Change parameters of the rules from now on.
+
+    `exchange alerts run --set` shows first what they would have found.
+    """
+    changes = _changes(words)
+    _submit(config, [notes.setting(name, value) for name, value in changes.items()])
+    facts = {name: int(value) for name, value in changes.items()}
+    report({"parameters": facts}, *(f"{name} is {value:,}" for name, value in facts.items()))
+
+
+@acting_verb(alerts, "relate", "exchange alerts relate SMITH ACC1 ACC2")
+@click.argument("group")
+@click.argument("accounts", nargs=-1)
+@click.option("--remove", is_flag=True, help="End the group.")
+def relate(config: Config, group: str, accounts: Sequence[str], remove: bool) -> None:
+    """Declare that accounts have one owner.
+
+    From now on the rules treat them as one party. The accounts replace those that GROUP had.
+    """
+    if remove == bool(accounts):
+        raise click.UsageError("name the accounts of the group, or else give --remove")
+    if remove and group not in _ask(config, "settings")["related"]:
+        raise Failed(f"there is no group {group!r}: `exchange alerts settings` lists all")
+    with _as_usage():
+        command = notes.relating(group, accounts)
+    act_or_fail(config, command)
+    said = f"the group {group} has ended" if remove else f"{group} is {command.text}"
+    report({"group": group, "accounts": command.text.split()}, said)
+
+
+@acting_verb(alerts, "omnibus", "exchange alerts omnibus BROKER1")
+@click.argument("account")
+@click.option("--remove", is_flag=True, help="Treat it as one party again.")
+def omnibus(config: Config, account: str, remove: bool) -> None:
+    """Declare that an account holds the orders of many clients.
+
+    The rules then follow each client that its FIX orders name, and not the account as a whole.
+    """
+    act_or_fail(config, notes.declaring_omnibus(account, not remove))
+    said = f"{account} is {'no longer ' * remove}an omnibus account"
+    report({"account": account, "is_omnibus": not remove}, said)
+
+
+# --- run ------------------------------------------------------------------------------------------
+
+
+def _date(config: Config, option: str, text: str) -> date:
+    if text in ("today", "yesterday"):
+        return datetime.now(store_zone(config)).date() - timedelta(days=text == "yesterday")
+    with suppress(ValueError):
+        if (day := date.fromisoformat(text)).year >= 1970:
+            return day
+    problem = f"{text!r} is not a date such as 2030-01-31, today or yesterday"
+    raise click.BadParameter(problem, param_hint=option)
+
+
+def _present_settings(config: Config) -> notes.Settings | None:
+    try:
+        return notes.Settings.from_json(AlertReader(config).answer("settings", {}))
+    except (Unavailable, ConfigError) as error:
+        warn(f"the run has the default settings, and the changes of the days it reads: {error}")
+        return None
+
+
+@config_verb(alerts, "run", "exchange alerts run --from 2030-01-28 --set layering.orders=2")
+@location_argument
+@click.option("--from", "start", metavar="DATE", required=True, help="The first day.")
+@click.option("--to", "end", metavar="DATE", help="The last day.  [default: the first]")
+@click.option("--set", "words", metavar="RULE.NAME=VALUE", multiple=True, help="Repeatable.")
+@_rule_option(help="Report only this rule.")
+@click.option(
+    "--lead-days",
+    type=click.IntRange(0, 400),
+    default=5,
+    show_default=True,
+    help="Calendar days that the rules read before the first, for deposits and usual rates.",
+)
+@click.option("-o", "--output", type=PATH, help="Write each whole alert as a line of JSON.")
+@archive_key_option
+def run(
+    config: Config,
+    location: str,
+    start: str,
+    end: str | None,
+    words: Sequence[str],
+    rule: str | None,
+    lead_days: int,
+    output: Path | None,
+    key: Path | None,
+) -> None:
+    """Run the rules over archived days, with other parameters.
+
+    The run has the present settings of the exchange, with the changes of --set. It stores nothing
+    in the exchange. ARCHIVE is a folder or s3://BUCKET/PREFIX; the default is that of
+    exchange.toml.
+    """
+    from exchange import alert_runs
+
+    days = _date(config, "--from", start), _date(config, "--to", end or start)
+    if days[1] < days[0]:
+        raise click.UsageError("--to is before --from")
+    changes, counts, shown = _changes(words), Counter[str](), list[dict[str, Any]]()
+    with opened(config, location, key) as archive, ExitStack() as stack:
+        if not (spans := alert_runs.counting_spans(archive, *days)):
+            raise Failed(
+                f"{archive.location} has no day from {days[0]} to {days[1]}: `exchange archive "
+                "list` shows its days, and `exchange archive flush` adds the latest events"
+            )
+        stack.enter_context(reraised(OSError, Failed))
+        file = stack.enter_context(output.open("w", encoding="utf-8")) if output else None
+        found = alert_runs.run(archive, days, lead_days, _present_settings(config), changes, warn)
+        for alert in (each for each in found if rule in (None, each.rule)):
+            counts[alert.rule] += 1
+            if len(shown) < RUN_ROWS_MAX:
+                shown.append(alert.as_summary())
+            if file is not None:
+                print(json.dumps(alert.as_summary() | alert.details), file=file)
+    dates, zone = sorted({span.part.day for span in spans}), store_zone(config)
+    if counts.total() > len(shown):
+        say(f"these are the first {len(shown):,} of {counts.total():,} alerts; --output has all")
+    facts = {"days": dates, "total": counts.total(), "by_rule": dict(counts), "alerts": shown}
+    by_rule = "".join(f", {name} {count:,}" for name, count in counts.most_common())
+    summary = f"{counted(len(dates), 'day')}: {counted(counts.total(), 'alert')}{by_rule}"
+    table = Table("alerts", (_row(each, zone) for each in shown), _COLUMNS)
+    report(facts, *([table] if shown else []), summary)

@@ -1,0 +1,134 @@
+"""How verbs ask the ledger: in the store, or through the post-trade process."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Iterator
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster import admin
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.reader import EventReader
+from exchange.commands.options import ExitWith, Failed, reraised
+from exchange.config.file import Config
+from exchange.config.keys import ConfigError
+from exchange.config.settings import client_tls, node_addresses
+from exchange.exchange_ids import configured_exchange
+from exchange.output import counted, warn
+from exchange.store_reader import StoreReader
+from posttrade.consumer import Unavailable
+
+if TYPE_CHECKING:
+    from posttrade.clearing.inputs import Input
+
+STALLED_S: Final = 5.0
+"""How long a verb waits for a ledger that is behind and does not advance."""
+CATCH_UP_S: Final = 60.0
+"""How long it waits for one that does, or for a settlement run."""
+_POLL_S: Final = 0.05
+
+
+class LedgerReader:
+    """Its methods block, and raise ExitWith."""
+
+    def __init__(self, config: Config) -> None:
+        if not config.has_store:
+            key = "addresses.posttrade" if config.store.enabled else "store.enabled"
+            example = '"127.0.0.1:8095"' if config.store.enabled else "true"
+            raise ConfigError(key, "clearing needs the store of the post-trade process", example)
+        self.warnings: list[str] = []
+        """Why the answers may be out of date. They are printed, too."""
+        self._config, self._store = config, StoreReader(config)
+        self._has_waited = False
+
+    def nodes(self, patience_s: float = 0.0) -> EventReader:
+        """A reader without events, which gives up when no node has served for so long."""
+        config = self._config
+        return EventReader(
+            admin.tool_name(),
+            node_addresses(config),
+            kinds=(),
+            tls=client_tls(config),
+            cluster_id=configured_exchange(config),
+            patience_s=patience_s,
+        )
+
+    def ask(self, question: str, **values: Any) -> Iterator[Any]:
+        """The items of an answer. The first question waits for the nodes' last event."""
+        if not self._has_waited:
+            self.catch_up()
+        return self._items(question, values)
+
+    def one(self, question: str, **values: Any) -> Any:
+        """The only item of an answer."""
+        (item,) = self.ask(question, **values)
+        return item
+
+    def _items(self, question: str, values: dict[str, Any]) -> Iterator[Any]:
+        with (
+            reraised(Unavailable, Failed),
+            reraised(ValueError, Failed),
+            contextlib.closing(self._store.answer(question, values)) as items,
+        ):
+            next(items)  # the state of the store
+            yield from items
+
+    def _last_event(self) -> int:
+        """That of the nodes; 0 if they do not answer."""
+        with contextlib.suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
+            return asyncio.run(self.nodes().extent()).end.number
+        return 0
+
+    def catch_up(self, event_seq: int = 0) -> bool:
+        """Wait until the ledger has this event, or else the nodes' last one, and has finished its
+        run. Return whether it has; if not, warn."""
+        self._has_waited = True
+        event_seq = event_seq or self._last_event()
+        start_s = moved_s = time.monotonic()
+        last = None
+        while True:
+            try:
+                (found,) = self._items("clearing_position", {})
+            except ExitWith:
+                if not event_seq or time.monotonic() > start_s + STALLED_S:
+                    raise
+                time.sleep(10 * _POLL_S)  # the post-trade process may be starting
+                continue
+            behind, now_s = event_seq - found["event_seq"], time.monotonic()
+            is_ahead = behind < 0 < event_seq and 0 < self._last_event() < found["event_seq"]
+            if event_seq and behind <= 0 and not (is_ahead or found["is_settling"]):
+                return True
+            last, moved_s = found, moved_s if found == last else now_s
+            is_stalled = now_s > moved_s + STALLED_S and not found["is_settling"]
+            if not event_seq or is_stalled or now_s > start_s + CATCH_UP_S:
+                break
+            time.sleep(_POLL_S)
+        if not event_seq:
+            sentence = f"the ledger ends at event {last['event_seq']}, and the nodes do not answer"
+        elif is_ahead:
+            sentence = "the ledger has events that this exchange never had, as after a reset"
+        elif behind > 0:
+            sentence = f"the ledger is {counted(behind, 'event')} behind the exchange"
+        else:
+            sentence = "a settlement run is under way"
+        self.warnings.append(f"{sentence}: see `exchange status`")
+        warn(self.warnings[-1])
+        return False
+
+    def objection_to(self, given: Input, force: bool = False) -> str:
+        """Why an operator should not submit an input now, or ""."""
+        name, fields = type(given).__name__, asdict(given)
+        return str(self.one("clearing_objection", name=name, fields=fields, force=force))
+
+    def outcome(self, event_seq: int = 0) -> dict[str, Any]:
+        """The `refusal` and the `run` of the input with this number, or of the last one. Raises
+        Failed if the ledger does not get there."""
+        if not self.catch_up(event_seq):
+            raise Failed(
+                "the command is in the log, and the ledger has not finished it yet. Do not repeat "
+                "it: `exchange clearing status` will show the result"
+            )
+        return dict(self.one("clearing_outcome", event_seq=event_seq))

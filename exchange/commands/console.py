@@ -1,0 +1,199 @@
+"""console: a prompt to buy, sell, replace, cancel and look."""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import os
+import signal
+import ssl
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import SplitResult, urlsplit
+
+import click
+
+from exchange.commands.options import (
+    EXIT_NO_QUORUM,
+    EXIT_OK,
+    EXIT_PROBLEM,
+    EXIT_UNREACHABLE,
+    FILE,
+    ExitWith,
+    Failed,
+    cli,
+    config_option,
+    read_password,
+    verb,
+)
+from exchange.config.file import Config
+from exchange.config.keys import ConfigError
+from exchange.console.desk import Desk, Refused
+from exchange.console.gateways import AnswerLost, Gateways, NotSent
+from exchange.console.prompt import Prompt, run_script
+from exchange.console.session import Session
+from exchange.output import tell, warn
+
+_KEY: Final = {"APCA-API-KEY-ID": "APCA_API_KEY_ID", "APCA-API-SECRET-KEY": "APCA_API_SECRET_KEY"}
+"""The variable of each header."""
+
+
+@verb(cli, "console", "exchange console --user ann", shared=(config_option,))
+@click.option("--user", metavar="NAME", help="Log in with a password instead of an API key.")
+@click.option("--code", "asks_code", is_flag=True, help="With --user: ask for the second factor.")
+@click.option(
+    "--url",
+    "urls",
+    multiple=True,
+    help="A web gateway; repeatable.  [default: those of the configuration]",
+)
+@click.option("--cacert", type=FILE, help="The authority of the gateways' certificates (PEM).")
+def console(
+    config: Config, user: str | None, asks_code: bool, urls: Sequence[str], cacert: Path | None
+) -> int:
+    """Buy, sell, replace, cancel and look at a prompt.
+
+    The console trades through a web gateway, as a user of `exchange users add`. It takes the API
+    key from APCA_API_KEY_ID and APCA_API_SECRET_KEY. `help` lists its commands. It never sends a
+    request twice, and says when it does not know an outcome.
+
+    Lines from a pipe are carried out until one fails, which gives exit code 1. The exit code is 4
+    if the outcome of a request is unknown at the end.
+    """
+    if asks_code and user is None:
+        raise click.UsageError("--code needs --user NAME; an API key has no second factor")
+    if sys.stdin is None:
+        raise click.UsageError("stdin is closed: the console needs a terminal, a pipe or a file")
+    addresses = [*map(_url, urls)] or _configured_urls(config)
+    gateways = Gateways(addresses, _trust(cacert, None if urls else config.web.tls_certificate))
+    me = _log_in(gateways, user, asks_code)
+    desk = Desk(gateways)
+    session, is_good = Session(desk), False
+    for number in (signal.SIGTERM, signal.SIGHUP):  # unknown outcomes are reported then, too
+        signal.signal(number, _end)
+    with contextlib.suppress(KeyboardInterrupt, _Ended):
+        if sys.stdin.isatty():
+            who = f"{me['user']} is {me['role']} of account {me['account']}"
+            tell(f"{who} at {gateways.url}. `help` lists the commands.")
+            Prompt(session, gateways, me["user"], _symbols(desk)).run()
+            is_good = True
+        else:
+            is_good = run_script(
+                session, (line.decode("utf-8-sig", "replace") for line in sys.stdin.buffer)
+            )
+    for request in desk.unknown.values():
+        warn(f"the outcome of `{request.line}` is unknown; its client order ID is {request.name}")
+    if user is not None:
+        with contextlib.suppress(NotSent, AnswerLost):
+            gateways.send("POST", "/v1/logout")
+    return EXIT_NO_QUORUM if desk.unknown else EXIT_OK if is_good else EXIT_PROBLEM
+
+
+class _Ended(BaseException):
+    """A signal has ended the console."""
+
+
+def _end(*_: object) -> None:
+    raise _Ended
+
+
+def _url(text: str) -> SplitResult:
+    try:
+        url = urlsplit(text.rstrip("/"))
+        is_valid = url.scheme in ("http", "https") and bool(url.hostname) and url.port != 0
+        (url.hostname or "").encode("idna")
+    except ValueError:
+        is_valid = False
+    if not is_valid or "@" in url.netloc or url.query or url.fragment or not _is_plain(text):
+        raise click.UsageError("--url needs an address such as https://exchange.example:8080")
+    return url
+
+
+def _is_plain(text: str) -> bool:
+    return text.isascii() and text.isprintable() and " " not in text
+
+
+def _configured_urls(config: Config) -> list[SplitResult]:
+    if not config.addresses.web:
+        problem = "names no web gateway, through which the console trades; or give --url"
+        raise ConfigError("addresses.web", problem, '["127.0.0.1:8080"]')
+    scheme = "http" if config.web.tls_certificate is None else "https"
+    hosts = {"0.0.0.0": "127.0.0.1"}
+    return [
+        _url(f"{scheme}://{hosts.get(each.host, each.host)}:{each.port}")
+        for each in config.addresses.web
+    ]
+
+
+def _trust(authority: Path | None, own: Path | None) -> ssl.SSLContext:
+    """Without an authority, the certificate that the configuration names is trusted, and no other.
+    Without both, the system's authorities are."""
+    try:
+        if authority is not None or own is None:
+            return ssl.create_default_context(cafile=authority)
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.check_hostname = False
+        tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        first, end, _ = own.read_text().partition("-----END CERTIFICATE-----")
+        tls.load_verify_locations(cadata=first + end)  # the rest are authorities
+    except (OSError, ValueError) as error:
+        problem = f"{authority or own} is no readable PEM certificate ({error})"
+        raise click.UsageError(f"{problem}: --cacert names the authority") from error
+    return tls
+
+
+def _log_in(gateways: Gateways, user: str | None, asks_code: bool) -> dict[str, Any]:
+    """Set the credentials, and return the answer of /v1/me."""
+    key = {header: os.environ.get(variable, "") for header, variable in _KEY.items()}
+    if user is None and not all(value and _is_plain(value) for value in key.values()):
+        raise click.UsageError(
+            "give --user NAME, or a key in APCA_API_KEY_ID and APCA_API_SECRET_KEY; "
+            "`exchange users add NAME --account ACCOUNT` makes a user"
+        )
+    for url in gateways.urls:
+        if url.scheme == "http" and not _is_loopback(url.hostname or ""):
+            warn(f"{url.geturl()} has no TLS: others in the network can read the credentials")
+    try:
+        if user is None:
+            gateways.headers = key
+            answer = gateways.read("/v1/me")
+        else:
+            gateways.read("/v1/me")  # chooses a gateway that answers
+            login = {"user": user, "password": _secret("Password")}
+            if asks_code:
+                login["code"] = _secret("Code")
+            answer = gateways.send("POST", "/v1/login", login)
+            gateways.headers = {"Authorization": f"Bearer {answer.cookie}"}
+    except (NotSent, AnswerLost) as error:
+        raise ExitWith(EXIT_UNREACHABLE, str(error)) from error
+    if answer.status != 200:
+        may_lack_code = answer.status == 401 and user is not None and not asks_code
+        hint = " With a second factor, add --code." if may_lack_code else ""
+        raise Failed(f"the gateway refuses the login: {answer.detail}{hint}")
+    if answer.body.get("pending"):
+        raise Failed(
+            f"{user} must have a second factor: set it up at {gateways.url}, and add --code"
+        )
+    return answer.body
+
+
+def _secret(name: str) -> str:
+    """From a pipe, it is the next line."""
+    return str(click.prompt(name, hide_input=True)) if sys.stdin.isatty() else read_password()
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return host == "localhost" or ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False
+
+
+def _symbols(desk: Desk) -> list[str]:
+    """For completion only, so the prompt also starts without them."""
+    try:
+        return [each["symbol"] for each in desk.read("/v1/instruments")["instruments"]]
+    except Refused:
+        return []

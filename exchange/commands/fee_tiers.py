@@ -1,0 +1,114 @@
+"""fees propose: the tiers that accounts have earned with their volume."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import time as clock
+from collections import Counter
+from collections.abc import Sequence
+from datetime import time
+from typing import Final
+
+import click
+
+from exchange.commands.fees import fees
+from exchange.commands.nodes import ask, ask_all
+from exchange.commands.options import Failed, config_verb
+from exchange.commands.report import Reading, days_of_month
+from exchange.config.file import FILE_NAME, Config
+from exchange.output import Table, config_words, program, report, warn
+from oms.accounts.fee_rates import STANDARD
+from oms.local_time import local_time_ns
+from posttrade.reports import tiers
+from posttrade.reports.selection import Selection
+from posttrade.reports.sums import VOLUME_COLUMNS
+
+_EXAMPLE: Final = "--tier maker=1000000"
+
+
+def _thresholds(ctx: click.Context, param: click.Parameter, texts: Sequence[str]) -> dict[str, int]:
+    found = {}
+    for text in texts:
+        tier, _, shares = text.partition("=")
+        if re.fullmatch(r"\d{1,3}(,\d{3})+", shares):
+            shares = shares.replace(",", "")
+        if not (shares.isascii() and shares.isdigit() and len(shares) < 19 and int(shares)):
+            raise click.BadParameter(f"{text!r} is not a tier with its shares, such as {_EXAMPLE}")
+        found[tier] = int(shares)
+    return found
+
+
+@config_verb(fees, "propose", f"exchange fees propose {_EXAMPLE}")
+@click.option(
+    "--tier",
+    "given",
+    multiple=True,
+    metavar="NAME=SHARES",
+    callback=_thresholds,
+    help=f"Shares that earn a tier; repeatable.  [default: fees.monthly_shares of {FILE_NAME}]",
+)
+@click.option("--month", default="last", metavar="MONTH", help="2030-01, or this.  [default: last]")
+@click.option("--added", is_flag=True, help="Count only shares that added liquidity.")
+@click.option("--by-firm", is_flag=True, help="Give each account the volume of its whole firm.")
+@click.option("--force", is_flag=True, help="Also if the store lacks a part of the month.")
+def propose(
+    config: Config, given: dict[str, int], month: str, added: bool, by_firm: bool, force: bool
+) -> None:
+    """Propose tiers from the volume of the last month.
+
+    The verb changes nothing. It prints the accounts whose tier would change, and the commands that
+    change them.
+    """
+    zone = config.trading_day.time_zone
+    first, following = days_of_month(month, zone)
+    thresholds = given or {
+        one.tier: one.monthly_shares for one in config.fees if one.monthly_shares
+    }
+    _check(config, thresholds)
+    selection = Selection(
+        local_time_ns(first, time(), zone), local_time_ns(following, time(), zone)
+    )
+    reading = Reading(config, selection)
+    rows = reading.open("volume", selection=selection, by=["account"], time_zone=str(zone))
+    column = 1 + [each.name for each in VOLUME_COLUMNS].index("added" if added else "shares")
+    shares = {row[0]: row[column] for row in rows}
+    if (warnings := reading.gaps()) and not force:
+        raise Failed(f"{'; '.join(warnings)}. --force proposes tiers from the incomplete month")
+    if selection.to_ns > clock.time_ns():
+        warnings.append(f"{first:%Y-%m} has not ended")
+    if by_firm:
+        firms = {one["account"]: one["firm"] for one in ask_all(config, "accounts")["accounts"]}
+        of_firm = Counter[str]()
+        for account, count in shares.items():
+            of_firm[firms.get(account, "")] += count
+        shares |= {account: of_firm[firm] for account, firm in firms.items()}
+    accounts = ask_all(config, "fee_accounts")["fee_accounts"]
+    moves = tiers.propose(
+        {one["account"]: one["next_tier"] for one in accounts}, shares, thresholds
+    )
+    commands = list(tiers.commands(moves))
+    lines = [f"{program()} {shlex.join(words)}{config_words(config)}" for words in commands]
+    counts = "shares that added liquidity" if added else "shares bought and sold"
+    title = f"changes of tiers, by the {counts} in {first:%Y-%m}{' by each firm' * by_firm}"
+    facts = {"month": f"{first:%Y-%m}", "thresholds": thresholds, "warnings": warnings}
+    report(
+        facts | {"moves": [move._asdict() for move in moves], "commands": commands},
+        Table(title, (move._asdict() | {"shares": f"{move.shares:,}"} for move in moves)),
+        *(["these commands apply them from the next trading day on:", *lines] if lines else []),
+    )
+    for sentence in warnings:
+        warn(sentence)
+
+
+def _check(config: Config, thresholds: dict[str, int]) -> None:
+    if not thresholds:
+        raise click.UsageError(
+            f"name the shares that earn each tier, such as {_EXAMPLE}, or set fees.monthly_shares"
+        )
+    if STANDARD in thresholds or len(set(thresholds.values())) < len(thresholds):
+        raise click.UsageError(f"give each tier other shares, and none to {STANDARD}")
+    facts = ask(config, "fees", "")
+    known = {row["tier"] for row in facts["next_rates"] or facts["rates"]}
+    if unknown := sorted(thresholds.keys() - known):
+        raise Failed(f"there is no tier {unknown[0]}: `exchange fees set --tier` gives it rates")

@@ -1,0 +1,285 @@
+"""nodes: the voters and observers of the cluster, and their changes while it trades."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import time
+from collections.abc import Sequence
+from typing import Any, Final
+
+import click
+
+from cluster import admin
+from cluster.directory import FILE_NAME, Learned, keep_learned
+from cluster.member_changes import NOT_LEADING
+from cluster.membership import Member, Membership, membership_of
+from cluster.node_plans import added_member, added_row
+from cluster.server.tls import node_name
+from exchange.commands.nodes import act_or_fail, on_nodes
+from exchange.commands.options import Failed, acting_verb, cli, config_verb, reraised
+from exchange.config.exposure import check_exposure
+from exchange.config.file import Config, tcp_addresses
+from exchange.output import Table, joined, program, report, say
+from oms.commands import ChangeNodes, CommandKind
+
+_POLL_S: Final = 0.05
+_PROGRESS_S: Final = 3.0
+_RECORD_S: Final = 5.0
+
+_wait_option = click.option(
+    "--wait",
+    "wait_s",
+    type=click.FloatRange(0, 86_400),
+    default=600.0,
+    show_default=True,
+    help="Seconds to wait for the end of the change, which continues afterwards; 0: do not wait.",
+)
+
+
+@cli.group(epilog="Example: exchange nodes list")
+def nodes() -> None:
+    """Show, add, remove or replace nodes while the exchange trades.
+
+    The log holds the nodes from the first change on: leave exchange.toml as it is. Gateways and
+    tools learn the new addresses by themselves. Where changes take two operators, a change waits
+    for the second. See docs/nodes.md.
+    """
+
+
+@config_verb(nodes, "list", "exchange nodes list")
+def list_nodes(config: Config) -> None:
+    """Show the voters and observers, and what a change waits for."""
+    with reraised(ValueError, Failed):
+        facts = on_nodes(config, _ask)
+    _keep(config, facts)
+    _report(facts)
+
+
+@acting_verb(nodes, "add", "exchange nodes add host-4 host-5 --reason 'survive two failures'")
+@click.argument("places", metavar="HOST[:PORT,PORT,PORT]...", nargs=-1, required=True)
+@click.option("--observer", is_flag=True, help="The new nodes follow the log without a vote.")
+@_wait_option
+def add(config: Config, places: tuple[str, ...], observer: bool, wait_s: float) -> None:
+    """Add a node at each HOST.
+
+    The ports are those for nodes, for clients and for HTTP; by default they continue the ports in
+    exchange.toml. A new node gets the next number, copies the log as an observer, and votes once it
+    has caught up. `exchange up` starts a node on its machine; start any other one yourself.
+    """
+    _change(config, places, (), wait_s, vote=not observer)
+
+
+@acting_verb(nodes, "remove", "exchange nodes remove 4 5")
+@click.argument("node_ids", metavar="NODE...", type=int, nargs=-1, required=True)
+@_wait_option
+def remove(config: Config, node_ids: tuple[int, ...], wait_s: float) -> None:
+    """Remove nodes, which then stop.
+
+    The leader may be among them. At least three voters remain, and a majority of them must work.
+    The folders of removed nodes are kept, and their numbers are not used again.
+    """
+    _change(config, (), node_ids, wait_s)
+
+
+@acting_verb(nodes, "replace", "exchange nodes replace 3 host-4")
+@click.argument("node_id", metavar="NODE", type=int)
+@click.argument("place", metavar="HOST[:PORT,PORT,PORT]")
+@_wait_option
+def replace(config: Config, node_id: int, place: str, wait_s: float) -> None:
+    """Replace a node, running or not, by a new one at HOST.
+
+    The new node gets the next number. It takes the place of the old one when it has caught up.
+    """
+    _change(config, (place,), (node_id,), wait_s)
+
+
+@acting_verb(nodes, "cancel", "exchange nodes cancel")
+def cancel(config: Config) -> None:
+    """End a change that waits: the voters stay, and the joining nodes are removed."""
+    _change(config, (), (), _RECORD_S)
+
+
+# --- a change ---
+
+
+def _change(
+    config: Config, places: Sequence[str], removed: Sequence[int], wait_s: float, vote: bool = True
+) -> None:
+    with reraised(ValueError, Failed):  # the role may be missing
+        current = membership_of(on_nodes(config, _ask)["membership"])
+    old = current.find(removed[0]) if places and removed else None
+    vote = vote and old not in current.observers
+    site = current.site if old is None else old.site
+    numbered = enumerate(places, current.last_id + 1)
+    added = [_member_at(config, place, node_id, site) for node_id, place in numbered]
+    rows, gone = tuple(map(added_row, added)), tuple(sorted({*removed}))
+    with reraised(ValueError, lambda text: Failed(f"{text}. Nothing was changed")):
+        planned = membership_of(on_nodes(config, _ask, "plan", rows, gone, vote))
+        _prepare(config, planned, added)
+        serial = current.serial or on_nodes(config, _record)
+    act_or_fail(config, ChangeNodes(CommandKind.CHANGE_NODES, serial, rows, gone, vote))
+    facts = on_nodes(config, _ask)
+    _keep(config, facts)
+    for member in added:
+        say(
+            f"node {member.id} has joined as an observer. Unless `exchange up` runs on "
+            f"{member.raft.host}, start it there: {program()} node --id {member.id}"
+        )
+    wanted = planned.wanted or planned.voter_ids
+    facts = on_nodes(config, _wait, facts, wait_s)
+    _keep(config, facts)
+    _report(facts)
+    now = membership_of(facts["membership"])
+    if now.wanted or now.leaving:
+        if wait_s:
+            raise Failed(
+                f"the change has not ended within {wait_s:g} s, and continues: `exchange nodes "
+                "list` shows it, and `exchange nodes cancel` ends it"
+            )
+    elif now.voter_ids != wanted:
+        raise Failed("the change was canceled: `exchange audit list` shows by whom")
+    elif len(wanted) % 2 == 0:
+        say(f"{len(wanted)} voters survive no more failures than {len(wanted) - 1}")
+
+
+def _member_at(config: Config, place: str, node_id: int, site: str) -> Member:
+    host, has_ports, written = place.partition(":")
+    example = "such as host-4 or host-4:7004,7104,7204"
+    if not host or not host.isprintable() or " " in host:
+        raise click.UsageError(f"{place!r} does not start with a host, {example}")
+    if has_ports:
+        texts = written.split(",")
+        if len(texts) != 3 or not all(text.isdecimal() and len(text) <= 5 for text in texts):
+            raise click.UsageError(f"{place!r} needs three ports or none, {example}")
+        ports = [int(text) for text in texts]
+    else:
+        lists = config.addresses.node_raft, config.addresses.node_client, config.addresses.node_http
+        # Nodes with equal ports have a machine each.
+        step = (node_id - len(lists[0])) * (len({each.port for each in lists[0]}) > 1)
+        ports = [addresses[-1].port + step for addresses in lists]
+    member = added_member((node_id, host, *ports, site))
+    for address, key in tcp_addresses(config):
+        if address in member[1:4] and not key.startswith("node_"):
+            raise click.UsageError(
+                f"{address} is also addresses.{key}: name other ports, {example}"
+            )
+    return member
+
+
+def _prepare(config: Config, planned: Membership, added: Sequence[Member]) -> None:
+    """Ensure that the new nodes can start. Raises ConfigError if their ports would be unsafe."""
+    if added:
+        check_exposure(
+            dataclasses.replace(config, learned=planned), {node_name(each.id) for each in added}
+        )
+    if config.tls.authority is None:
+        return
+    from exchange.certificates import add_certificate
+
+    for name in (node_name(member.id) for member in added):
+        if not (config.tls.certificates / f"{name}.pem").exists():
+            try:
+                say(f"made {add_certificate(config.tls.certificates, name)} and its key")
+            except OSError as error:
+                say(
+                    f"{name} needs {name}.pem and {name}.key in its tls.certificates: sign a "
+                    f"certificate for the DNS name {name} with the authority's key. None was made "
+                    f"here: {error.strerror} ({error.filename})"
+                )
+
+
+async def _ask(addresses: admin.Addresses, *request: Any, tls: admin.Tls) -> Any:
+    """The leader's answer to ("nodes", ...). Raises ValueError with its reason."""
+    asked = ("change_nodes", *request) if request else ("nodes",)
+    deadline_s = time.monotonic() + _RECORD_S
+    while True:  # the leader may change between the two questions, and may even be removed
+        leader = await admin.find_leader(addresses, tls, wait_s=_RECORD_S)
+        try:
+            return await admin.query(addresses[leader], "node", asked, node_id=leader, tls=tls)
+        except (ValueError, admin.Unreachable) as error:
+            is_lasting = isinstance(error, ValueError) and NOT_LEADING not in str(error)
+            if is_lasting:
+                raise
+            if time.monotonic() > deadline_s:
+                raise admin.Unreachable(str(error)) from error
+        await asyncio.sleep(_POLL_S)
+
+
+async def _record(addresses: admin.Addresses, *, tls: admin.Tls) -> int:
+    """Let the leader write the configured nodes into the log, and return their serial."""
+    await _ask(addresses, "record", tls=tls)
+    deadline_s = time.monotonic() + _RECORD_S
+    while not (serial := membership_of((await _ask(addresses, tls=tls))["membership"]).serial):
+        if time.monotonic() > deadline_s:
+            raise admin.NoQuorum(f"the leader has not committed within {_RECORD_S:g} s")
+        await asyncio.sleep(_POLL_S)
+    return serial
+
+
+async def _wait(
+    addresses: admin.Addresses, facts: dict[str, Any], wait_s: float, *, tls: admin.Tls
+) -> dict[str, Any]:
+    """Return the facts at the end of the change, or after `wait_s`."""
+    begun_s = said_s = time.monotonic()
+    while time.monotonic() - begun_s < wait_s:
+        now = membership_of(facts["membership"])
+        if not now.wanted and not now.leaving:
+            break
+        if time.monotonic() - said_s > _PROGRESS_S and facts["waits_for"]:
+            said_s = time.monotonic()
+            say(f"waiting: {facts['waits_for']}")
+        await asyncio.sleep(_POLL_S)
+        try:
+            facts = await _ask(addresses, tls=tls)
+        except (admin.Unreachable, admin.NoQuorum) as error:  # the next leader continues
+            facts["waits_for"] = str(error)
+    return facts
+
+
+def _keep(config: Config, facts: dict[str, Any]) -> None:
+    membership = membership_of(facts["recorded"] or Membership())
+    if membership.serial and (config.source is not None or config.data_dir.exists()):
+        try:
+            keep_learned(config.data_dir, Learned(facts["cluster_id"], membership))
+        except OSError as error:
+            say(f"{FILE_NAME} was not written, so a node cannot start here yet: {error}")
+
+
+def _report(facts: dict[str, Any]) -> None:
+    now, faults = membership_of(facts["membership"]), dict(facts["faults"])
+    found = [
+        {
+            "node": member.id,
+            "part": _part(now, member, facts["leader"]),
+            "raft": str(member.raft),
+            "client": str(member.client),
+            "http": str(member.http),
+            "site": member.site or None,
+            "problem": faults.get(member.id),
+        }
+        for member in now.nodes
+    ]
+    hidden = () if any(member.site for member in now.nodes) else ("site",)
+    rows = [{key: one[key] for key in one if key not in hidden} for one in found]
+    shown = {
+        "epoch": now.epoch,
+        "leader": facts["leader"],
+        "voters": now.voter_ids,
+        "observers": now.observer_ids,
+        "wanted": now.wanted,
+        "waits_for": facts["waits_for"],
+        "nodes": found,
+    }
+    lines = []
+    if now.wanted:
+        why = f": {facts['waits_for']}" if facts["waits_for"] else ""
+        lines.append(f"The change to voters {joined(now.wanted)} waits{why}")
+    report(shown, Table(f"epoch {now.epoch}, voters {joined(now.voter_ids)}", rows), *lines)
+
+
+def _part(now: Membership, member: Member, leader: int) -> str:
+    part = "leader" if member.id == leader else "voter" if member in now.voters else "observer"
+    if member.id in now.leaving:
+        return f"{part}, leaving"
+    return f"{part}, joining" if member in now.observers and member.id in now.wanted else part

@@ -1,0 +1,108 @@
+"""routes: the other venues, their prices, and the children that are open at them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from exchange.commands.nodes import act_or_fail, ask
+from exchange.commands.options import acting_verb, cli, config_verb
+from exchange.config.file import Config
+from exchange.output import Table, report
+from matching.types import Side
+from oms.commands import CommandKind, ResolveChild
+from oms.events.routing import OF_THE_ROUTER
+from oms.price import format_price, parse_price
+
+
+@cli.group("routes", epilog="Example: exchange routes show", invoke_without_command=True)
+def routes() -> None:
+    """Other venues: their prices and the open children."""
+    context = click.get_current_context()
+    if context.invoked_subcommand is None:
+        with show.make_context("show", [], parent=context) as of_show:
+            show.invoke(of_show)
+
+
+@config_verb(routes, "show", "exchange routes show AAPL")
+@click.argument("symbol", default="")
+def show(config: Config, symbol: str) -> None:
+    """Show the venues, their best prices, and the children without a final report.
+
+    Without SYMBOL the prices are those of the first 500 instruments of each venue.
+    """
+    facts = ask(config, "routing", symbol)
+    children: list[dict[str, Any]] = []
+    after = 0
+    while page := ask(config, "children", OF_THE_ROUTER, after):
+        children += page
+        after = page[-1]["child_id"]
+    children = [each for each in children if symbol in ("", each["symbol"])]
+    if not facts["venues"]:
+        advice = "add [[venues]] to exchange.toml, and type `exchange apply --changes`"
+        report(facts | {"children": []}, f"routing is off: {advice}")
+        return
+    tables = {
+        "venues": [_venue_row(each) for each in facts["venues"]],
+        "prices": [_price_row(one, each) for one in facts["venues"] for each in one["quotes"]],
+        "open children": [_child_row(each) for each in children],
+    }
+    report(
+        facts | {"children": children},
+        f"protection is {'on' if facts['protects'] else 'off'}; open children: {len(children):,}",
+        *(Table(title, rows) for title, rows in tables.items() if rows),
+    )
+
+
+def _venue_row(venue: dict[str, Any]) -> dict[str, Any]:
+    return {
+        "venue": venue["venue"],
+        "state": "up" if venue["is_usable"] else "not used" if venue["alive_ns"] else "down",
+        "latency_ms": f"{venue['latency_us'] / 1000:.1f}",
+        **{key: venue[key] for key in ("fee", "instruments", "open_children", "refused_reports")},
+    }
+
+
+def _price_row(venue: dict[str, Any], quote: dict[str, Any]) -> dict[str, Any]:
+    sides = {
+        side: f"{quote[f'{side}_qty']:,} at {format_price(quote[side])}" if quote[side] else ""
+        for side in ("bid", "ask")
+    }
+    return {"venue": venue["venue"], "symbol": quote["symbol"], **sides}
+
+
+def _child_row(child: dict[str, Any]) -> dict[str, Any]:
+    side = Side(child["side"]).name.lower()
+    states = ("overdue" * child["is_overdue"], "recalled" * child["is_recalled"], child["problem"])
+    return {
+        "child": str(child["child_id"]),
+        "venue": child["venue"],
+        "order": f"{child['order_id']} of {child['session']}",
+        "terms": f"{side} {child['quantity']} {child['symbol']} at {format_price(child['price'])}",
+        "filled": child["filled_qty"],
+        "state": ", ".join(filter(None, states)) or "out",
+    }
+
+
+@acting_verb(routes, "resolve", "exchange routes resolve 4711 --filled 50 --price 10.01")
+@click.argument("child", type=click.IntRange(1, 2**63 - 1))
+@click.option(
+    "--filled",
+    type=click.IntRange(0, 2**32),
+    required=True,
+    help="All shares that the venue has filled, including those that are booked.",
+)
+@click.option("--price", help="Price of the shares that are not booked yet.")
+def resolve(config: Config, child: int, filled: int, price: str | None) -> None:
+    """End a child that is overdue, as its venue has confirmed by other means.
+
+    The unfilled shares return to the order and can trade again. Ask the venue first: a wrong
+    number lets the order buy or sell more than its quantity. The venue knows the child by a ClOrdID
+    that ends with the number CHILD.
+    """
+    units = parse_price(price) if price else 0
+    if units is None:
+        raise click.BadParameter(f"{price} is not a price such as 10.01", param_hint="--price")
+    act_or_fail(config, ResolveChild(CommandKind.RESOLVE_CHILD, child, filled, units))
+    report({"child_id": child, "filled_qty": filled}, f"child {child} ends with {filled:,} shares")

@@ -1,0 +1,246 @@
+"""clearing: the verbs that settle, and that move cash or shares because of a fail."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from exchange.commands.clearing import clearing
+from exchange.commands.clearing_reader import LedgerReader
+from exchange.commands.nodes import act_in_parts, act_or_fail, ask, end_if_waiting
+from exchange.commands.options import ExitWith, Failed, Function, acting_verb
+from exchange.config.clearing import DATE
+from exchange.config.file import Config
+from exchange.config.keys import Kind
+from exchange.output import Table, counted, report, warn
+from oms import commands
+from oms.commands import CommandKind
+from oms.events import EventKind, SettlementOrdered
+from oms.handlers.transfer_commands import note_problem
+from oms.price import HIGHEST_PRICE, format_exactly, format_price, parse_price
+from oms.settlement_dates import date_text
+
+if TYPE_CHECKING:
+    from posttrade.clearing.inputs import Input
+
+_SHARES: Final = click.IntRange(1, 10**12)
+_ACCOUNTS_TOGETHER: Final = 200
+
+
+def read_as(kind: Kind) -> Callable[[click.Context, click.Parameter, Any], Any]:
+    """A callback that reads a parameter, or each of several, as exchange.toml has such a value."""
+
+    def read(said: str) -> Any:
+        try:
+            return kind.read(said)
+        except ValueError as error:
+            example = kind.example.strip('"')
+            raise click.BadParameter(
+                f"{said!r} is not {kind.allowed}, such as {example}"
+            ) from error
+
+    def callback(_: click.Context, __: click.Parameter, said: Any) -> Any:
+        if isinstance(said, tuple):
+            return tuple(map(read, said))
+        return None if said is None else read(said)
+
+    return callback
+
+
+def _checked_reference(_: click.Context, __: click.Parameter, said: str) -> str:
+    if problem := note_problem(said):
+        raise click.BadParameter(problem.replace("note", "reference"))
+    return said
+
+
+def _reference_option(function: Function) -> Function:
+    about = "Your name for this booking. Without one, the same is booked once on a trading day."
+    option = click.option("--reference", default="", callback=_checked_reference, help=about)
+    return option(function)
+
+
+def _ask_ledger_first(config: Config, given: Input, force: bool) -> LedgerReader | None:
+    """Raise Failed with the ledger's objection. Return None if it cannot be asked now; the nodes
+    then decide alone."""
+    try:
+        reader = LedgerReader(config) if config.has_store else None
+        objection = reader.objection_to(given, force) if reader and reader.catch_up() else None
+    except ExitWith as error:
+        warn(f"the ledger cannot be asked: {error}")
+        return None
+    if objection:
+        raise Failed(objection)
+    return None if objection is None else reader
+
+
+def doubt_about_run(date: int, rules: Mapping[str, Any]) -> str:
+    """Why a run of this date needs --force, or "". `rules` are the nodes' facts of clearing."""
+    following = min((each for each in rules["due_dates"] if each > rules["last_run"]), default=0)
+    latest = max(rules["today"], rules["next_run"], following)
+    if date <= latest or not rules["next_run"]:  # the nodes refuse a run before the first close
+        return ""
+    return (
+        f"{date_text(date)} has not come, and no later run can go back from it. Fails would be "
+        f"charged up to that date: name {date_text(latest)} or an earlier date, or add --force"
+    )
+
+
+@acting_verb(clearing, "settle", "exchange clearing settle 2027-01-05")
+@click.argument("date", required=False, callback=read_as(DATE))
+@click.option("--no-wait", is_flag=True, help="Do not wait for the result of the run.")
+@click.option("--force", is_flag=True, help="Accept a future date beyond the one that is due next.")
+def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None:
+    """Settle everything that is due on DATE or earlier.
+
+    Without DATE it is the date that is due next. Until another trading day ends, that stays the
+    same date, and a repeated run moves only what has become possible since.
+    """
+    if date and not force and (doubt := doubt_about_run(date, ask(config, "clearing"))):
+        raise Failed(doubt)
+    events = act_or_fail(config, commands.Settle(CommandKind.SETTLE, date or 0))
+    ordered = next(each for each in events if each[0] == EventKind.SETTLEMENT_ORDERED)
+    date = SettlementOrdered(*ordered).date
+    if no_wait or not config.has_store:
+        report({"date": date, "run": None}, f"the settlement of {date_text(date)} is ordered")
+        return
+    reader = LedgerReader(config)
+    outcome = reader.outcome()
+    run = outcome["run"]
+    if run is None or run["date"] != date:  # another input has followed
+        runs = [each for each in reader.one("clearing_status")["runs"] if each["date"] == date]
+        if not runs:
+            problem = outcome["refusal"] or "see `exchange clearing status`"
+            raise Failed(f"the ledger has not settled {date_text(date)}: {problem}")
+        run = max(runs, key=lambda each: each["event_seq"])
+    netting = (
+        f"{counted(run['trades'], 'trade')} with {2 * run['trades']:,} deliveries, "
+        f"{run['netted']:,} after netting"
+    )
+    lines = [
+        f"settled {date_text(date)}: {netting if run['trades'] else 'no new trade was due'}",
+        f"{counted(run['delivered'], 'share')} delivered, {run['failed']:,} failed",
+    ]
+    if run["failed"]:
+        lines[-1] += ": see `exchange clearing fails`"
+    if later := [date_text(each) for each in ask(config, "clearing")["due_dates"] if each > date]:
+        lines.append(f"further trades are due on {', '.join(later)}")
+    report({"date": date, "run": run}, *lines)
+
+
+@acting_verb(clearing, "buy-in", "exchange clearing buy-in ACC1 AAPL 40 --price 100.25")
+@click.argument("account")
+@click.argument("symbol")
+@click.argument("quantity", type=_SHARES)
+@click.option("--price", "said", required=True, help="The price paid for a share.")
+@click.option("--force", is_flag=True, help="Accept a price below half or above twice the mark.")
+@_reference_option
+def buy_in(
+    config: Config, account: str, symbol: str, quantity: int, said: str, force: bool, reference: str
+) -> None:
+    """Book shares that were bought for an account that fails.
+
+    The account gets the shares and pays the price, and the ledger delivers them at once.
+    `exchange clearing fails` shows how many it lacks.
+    """
+    from posttrade.clearing import inputs
+
+    if not (price := parse_price(said)):
+        allowed = f"a price above 0 and up to {format_price(HIGHEST_PRICE)}, such as 100.25"
+        raise click.BadParameter(f"{said!r} is not {allowed}", param_hint="--price")
+    bought = account, symbol, quantity, price
+    _ask_ledger_first(config, inputs.BuyIn(*bought), force)
+    act_or_fail(config, commands.BuyIn(CommandKind.BUY_IN, *bought, reference))
+    facts = dict(zip(("account", "symbol", "quantity", "price"), bought, strict=True))
+    report(
+        facts | {"amount": quantity * price},
+        f"bought in {quantity:,} {symbol} at {format_price(price)} for {account}, which pays "
+        f"{format_exactly(quantity * price)}",
+    )
+
+
+@acting_verb(clearing, "lend", "exchange clearing lend ACC2 ACC1 AAPL 40")
+@click.argument("lender")
+@click.argument("borrower")
+@click.argument("symbol")
+@click.argument("quantity", type=_SHARES)
+@click.option("--force", is_flag=True, help="Also lend shares that the lender has sold.")
+@_reference_option
+def lend(
+    config: Config,
+    lender: str,
+    borrower: str,
+    symbol: str,
+    quantity: int,
+    force: bool,
+    reference: str,
+) -> None:
+    """Lend settled shares, which the next run can deliver.
+
+    Neither position changes. A loan in the other direction returns the shares.
+    """
+    from posttrade.clearing import inputs
+
+    loan = lender, borrower, symbol, quantity
+    reader = _ask_ledger_first(config, inputs.Lend(*loan), force)
+    act_or_fail(config, commands.LendShares(CommandKind.LEND_SHARES, *loan, reference))
+    line = f"{lender} has lent {quantity:,} {symbol} to {borrower}"
+    if reader is None:
+        line = f"the loan is in the log: the ledger books it if {lender} has the shares"
+    elif refusal := reader.outcome()["refusal"]:
+        raise Failed(refusal)
+    report(dict(zip(("lender", "borrower", "symbol", "quantity"), loan, strict=True)), line)
+
+
+@acting_verb(clearing, "collect", "exchange clearing collect --reference 2027-01")
+@click.option("--account", "names", multiple=True, metavar="NAME", help="Only this account.")
+@click.option("--dry-run", is_flag=True, help="List the amounts, and book nothing.")
+@_reference_option
+def collect(config: Config, names: Sequence[str], dry_run: bool, reference: str) -> None:
+    """Turn the accrued penalties into cash, as at the end of a month.
+
+    An account pays an amount below 0, and receives one above.
+    """
+    reader = LedgerReader(config)
+    if not reader.catch_up():
+        raise Failed("the ledger is not up to date, so the amounts are unknown: try again")
+    _, *accrued = reader.ask("clearing_penalties")
+    for name in names:
+        if ask(config, "account", name) is None:
+            raise Failed(f"there is no account {name!r}: `exchange accounts list` shows them")
+    chosen = [each for each in accrued if not names or each["account"] in names]
+    rows = [(each["account"], each["amount"]) for each in chosen]
+
+    def command(part: tuple[tuple[str, int], ...]) -> commands.CollectPenalties:
+        own = f"{reference} {part[0][0]}"[-80:] if len(rows) > len(part) else reference
+        return commands.CollectPenalties(CommandKind.COLLECT_PENALTIES, part, reference and own)
+
+    if not dry_run:
+        end_if_waiting(act_in_parts(config, rows, _ACCOUNTS_TOGETHER, command))
+    title = "Penalties to collect" if dry_run else "Collected penalties"
+    table = Table(title, [{"account": name, "amount": format_exactly(n)} for name, n in rows])
+    facts = {"penalties": chosen, "is_booked": bool(rows) and not dry_run}
+    report(facts, table if rows else "no penalties have accrued")
+
+
+@acting_verb(
+    clearing,
+    "announce",
+    "exchange clearing announce AAPL --record-date 2027-02-08 --payment-date 2027-02-11",
+)
+@click.argument("symbol")
+@click.option("--record-date", required=True, metavar="DATE", callback=read_as(DATE))
+@click.option("--payment-date", required=True, metavar="DATE", callback=read_as(DATE))
+def announce(config: Config, symbol: str, record_date: int, payment_date: int) -> None:
+    """Set the record and payment dates of the next dividend.
+
+    Give them before the dividend itself. Without them it is settled on its ex-date.
+    """
+    dates = record_date, payment_date
+    act_or_fail(config, commands.AnnounceDividend(CommandKind.ANNOUNCE_DIVIDEND, symbol, *dates))
+    report(
+        {"symbol": symbol, "record_date": record_date, "payment_date": payment_date},
+        f"the next dividend of {symbol} has the record date {date_text(record_date)}, and is paid "
+        f"on {date_text(payment_date)}",
+    )

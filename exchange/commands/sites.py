@@ -1,0 +1,341 @@
+"""promote, lost, rejoin: the verbs of an exchange with two sites."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import secrets
+import sys
+import time
+from collections import Counter
+from collections.abc import Generator, Iterable, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from cluster.directory import FILE_NAME as NODES_FILE
+from cluster.identity import listed
+from cluster.settings import WaitForDisk
+from cluster.sites import promotion
+from cluster.sites.fence import WITNESS, Fence, write_fence
+from cluster.sites.link import Links
+from cluster.sites.losses import Loss, LostEvent, is_complete, most_complete, read_loss
+from cluster.sites.messages import Facts
+from cluster.storage.disk import RealDisk
+from cluster.storage.segment import JournalError
+from exchange.commands.nodes import operator_name, reason
+from exchange.commands.options import (
+    FOLDER,
+    Failed,
+    acting_verb,
+    cli,
+    config_option,
+    config_verb,
+    confirm,
+    json_option,
+    reraised,
+    verb,
+    yes_option,
+)
+from exchange.config.file import Config
+from exchange.config.keys import ConfigError
+from exchange.config.process_table import NODE
+from exchange.config.settings import client_tls, node_addresses
+from exchange.config.sites import check_here
+from exchange.output import counted, joined, report, say
+from exchange.processes import running_pid
+from matching.types import Side
+from oms.events import EventKind
+from oms.events.schema import as_json as json_of
+from oms.events.table import decode
+from oms.price import format_price
+
+_DISK: Final = RealDisk()
+_ASK_S: Final = 4.0
+"""The lease of a lost site runs out meanwhile, so the silence of its nodes costs no time."""
+_CHANGE_S: Final = 30.0
+"""A node that starts the new history first applies the rest of its log."""
+_SHOWN: Final = {
+    EventKind.ORDER_ACCEPTED: "order",
+    EventKind.ORDER_REPLACED: "replace",
+    EventKind.ORDER_CANCELED: "cancel",
+    EventKind.ORDER_EXECUTED: "execution",
+    EventKind.OPERATOR_ACTED: "operator's command",
+}
+
+
+def _own_site(config: Config) -> str:
+    if not config.sites.of_nodes:
+        problem = "is not set, so this exchange has one site (docs/second-site.md)"
+        raise ConfigError("sites.of_nodes", problem, '["east", "east", "east", "west", ...]')
+    check_here(config.sites)
+    return config.sites.here
+
+
+@acting_verb(cli, "promote", "exchange promote --planned")
+@click.option("--planned", is_flag=True, help="Take over from a working site, without loss.")
+@click.option("--site", metavar="NAME", help="The site to promote.  [default: sites.here]")
+@click.option("--halt", is_flag=True, help="Halt the market instead of reopening it by an auction.")
+@click.option(
+    "--other-site-is-off",
+    "is_off",
+    is_flag=True,
+    help="Without a witness: state that no node of the other site runs or will be started.",
+)
+@click.option("--force", is_flag=True, help="Also if a site is seen to be active.")
+@yes_option
+def promote(
+    config: Config,
+    planned: bool,
+    site: str | None,
+    halt: bool,
+    is_off: bool,
+    force: bool,
+    yes: bool,
+) -> None:
+    """Make this site the one that takes orders.
+
+    Without --planned this is for a disaster: what the site has not received is lost, and an auction
+    reopens the market. It is safe to repeat the command. See docs/second-site.md.
+    """
+    sites = config.sites
+    site = site or _own_site(config)
+    if site not in sites.of_nodes:
+        raise click.UsageError(
+            f"--site {site}: the sites are {joined(dict.fromkeys(sites.of_nodes))}"
+        )
+    if planned and (halt or is_off or force):
+        raise click.UsageError("--planned loses nothing, and takes no option for a disaster")
+    has_witness = config.addresses.witness is not None
+    request = promotion.Request(
+        config.cluster.id,
+        site,
+        config.node_sites,
+        has_witness,
+        call_s=0 if halt else sites.reopening_call_s,
+        operator=operator_name(config),
+        reason=reason(),
+        forces=force,
+    )
+
+    def ask_operator(longest: Facts) -> None:
+        if not (has_witness or is_off):
+            waits = sites.wait_for_disk is WaitForDisk.ALWAYS
+            raise Failed(
+                "there is no witness, so nothing "
+                f"{'but sites.wait_for_disk ' if waits else ''}keeps the other site from taking "
+                "orders too. Switch it off or cut it from its members, then repeat with "
+                "--other-site-is-off. Nothing was changed"
+            )
+        say(f"site {site} has the log up to event {longest.event_seq}, of {_time(longest.time_ns)}")
+        confirm(yes, f"Promote site {site}? All later events are LOST", "nothing was changed")
+
+    steps = promotion.hand_over(request)
+    if not planned:
+        steps = promotion.promote(request, ask_operator, say, secrets.randbelow)
+    begun_s = time.monotonic()
+    with reraised(promotion.NotPromoted, Failed):
+        result = asyncio.run(_perform(config, steps))
+    seconds = time.monotonic() - begun_s
+    kept = result.promotion.kept_event_seq if result.promotion and not planned else None
+    facts = {"site": site, "epoch": result.epoch, "leader": result.leader_id}
+    facts |= {"changed": result.is_new, "kept_event_seq": kept, "seconds": round(seconds, 1)}
+    leads = f"in epoch {result.epoch}; node {result.leader_id} leads"
+    if not result.is_new:
+        report(facts, f"site {site} takes orders already, {leads}. Nothing was changed")
+    elif planned:
+        report(facts, f"site {site} takes orders {leads}. Nothing was lost ({seconds:.1f} s)")
+    else:
+        market = f"An auction reopens the market in {request.call_s} s"
+        if halt:
+            market = "The market is halted: `exchange market auction` and `market resume` reopen it"
+        report(
+            facts,
+            f"site {site} takes orders {leads} ({seconds:.1f} s)",
+            f"Events after {kept} are lost; `exchange lost` lists them at the other site. {market}",
+        )
+
+
+async def _perform(
+    config: Config, steps: Generator[promotion.Step, promotion.Answers, promotion.Result]
+) -> promotion.Result:
+    addresses, tls = dict(node_addresses(config)), client_tls(config)
+    if config.addresses.witness is not None:
+        addresses[WITNESS] = config.addresses.witness
+    quick, slow = (Links(addresses.__getitem__, tls, each_s) for each_s in (_ASK_S, _CHANGE_S))
+    try:
+        step = next(steps)
+        while True:
+            answers = {}
+            if isinstance(step, float):
+                await asyncio.sleep(step)
+            else:
+                links = slow if len(step) == 1 else quick
+                asked = (links.ask(target, question) for target, question in step.items())
+                answers = dict(zip(step, await asyncio.gather(*asked), strict=True))
+            step = steps.send(answers)
+    except StopIteration as end:
+        result: promotion.Result = end.value
+        return result
+    finally:
+        quick.close()
+        slow.close()
+
+
+def _time(time_ns: int) -> str:
+    when = datetime.fromtimestamp(time_ns // 1_000_000 / 1_000, UTC)
+    return f"{when:%Y-%m-%d %H:%M:%S.%f}"[:-3] + " UTC"
+
+
+def _losses(folders: Iterable[Path]) -> dict[Path, tuple[Loss, Iterable[LostEvent]]]:
+    with reraised(JournalError, Failed):
+        found = {folder: read_loss(_DISK, folder) for folder in folders if folder.is_dir()}
+    return {folder: content for folder, content in found.items() if content is not None}
+
+
+def _node_folders(config: Config) -> list[Path]:
+    return [config.data_dir / each.name for each in config.processes(NODE)]
+
+
+@verb(cli, "lost", "exchange lost --json > lost.jsonl", shared=[config_option, json_option])
+@click.argument("folders", metavar="[DIR]...", type=FOLDER, nargs=-1)
+def lost(config: Config, folders: Sequence[Path], as_json: bool) -> None:
+    """List what the promotion of the other site has lost.
+
+    A node of the old site writes its part when it learns of the promotion. Each DIR is the folder
+    of such a node, or any folder with a copy of its file lost-events; the default is all nodes in
+    the data folder. The list is complete with most of the old voters. --json prints every event,
+    one on each line, as `exchange events read` does.
+    """
+    found = _losses(folders or _node_folders(config))
+    if not found:
+        raise Failed(
+            "no node here has learned of a promotion. Start the nodes of the old site while they "
+            "can reach the other one, or name their folders. After `exchange rejoin` these are in "
+            f"{config.data_dir / 'aside'}"
+        )
+    losses = [loss for loss, _ in found.values()]
+    if len({(loss.cluster_id, loss.by) for loss in losses}) > 1:
+        raise Failed(f"{joined(found)} are not all of the same promotion; name those that are")
+    best = most_complete(losses)
+    events = next(rows for loss, rows in found.values() if loss is best)
+    certain = max(loss.committed_event_seq for loss in losses)
+    (_print_json if as_json else _print_text)(best, events, certain)
+    if problem := _why_incomplete(losses):
+        raise Failed(problem)
+
+
+def _why_incomplete(losses: Sequence[Loss]) -> str:
+    """Why these records of one promotion may not list every lost event; "" if they do."""
+    best = most_complete(losses)
+    if best.first_stored_event_seq > best.by.kept_event_seq + 1:
+        return f"the nodes have deleted the events before {best.first_stored_event_seq}"
+    if not is_complete(losses):
+        return (
+            f"the list may lack its end: it needs most of nodes {listed(best.voters)}, and has "
+            f"only {listed(tuple(loss.node_id for loss in losses))}"
+        )
+    return ""
+
+
+def _require_complete_list(data: Path, losses: Sequence[Loss]) -> None:
+    """Records of the same promotion that an earlier rejoin has set aside count too."""
+    problem = _why_incomplete(losses)
+    if problem:
+        earlier = (loss for loss, _ in _losses(data.glob("aside/*/node-*")).values())
+        same = losses[0].cluster_id, losses[0].by
+        problem = _why_incomplete([*losses, *(e for e in earlier if (e.cluster_id, e.by) == same)])
+    if problem:
+        raise Failed(
+            f"`exchange lost` has no complete list here: {problem}. Start the old nodes that have "
+            "not learned of the promotion. If you have the list from several machines, or it "
+            "cannot be completed, repeat with --force. Nothing was changed"
+        )
+
+
+def _print_json(loss: Loss, events: Iterable[LostEvent], certain: int) -> None:
+    for each in events:
+        row: dict[str, Any] = each._asdict() | {"event": json_of(each.event)}
+        row["committed"] = each.event_seq <= certain
+        sys.stdout.write(json.dumps(row, separators=(",", ":")) + "\n")
+
+
+def _print_text(loss: Loss, events: Iterable[LostEvent], certain: int) -> None:
+    by, counts, times_ns = loss.by, Counter[int](), list[int]()
+    click.echo(f"site {by.site} was promoted in epoch {by.epoch}, after event {by.kept_event_seq}")
+    for each in events:
+        counts[each.event[0]] += 1
+        times_ns[1:] = [each.time_ns]
+        if each.event[0] in _SHOWN:
+            doubt = "" if each.event_seq <= certain else "  (may never have been reported)"
+            click.echo(f"{each.event_seq}  {_time(each.time_ns)}  {_describe(each.event)}{doubt}")
+    if not counts:
+        click.echo("nothing was lost")
+        return
+    shown = ", ".join(counted(counts[kind], name) for kind, name in _SHOWN.items())
+    span_s = (times_ns[-1] - times_ns[0]) / 1e9
+    click.echo(f"lost: {counted(counts.total(), 'event')} of {span_s:.3f} s, among them {shown}")
+
+
+def _describe(values: tuple[Any, ...]) -> str:
+    event = decode(values)
+    if values[0] == EventKind.OPERATOR_ACTED:
+        return f"operator {event.operator!r}: {json_of(values)['command']}"
+    what = EventKind(values[0]).name.removeprefix("ORDER_").lower()
+    side = Side(event.side).name.lower().replace("_", " ")
+    order = f"{event.owner} {event.cl_ord_id!r} {what}: {side}"
+    if values[0] == EventKind.ORDER_EXECUTED:
+        traded = f"{event.last_qty} {event.symbol} at {format_price(event.last_price)}"
+        return f"{order} {traded}, match {event.match_number}"
+    limit = f" at {format_price(event.price)}" if event.price else ""
+    return f"{order} {event.quantity} {event.symbol}{limit}"
+
+
+@config_verb(cli, "rejoin", "exchange rejoin")
+@click.option("--force", is_flag=True, help="Also if `exchange lost` has no complete list here.")
+@yes_option
+def rejoin(config: Config, force: bool, yes: bool) -> None:
+    """Prepare the old site to observe the promoted one.
+
+    Run it on each machine of that site while its processes are stopped. The folders of nodes that
+    have learned of the promotion, and those of the gateways, move to DATA/aside. At their next
+    start the nodes copy the log. Nothing is deleted.
+    """
+    from exchange.backups.process_folders import set_aside
+    from exchange.data_files import KINDS, Rescue, is_top_name
+
+    _own_site(config)
+    data, found = config.data_dir, _losses(_node_folders(config))
+    ahead = [kind for kind in KINDS if kind.rescue is Rescue.KEPT_UNLESS_AHEAD]
+    local = config.local_processes()
+    gateways = [
+        each for each in local if is_top_name(each.name, ahead) and (data / each.name).exists()
+    ]
+    names = [*(folder.name for folder in found), *(each.name for each in gateways)]
+    if running := [name for name in names if running_pid(config, name)]:
+        raise Failed(f"{joined(running)} must be stopped first. Nothing was changed")
+    unaware = [
+        each.name
+        for each in local
+        if each.kind is NODE and (data / each.name).exists() and data / each.name not in found
+    ]
+    if not names or (unaware and not found):
+        raise Failed(
+            "no node here has learned of a promotion: start the nodes while they can reach the "
+            "other site. Nothing was changed"
+        )
+    if found and not force:
+        _require_complete_list(data, [loss for loss, _ in found.values()])
+    confirm(yes, f"Move {joined(names)} to {data / 'aside'}?", "nothing was changed")
+    with reraised(OSError, Failed), reraised(JournalError, Failed):
+        aside = set_aside(data, [*(data / name for name in names), *data.glob(NODES_FILE)])
+        # Three empty nodes would otherwise start a new exchange.
+        for folder, (loss, _) in found.items():
+            _DISK.make_directory(folder / "wal")
+            write_fence(_DISK, folder / "wal", Fence(loss.cluster_id, loss.by.epoch, loss.by.site))
+    lines = [f"moved to {aside}: {joined(names)}", "Start this site again: it copies the log"]
+    if unaware:
+        lines.append(f"{joined(unaware)} may not know of the promotion; if it stops, repeat this")
+    report({"aside": str(aside), "moved": names}, *lines)

@@ -1,0 +1,124 @@
+"""top: nodes, rates, latency, book and trades on one screen."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import select
+import signal
+import sys
+import threading
+
+import click
+
+from exchange.commands.options import (
+    EXIT_BUG,
+    EXIT_NO_QUORUM,
+    EXIT_OK,
+    EXIT_PROBLEM,
+    EXIT_UNREACHABLE,
+    EXIT_USAGE,
+    ExitWith,
+    check_symbol,
+    cli,
+    config_verb,
+)
+from exchange.config.file import Config
+from exchange.installation import DISTRIBUTION
+from exchange.output import print_json, wants_json
+
+_DEPTH = 10
+_WIDTH = 100
+
+
+@config_verb(cli, "top", "exchange top AAPL")
+@click.argument("symbol", required=False)
+@click.option(
+    "--interval",
+    type=click.FloatRange(0.5, 5),
+    default=1.0,
+    show_default=True,
+    help="Seconds between two measurements.",
+)
+@click.option("--once", is_flag=True, help="Measure for one interval, print the result and end.")
+def top(config: Config, symbol: str | None, interval: float, once: bool) -> int:
+    """Watch nodes, rates, latency, a book and its trades on one screen.
+
+    The arrow keys choose the instrument, / finds one, p pauses and q quits. With --once the exit
+    code is 3 when no node answers, and 4 without a quorum.
+    """
+    if not interval >= 0:  # click takes "nan" for a number in the range
+        raise click.UsageError("--interval must be a number from 0.5 to 5")
+    logging.getLogger("cluster").addHandler(logging.NullHandler())  # the screen has the problems
+    if once:
+        return asyncio.run(_print_once(config, symbol, interval))
+    if wants_json():
+        raise click.UsageError("--json needs --once")
+    if not (sys.stdin.isatty() and sys.stdout.isatty()):
+        raise click.UsageError("the full screen needs a terminal: add --once for text or JSON")
+    return asyncio.run(_show(config, symbol, interval))
+
+
+async def _show(config: Config, symbol: str | None, interval_s: float) -> int:
+    from exchange.top.monitor import Monitor
+
+    try:
+        from exchange.top.screen import Top
+    except ImportError as error:
+        remedy = f"run `pip install '{DISTRIBUTION}[top]'`, or add --once"
+        raise ExitWith(EXIT_USAGE, f"the full screen needs Textual: {remedy}") from error
+    async with Monitor(config) as monitor:
+        if symbol is not None:
+            symbol = _known(symbol, (await monitor.market(None, 1, 1))["instruments"])
+        screen = Top(monitor, symbol, interval_s)
+        # Textual restores the terminal only if the application ends by itself.
+        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
+            asyncio.get_running_loop().add_signal_handler(number, screen.exit)
+        threading.Thread(target=_end_with_the_terminal, daemon=True).start()
+        await screen.run_async(mouse=False)  # the terminal's own selection keeps working
+    return EXIT_BUG if screen.return_code else EXIT_OK
+
+
+def _end_with_the_terminal() -> None:
+    """A terminal can close without SIGHUP, as under `su` or `setsid`. Textual would then read the
+    end of its input in a busy loop, and an orderly exit would have nowhere to write."""
+    closed = select.poll()
+    closed.register(0, select.POLLHUP)
+    closed.poll()
+    os._exit(EXIT_PROBLEM)
+
+
+async def _print_once(config: Config, symbol: str | None, interval_s: float) -> int:
+    from rich.console import Console
+
+    from exchange.top import panels
+    from exchange.top.monitor import Monitor
+
+    async with Monitor(config) as monitor:
+        if symbol is not None:
+            symbol = _known(symbol, (await monitor.market(None, 1, 1))["instruments"])
+        await monitor.cluster()
+        await asyncio.sleep(interval_s)
+        cluster, market = await asyncio.gather(
+            monitor.cluster(), monitor.market(symbol, _DEPTH, _DEPTH)
+        )
+    if wants_json():
+        print_json(cluster | market)
+    else:
+        console = Console(highlight=False, width=None if sys.stdout.isatty() else _WIDTH)
+        for line in panels.report(cluster, market, min(console.width, _WIDTH), _DEPTH):
+            line.rstrip()
+            console.print(line, soft_wrap=True)
+    if not any(node["reachable"] for node in cluster["nodes"]):
+        return EXIT_UNREACHABLE
+    return EXIT_OK if cluster["quorum"] else EXIT_NO_QUORUM
+
+
+def _known(symbol: str, instruments: list[dict[str, str]] | None) -> str:
+    """Raises UsageError for an unknown symbol. Without market data every symbol passes."""
+    symbols = [each["symbol"] for each in instruments or ()]
+    symbol = symbol if symbol in symbols else symbol.upper()
+    if symbols:
+        check_symbol(symbol, symbols)
+    return symbol

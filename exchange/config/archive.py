@@ -1,0 +1,85 @@
+"""The declaration of [archive] in exchange.toml."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Final
+
+from msgspec import Meta
+
+from cluster.settings import Text
+from exchange.config import keys
+from exchange.config.keys import ConfigError, Kind, matching
+
+BUCKET_URL: Final = Kind(
+    matching(r"|s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](/[A-Za-z0-9._-]+)*/?"),
+    's3://BUCKET or s3://BUCKET/PREFIX, or ""',
+    '"s3://records/exchange"',
+)
+_ENDPOINT: Final = Kind(
+    matching(r"|https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?/?"),
+    'http:// or https:// with a host and an optional port, or ""',
+    '"https://s3.example.com:9000"',
+)
+_REGION: Final = Kind(matching(r"[a-z0-9]+(-[a-z0-9]+)*"), "the name of a region", '"eu-west-1"')
+_LOCK: Final = keys.choice({"compliance": "COMPLIANCE", "governance": "GOVERNANCE", "none": ""})
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveSection:
+    """The [archive](archive.md), which the post-trade process writes. With `folder` or `s3`, the
+    nodes delete nothing that it lacks; they need the same table."""
+
+    folder: Path | None = None
+    """The folder of the archive, outside the data folder; "": none."""
+    s3: Annotated[str, BUCKET_URL] = ""
+    """The bucket of the archive, in place of a folder; "": none."""
+    s3_endpoint: Annotated[str, _ENDPOINT] = ""
+    """The server of the bucket; "": Amazon S3."""
+    s3_region: Annotated[str, _REGION] = "us-east-1"
+    """The region of the bucket."""
+    s3_access_key: Annotated[str, Text(128, "exchange", may_be_empty=True)] = ""
+    """The id of the access key."""
+    s3_secret_key_file: Path | None = None
+    """File with its secret key."""
+    s3_authority: Path | None = None
+    """PEM certificate of the authority that has signed that of the server; "": the public ones."""
+    s3_lock: Annotated[str, _LOCK] = "COMPLIANCE"
+    """The object lock: compliance (nobody can delete an object before its term ends), governance
+    (users with a special permission can), none (the bucket has no lock)."""
+    retention_days: Annotated[int, Meta(ge=1, le=36_525)] = 2_557
+    """The term for which each part must be kept: seven years. The exchange deletes no part."""
+    key: Path | None = None
+    """File of `exchange backup-key` with which the parts are encrypted; "": they are not. Writing
+    needs only the public key."""
+    part_bytes: Annotated[int, Meta(ge=1 << 12, le=4 << 30)] = 256 << 20
+    """A part of a day is archived when its events have this size before compression."""
+    part_after_s: Annotated[int, Meta(ge=1, le=86_400)] = 21_600
+    """A part of a day is archived when its first event is this old."""
+    warn_after_s: Annotated[int, Meta(ge=3, le=86_400)] = 600
+    """The nodes warn when the archive has not reported to them for this long."""
+
+    @property
+    def is_configured(self) -> bool:
+        return bool(self.folder or self.s3)
+
+
+def check_archive(archive: ArchiveSection, has_process: bool) -> None:
+    """Raise ConfigError for keys that contradict each other."""
+    if archive.folder and archive.s3:
+        raise ConfigError("archive.s3", "an archive has either a folder or a bucket", 's3 = ""')
+    if archive.s3:
+        check_bucket_keys(archive)
+    if archive.is_configured and not has_process:
+        problem = "the archive needs the post-trade process, or the nodes would keep everything"
+        raise ConfigError("addresses.posttrade", problem, '"127.0.0.1:8095"')
+
+
+def check_bucket_keys(archive: ArchiveSection) -> Path:
+    """Return the file of the secret key. Raises ConfigError unless both keys are named."""
+    if not archive.s3_access_key:
+        raise ConfigError("archive.s3_access_key", "a bucket needs it", '"exchange"')
+    if archive.s3_secret_key_file is None:
+        raise ConfigError("archive.s3_secret_key_file", "a bucket needs it", '"s3.secret"')
+    return archive.s3_secret_key_file

@@ -1,0 +1,249 @@
+"""The commands of the console, and their output."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from itertools import zip_longest
+from typing import Any, Final
+from urllib.parse import quote, urlencode
+
+from exchange.console import language
+from exchange.console.desk import Desk, Order, Refused, Unknown
+from exchange.console.language import Mistake
+from exchange.output import counted, print_table, tell
+
+HELP: Final = """\
+buy|sell|short QTY SYMBOL PRICE|market   enter an order: buy 100 AAPL 100.05
+    further words: day gtc ioc fok opg cls, stop PRICE, trail AMOUNT,
+    show QTY, min QTY, hidden, post-only, aon
+replace ORDER [qty N] [price P] [stop P] [trail A] [day|gtc]
+cancel ORDER                             cancel one order
+cancel all [SYMBOL]                      cancel all orders of the web session
+orders [all] [SYMBOL]                    open orders; all: closed ones, too
+order ORDER                              one order
+fills                                    the newest trades of the account
+positions                                holdings and cash
+book SYMBOL [DEPTH]                      bids and asks
+quote SYMBOL                             best prices and last trade
+trades SYMBOL                            the newest trades of the market
+check                                    look for requests of unknown outcome
+forget ID                                give one of them up
+help, quit"""
+_ROWS: Final = 20
+_ORDERS_LISTED: Final = 500
+_ORDERS_REMEMBERED: Final = 10_000
+_SIDE_WORDS: Final = {side: word for word, side in language.SIDES.items()}
+
+
+def order_text(order: Order) -> str:
+    """One line for an order, or for an event of one."""
+    side = _SIDE_WORDS.get(order["side"], order["side"].lower())
+    terms = [f"{side} {order['quantity']:,} {order['symbol']} {order['price'] or 'market'}"]
+    terms += [f"stop {order['stopPrice']}"] if order.get("stopPrice") else []
+    terms += [] if order["timeInForce"] == "DAY" else [order["timeInForce"].lower()]
+    state = ["open" if order["status"] == "PARTIALLY_FILLED" else order["status"].lower()]
+    if order["status"] == "FILLED":
+        state = [f"filled at {order['avgPrice']}"]
+    elif order["filledQty"]:
+        state.append(f"{order['filledQty']:,} filled at {order['avgPrice']}")
+    reason = f" ({order['reason'].lower().replace('_', ' ')})" if order.get("reason") else ""
+    return f"order {order['orderId']}: {' '.join(terms)}: {', '.join(state)}{reason}"
+
+
+class Session:
+    """Carries out lines. Calls must not overlap."""
+
+    def __init__(self, desk: Desk) -> None:
+        self.desk = desk
+        self._shown: dict[str, int] = {}
+        """The number of the last event that the output has shown, by order."""
+        self.commands: dict[str, tuple[Callable[..., None], range]] = {
+            **{side: (partial(self._enter, side), range(99)) for side in language.SIDES},
+            "replace": (self._replace, range(99)),
+            "cancel": (self._cancel, range(1, 3)),
+            "orders": (self._orders, range(3)),
+            "order": (self._order, range(1, 2)),
+            "fills": (self._fills, range(1)),
+            "positions": (self._positions, range(1)),
+            "book": (self._book, range(1, 3)),
+            "quote": (self._quote, range(1, 2)),
+            "trades": (self._trades, range(1, 2)),
+            "check": (self._check, range(1)),
+            "forget": (self._forget, range(1, 2)),
+            "help": (lambda *_: print(HELP), range(99)),
+        }
+        """The function of each command, and the possible numbers of further words."""
+
+    def run(self, line: str) -> bool:
+        """Carry out a line and print the result. Return whether it has succeeded."""
+        name, *words = line.split()
+        try:
+            if (name := name.lower()) not in self.commands:
+                near = difflib.get_close_matches(name, self.commands, n=1)
+                hint = f"did you mean `{near[0]}`?" if near else "`help` lists the commands"
+                raise Mistake(f"{name[:40]!r} is not a command; {hint}")
+            function, counts = self.commands[name]
+            if len(words) not in counts:
+                forms = re.findall(rf"(?m)^({name}\b.*?)(?:  |$)", HELP)
+                raise Mistake(f"usage: {', or '.join(forms) or 'see `help`'}")
+            function(*words)
+        except (Mistake, Refused, Unknown) as error:
+            tell(str(error))
+            return False
+        return True
+
+    def update_lines(self, update: Order) -> list[str]:
+        """The lines for an event of the stream; none if an answer has shown it already."""
+        lines = [f"the outcome of `{each.line}` is known now:" for each in self.desk.settle(update)]
+        if not lines and update["sequence"] <= self._shown.get(update["orderId"], 0):
+            return []
+        fill = (
+            f"fill {update['lastQty']:,} at {update['lastPrice']}, " if "lastQty" in update else ""
+        )
+        if update["event"] == "BUSTED":
+            fill = fill.replace("fill", "BUSTED: fill")
+        return [*lines, f"* {fill}{order_text(update)}"]
+
+    # --- changes ---
+
+    def _send(self, words: Sequence[str], method: str, path: str, body: Order | None = None) -> Any:
+        try:
+            return self.desk.send(" ".join(words), method, path, body)
+        except Refused as error:
+            if error.order_id:  # the stream repeats the rejection
+                self._remember(error.order_id, 1 << 63)
+            raise
+
+    def _show(self, order: Order) -> None:
+        self._remember(order["orderId"], order["sequence"])
+        tell(order_text(order))
+
+    def _remember(self, order_id: str, sequence: int) -> None:
+        self._shown[order_id] = sequence
+        if len(self._shown) > _ORDERS_REMEMBERED:
+            del self._shown[next(iter(self._shown))]
+
+    def _enter(self, side: str, *words: str) -> None:
+        body = language.new_order(side, words)
+        self._show(self._send((side, *words), "POST", "/v1/orders", body))
+
+    def _replace(self, *words: str) -> None:
+        order_id, body = language.change(words)
+        self._show(self._send(("replace", *words), "PATCH", f"/v1/orders/{order_id}", body))
+
+    def _cancel(self, *words: str) -> None:
+        if words[0].lower() == "all":
+            query = f"?{urlencode({'symbol': language.symbol(words[1])})}" if words[1:] else ""
+            answer = self._send(("cancel", *words), "DELETE", f"/v1/orders{query}")
+            tell(f"{counted(answer['canceled'], 'order')} canceled")
+            if pending := answer.get("pending"):
+                tell(f"cancel pending: {counted(pending, 'order')} can still fill at other venues")
+        elif words[1:]:
+            raise Mistake("cancel takes one order, or `all` and a symbol")
+        else:
+            path = f"/v1/orders/{language.order_id(words[0])}"
+            self._show(self._send(("cancel", *words), "DELETE", path))
+
+    def _check(self) -> None:
+        if not self.desk.unknown:
+            tell("the outcome of every request is known")
+        for request in list(self.desk.unknown.values()):
+            order, why = self.desk.look(request)
+            if order is None:
+                tell(f"STILL UNKNOWN: `{request.line}` ({request.name}): {why}")
+            else:
+                tell(f"the outcome of `{request.line}` is known now:")
+                self._show(order)
+
+    def _forget(self, name: str) -> None:
+        if (request := self.desk.unknown.pop(name, None)) is None:
+            raise Mistake(f"no request {name[:40]!r} has an unknown outcome: `check` lists them")
+        tell(f"forgot `{request.line}`; it may still take effect")
+
+    # --- looks ---
+
+    def _orders(self, *words: str) -> None:
+        wants_all = bool(words) and words[0] == "all"  # ALL is a symbol
+        query: dict[str, object] = {"limit": _ROWS}
+        if not wants_all:
+            query = {"status": "OPEN", "limit": _ORDERS_LISTED}
+        if len(symbols := words[wants_all:]) > 1:
+            raise Mistake("usage: orders [all] [SYMBOL]")
+        if symbols:
+            query["symbol"] = language.symbol(symbols[0])
+        page = self.desk.read(f"/v1/orders?{urlencode(query)}")
+        columns = {"order": "orderId", "side": "side", "shares": "quantity", "symbol": "symbol"}
+        columns |= {"price": "price", "type": "type", "tif": "timeInForce", "filled": "filledQty"}
+        columns |= {"status": "status"}
+        if any(order.get("session") for order in page["orders"]):
+            columns["session"] = "session"
+        _table(
+            _title("Orders" if wants_all else "Open orders", page, "orders"),
+            page["orders"],
+            columns,
+        )
+        if self.desk.unknown:
+            tell(f"{counted(len(self.desk.unknown), 'request', 'has', 'have')} an unknown outcome")
+
+    def _order(self, word: str) -> None:
+        tell(order_text(self.desk.read(f"/v1/orders/{language.order_id(word)}")))
+
+    def _fills(self) -> None:
+        page = self.desk.read(f"/v1/portfolio/history?limit={_ROWS}")
+        columns = {"UTC": "timestamp", "order": "orderId", "side": "side", "shares": "quantity"}
+        columns |= {name: name for name in ("symbol", "price", "fee")}
+        _table(_title("Fills", page, "trades"), page["trades"], columns)
+
+    def _positions(self) -> None:
+        facts = self.desk.read("/v1/portfolio")
+        columns = {"symbol": "symbol", "shares": "quantity", "average": "avgPrice"}
+        columns |= {"last": "lastPrice", "value": "value", "unrealized": "unrealizedPnL"}
+        _table(f"Positions of {facts['account']}", facts["holdings"], columns)
+        sums = {"cash": "cashBalance", "total": "totalValue", "today": "dayPnL"}
+        sums["buying power"] = "buyingPower"
+        tell(", ".join(f"{name} {facts[key]}" for name, key in sums.items() if facts[key]))
+        if facts["call"]:
+            tell(f"MARGIN CALL: {', '.join(f'{k} {v}' for k, v in facts['call'].items() if v)}")
+
+    def _market(self, kind: str, word: str, query: str = "") -> dict[str, Any]:
+        return self.desk.read(f"/v1/{kind}/{quote(language.symbol(word), safe='')}{query}")
+
+    def _book(self, word: str, depth: str = "5") -> None:
+        book = self._market("book", word, f"?depth={language.quantity(depth)}")
+        no_level: dict[str, Any] = {}
+        rows = [
+            [*(bid.get(key) for key in ("orders", "quantity", "price"))]
+            + [ask.get(key) for key in ("price", "quantity", "orders")]
+            for bid, ask in zip_longest(book["bids"], book["asks"], fillvalue=no_level)
+        ]
+        title = f"Book of {book['symbol']} ({book['tradingState'].lower()})"
+        print_table(title, ["orders", "shares", "bid", "ask", "shares", "orders"], rows)
+
+    def _quote(self, word: str) -> None:
+        facts = self._market("quotes", word)
+        sides = (
+            f"{side} {facts[side]} for {facts[f'{side}Size']:,}" if facts[side] else f"no {side}"
+            for side in ("bid", "ask")
+        )
+        last = f"last {facts['last'] or 'none'}, volume {facts['volume']:,}"
+        tell(f"{facts['symbol']}: {', '.join(sides)}, {last}, {facts['tradingState'].lower()}")
+
+    def _trades(self, word: str) -> None:
+        page = self._market("trades", word, f"?limit={_ROWS}")
+        columns = {"UTC": "timestamp", "price": "price", "shares": "quantity"}
+        _table(f"Trades of {page['symbol']}", page["trades"], columns)
+
+
+def _title(name: str, page: Mapping[str, Any], key: str) -> str:
+    part = f", the newest {len(page[key]):,} of {page['total']:,}" if page["nextCursor"] else ""
+    return name + part + (" (MAY BE STALE: the gateway has no leader)" if page.get("stale") else "")
+
+
+def _table(title: str, rows: Sequence[Order], columns: Mapping[str, str]) -> None:
+    def cell(row: Order, key: str) -> Any:
+        return row[key][:23].replace("T", " ") if key == "timestamp" else row.get(key)
+
+    print_table(title, [*columns], [[cell(row, key) for key in columns.values()] for row in rows])

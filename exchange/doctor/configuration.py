@@ -1,0 +1,67 @@
+"""The checks of `exchange check-config` for the processes of this machine, and expiry dates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+
+from cluster.access import OPERATOR
+from exchange.certificates import Found, certificates_of
+from exchange.config.exposure import findings
+from exchange.config.keys import ConfigError
+from exchange.config.settings import tls_settings
+from exchange.doctor.check import Check, Fault, of_faults, skipped
+from exchange.doctor.machine import Machine
+from exchange.processes import check_no_unfinished_restore
+from exchange.stored_configuration import check_feed_session
+from exchange.wiring import WARN_DAYS
+
+
+def checks(machine: Machine) -> Iterator[Check]:
+    """The group `configuration`."""
+    names = [each.name for each in machine.processes]
+    remedy = "Change the keys as the finding says; `exchange check-config` shows all warnings."
+    unsafe = [Fault(one.text, remedy) for one in findings(machine.config, names) if one.is_unsafe]
+    yield of_faults("configuration.exposure", unsafe, "no port or file is unsafe")
+    yield of_faults("configuration.data", _data(machine), "the data folder fits the file")
+
+
+def _data(machine: Machine) -> Iterator[Fault]:
+    try:
+        check_no_unfinished_restore(machine.config)
+        for node in machine.nodes:
+            check_feed_session(machine.config, node.number)
+    except (ConfigError, OSError) as error:
+        remedy = "Use the exchange.toml that belongs to this data folder (docs/runbooks.md)."
+        yield Fault(str(error), remedy)
+
+
+def certificate_checks(machine: Machine) -> Iterator[Check]:
+    """The group `certificates`. The operator's certificate counts where this machine has it."""
+    config, names = machine.config, [each.name for each in machine.processes]
+    if (files := tls_settings(config, OPERATOR)) and files.certificate.exists():
+        names.append(OPERATOR)
+    faults, found = [], set[Found]()
+    replace = "Replace the files, and restart one process after the other (docs/runbooks.md)."
+    for name in names:
+        try:
+            for one in certificates_of(config, name):
+                found.update(filter(None, (one, one.authority)))
+        except ConfigError as error:
+            faults.append(Fault(str(error).rpartition("; example: ")[0], replace))
+    if not (found or faults):
+        why = "the processes of this machine use no TLS"
+        yield from (skipped(f"certificates.{name}", why) for name in ("valid", "expiry"))
+        return
+    yield of_faults("certificates.valid", faults, "each fits its name, its key and the authority")
+    if not found:
+        yield skipped("certificates.expiry", "no certificate is valid")
+        return
+    by_date = sorted(found, key=lambda each: (each.not_after, each.path))
+    soon = (
+        Fault(f"{each.path} expires on {each.not_after:%Y-%m-%d}", replace)
+        for each in by_date
+        if each.days_left < WARN_DAYS
+    )
+    days = (by_date[0].not_after - datetime.now(UTC)).days
+    yield of_faults("certificates.expiry", soon, f"the first one expires in {days} days")

@@ -1,0 +1,154 @@
+"""The disk of the data folder: its kind, its free space and the time of a flush."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import re
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from cluster.disk_space import Reserve
+from exchange.doctor.check import Check, Fault, of_faults, size_text, skipped
+from exchange.doctor.machine import Machine
+
+FLUSHES: Final = 200
+FLUSH_S_MAX: Final = 0.002
+_PROBE_S_MAX: Final = 5.0
+_BLOCK_BYTES: Final = 4096
+_JOURNALS: Final = 4
+_FREE_INODES_MIN: Final = 1_000
+_IN_MEMORY: Final = ("tmpfs", "ramfs")
+_REMOTE: Final = ("nfs", "nfs4", "cifs", "smb3", "9p", "fuse.sshfs")
+
+
+def checks(machine: Machine) -> Iterator[Check]:
+    """All checks of the group. A node's folder may be a disk of its own."""
+    data = machine.config.data_dir
+    wanted = [data, *(data / node.name / "wal" for node in machine.nodes)]
+    yield of_faults("disk.writable", _unwritable(machine), f"{data} can be written")
+    disks = {folder.stat().st_dev: folder for folder in map(_existing, reversed(wanted))}
+    yield _file_systems(machine, list(disks.values()))
+    yield _space(machine, disks)
+    yield _flushes(machine, list(disks.values()))
+
+
+def _existing(path: Path) -> Path:
+    """The folder itself, or the one in which a process would create it."""
+    return next(each for each in (path, *path.parents) if os.path.exists(each))
+
+
+def _unwritable(machine: Machine) -> Iterator[Fault]:
+    names = ("", "log", "run", *(each.name for each in machine.processes))
+    for folder in dict.fromkeys(_existing(machine.config.data_dir / name) for name in names):
+        try:
+            tempfile.TemporaryFile(dir=folder).close()
+        except OSError as error:
+            yield Fault(
+                f"{folder} cannot be written ({error.strerror})",
+                "Run the exchange and this command as the owner of the data folder, on a disk "
+                "that is mounted for writing, or correct data_dir.",
+            )
+
+
+def _file_systems(machine: Machine, folders: list[Path]) -> Check:
+    name, mounts = "disk.file_system", {}
+    for line in (machine.text("proc/self/mounts") or "").splitlines():
+        _, escaped, kind, flags, *_ = line.split(" ")
+        path = re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), escaped)
+        mounts[Path(path)] = kind, flags.split(",")
+    faults, found = [], []
+    local = "Put data_dir on a local SSD with ext4 or XFS."
+    for folder in folders:
+        real = folder.resolve()
+        if point := next((each for each in (real, *real.parents) if each in mounts), None):
+            kind, options = mounts[point]
+            found.append(text := f"{folder} is on {kind}")
+            if kind in _IN_MEMORY:
+                faults.append(Fault(f"{text}, which a reboot empties", local))
+            elif kind in _REMOTE:
+                faults.append(Fault(f"{text}, so flushes and locks depend on a server", local))
+            elif {"nobarrier", "barrier=0"} & {*options}:
+                remedy = f"Mount {point} with barriers, or a power failure can lose orders."
+                faults.append(Fault(f"{text} without write barriers", remedy))
+    if not found:
+        return skipped(name, "the kernel does not show the mount of the data folder")
+    return of_faults(name, faults, "; ".join(found))
+
+
+def _space(machine: Machine, disks: dict[int, Path]) -> Check:
+    cluster = machine.config.cluster
+    reserve = Reserve(cluster.disk_reserve_segments, cluster.segment_bytes).enough_bytes
+    needs = dict.fromkeys(disks, max(reserve, cluster.segment_bytes))
+    journals = dict.fromkeys(disks, 0)
+    for node in machine.nodes:
+        wal = machine.config.data_dir / node.name / "wal"
+        journals[_existing(wal).stat().st_dev] += max(_size(wal), cluster.segment_bytes)
+    faults, found = [], []
+    for device, folder in disks.items():
+        facts = os.statvfs(folder)
+        free, need = (
+            facts.f_bavail * facts.f_frsize,
+            max(needs[device], _JOURNALS * journals[device]),
+        )
+        found.append(text := f"{folder} has {size_text(free)} free and needs {size_text(need)}")
+        if free < need:
+            remedy = "Enlarge the disk, or move backups and other files away (docs/capacity.md)."
+            faults.append(Fault(text, remedy))
+        if facts.f_files and facts.f_favail < _FREE_INODES_MIN:
+            text = f"{folder} has room for only {facts.f_favail} more files"
+            faults.append(Fault(text, "Remove small files of other programs: see `df -i`."))
+    return of_faults("disk.space", faults, "; ".join(found))
+
+
+def _size(folder: Path) -> int:
+    total = 0
+    with contextlib.suppress(OSError):
+        for path in folder.iterdir():
+            with contextlib.suppress(OSError):  # a running node deletes old segments
+                total += path.stat().st_size
+    return total
+
+
+def _flushes(machine: Machine, folders: list[Path]) -> Check:
+    name = "disk.flush"
+    if not machine.nodes:
+        return skipped(name, "this machine has no node")
+    faults, found = [], []
+    for folder in folders:
+        try:
+            times_s = sorted(_flush_times(folder))
+        except OSError as error:
+            text = f"a probe file in {folder} cannot be written ({error.strerror})"
+            faults.append(Fault(text, "Make room on the disk, and see its rights and `dmesg`."))
+            continue
+        median_s, slow_s = (times_s[math.ceil(len(times_s) * part) - 1] for part in (0.5, 0.99))
+        text = f"{len(times_s)} flushes: p50 {1000 * median_s:.2f} ms, p99 {1000 * slow_s:.2f} ms"
+        found.append(text := f"{text} in {folder}" if len(folders) > 1 else text)
+        if slow_s > FLUSH_S_MAX:
+            remedy = (
+                "Each acknowledgement waits for a flush, which should take at most 2 ms. Give the "
+                "node a local NVMe disk that no other program writes to."
+            )
+            faults.append(Fault(text, remedy))
+    return of_faults(name, faults, "; ".join(found))
+
+
+def _flush_times(folder: Path) -> Iterator[float]:
+    """Overwrite the blocks of a file without a name, so that even a kill leaves nothing behind."""
+    with tempfile.TemporaryFile(dir=folder) as probe:
+        probe.write(bytes(FLUSHES * _BLOCK_BYTES))
+        probe.flush()
+        os.fsync(probe.fileno())
+        block, deadline_s = os.urandom(_BLOCK_BYTES), time.monotonic() + _PROBE_S_MAX
+        for place in range(FLUSHES):
+            os.pwrite(probe.fileno(), block, place * _BLOCK_BYTES)
+            started_s = time.monotonic()
+            os.fdatasync(probe.fileno())
+            yield time.monotonic() - started_s
+            if time.monotonic() > deadline_s:
+                return

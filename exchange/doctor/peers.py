@@ -1,0 +1,182 @@
+"""The running exchange as this machine sees it: connections, clocks and versions."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+import native
+from cluster import admin
+from cluster.access import OPERATOR
+from cluster.topology import LAG_S_MAX, problems, topology
+from exchange.config.keys import ConfigError
+from exchange.config.process_table import NODE
+from exchange.config.settings import client_tls, has_https, node_addresses
+from exchange.doctor.check import Check, Fault, of_faults, skipped
+from exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
+from exchange.doctor.machine import Machine
+from exchange.exchange_ids import configured_exchange
+from exchange.http_client import build_of, is_ready, leader_of
+from exchange.wiring import build_labels
+
+TIMEOUT_S: Final = 3.0
+_NAMES: Final = ("nodes", "processes", "quorum", "observers", "identity", "clocks", "versions")
+
+Statuses = dict[int, dict[str, Any]]
+
+
+class Seen(NamedTuple):
+    """The answers of the exchange."""
+
+    statuses: Statuses
+    errors: dict[int, str]
+    """Why the other nodes gave no status."""
+    not_ready: list[str]
+    builds: dict[str, dict[str, str]]
+    """The labels of exchange_build_info by process."""
+
+
+def checks(machine: Machine) -> Iterator[Check]:
+    """All checks of the group."""
+    config = machine.config
+    is_alone = len(machine.processes) == len(config.processes())
+    if is_alone and not machine.pids and not any(config.data_dir.glob("node-*")):
+        yield from (skipped(f"peers.{name}", "the exchange has never run") for name in _NAMES)
+    else:
+        yield from judge(machine, asyncio.run(_look(machine)))
+
+
+async def _look(machine: Machine) -> Seen:
+    config = machine.config
+    others = [each for each in config.processes() if each.kind is not NODE]
+    answers, ready, builds = await asyncio.gather(
+        admin.ask_each(node_addresses(config), "status", TIMEOUT_S, _tls(machine)),
+        asyncio.gather(
+            *(is_ready(each.http, TIMEOUT_S, has_https=has_https(config, each)) for each in others)
+        ),
+        asyncio.gather(*(build_of(each.http, TIMEOUT_S) for each in config.processes())),
+    )
+    statuses = {n: one for n, one in answers.items() if isinstance(one, dict) and "role" in one}
+    return Seen(
+        statuses,
+        {node: str(answer) for node, answer in answers.items() if node not in statuses},
+        [each.name for each, is_good in zip(others, ready, strict=True) if not is_good],
+        {each.name: one for each, one in zip(config.processes(), builds, strict=True) if one},
+    )
+
+
+def _tls(machine: Machine) -> ssl.SSLContext | None:
+    """Any certificate of the exchange may ask a node for its status."""
+    for name in (OPERATOR, *(each.name for each in machine.processes)):
+        with contextlib.suppress(ConfigError):
+            return client_tls(machine.config, name)
+    return None
+
+
+def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
+    """The checks for these answers."""
+    count = len(machine.config.node_ids)
+    yield of_faults("peers.nodes", _nodes(seen), f"all {count} answer and reach each other")
+    remedy = "Start each, read data/log/NAME.log on its machine, and allow its HTTP port."
+    idle = [Fault(f"not ready: {', '.join(seen.not_ready)}", remedy)] if seen.not_ready else []
+    yield of_faults("peers.processes", idle, "all other processes are ready")
+    leader, config = leader_of(seen.statuses), machine.config
+    members = topology(seen.statuses.values(), config.node_ids, config.observer_ids)
+    lacks = _quorum(seen.statuses, len(members["voters"]))
+    yield of_faults("peers.quorum", lacks, f"node {leader} leads")
+    yield _observers(members)
+    if not seen.statuses:
+        yield from (skipped(f"peers.{name}", "no node answers") for name in ("identity", "clocks"))
+    else:
+        agreed = "all nodes belong to this exchange and have its durability"
+        yield of_faults("peers.identity", _identity(machine, seen.statuses), agreed)
+        yield of_faults("peers.clocks", _clocks(seen.statuses), "the nodes agree within 1 ms")
+    yield _versions(seen)
+
+
+def _nodes(seen: Seen) -> Iterator[Fault]:
+    for node, error in seen.errors.items():
+        yield Fault(
+            f"node {node} does not answer ({error})",
+            "Start the node, read its log, and allow addresses.node_client in the firewalls. With "
+            "TLS, this machine needs a valid certificate of the exchange.",
+        )
+    for node, status in seen.statuses.items():
+        # Each observer reports its own connections to the voters.
+        voters = {peer for peer, each in seen.statuses.items() if each["role"] != "observer"}
+        for peer in sorted(voters - {node, *status["peers_connected"]}):
+            if why := status.get("peers_refused", {}).get(str(peer)):
+                remedy = "Remove the difference that the node reports, and restart the odd node."
+                yield Fault(f"node {node} refuses node {peer}: {why}", remedy)
+            else:
+                pair = " and ".join(map(str, sorted((node, peer))))
+                remedy = "Allow addresses.node_raft between the machines of the nodes."
+                yield Fault(f"nodes {pair} are not connected", remedy)
+
+
+def _quorum(statuses: Statuses, count: int) -> Iterator[Fault]:
+    voters = sum(status["may_vote"] for status in statuses.values())
+    if leader_of(statuses) is None:
+        remedy = f"Bring {count // 2 + 1} connected nodes up (docs/runbooks.md)."
+        yield Fault("no node that answers is the leader", remedy)
+    elif voters <= count // 2 + 1:
+        remedy = "Start the missing nodes, and stop no other until `/readyz` of each answers 200."
+        yield Fault(f"{voters} of {count} nodes can vote: one more failure stops trading", remedy)
+
+
+def _observers(members: dict[str, Any]) -> Check:
+    name, observers = "peers.observers", members["observers"]
+    if all(each["connected"] is None for each in observers):
+        return skipped(name, "no voter answers" if observers else "the exchange has none")
+    remedy = "Read its log, and check its disk and its link (docs/runbooks.md)."
+    faults = [Fault(f"{title}. {text}", remedy) for title, text in problems(members)]
+    return of_faults(name, faults, f"all are connected, and none lags by {LAG_S_MAX:g} s")
+
+
+def _identity(machine: Machine, statuses: Statuses) -> Iterator[Fault]:
+    config = machine.config
+    remedy = "Give all machines the same exchange.toml, and restart the node that differs."
+    for node, status in statuses.items():
+        for key, ours, theirs in (
+            ("cluster.id", configured_exchange(config), status.get("cluster_id")),
+            ("cluster.durability", str(config.cluster.durability), status.get("durability")),
+            ("the number", node, status.get("node_id")),
+        ):
+            if ours and theirs and ours != theirs:
+                yield Fault(f"node {node} has {key} {theirs}, and this file says {ours}", remedy)
+
+
+def _clocks(statuses: Statuses) -> Iterator[Fault]:
+    """A delayed message distorts one node's estimate, so two nodes differ only by the smaller of
+    their estimates of each other."""
+    offsets = {node: status.get("clock_offset_ms", {}) for node, status in statuses.items()}
+    for node, peer in ((a, b) for a in offsets for b in offsets if a < b):
+        ahead_ms, behind_ms = offsets[node].get(str(peer), 0), offsets[peer].get(str(node), 0)
+        apart_ms = min(abs(ahead_ms), abs(behind_ms))
+        if ahead_ms * behind_ms < 0 and apart_ms > 1000 * ERROR_S_MAX:
+            text = f"the clocks of nodes {node} and {peer} differ by {apart_ms:,.1f} ms"
+            yield Fault(text, SET_THE_CLOCK)
+
+
+def _versions(seen: Seen) -> Check:
+    name = "peers.versions"
+    ours = {key: value for key, value in build_labels().items() if key != "compiled"}
+    remedy = "Run the same release everywhere: docs/runbooks.md has the steps of an upgrade."
+    faults = [
+        Fault(f"{process} has {key} {build[key]}, and this command has {value}", remedy)
+        for process, build in seen.builds.items()
+        for key, value in ours.items()
+        if build.get(key, value) != value
+    ]
+    compiled = {f"node-{node}": one.get("compiled") for node, one in seen.statuses.items()}
+    if native.IS_COMPILED or any(compiled.values()):
+        remedy = "Install gcc and the Python headers there, and install the program again."
+        plain = (node for node, is_compiled in compiled.items() if is_compiled is False)
+        faults += [Fault(f"{node} runs without the compiled core", remedy) for node in plain]
+    if not (faults or seen.builds):
+        return skipped(name, "no process reports its version")
+    same = f"{len(seen.builds)} processes have version {ours['version']}, rules {ours['rules']}"
+    return of_faults(name, faults, same)

@@ -1,0 +1,53 @@
+"""Makes the history's parts of the post-trade process."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.reader import EventReader
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.process_table import Process
+from exchange.exchange_ids import configured_exchange
+from marketdata.feed import ItchFeed
+from marketdata.feed_orders import new_orders
+from posttrade.consumer import Consumer
+from posttrade.follower import Follower
+from posttrade.history.recorder import Recorder
+from posttrade.history.service import HistoryService
+from posttrade.history.writer import HistoryWriter
+
+_PATIENCE_S = 2.0
+
+
+def history_parts(
+    config: Config, process: Process, follow: Callable[[Consumer], Follower]
+) -> tuple[Follower, HistoryService]:
+    """The part that records, and the one that makes and serves the files."""
+    folder, zone = config.data_dir / "history", config.trading_day.time_zone
+
+    def new_recorder(state: bytes) -> Recorder:
+        return Recorder(zone, ItchFeed(), new_orders(), state)
+
+    keys = config.history
+    follower = follow(HistoryWriter(folder, new_recorder, keys.kept_days, keys.max_bytes))
+    reader = EventReader(
+        process.client_id,
+        settings.node_addresses(config),
+        tls=settings.client_tls(config, process.name),
+        cluster_id=configured_exchange(config),
+        patience_s=_PATIENCE_S,
+    )
+    return follower, HistoryService(folder, zone, partial(_is_level, reader, follower))
+
+
+async def _is_level(reader: EventReader, follower: Follower) -> bool:
+    try:
+        end = (await reader.extent()).end.number
+    except (ClientRefused, NoQuorum, Unreachable):
+        return False
+    await asyncio.sleep(2 * HistoryWriter.pause_s)
+    return follower.position is not None and follower.position.number >= end

@@ -1,0 +1,159 @@
+"""The files that let Prometheus, Alertmanager and Grafana watch one exchange."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from ipaddress import ip_address
+from pathlib import PurePath
+from typing import Any, Final, NamedTuple
+
+from exchange.config.file import Config
+from exchange.config.process_table import OPERATIONS, Process
+from exchange.monitoring.dashboards import dashboards
+from exchange.monitoring.rules import PAGE, RUNBOOKS, SUPERSEDED, TICKET, rule_file
+from exchange.monitoring.yaml_text import yaml_text
+
+RULES: Final = "exchange-rules.yml"
+DASHBOARDS: Final = "grafana/dashboards"
+_GENERATED: Final = "`exchange monitoring` replaces this file each time. Do not edit it."
+_OWN: Final = "`exchange monitoring` writes this file only if it is missing. Change it as you need."
+_RECEIVERS: Final = """
+The two receivers send nothing until you give them a destination, for example:
+
+  - name: page
+    pagerduty_configs: [{routing_key_file: /etc/alertmanager/pagerduty.key}]
+  - name: ticket
+    webhook_configs: [{url: "http://127.0.0.1:8000/tickets"}]"""
+
+
+class Setup(NamedTuple):
+    """`name` is the label `exchange`. The two addresses are HOST:PORT, and `folder` is the place
+    of the files as Grafana sees it."""
+
+    name: str
+    folder: PurePath
+    prometheus: str = "127.0.0.1:9090"
+    alertmanager: str = "127.0.0.1:9093"
+    runbooks: str = RUNBOOKS
+    interval_s: int = 5
+
+
+class File(NamedTuple):
+    """`is_own`: the operator may change it, so an existing one is kept."""
+
+    path: str
+    text: str
+    is_own: bool = False
+
+
+def watched(config: Config) -> list[Process]:
+    """The processes that serve /metrics."""
+    return [process for process in config.processes() if process.kind is not OPERATIONS]
+
+
+def targets(config: Config, name: str) -> list[dict[str, Any]]:
+    """One group for each process, as both static_configs and file_sd_configs take them."""
+    return [
+        {
+            "targets": [_address(config, process)],
+            "labels": {"exchange": name, "kind": process.kind.name, "process": process.name},
+        }
+        for process in watched(config)
+    ]
+
+
+def _address(config: Config, process: Process) -> str:
+    """A port that is bound to one host answers only there."""
+    host, port = config.bind(process.kind.http, process.number)
+    return f"{process.http.host if host == '0.0.0.0' else host}:{port}"
+
+
+def on_loopback_only(config: Config) -> list[str]:
+    """The processes that a Prometheus on another machine cannot reach, if the exchange uses
+    addresses other than loopback."""
+    processes = watched(config)
+    if all(_is_loopback(each.host) for one in processes for each in one.addresses.values()):
+        return []
+    return [one.name for one in processes if _is_loopback(_address(config, one).rpartition(":")[0])]
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def scrape_config(config: Config, name: str, interval_s: int) -> dict[str, Any]:
+    """A job for an existing Prometheus. Job names must differ, and the rules select job="exchange",
+    so the targets get that label."""
+    groups = targets(config, name)
+    for group in groups:
+        group["labels"]["job"] = "exchange"
+    job = {"job_name": f"exchange-{name}", "scrape_interval": f"{interval_s}s"}
+    return {"scrape_configs": [job | {"static_configs": groups}]}
+
+
+def files(config: Config, setup: Setup) -> Iterator[File]:
+    """All files, with paths relative to their folder."""
+    yield File("prometheus.yml", yaml_text(_prometheus(setup), _OWN), is_own=True)
+    yield File(f"targets/{setup.name}.json", _json(targets(config, setup.name)))
+    rules = rule_file(setup.runbooks)
+    rules["groups"] = [
+        {"name": group["name"], "interval": f"{setup.interval_s}s"} | group
+        for group in rules["groups"]
+    ]
+    yield File(RULES, yaml_text(rules, _GENERATED))
+    yield File("alertmanager.yml", yaml_text(_alertmanager(), f"{_OWN}\n{_RECEIVERS}"), is_own=True)
+    for kind, content in _provisioning(setup).items():
+        text = yaml_text({"apiVersion": 1, **content}, _OWN)
+        yield File(f"grafana/provisioning/{kind}/exchange.yml", text, is_own=True)
+    for name, model in dashboards():
+        yield File(f"{DASHBOARDS}/{name}.json", _json(model))
+
+
+def _json(value: object) -> str:
+    return json.dumps(value, indent=1) + "\n"
+
+
+def _prometheus(setup: Setup) -> dict[str, Any]:
+    job = {"job_name": "exchange", "scrape_interval": f"{setup.interval_s}s"}
+    return {
+        "rule_files": [RULES],
+        "alerting": {"alertmanagers": [{"static_configs": [{"targets": [setup.alertmanager]}]}]},
+        "scrape_configs": [job | {"file_sd_configs": [{"files": ["targets/*.json"]}]}],
+    }
+
+
+def _alertmanager() -> dict[str, Any]:
+    urgent = {"group_wait": "2s", "group_interval": "1m", "repeat_interval": "30m"}
+    return {
+        "route": {
+            "receiver": TICKET,
+            "group_by": ["exchange", "alertname"],
+            "repeat_interval": "24h",
+            "routes": [{"matchers": [f'severity="{PAGE}"'], "receiver": PAGE, **urgent}],
+        },
+        "inhibit_rules": [
+            {
+                "source_matchers": [f'alertname="{source}"'],
+                "target_matchers": [f'alertname=~"{"|".join(others)}"'],
+                "equal": ["exchange"],
+            }
+            for source, others in SUPERSEDED.items()
+        ],
+        "receivers": [{"name": PAGE}, {"name": TICKET}],
+    }
+
+
+def _provisioning(setup: Setup) -> dict[str, dict[str, Any]]:
+    source = {"name": "Exchange", "uid": "exchange", "type": "prometheus", "access": "proxy"}
+    place = {"url": f"http://{setup.prometheus}"}
+    interval = {"jsonData": {"timeInterval": f"{setup.interval_s}s"}}
+    provider = {"name": "exchange", "folder": "Exchange", "type": "file"}
+    path = {"options": {"path": str(setup.folder / DASHBOARDS)}}
+    return {
+        "datasources": {"datasources": [{**source, **place, **interval}]},
+        "dashboards": {"providers": [{**provider, **path}]},
+    }

@@ -1,0 +1,402 @@
+"""The recording rules and the alerts.
+
+Each target has the labels job="exchange", `exchange`, `kind` and `process` (files.py). Every rule
+keeps `exchange`, so one Prometheus can watch several exchanges.
+"""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from cluster.topology import LAG_S_MAX
+
+RUNBOOKS: Final = "docs/runbooks.md"
+PAGE, TICKET = "page", "ticket"
+_NODES: Final = 'up{job="exchange", kind="node"}'
+_LED: Final = "max by (exchange) (exchange_node_has_leader) == 1"
+_OF_LATEST_EPOCH: Final = (
+    "(exchange_node_epoch == on (exchange) group_left () max by (exchange) (exchange_node_epoch))"
+)
+_ON_LEADER: Final = "and on (exchange, process) exchange_node_is_leader == 1"
+_WINDOWS: Final = ("5m", "30m", "1h", "6h")
+
+
+class Alert(NamedTuple):
+    """`holds` is how long `query` must have a result. `runbook` is an anchor of the runbooks."""
+
+    name: str
+    severity: str
+    holds: str
+    runbook: str
+    summary: str
+    query: str
+
+
+def _answers(series: str, window: str) -> str:
+    """The rate of a series of the answer histograms, of each FIX and OUCH gateway."""
+    return "\n  or ".join(
+        f"rate(exchange_{protocol}_answer_seconds_{series}[{window}])"
+        for protocol in ("fix", "ouch")
+    )
+
+
+def _recordings() -> Iterator[tuple[str, str]]:
+    for window in _WINDOWS:
+        every = f"sum by (exchange) (\n  {_answers('count', window)}\n)"
+        timely = _answers('bucket{le="0.01"}', window)
+        yield f"exchange:answers:rate{window}", every
+        late = f"1 - sum by (exchange) (\n  {timely}\n) / (exchange:answers:rate{window} > 0)"
+        yield f"exchange:late_answers:ratio_rate{window}", late
+    # The voters. A node can change its part while it runs, so the targets do not show it.
+    yield (
+        "exchange:nodes:count",
+        f"""
+        max by (exchange) (exchange_node_voters and {_OF_LATEST_EPOCH})
+        or count by (exchange) ({_NODES})
+        """,
+    )
+    yield (
+        "exchange:spare_nodes:count",
+        """
+        (
+          sum by (exchange) (exchange_node_may_vote * exchange_node_has_leader)
+          or 0 * exchange:nodes:count
+        ) - floor(exchange:nodes:count / 2) - 1
+        """,
+    )
+    # All nodes have the same replicated counter, and one that restarts repeats its old values.
+    yield (
+        "exchange:margin_calls:max",
+        "max by (exchange) (max_over_time(exchange_node_calls_total[5m]))",
+    )
+
+
+# fmt: off
+ALERTS: Final = (
+    # --- the cluster ---
+    Alert(
+        "ExchangeMajorityLost", PAGE, "5s", "quorum-lost-temporarily",
+        "Only {{ $value }} of the voters answer, which is no majority.",
+        f"""
+        sum by (exchange) (0 * {_NODES} and exchange_node_is_observer == 1 or {_NODES})
+          <= exchange:nodes:count / 2
+        """,
+    ),
+    Alert(
+        "ExchangeNoLeader", PAGE, "5s", "quorum-lost-temporarily",
+        "No node has a leader, so no order is acknowledged.",
+        "max by (exchange) (exchange_node_has_leader) == 0",
+    ),
+    Alert(
+        "ExchangeOneFailureFromOutage", PAGE, "5m", "a-node-or-its-disk-is-lost",
+        "The loss of one more node would stop trading.",
+        "exchange:spare_nodes:count == 0 and exchange:nodes:count > 2",
+    ),
+    Alert(
+        "ExchangeNodeDown", TICKET, "1m", "a-node-or-its-disk-is-lost",
+        "{{ $labels.process }} does not answer.",
+        f"{_NODES} == 0",
+    ),
+    Alert(
+        "ExchangeStateHashesDiffer", PAGE, "30s", "state-hashes-differ",
+        "Nodes have different states after the same event.",
+        """
+        count by (exchange) (count_values by (exchange) ("hash", exchange_node_state_hash > 0)) > 1
+        and
+        min by (exchange) (exchange_node_state_hash_log_index > 0)
+          == max by (exchange) (exchange_node_state_hash_log_index)
+        """,
+    ),
+    Alert(
+        "ExchangeLeaderChangesOften", TICKET, "0s", "the-leader-changes-often",
+        "The leader has changed {{ $value | humanize }} times in 15 minutes.",
+        "round(max by (exchange) (increase(exchange_node_leader_changes_total[15m]))) >= 4",
+    ),
+    Alert(
+        "ExchangeFollowerLags", TICKET, "5m", "a-disk-is-slow-or-hangs",
+        "Node {{ $labels.peer }} lacks {{ $value }} log entries.",
+        "max by (exchange, peer) (exchange_node_peer_lag_entries) > 1000",
+    ),
+    Alert(
+        "ExchangeClockWrong", PAGE, "5m", "a-clock-is-wrong",
+        "The clock of {{ $labels.process }} is {{ $value | humanizeDuration }} off.",
+        "abs(exchange_node_clock_error_seconds) > 0.001",
+    ),
+    Alert(
+        "ExchangeSnapshotsFail", TICKET, "0s", "snapshots-or-checks-fail",
+        "{{ $labels.process }} could not take a snapshot or finish a replay check.",
+        """
+        increase(exchange_node_snapshot_failures_total[1h]) > 0
+        or increase(exchange_node_replay_check_failures_total[1h]) > 0
+        """,
+    ),
+    Alert(
+        "ExchangeSignerWaits", TICKET, "5m", "snapshots-or-checks-fail",
+        "{{ $labels.process }} signs no checkpoints.",
+        "exchange_node_signer_waits == 1",
+    ),
+    # --- observers and the second site ---
+    Alert(
+        "ExchangeObserverLags", TICKET, "5m", "an-observer-or-the-second-site-is-behind",
+        "Observer {{ $labels.peer }} is not connected, or lacks entries older than 5 s.",
+        f"""
+        max by (exchange, peer) (
+          (exchange_node_observer_lag_seconds > {LAG_S_MAX:g}
+            or exchange_node_observer_connected == 0)
+          {_ON_LEADER}
+        )
+        """,
+    ),
+    Alert(
+        "ExchangeSecondSiteLags", PAGE, "30s", "an-observer-or-the-second-site-is-behind",
+        "A promotion of site {{ $labels.site }} would lose {{ $value | humanizeDuration }}.",
+        f"""
+        max by (exchange, site) (exchange_node_site_lag_seconds {_ON_LEADER}) > {LAG_S_MAX:g}
+        """,
+    ),
+    Alert(
+        "ExchangeSecondSiteCutOff", PAGE, "30s", "an-observer-or-the-second-site-is-behind",
+        "No node of site {{ $labels.site }} reaches a voter.",
+        "max by (exchange, site) (exchange_node_site_connected_nodes) == 0",
+    ),
+    Alert(
+        "ExchangeWitnessSilent", PAGE, "1m", "the-witness-does-not-answer",
+        "The witness does not answer the leader, so trading depends on the link between the sites.",
+        f"max by (exchange) (exchange_node_witness_reachable {_ON_LEADER}) == 0",
+    ),
+    Alert(
+        "ExchangeEpochsDiffer", TICKET, "5m", "a-node-is-in-an-old-epoch",
+        "{{ $labels.process }} is still in epoch {{ $value }}.",
+        "exchange_node_epoch < on (exchange) group_left () max by (exchange) (exchange_node_epoch)",
+    ),
+    # --- disks ---
+    Alert(
+        "ExchangeOrdersRefused", PAGE, "0s", "a-disk-is-full",
+        "New orders are refused, because the disk of a node is nearly full.",
+        "max by (exchange) (exchange_node_short_disks) > 0",
+    ),
+    Alert(
+        "ExchangeDiskLow", PAGE, "10s", "a-disk-is-full",
+        "The disk of {{ $labels.process }} has only {{ $value | humanize1024 }}B free.",
+        """
+        exchange_node_disk_free_bytes < 2 * exchange_node_disk_reserve_bytes
+        or exchange_node_disk_free_bytes < 4 * exchange_node_journal_size_bytes
+        """,
+    ),
+    Alert(
+        "ExchangeDiskFills", PAGE, "10m", "a-disk-is-full",
+        "At the rate of the last hour, {{ $labels.process }} refuses orders within 4 hours.",
+        """
+        predict_linear(exchange_node_disk_free_bytes[1h], 4 * 3600)
+          < exchange_node_disk_reserve_bytes
+        and exchange_node_disk_free_bytes offset 20m
+        """,
+    ),
+    Alert(
+        "ExchangeDiskSlow", TICKET, "10m", "a-disk-is-slow-or-hangs",
+        "One journal write in 100 of {{ $labels.process }} takes {{ $value | humanizeDuration }}.",
+        "histogram_quantile(0.99, rate(exchange_node_fsync_duration_seconds_bucket[5m])) > 0.02",
+    ),
+    # --- objectives ---
+    Alert(
+        "ExchangeAnswersSlow", PAGE, "2m", "answers-are-slow",
+        "{{ $value | humanizePercentage }} of the answers take more than 10 ms.",
+        """
+        exchange:late_answers:ratio_rate5m > 14 * 0.01
+        and exchange:late_answers:ratio_rate1h > 14 * 0.01
+        and exchange:answers:rate1h * 3600 > 100
+        """,
+    ),
+    Alert(
+        "ExchangeAnswerBudgetBurns", TICKET, "15m", "answers-are-slow",
+        "{{ $value | humanizePercentage }} of the answers take more than 10 ms.",
+        """
+        exchange:late_answers:ratio_rate30m > 6 * 0.01
+        and exchange:late_answers:ratio_rate6h > 6 * 0.01
+        and exchange:answers:rate6h * 6 * 3600 > 100
+        """,
+    ),
+    Alert(
+        "ExchangeFailoverSlow", TICKET, "0s", "the-leader-changes-often",
+        "A gateway was without a leader for more than 1 s.",
+        """
+        max by (exchange) (
+          increase(exchange_gateway_leaderless_seconds_count[15m])
+          - ignoring (le) increase(exchange_gateway_leaderless_seconds_bucket{le="1.0"}[15m])
+        ) > 0.5
+        """,
+    ),
+    # --- gateways and market data ---
+    Alert(
+        "ExchangeProcessDown", PAGE, "15s", "a-process-is-down-or-not-ready",
+        "{{ $labels.process }} does not answer.",
+        'up{job="exchange", kind!~"node|posttrade"} == 0',
+    ),
+    Alert(
+        "ExchangeProcessNotReady", PAGE, "1m", "a-process-is-down-or-not-ready",
+        "{{ $labels.process }} runs, but serves no clients.",
+        f"""
+        (exchange_gateway_ready == 0 or exchange_marketdata_ready == 0)
+        and on (exchange) {_LED}
+        """,
+    ),
+    Alert(
+        "ExchangeFeedLineSilent", TICKET, "5m", "a-feed-line-is-silent",
+        "The market-data process receives nothing on line {{ $labels.line }}.",
+        """
+        rate(exchange_marketdata_line_datagrams_total[1m]) == 0
+        and on (exchange) max by (exchange) (rate(exchange_marketdata_next_sequence_number[1m])) > 0
+        and on (exchange) exchange:nodes:count > 1
+        """,
+    ),
+    # --- the post-trade process ---
+    Alert(
+        "ExchangeReaderDown", PAGE, "15s", "a-reader-is-stopped-or-behind",
+        "The post-trade process does not answer, so its records fall behind.",
+        'up{job="exchange", kind="posttrade"} == 0',
+    ),
+    Alert(
+        "ExchangeReaderWaits", PAGE, "1m", "a-reader-is-stopped-or-behind",
+        "The part {{ $labels.part }} of the post-trade process cannot write.",
+        f"exchange_posttrade_waits == 1 and on (exchange) {_LED}",
+    ),
+    # Positions are compared and not subtracted, because numbers jump at a restore. The archive's
+    # position advances only with each of its parts.
+    Alert(
+        "ExchangeReaderLags", PAGE, "2m", "a-reader-is-stopped-or-behind",
+        "The part {{ $labels.part }} of the post-trade process is more than a minute behind.",
+        """
+        exchange_posttrade_event_seq{part!="archive"}
+          < on (exchange) group_left () max by (exchange) (exchange_node_event_seq offset 1m)
+        """,
+    ),
+    Alert(
+        "ExchangeArchiveWaits", TICKET, "5m", "the-archive-waits",
+        "The nodes keep events that the archive lacks, so their disks fill.",
+        "max by (exchange) (exchange_node_archive_warning) == 1",
+    ),
+    Alert(
+        "ExchangeLedgerDiffers", PAGE, "0s", "the-ledger-differs",
+        "The ledger of clearing differs from the accounts in {{ $value }} balances.",
+        "exchange_posttrade_differences > 0",
+    ),
+    Alert(
+        "ExchangeDeadLetters", TICKET, "0s", "messages-were-not-delivered",
+        "The bridge to Kafka has published events as dead letters.",
+        "delta(exchange_posttrade_dead_letters[1h]) > 0",
+    ),
+    Alert(
+        "ExchangeNotificationsFail", TICKET, "0s", "messages-were-not-delivered",
+        "Notifications were given up after their last attempt.",
+        "increase(exchange_posttrade_given_up_total[1h]) > 0",
+    ),
+    # --- the business ---
+    Alert(
+        "ExchangeNoFills", TICKET, "10m", "orders-are-rejected-or-do-not-trade",
+        "Orders arrive in continuous trading, but none trades.",
+        """
+        sum by (exchange) (increase(exchange_orders_total{outcome="accepted"}[5m])) > 100
+        and sum by (exchange) (increase(exchange_trades_total[5m])) == 0
+        and max by (exchange) (exchange_marketdata_instruments{state="trading"}) > 0
+        """,
+    ),
+    Alert(
+        "ExchangeManyRejections", TICKET, "5m", "orders-are-rejected-or-do-not-trade",
+        "{{ $value | humanizePercentage }} of the new orders are rejected.",
+        """
+        sum by (exchange) (rate(exchange_orders_total{outcome="rejected"}[5m]))
+          / sum by (exchange) (rate(exchange_orders_total[5m])) > 0.5
+        and sum by (exchange) (increase(exchange_orders_total[5m])) > 100
+        """,
+    ),
+    Alert(
+        "ExchangeMarginCallsOpen", TICKET, "1h", "margin-calls-stay-open",
+        "Margin calls have been open for an hour; now there are {{ $value }}.",
+        "max by (exchange) (exchange_node_open_calls) > 0",
+    ),
+    Alert(
+        "ExchangeChildWithoutAnswer", PAGE, "10s", "a-child-has-no-answer",
+        "{{ $value }} child orders at other venues wait for an operator.",
+        f"max by (exchange) (exchange_node_overdue_children {_ON_LEADER}) > 0",
+    ),
+    Alert(
+        "ExchangeVenueReportRefused", PAGE, "0s", "a-child-has-no-answer",
+        "A venue has reported a fill that is not booked.",
+        """
+        max by (exchange) (exchange_node_refused_venue_reports_total)
+          > max by (exchange) (
+            max_over_time(exchange_node_refused_venue_reports_total[1h] offset 10m)
+          )
+        """,
+    ),
+    Alert(
+        "ExchangeVenueAway", TICKET, "5m", "a-child-has-no-answer",
+        "The prices of {{ $value }} other venues do not count.",
+        f"max by (exchange) (exchange_node_unusable_venues {_ON_LEADER}) > 0",
+    ),
+    # --- upkeep ---
+    Alert(
+        "ExchangeCertificateExpires", TICKET, "0s", "certificates-expire",
+        "{{ $labels.file }} expires in {{ $value | humanizeDuration }}.",
+        """
+        min by (exchange, file) (exchange_certificate_expiry_timestamp_seconds) - time()
+          < 30 * 86400
+        """,
+    ),
+    Alert(
+        "ExchangeCertificateExpiresSoon", PAGE, "0s", "certificates-expire",
+        "{{ $labels.file }} expires in {{ $value | humanizeDuration }}.",
+        """
+        min by (exchange, file) (exchange_certificate_expiry_timestamp_seconds) - time()
+          < 3 * 86400
+        """,
+    ),
+    Alert(
+        "ExchangeVersionsDiffer", TICKET, "2h", "upgrade",
+        "The processes run {{ $value }} different versions.",
+        "count by (exchange) (count by (exchange, version, rules) (exchange_build_info)) > 1",
+    ),
+    Alert(
+        "ExchangeUpgradeUnfinished", TICKET, "2h", "upgrade",
+        "All nodes know rules {{ $value }}, and the exchange still runs under older ones.",
+        """
+        min by (exchange) (exchange_node_newest_rules)
+          > max by (exchange) (exchange_node_active_rules)
+        """,
+    ),
+    Alert(
+        "ExchangeNotWatched", PAGE, "1m", "prometheus-has-no-targets",
+        "Prometheus has no target of an exchange, so no other alert can fire.",
+        'absent(up{job="exchange"})',
+    ),
+)
+# fmt: on
+
+SUPERSEDED: Final = {
+    "ExchangeMajorityLost": ("ExchangeNoLeader", "ExchangeNodeDown"),
+    "ExchangeSecondSiteCutOff": ("ExchangeSecondSiteLags", "ExchangeObserverLags"),
+    "ExchangeOrdersRefused": ("ExchangeDiskFills",),
+    "ExchangeAnswersSlow": ("ExchangeAnswerBudgetBurns",),
+}
+"""While the first alert fires, Alertmanager does not send the others for the same exchange."""
+
+
+def rule_file(runbooks: str = RUNBOOKS) -> dict[str, Any]:
+    """The content of the rule file. `runbooks` is the address of docs/runbooks.md. One group has
+    all rules, so an alert sees the recordings of the same moment."""
+    rules: list[dict[str, Any]] = [
+        {"record": name, "expr": _tidy(query)} for name, query in _recordings()
+    ]
+    for alert in ALERTS:
+        annotations = {"summary": alert.summary, "runbook_url": f"{runbooks}#{alert.runbook}"}
+        rules.append(
+            {"alert": alert.name, "expr": _tidy(alert.query), "for": alert.holds}
+            | {"labels": {"severity": alert.severity}, "annotations": annotations}
+        )
+    return {"groups": [{"name": "exchange", "rules": rules}]}
+
+
+def _tidy(query: str) -> str:
+    return textwrap.dedent(query).strip()

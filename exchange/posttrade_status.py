@@ -1,0 +1,49 @@
+"""The post-trade process in `exchange status`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from cluster.gaps import Gaps
+from cluster.settings import Address
+from exchange.http_client import CONNECT_ERRORS, get_json
+from exchange.output import counted
+
+_TIMEOUT_S = 1.0
+
+
+async def post_trade_status(
+    address: Address, last_event_seq: int, gaps: Sequence[Sequence[int]] = ()
+) -> dict[str, Any]:
+    """The /status of the process. A part that waits reads no events and so does not know its lag,
+    which is then taken from `last_event_seq`, the last event of the nodes, and their `gaps`."""
+    try:
+        parts = (await get_json(address, "/status", _TIMEOUT_S))["parts"]
+    except (*CONNECT_ERRORS, ValueError, KeyError):
+        return {"reachable": False, "http": str(address), "parts": {}}
+    for part in parts.values():
+        if part["problem"] and "event_seq" in part:
+            part["behind"] = Gaps(gaps).count(part["event_seq"], last_event_seq)
+    return {"reachable": True, "http": str(address), "parts": parts}
+
+
+def post_trade_lines(status: dict[str, Any]) -> list[str]:
+    """One line with the lag of all parts, and a warning for each part that waits or alerts."""
+    if not status["reachable"]:
+        return [f"WARNING: the post-trade process does not answer at {status['http']}"]
+    parts = status["parts"]
+    lags = ", ".join(f"{name} {_lag(part)}" for name, part in parts.items() if "behind" in part)
+    waiting = ((name, part["problem"]) for name, part in parts.items() if part["problem"])
+    warnings = [f"WARNING: {name} waits: {problem}" for name, problem in waiting]
+    warnings += [f"WARNING: {part['alert']}" for part in parts.values() if "alert" in part]
+    return [f"post-trade: {lags}", *warnings] if lags else warnings
+
+
+def _lag(part: dict[str, Any]) -> str:
+    """The position of a part that waits may be of another history or before the jump of a restore,
+    so its distance to the nodes says nothing."""
+    if part["problem"] and "event_seq" in part:
+        return f"waits after event {part['event_seq']}"
+    drafted = f" ({part['drafted']:,} in no part yet)" if part.get("drafted") else ""
+    return f"{counted(part['behind'], 'event')} behind{drafted}"

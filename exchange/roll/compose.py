@@ -1,0 +1,70 @@
+"""Docker Compose. The host has neither the certificates nor the network of the nodes, so the steps
+run as `exchange roll` in the container of a node that stays up."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from typing import Any, Final
+
+from exchange.output import joined
+from exchange.roll.platform import RollStopped, output_of
+
+_COMMAND_S: Final = 120.0
+
+
+class Compose:
+    """The project that `docker compose` finds here, or by COMPOSE_FILE and COMPOSE_PROJECT_NAME.
+    Each container is created again, so it gets the image that has the name now."""
+
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
+        self._compose = ["docker", "compose"]
+        try:
+            self._run("version")
+        except RollStopped:
+            self._compose = ["docker-compose"]
+        self._services = self._run("config", "--services").split()
+
+    def plan(self, names: Sequence[str], *, has_all: bool) -> list[str]:
+        options = ["--dry-run", *["--all"] * has_all, "--", *names]
+        planned: list[str] = self._step("", *options)["planned"]
+        for name in planned:
+            self._service(name)
+        return planned
+
+    def prepare(self, name: str) -> int | None:
+        new_leader: int | None = self._step(name, "--prepare", name)["new_leader"]
+        return new_leader
+
+    def restart(self, name: str) -> None:
+        self._run(
+            "up", "--detach", "--no-deps", "--no-build", "--force-recreate", self._service(name)
+        )
+
+    def wait_for(self, name: str) -> None:
+        self._step(name, "--wait-for", name)
+
+    def _run(self, *words: str) -> str:
+        return output_of([*self._compose, *words], self._timeout_s + _COMMAND_S)
+
+    def _service(self, name: str) -> str:
+        """node-1 is the service node1, and gateway-ouch-1 may be gateway-ouch."""
+        spellings = dict.fromkeys((name, re.sub(r"-(\d+)$", r"\1", name), name.removesuffix("-1")))
+        for service in spellings:
+            if service in self._services:
+                return service
+        raise RollStopped(f"the compose file has no service for {name}: {joined(spellings)}")
+
+    def _step(self, without: str, *words: str) -> Any:
+        running = self._run("ps", "--services", "--filter", "status=running").split()
+        others = set(running) - ({self._service(without)} if without else set())
+        nodes = sorted(service for service in others if re.fullmatch(r"node-?\d+", service))
+        if not nodes:
+            raise RollStopped(
+                "no container of a node runs in this compose project: change to the folder of "
+                "docker-compose.yml, or set COMPOSE_FILE and COMPOSE_PROJECT_NAME"
+            )
+        verb = ("exchange", "roll", "--json", "--timeout", f"{self._timeout_s:g}")
+        return json.loads(self._run("exec", "-T", nodes[0], *verb, *words))

@@ -1,0 +1,100 @@
+"""The socket DATA/run/up.sock, at which `exchange up` takes requests to restart a child.
+
+Each side sends one line of JSON at a time. The server greets with {}, and answers
+{"process": NAME, "program": PATH or ""} with {"pid": PID}. Any answer may be {"problem": TEXT}
+instead. It serves one connection, so two rolls cannot stop two nodes at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import socket
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+from gateway.control import Refused, short_name
+
+Restart = Callable[[str, str], Awaitable[int]]
+"""restart(process, program) -> pid. Raises Refused."""
+
+
+def _path(data_dir: Path) -> Path:
+    return data_dir / "run" / "up.sock"
+
+
+def _line(**values: Any) -> bytes:
+    return json.dumps(values).encode() + b"\n"
+
+
+@contextlib.asynccontextmanager
+async def serving(data_dir: Path, restart: Restart) -> AsyncIterator[None]:
+    """Take requests of the same user. Raises OSError if the socket cannot be created."""
+    one_roll = asyncio.Lock()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        ended = (OSError, ValueError, LookupError, TypeError, asyncio.CancelledError)
+        with contextlib.closing(writer), contextlib.suppress(*ended):
+            if one_roll.locked():
+                writer.write(_line(problem="another `exchange roll` is running: wait for its end"))
+                return
+            async with one_roll:
+                writer.write(_line())
+                async for line in reader:
+                    request = json.loads(line)
+                    try:
+                        pid = await restart(str(request["process"]), str(request["program"]))
+                        writer.write(_line(pid=pid))
+                    except Refused as refusal:
+                        writer.write(_line(problem=str(refusal)))
+                    await writer.drain()
+
+    path = _path(data_dir)
+    path.unlink(missing_ok=True)  # left by a killed process
+    with socket.socket(socket.AF_UNIX) as listening:
+        os.fchmod(listening.fileno(), 0o600)  # before bind(), so it is never open to others
+        with short_name(path) as name:
+            listening.bind(name)
+        server = await asyncio.start_unix_server(serve, sock=listening)
+        try:
+            yield
+        finally:
+            server.close()
+            path.unlink(missing_ok=True)
+
+
+class SupervisorLink:
+    """A connection to `exchange up`. Constructor and `restart` raise OSError and Refused."""
+
+    def __init__(self, data_dir: Path, timeout_s: float) -> None:
+        with socket.socket(socket.AF_UNIX) as link, short_name(_path(data_dir)) as name:
+            link.settimeout(timeout_s)
+            link.connect(name)
+            self._lines = link.makefile("rwb")  # it keeps the connection open
+        try:
+            self._answer()
+        except BaseException:
+            self.close()
+            raise
+
+    def restart(self, process: str, program: str) -> int:
+        """Return the pid of the new process."""
+        self._lines.write(_line(process=process, program=program))
+        self._lines.flush()
+        return int(self._answer()["pid"])
+
+    def close(self) -> None:
+        """End the roll."""
+        with contextlib.suppress(OSError):
+            self._lines.close()
+
+    def _answer(self) -> dict[str, Any]:
+        if not (line := self._lines.readline()):
+            raise Refused("`exchange up` has ended")
+        answer: dict[str, Any] = json.loads(line)
+        if "problem" in answer:
+            raise Refused(answer["problem"])
+        return answer

@@ -1,0 +1,95 @@
+"""The platforms from which the verb reaches the nodes itself."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from exchange.config.file import Config
+from exchange.processes import find_process, has_started
+from exchange.roll.control import SupervisorLink
+from exchange.roll.platform import RollStopped, output_of
+from exchange.roll.steps import Steps
+from gateway.control import Refused
+
+SYSTEMD: Final = ("systemctl", "restart", "exchange@{name}")
+_RESTART_S: Final = 60.0
+"""`exchange up` kills a child long before."""
+
+
+class _Direct:
+    def __init__(self, config: Config, timeout_s: float, *, is_local: bool = False) -> None:
+        self._config = config
+        self._steps = Steps(config, timeout_s, is_local=is_local)
+        self.plan, self.prepare = self._steps.plan, self._steps.prepare
+
+
+class Supervised(_Direct):
+    """The children of `exchange up` on this machine. With `program`, they are started by that
+    command of another installation from now on."""
+
+    def __init__(self, config: Config, timeout_s: float, program: Path | None) -> None:
+        super().__init__(config, timeout_s, is_local=True)
+        self._program = "" if program is None else str(program.absolute())
+        self._pid = 0
+        if program is not None:
+            file = [] if config.source is None else ["--config", str(config.source)]
+            output_of([self._program, "check-config", *file], _RESTART_S)
+        try:
+            self._link = SupervisorLink(config.data_dir, _RESTART_S)
+        except Refused as refusal:
+            raise RollStopped(str(refusal)) from refusal
+        except OSError as error:
+            raise RollStopped(
+                f"no `exchange up` of this release answers in {config.data_dir / 'run'} "
+                f"({error.strerror}). Run the roll as its user, or say how processes are "
+                "restarted: --systemd, --command, --compose or --kubernetes"
+            ) from error
+
+    def close(self) -> None:
+        """Let another roll start."""
+        self._link.close()
+
+    def restart(self, name: str) -> None:
+        try:
+            self._pid = self._link.restart(name, self._program)
+        except (Refused, OSError) as error:
+            raise RollStopped(f"{name} was not restarted: {error}") from error
+
+    def wait_for(self, name: str) -> None:
+        def not_restarted(status: dict[str, Any]) -> str:
+            if not Path(f"/proc/{self._pid}").exists():
+                log = self._config.data_dir / "log" / f"{name}.log"
+                raise RollStopped(
+                    f"{name} has ended after its start: see {log} and the output of `exchange up`"
+                )
+            return "" if has_started(self._config, name, self._pid) else "it is still starting"
+
+        self._steps.wait_for(name, not_restarted)
+
+
+class Commanded(_Direct):
+    """Processes that a command restarts. In its words, {name} stands for the name of the process,
+    {id} for its number and {host} for the host of its address."""
+
+    def __init__(self, config: Config, timeout_s: float, words: Sequence[str]) -> None:
+        super().__init__(config, timeout_s)
+        self._words = words
+        self._begun_s = 0.0
+
+    def restart(self, name: str) -> None:
+        process, words = find_process(self._config, name), list(self._words)
+        for key, value in {"name": name, "id": process.number, "host": process.http.host}.items():
+            words = [word.replace(f"{{{key}}}", str(value)) for word in words]
+        self._begun_s = time.monotonic()
+        output_of(words, self._steps.timeout_s)
+
+    def wait_for(self, name: str) -> None:
+        def not_restarted(status: dict[str, Any]) -> str:
+            if status.get("uptime_s", 0.0) > time.monotonic() - self._begun_s:
+                return "the old process still runs, so the command has not restarted it"
+            return ""
+
+        self._steps.wait_for(name, not_restarted)

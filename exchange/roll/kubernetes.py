@@ -1,0 +1,109 @@
+"""A release of the Helm chart, through kubectl. Pods are evicted: the disruption budget refuses
+while another node is not ready, and the hook of a node hands its leadership over."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import Any, Final
+
+from exchange.roll.platform import RollStopped, chosen, output_of, wait_until
+
+_COMPONENT: Final = "app.kubernetes.io/component"
+_FIRST: Final = ("node", "marketdata", "posttrade")
+_POLL_S: Final = 1.0
+_COMMAND_S: Final = 60.0
+
+
+def _is_ready(pod: dict[str, Any]) -> bool:
+    conditions = pod["status"].get("conditions", ())
+    return any((each["type"], each["status"]) == ("Ready", "True") for each in conditions)
+
+
+class Kubernetes:
+    """Processes have the names of their pods. `only_changed` leaves out the pods that are ready and
+    have the present revision of their StatefulSet."""
+
+    def __init__(
+        self, release: str, namespace: str, timeout_s: float, *, only_changed: bool
+    ) -> None:
+        self._release, self._namespace = release, namespace
+        self._timeout_s = timeout_s
+        self._only_changed = only_changed
+        self._old_uid = ""
+
+    def plan(self, names: Sequence[str], *, has_all: bool) -> list[str]:
+        def late() -> str:
+            for each in self._get("statefulsets"):
+                if each["status"].get("observedGeneration") != each["metadata"]["generation"]:
+                    return f"{each['metadata']['name']} has not been looked at"
+            return ""
+
+        wait_until(late, "Kubernetes has not taken the upgrade", self._timeout_s, _POLL_S)
+        revisions = {each["status"].get("updateRevision") for each in self._get("statefulsets")}
+        if not revisions:
+            raise RollStopped(
+                f"namespace {self._namespace} has no exchange with the release name {self._release}"
+            )
+
+        def rank(pod: dict[str, Any]) -> tuple[int, str, bool, str]:
+            """A pod that is not ready comes first, because the budget lets no other one stop."""
+            component = pod["metadata"]["labels"][_COMPONENT]
+            place = _FIRST.index(component) if component in _FIRST else len(_FIRST)
+            return place, component, _is_ready(pod), pod["metadata"]["name"]
+
+        pods = {pod["metadata"]["name"]: pod for pod in sorted(self._get("pods"), key=rank)}
+        planned = []
+        for name in chosen(list(pods), names or list(pods)):
+            labels = pods[name]["metadata"]["labels"]
+            is_same = labels.get("controller-revision-hash") in revisions and _is_ready(pods[name])
+            is_wanted = names or has_all or labels[_COMPONENT] == "node"
+            if is_wanted and not (self._only_changed and is_same):
+                planned.append(name)
+        return planned
+
+    def prepare(self, name: str) -> int | None:
+        """The eviction is the step that waits until the pod may stop."""
+        self._old_uid = self._pod(name).get("metadata", {}).get("uid", "")
+        path = f"/api/v1/namespaces/{self._namespace}/pods/{name}/eviction"
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+
+        def refusal() -> str:
+            try:
+                self._kubectl("create", "--raw", path, "--filename=-", stdin=json.dumps(eviction))
+            except RollStopped as error:
+                return str(error)
+            return ""
+
+        wait_until(refusal, f"{name} could not be evicted", self._timeout_s, _POLL_S)
+        return None
+
+    def restart(self, name: str) -> None:
+        """Its StatefulSet creates the pod again."""
+
+    def wait_for(self, name: str) -> None:
+        def obstacle() -> str:
+            try:
+                pod = self._pod(name)
+            except RollStopped as error:
+                return str(error)
+            if not pod or pod["metadata"]["uid"] == self._old_uid:
+                return "there is no new pod"
+            return "" if _is_ready(pod) else f"see kubectl -n {self._namespace} logs {name}"
+
+        wait_until(obstacle, f"{name} has not become ready", self._timeout_s, _POLL_S)
+
+    def _kubectl(self, *words: str, stdin: str = "") -> str:
+        return output_of(["kubectl", f"--namespace={self._namespace}", *words], _COMMAND_S, stdin)
+
+    def _get(self, kind: str) -> list[dict[str, Any]]:
+        selector = (
+            f"app.kubernetes.io/name=exchange,app.kubernetes.io/instance={self._release},"
+            f"{_COMPONENT},{_COMPONENT}!=operator"
+        )
+        listed = self._kubectl("get", kind, f"--selector={selector}", "--output=json")
+        return list(json.loads(listed)["items"])
+
+    def _pod(self, name: str) -> dict[str, Any]:
+        found = self._kubectl("get", "pod", name, "--ignore-not-found", "--output=json")
+        return dict(json.loads(found or "{}"))

@@ -1,0 +1,166 @@
+"""The order of a roll, and the steps before and after a restart. They ask the nodes as an operator,
+and are the same under every service manager."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+from cluster import admin
+from cluster.status import CLOSE_ENTRIES
+from exchange.config.file import Config
+from exchange.config.process_table import MARKET_DATA, NODE, POST_TRADE, Process
+from exchange.config.settings import client_tls, has_https, node_addresses
+from exchange.http_client import leader_of, readiness
+from exchange.processes import find_process
+from exchange.roll.platform import RollStopped, chosen, wait_until
+
+POLL_S: Final = 0.2
+_ANSWER_S: Final = 2.0
+_LATE_ANSWER_S: Final = 10.0
+"""If no node answers in time, this machine may be the slow one."""
+
+Statuses = dict[int, dict[str, Any]]
+
+
+def statuses_of(config: Config) -> Statuses:
+    """The status of each node that answers. Raises Unreachable if none does."""
+    for timeout_s in (_ANSWER_S, _LATE_ANSWER_S):
+        asking = admin.ask_each(node_addresses(config), "status", timeout_s, client_tls(config))
+        answers = asyncio.run(asking)
+        if found := {node: one for node, one in answers.items() if isinstance(one, dict)}:
+            return found
+    problems = "; ".join(map(str, answers.values()))
+    raise admin.Unreachable(f"no node answers: is the exchange up? {problems}")
+
+
+def _is_observer(status: dict[str, Any]) -> bool:
+    return bool(status["role"] == "observer")
+
+
+def voters_of(statuses: Statuses, configured: Sequence[int]) -> Sequence[int]:
+    """The nodes that vote, by the leader's knowledge."""
+    voters: Sequence[int] = statuses.get(leader_of(statuses) or 0, {}).get("voters", configured)
+    return voters
+
+
+def obstacle_of(node: int, statuses: Statuses) -> str:
+    """Why the cluster cannot count on this node; "" if it can."""
+    status, leader = statuses.get(node), leader_of(statuses)
+    if status is None:
+        return f"node {node} does not answer"
+    for peer in sorted(statuses.keys() - {node, *status["peers_connected"]}):
+        if not _is_observer(statuses[peer]):
+            why = status["peers_refused"].get(str(peer), "")
+            return f"node {node} is not connected to node {peer}{why and ': '}{why}"
+    if leader is None or status["leader_id"] != leader:
+        return f"node {node} has no leader"
+    if not status["may_vote"] and not _is_observer(status):
+        return f"node {node} may not vote before it has caught up"
+    behind = statuses[leader]["commit_index"] - status["applied_index"]
+    return f"node {node} is {behind:,} log entries behind" if behind > CLOSE_ENTRIES else ""
+
+
+def in_order(processes: Sequence[Process], statuses: Statuses) -> list[Process]:
+    """Nodes come first, so that no process meets a leader with an older program. Among them, one
+    that is down comes first, because no other may stop meanwhile. Observers follow, and the leader
+    is last: it hands over only once. The gateways follow the processes that they read."""
+    leader = leader_of(statuses)
+
+    def rank(process: Process) -> tuple[int, ...]:
+        if process.kind is not NODE:
+            return (1 if process.kind in (MARKET_DATA, POST_TRADE) else 2,)
+        status = statuses.get(process.number)
+        if status is None:
+            return (0,)
+        is_well = not obstacle_of(process.number, statuses)
+        return 0, process.number == leader, is_well, not _is_observer(status)
+
+    return sorted(processes, key=rank)
+
+
+class Steps:
+    """The steps of a turn, for a machine that reaches the nodes. Each waits up to `timeout_s`.
+    With `is_local`, a plan has only the processes of the configuration's own site."""
+
+    def __init__(self, config: Config, timeout_s: float, *, is_local: bool = False) -> None:
+        self._is_local = is_local and bool(config.sites.of_nodes)
+        self.config = config
+        self.timeout_s = timeout_s
+
+    def plan(self, names: Sequence[str], *, has_all: bool) -> list[str]:
+        """As Platform.plan."""
+        statuses = statuses_of(self.config)
+        for node, status in statuses.items():
+            if "newest_rules" not in status:
+                raise RollStopped(
+                    f"node {node} runs release d73f73d or an earlier one, whose nodes refuse those "
+                    "of later releases. Nothing was restarted: see docs/runbooks.md, Upgrade"
+                )
+        processes = self.config.local_processes() if self._is_local else self.config.processes()
+        ordered = in_order(processes, statuses)
+        if names:
+            return chosen([each.name for each in ordered], names)
+        return [each.name for each in ordered if has_all or each.kind is NODE]
+
+    def prepare(self, name: str) -> int | None:
+        """Wait until all other voters are ready, and take the leadership from this process."""
+        process, new_leader = self._find(name), None
+
+        def obstacle() -> str:
+            nonlocal new_leader
+            statuses = statuses_of(self.config)
+            voters = voters_of(statuses, self.config.voter_ids)
+            if process.number not in voters:
+                return ""
+            leads = leader_of(statuses) == process.number
+            if not leads:  # its own faults do not count
+                statuses.pop(process.number, None)
+            for node in voters:
+                if node != process.number and (problem := obstacle_of(node, statuses)):
+                    return problem
+            if not leads:
+                return ""
+            addresses, tls = node_addresses(self.config), client_tls(self.config)
+            handing = admin.transfer(addresses, None, only_from=process.number, tls=tls)
+            _, new_leader, _ = asyncio.run(handing)
+            return obstacle()
+
+        if process.kind is NODE:
+            self._wait(obstacle, f"it was not safe to stop {name}")
+        return new_leader
+
+    def wait_for(
+        self, name: str, not_restarted: Callable[[dict[str, Any]], str] | None = None
+    ) -> None:
+        """Wait until a process is ready. `not_restarted` is asked first, with the status of a node
+        or an empty one; it returns why this is not the new process, or raises RollStopped."""
+        process = self._find(name)
+
+        def obstacle() -> str:
+            statuses: Statuses = {}
+            if process.kind is NODE:
+                with contextlib.suppress(admin.Unreachable):
+                    statuses = statuses_of(self.config)
+            if not_restarted and (problem := not_restarted(statuses.get(process.number, {}))):
+                return problem
+            if process.kind is NODE:
+                return obstacle_of(process.number, statuses)
+            return asyncio.run(readiness(process.http, has_https=has_https(self.config, process)))
+
+        self._wait(obstacle, f"{name} has not become ready")
+
+    def _find(self, name: str) -> Process:
+        chosen([each.name for each in self.config.processes()], [name])
+        return find_process(self.config, name)
+
+    def _wait(self, obstacle: Callable[[], str], what: str) -> None:
+        def patient() -> str:
+            try:
+                return obstacle()
+            except (admin.Unreachable, admin.NoQuorum, ValueError) as error:
+                return str(error)
+
+        wait_until(patient, what, self.timeout_s, POLL_S)

@@ -1,0 +1,26 @@
+"""Where the configuration puts the reporting store and the alerts."""
+
+from __future__ import annotations
+
+from datetime import UTC, tzinfo
+from pathlib import Path
+
+from exchange.config.file import Config
+from exchange.exchange_ids import configured_exchange
+from posttrade.store.database import Location
+
+
+def store_location(config: Config) -> Location:
+    """The argument of posttrade.store.connect.read_store."""
+    path, store = config.data_dir / "store" / "store.db", config.store
+    return Location(path, store.postgres, store.password_file, configured_exchange(config))
+
+
+def alerts_path(config: Config) -> Path:
+    """The file of surveillance."""
+    return config.data_dir / "surveillance" / "alerts.db"
+
+
+def store_zone(config: Config) -> tzinfo:
+    """The zone of the store's days, which is that of the exchange's trading dates."""
+    return config.trading_day.time_zone if config.trading_day.enabled else UTC

@@ -1,0 +1,1 @@
+"""`exchange top`: the exchange on one screen of a terminal."""

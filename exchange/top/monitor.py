@@ -1,0 +1,252 @@
+"""Collects what `exchange top` shows. A part that no process answers for is None, never old."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections import Counter, deque
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any, Final
+from urllib.parse import quote
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from cluster import admin
+from cluster.client import ClusterClient, ConnectionState
+from cluster.errors import ClientRefused
+from cluster.reader import EventReader
+from cluster.timings import percentile_us
+from cluster.topology import problems, topology
+from exchange.config.file import Config
+from exchange.config.process_table import MARKET_DATA, NODE, Process
+from exchange.config.settings import client_tls, has_https, node_addresses
+from exchange.exchange_ids import configured_exchange
+from exchange.http_client import CONNECT_ERRORS, get_json, get_text, readiness
+from gateway.operations.health import leader_of
+from gateway.operations.history import Measurement
+from gateway.operations.sampler import Reading, Sampler
+
+LATENCY_WINDOW_S: Final = 10
+RATES: Final = {
+    "orders": ("orders",),
+    "replaces": ("replaces",),
+    "cancels": ("cancels",),
+    "trades": ("trades",),
+    "rejections": ("rejectedOrders", "rejectedChanges"),
+}
+"""The figures of gateway/operations/sampler.py that each rate adds up."""
+_TIMEOUT_S: Final = 1.0
+_FEW_INSTRUMENTS: Final = 500
+_MANY_INSTRUMENTS_S: Final = 10.0
+"""A longer list is read only this often."""
+_ANSWER_BUCKET: Final = "_answer_seconds_bucket"
+
+Facts = dict[str, Any]
+
+
+class Monitor:
+    """An operator's connection to all nodes, within `async with`. Raises ConfigError if the
+    operator's certificate cannot be used."""
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+        self._nodes = node_addresses(config)
+        self._options: Facts = {
+            "tls": client_tls(config),
+            "cluster_id": configured_exchange(config),
+        }
+        self._others = [each for each in config.processes() if each.kind is not NODE]
+        self._market_data = config.process(MARKET_DATA).http
+        self._before = Reading(0.0, {})
+        self._measured: deque[Measurement] = deque()
+        self._answers: dict[str, deque[tuple[float, dict[float, float]]]] = {}
+        """Recent readings of each gateway's histogram: the time, and the counts by upper edge."""
+        self._instruments: list[Facts] | None = None
+        self._instruments_s = 0.0
+
+    async def __aenter__(self) -> Monitor:
+        self._connect()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._disconnect()
+
+    def _connect(self) -> None:
+        name = admin.tool_name()
+        self._client = ClusterClient(
+            name, self._nodes, on_batch=lambda _: None, from_event_seq=0, **self._options
+        )
+        readers = partial(EventReader, name, self._nodes, **self._options)
+        self._sampler = Sampler(self._client, self._nodes, readers)
+        self._starting = asyncio.create_task(self._client.start())  # nodes answer without a leader
+
+    async def _disconnect(self) -> None:
+        self._starting.cancel()
+        with contextlib.suppress(asyncio.CancelledError, ClientRefused):
+            await self._starting
+        await self._client.close()
+
+    # --- the cluster ---
+
+    async def cluster(self) -> Facts:
+        """Nodes, processes, rates since the last call, and recent latency."""
+        now, processes, _ = await asyncio.gather(
+            self._sampler.read(),
+            asyncio.gather(*map(self._process, self._others)),
+            asyncio.gather(*(self._read_answers(p) for p in self._others if p.kind.takes_orders)),
+        )
+        measured = await self._sampler.take(self._before, now)
+        self._before = now
+        self._measured.append(measured)
+        while self._measured[0].end_s <= now.time_s - LATENCY_WINDOW_S:
+            self._measured.popleft()
+        leader = leader_of(now.nodes)
+        followers = len(leader["peers_connected"]) if leader and leader["ready"] else -1
+        members = topology(now.nodes.values(), self._nodes, self._config.observer_ids)
+        of_members = [f"{title}. {text}" for title, text in problems(members)]
+        return {
+            "time": datetime.fromtimestamp(now.time_s, UTC).isoformat(timespec="seconds"),
+            "cluster_id": next((each["cluster_id"] for each in now.nodes.values()), None),
+            "leader": leader and leader["node_id"],
+            "quorum": 2 * (followers + 1) > len(members["voters"]),
+            "topology": members,
+            "nodes": [self._node(each, now.nodes, measured) for each in self._nodes],
+            "processes": processes,
+            "rates_per_s": _rates(measured),
+            "rates_are_estimates": measured.is_estimate,
+            "latency": self._latency(leader["node_id"] if leader else None),
+            "warnings": [*await self._refusal(now), *of_members, *_warnings(now.nodes, leader)],
+        }
+
+    async def _refusal(self, now: Reading) -> list[str]:
+        """A client that is refused for good, as after a restore, is replaced."""
+        refusal = self._client.refusal if self._client.refusal_code is not None else ""
+        if self._client.state is ConnectionState.REFUSED:
+            await self._disconnect()
+            self._connect()
+        if refusal or now.nodes:
+            return [refusal] if refusal else []
+        answers = await admin.ask_each(self._nodes, "ping", _TIMEOUT_S, self._options["tls"])
+        return [str(each) for each in answers.values() if isinstance(each, Exception)]
+
+    def _node(self, node_id: int, nodes: Mapping[int, Facts], measured: Measurement) -> Facts:
+        if (status := nodes.get(node_id)) is None:
+            return {"node_id": node_id, "reachable": False}
+        kept = ("role", "term", "commit_index", "event_seq", "disk_free_bytes", "uptime_s")
+        commit_index = max(each["commit_index"] for each in nodes.values())
+        return {
+            "node_id": node_id,
+            "reachable": True,
+            **{name: status[name] for name in kept},
+            "lag": max(commit_index - status["applied_index"], 0),
+            "commands_per_s": _per_s(measured, f"commands.{node_id}"),
+            "fsync_p99_us": self._durations(f"fsync.{node_id}")["p99_us"],
+        }
+
+    async def _process(self, process: Process) -> Facts:
+        is_secure = has_https(self._config, process)
+        problem = await readiness(process.http, _TIMEOUT_S, has_https=is_secure)
+        return {"name": process.name, "ready": not problem, "problem": problem or None}
+
+    # --- latency ---
+
+    def _latency(self, leader_id: int | None) -> list[Facts]:
+        answers = [
+            {"stage": name, **_between(readings[0][1], readings[-1][1])}
+            for name, readings in self._answers.items()
+            if readings and any(readings[-1][1].values())
+        ]
+        stages = {"commit": "commit", "apply": "apply", "fsync": f"fsync.{leader_id}"}
+        return answers + [{"stage": name, **self._durations(key)} for name, key in stages.items()]
+
+    def _durations(self, name: str) -> Facts:
+        buckets: Counter[int] = Counter()
+        for measured in self._measured:
+            buckets.update(measured.durations.get(name, {}))
+        counts = [buckets[place] for place in range(max(buckets, default=0) + 1)]
+        return {"count": sum(counts)} | {
+            f"p{rank}_us": percentile_us(counts, rank) if any(counts) else None for rank in (50, 99)
+        }
+
+    async def _read_answers(self, gateway: Process) -> None:
+        readings, now_s = self._answers.setdefault(gateway.name, deque()), time.monotonic()
+        try:
+            lines = (await get_text(gateway.http, "/metrics", _TIMEOUT_S)).splitlines()
+            wanted = "\n".join(line for line in lines if _ANSWER_BUCKET + "{" in line)
+            counts = {
+                float(sample.labels["le"]): sample.value
+                for family in text_string_to_metric_families(wanted)
+                for sample in family.samples
+            }
+        except (*CONNECT_ERRORS, ValueError, KeyError):
+            readings.clear()
+            return
+        if readings and any(counts.get(edge, -1) < old for edge, old in readings[-1][1].items()):
+            readings.clear()  # the gateway has restarted
+        readings.append((now_s, counts))
+        while len(readings) > 2 and readings[0][0] < now_s - LATENCY_WINDOW_S:
+            readings.popleft()
+
+    # --- the market ---
+
+    async def market(self, symbol: str | None, depth: int, trades: int) -> Facts:
+        """The instruments, with the book and the newest trades of one; by default of the first."""
+        facts: Facts = {"instruments": None, "book": None, "trades": None}
+        try:
+            facts["instruments"] = instruments = await self._read_instruments()
+            symbols = [each["symbol"] for each in instruments]
+            symbol = symbol or next(iter(symbols), None)
+            if symbol is not None and symbol in symbols:
+                name = quote(symbol, safe="")
+                facts["book"] = await self._get(f"/v1/book/{name}?depth={depth}")
+                facts["trades"] = (await self._get(f"/v1/trades/{name}?limit={trades}"))["trades"]
+        except (*CONNECT_ERRORS, ValueError):
+            self._instruments = None
+        return facts
+
+    async def _read_instruments(self) -> list[Facts]:
+        known, now_s = self._instruments, time.monotonic()
+        is_due = now_s - self._instruments_s > _MANY_INSTRUMENTS_S
+        if known is None or len(known) <= _FEW_INSTRUMENTS or is_due:
+            known = self._instruments = list((await self._get("/symbols"))["symbols"])
+            self._instruments_s = now_s
+        return known
+
+    async def _get(self, path: str) -> Any:
+        return await get_json(self._market_data, path, 2 * _TIMEOUT_S)
+
+
+def _per_s(measured: Measurement, *names: str) -> float | None:
+    if any(name not in measured.counts for name in names):
+        return None
+    count = sum(measured.counts[name] for name in names)
+    return round(count / (measured.end_s - measured.start_s), 1)
+
+
+def _rates(measured: Measurement) -> dict[str, float | None]:
+    return {rate: _per_s(measured, *names) for rate, names in RATES.items()}
+
+
+def _between(first: Mapping[float, float], last: Mapping[float, float]) -> Facts:
+    """Percentiles between two readings of a cumulative histogram, as the upper edges of their
+    buckets. A value beyond all edges counts as the highest one."""
+    added = {edge: count - first.get(edge, 0) for edge, count in sorted(last.items())}
+    total, edges = max(added.values()), [edge for edge in added if edge < float("inf")]
+    facts: Facts = {"count": int(total)}
+    for rank in (50, 99):
+        edge = next((each for each in edges if 100 * added[each] >= rank * total), edges[-1])
+        facts[f"p{rank}_us"] = round(edge * 1e6, 1) if total else None
+    return facts
+
+
+def _warnings(nodes: Mapping[int, Facts], leader: Facts | None) -> list[str]:
+    """The leader knows most about the other nodes."""
+    of_disks = [
+        f"node {node_id}: {status['disk_warning']}"
+        for node_id, status in nodes.items()
+        if status["disk_warning"]
+    ]
+    return [*of_disks, *(leader or next(iter(nodes.values()), {})).get("warnings", ())]

@@ -1,0 +1,132 @@
+"""Statements as custodians and banks write them."""
+
+import pytest
+
+from exchange.config.keys import ConfigError
+from exchange.custodian_file import read_account_names, read_asset_names, read_statement
+
+SYMBOLS, ACCOUNTS = ("AAPL", "MSFT", "TOTAL"), ("ACC1", "ACC2")
+CASH = {("ACC1", ""): 12_500_7500, ("ACC2", ""): -1_003_5000}
+ALL = CASH | {("ACC1", "AAPL"): 1_200, ("ACC2", "MSFT"): -40}
+HEAD = "date,account,asset,quantity\n"
+
+
+@pytest.fixture
+def file(tmp_path):
+    def write(text, encoding="utf-8"):
+        (path := tmp_path / "s.csv").write_bytes(text.encode(encoding))
+        return path
+
+    return write
+
+
+def read(path, **options):
+    return read_statement(path, SYMBOLS, accounts=ACCOUNTS, **options)
+
+
+FORMS = {
+    "a report with a title, values, sums and a footer": (
+        "Statement of holdings\r\nAccount: all\r\n\r\n"
+        "As of Date,Account No.,Symbol,Description,Quantity,Price,Amount\r\n"
+        '01/15/2027,ACC1,AAPL,"Apple, Inc.","1,200",$10.00,"$12,000.00"\r\n'
+        '01/15/2027,ACC1,Cash,Sweep,,,"$12,500.75"\r\n'
+        '01/15/2027,ACC1,Total,,,,"$24,500.75"\r\n'
+        "01/15/2027,acc2,msft,Microsoft,(40),$1.00,($40.00)\r\n"
+        '01/15/2027,ACC2,CASH,Sweep,0,,"($1,003.50)"\r\n'
+        'Grand Total,,,,,,"$23,457.25"\r\n'
+        "Please report any error within 10 days.\r\n"
+    ),
+    "a European spreadsheet": (
+        "\ufeffDate;Account;Instrument;Balance\n15.01.2027;ACC1;AAPL;1.200\n"
+        "15.01.2027;ACC1;EUR;12.500,75\n15.01.2027;ACC2;MSFT;40-\n15.01.2027;ACC2;EUR;1.003,50-\n"
+    ),
+    "signs in a column, and lots on lines of their own": (
+        "Business Date|Acct|Ticker|CCY|Qty|D/C\n20270115|ACC1|AAPL|USD|700|C\n"
+        "20270115|ACC1|AAPL|USD|500|C\n20270115|ACC1||USD|12500.75|C\n"
+        "20270115|ACC2|MSFT|USD|40|D\n20270115|ACC2||USD|1003.50|D\n"
+    ),
+    "traded beside settled quantities, by ISIN": (
+        "Date,Account,ISIN,Currency,Quantity,Settled Quantity\n15-Jan-27,ACC1,US1,USD,1300,1200\n"
+        "15-Jan-27,ACC2,US2,USD,0,-40\n15-Jan-27,ACC1,,USD,1,12500.75\n15-Jan-27,ACC2,,USD,1,-1003.5"
+    ),
+}
+
+
+@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_each_form_gives_the_same_balances(file, form, encoding):
+    path = file(FORMS[form].lstrip("\ufeff" * (encoding == "utf-16")), encoding)
+    assert read(path, names={"US1": "AAPL", "US2": "MSFT"}) == (2027_01_15, ALL)
+
+
+def test_a_bank_names_no_asset_and_may_send_several_dates(file):
+    path = file(
+        "Value Date,Account Number,Closing Balance\n2027-01-14,ACC1,1.00\n"
+        '2027-01-15,ACC1,"12,500.75 CR"\n2027-01-15,ACC2,"1,003.50 DR"\n'
+    )
+    assert read(path, on_date=2027_01_15) == (2027_01_15, CASH)
+    with pytest.raises(ConfigError, match=r"line 3.date: '2027-01-15' follows '2027-01-14'"):
+        read(path)
+
+
+def test_a_date_that_may_be_two_needs_the_operator(file):
+    path = file(f"{HEAD}03/04/2027,ACC1,TOTAL,5\n")
+    with pytest.raises(ConfigError, match="may be 2027-03-04 or 2027-04-03"):
+        read(path)
+    assert read(path, on_date=2027_04_03) == (2027_04_03, {("ACC1", "TOTAL"): 5})
+
+
+@pytest.mark.parametrize(
+    ("line", "problem"),
+    [
+        ("2027-01-15,ACC2,MSFT,n/a", "'n/a' is not a number"),
+        ("2027-01-15,ACC2,MSFT,", "is missing"),
+        ("2027-01-15,ACC2,MSFT,0.5", "a fraction of MSFT"),
+        ("2027-01-15,ACC2,USD,0.00001", "more than four decimals"),
+        ("2027-01-15,ACC2,MSFT,1,200", "has 5 values"),
+        ("2027-01-15,,MSFT,1", "has no account"),
+        ("2027-01-15,ACC2,,1", "has no asset"),
+        ("2027-02-30,ACC2,MSFT,1", "is no date"),
+        ("2027-01-15,ACC2,EUR,1", "one currency"),
+        ("2027-01-15,ACC1,USD,99999999999999", "no account can hold"),
+    ],
+)
+def test_a_wrong_line_is_named(file, line, problem):
+    with pytest.raises(ConfigError, match=f"s.csv, line 3.*{problem}"):
+        read(file(f"{HEAD}2027-01-15,ACC1,USD,10\n{line}\n2027-01-15,ACC1,AAPL,1\n"))
+
+
+def test_shares_are_never_taken_for_cash(file):
+    with pytest.raises(ConfigError, match="names no asset"):
+        read(file("date,account,wkn,shares\n2027-01-15,ACC1,865985,5\n"))
+    with pytest.raises(ConfigError, match=r"line 2.*either may be the cash"):
+        read(file("date,account,asset,quantity,amount\n2027-01-15,ACC1,CASH,1,500.00\n"))
+
+
+def test_lists_of_the_names_of_another_party(file):
+    path = file("account;their account\nACC1;007\nACC2;007\n")
+    assert read_account_names(path, ACCOUNTS, print) == {"ACC1": "007", "ACC2": "007"}
+    path = file("Ticker,ISIN\nAAPL,US1\nCASH,SWEEP\n")
+    assert read_asset_names(path, SYMBOLS, print) == {"US1": "AAPL", "SWEEP": "CASH"}
+    for line, problem in [("ACC3,1", "no account"), ("ACC1,2", "earlier line"), ("ACC2,", "needs")]:
+        with pytest.raises(ConfigError, match=f"line 3.*{problem}"):
+            read_account_names(file(f"account,their_account\nACC1,1\n{line}\n"), ACCOUNTS, print)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Account,Description,Amount,Balance\nACC1,Opening,,1000.00\nACC1,Charge,-60.30,939.70\n",
+        "Account,Symbol,Closing Balance\nACC1,AAPL,100\nacc1,AAPL,60\n",
+    ],
+)
+def test_running_balances_are_not_added(file, text):
+    with pytest.raises(ConfigError, match=r"line 3.*a second balance of ACC1"):
+        read(file(text), on_date=2027_01_15)
+
+
+@pytest.mark.parametrize(("currency", "count"), [("EUR", 1), ("USD", 0)])
+def test_another_currency_gets_a_warning(file, currency, count):
+    warnings = []
+    read(file(f"{HEAD}2027-01-15,ACC1,{currency},10\n"), warn=warnings.append)
+    assert sum("unconverted" in each for each in warnings) == count

@@ -1,0 +1,364 @@
+"""`exchange roll` and `exchange upgrade`: the decisions on made-up statuses, and real processes
+under FIX load."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import pickle
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+import next_release
+import pytest
+from click.testing import CliRunner
+from next_release import NEXT_RULES
+
+from cluster.build import run_module
+from cluster.verify import verify
+from exchange.commands.options import ExitWith, cli
+from exchange.config.file import load
+from exchange.config.process_table import NODE
+from exchange.new_folder import write_exchange_folder
+from exchange.roll import control, hosts, steps
+from exchange.roll.platform import RollStopped, output_of, roll
+from exchange.service import ExchangeService
+from gateway.control import Refused
+from harness.drill import Drill, run_drill
+from harness.local import (
+    WITH_OBSERVER,
+    LocalExchange,
+    SeparateExchange,
+    new_local_exchange,
+    wait_for,
+)
+from harness.ports import free_base_port
+from oms.version import RULES_VERSION
+
+
+def node_status(node: int, **facts: Any) -> dict[str, Any]:
+    """That of a healthy cluster which node 2 leads."""
+    return {
+        "role": "leader" if node == 2 else "follower",
+        "term": 1,
+        "leader_id": 2,
+        "may_vote": True,
+        "commit_index": 1_000,
+        "applied_index": 1_000,
+        "peers_connected": [peer for peer in (1, 2, 3) if peer != node],
+        "peers_refused": {},
+        "uptime_s": 1e6,
+        "newest_rules": RULES_VERSION,
+    } | facts
+
+
+@pytest.fixture
+def statuses(monkeypatch: pytest.MonkeyPatch) -> steps.Statuses:
+    found = {node: node_status(node) for node in (1, 2, 3)}
+    monkeypatch.setattr(steps, "statuses_of", lambda config: dict(found))
+    monkeypatch.setattr(steps, "POLL_S", 0.0)
+    return found
+
+
+@pytest.fixture
+def config(tmp_path: Path) -> Any:
+    return load(write_exchange_folder(tmp_path))
+
+
+def test_a_node_that_is_down_is_first_the_leader_last_and_gateways_follow(config, statuses):
+    del statuses[3]
+    plan = steps.Steps(config, 0).plan
+    assert plan((), has_all=False) == ["node-3", "node-1", "node-2"]
+    assert plan((), has_all=True)[3:5] == ["marketdata", "gateway-fix"]
+    assert plan(["gateway-fix", "node-1"], has_all=False) == ["node-1", "gateway-fix"]
+    with pytest.raises(RollStopped, match="there is no process 'node-9'; there are node-3"):
+        plan(["node-9"], has_all=False)
+    del statuses[1]["newest_rules"]
+    with pytest.raises(RollStopped, match="node 1 runs release d73f73d"):
+        plan((), has_all=False)
+
+
+def test_under_exchange_up_a_roll_stays_at_its_site(statuses, monkeypatch):
+    monkeypatch.setattr(hosts, "SupervisorLink", lambda data_dir, timeout_s: None)
+    file = Path(__file__).parents[2] / "deploy" / "two-sites" / "east.toml"
+    east, own = load(file), ["node-1", "node-3", "node-2"]
+    assert hosts.Supervised(east, 0, None).plan((), has_all=False) == own
+    shown = CliRunner().invoke(cli, ["roll", "--dry-run", "--json", "--config", str(file)])
+    assert json.loads(shown.stdout) == {"planned": own}
+    assert len(hosts.Commanded(east, 0, ["true", "{host}"]).plan((), has_all=False)) == 6
+
+
+@pytest.mark.parametrize(
+    ("facts", "problem"),
+    [
+        (None, "does not answer"),
+        ({"applied_index": 10}, "is 990 log entries behind"),
+        ({"may_vote": False}, "may not vote"),
+        ({"leader_id": None}, "has no leader"),
+        (
+            {"peers_connected": [1], "peers_refused": {"2": "why"}},
+            "is not connected to node 2: why",
+        ),
+    ],
+)
+def test_no_node_stops_while_another_is_not_ready(config, statuses, tmp_path, facts, problem):
+    statuses[3] |= facts or {}
+    if facts is None:
+        del statuses[3]
+    platform = hosts.Commanded(config, 0, ["touch", f"{tmp_path}/restarted-{{name}}"])
+    with pytest.raises(RollStopped, match=f"not safe to stop node-1 within 0 s: node 3 {problem}"):
+        list(roll(platform, ["node-1"]))
+    assert not list(tmp_path.glob("restarted-*"))
+    assert platform.prepare("node-3") is None, "its own fault does not keep it from a restart"
+
+
+@pytest.mark.parametrize(
+    ("words", "problem"),
+    [
+        (["true", "{name}"], "the command has not restarted it"),
+        (["sh", "-c", "echo no {id} at {host} >&2; exit 5"], "code 5: no 1 at 127.0.0.1"),
+        (["no-such-program", "{name}"], "`no-such-program node-1` cannot be run"),
+    ],
+)
+def test_a_command_that_restarts_nothing_stops_the_roll(
+    config, statuses, monkeypatch, words, problem
+):
+    monkeypatch.setattr(hosts, "output_of", lambda line, timeout_s: output_of(line, 60))
+    platform = hosts.Commanded(config, 0, words)
+    with pytest.raises(RollStopped, match=f"{problem}.* Repair node-1.* Not restarted: node-3"):
+        list(roll(platform, ["node-1", "node-3"]))
+
+
+async def test_exchange_up_serves_one_roll_at_a_time(tmp_path):
+    async def restart(process: str, program: str) -> int:
+        if process != "node-1":
+            raise Refused("unknown")
+        return len(program)
+
+    def ask() -> None:
+        link = control.SupervisorLink(tmp_path, 60)
+        with pytest.raises(Refused, match="another `exchange roll` is running"):
+            control.SupervisorLink(tmp_path, 60)
+        with pytest.raises(Refused, match="unknown"):
+            link.restart("node-9", "")
+        assert link.restart("node-1", "abc") == 3
+        link.close()
+
+    (tmp_path / "run").mkdir()
+    async with control.serving(tmp_path, restart):
+        assert (tmp_path / "run" / "up.sock").stat().st_mode & 0o777 == 0o600
+        await asyncio.to_thread(ask)
+    assert not list((tmp_path / "run").iterdir())
+
+
+# --- real processes -------------------------------------------------------------------------------
+
+
+async def verb(exchange: LocalExchange, *words: object) -> Any:
+    """The JSON of a verb, which runs in this process. Raises ExitWith."""
+    line = [*map(str, words), "--json", "--config", str(exchange.config.source)]
+    options = {"standalone_mode": False, "catch_exceptions": False}
+    return json.loads((await asyncio.to_thread(CliRunner().invoke, cli, line, **options)).stdout)
+
+
+def under_load(exchange: LocalExchange, story: Callable[[Drill], Any]) -> Drill:
+    drill = Drill(exchange)
+    asyncio.run(run_drill(drill, story))
+    assert drill.problems == []
+    return drill
+
+
+@pytest.mark.processes
+def test_the_leader_is_rolled_to_the_next_release_and_a_broken_program_stops_the_roll(tmp_path):
+    program = next_release.install(tmp_path / "next")
+    broken = tmp_path / "broken"
+    broken.write_text('#!/bin/sh\n[ "$1" = check-config ]\n')
+    broken.chmod(0o755)
+
+    async def story(drill: Drill) -> None:
+        exchange = drill.exchange
+        for trader in drill.traders[1:]:
+            await trader.stop_trading()
+        name = f"node-{await exchange.leader()}"
+        with pytest.raises(ExitWith, match=f"{name} has ended after its start"):
+            await verb(exchange, "roll", name, "--program", broken)
+        assert (await verb(exchange, "roll", "--dry-run"))["planned"][0] == name
+        await verb(exchange, "roll", name, "--program", program)
+        facts = await verb(exchange, "upgrade")
+        assert (facts["active_rules"], facts["newest_rules"]) == (RULES_VERSION, NEXT_RULES)
+        with pytest.raises(ExitWith, match=f"node-. knows rules up to {RULES_VERSION}"):
+            await verb(exchange, "upgrade", "--finish", "--yes")
+
+    under_load(new_local_exchange(tmp_path / "exchange"), story)
+
+
+def longest_gap_ms(drill: Drill, begun_ns: int, ended_ns: int) -> float:
+    """The longest time in which no client got a report, among those that touch this period."""
+    times = sorted(report.received_ns for ledger in drill.ledgers for report in ledger.reports)
+    gaps = (b - a for a, b in pairwise(times) if b > begun_ns and a < ended_ns)
+    return max(gaps) / 1e6
+
+
+async def measured(drill: Drill, *words: object) -> None:
+    """Run a verb as a process, and print each of its lines with the gap since the line before."""
+    line = [
+        *run_module("exchange"),
+        *map(str, words),
+        "--config",
+        str(drill.exchange.config.source),
+    ]
+    print(f"\n$ exchange {' '.join(map(str, words))}")
+    times, lines = [time.perf_counter_ns()], []
+    child = await asyncio.create_subprocess_exec(*line, stdout=subprocess.PIPE)
+    async for text in child.stdout:
+        lines.append(text.decode().rstrip())
+        times.append(time.perf_counter_ns())
+    assert await child.wait() == 0, lines
+    await drill.more_reports(100)
+    for text, period in zip(lines, pairwise(times), strict=True):
+        print(f"{text:<80} gap {longest_gap_ms(drill, *period):.0f} ms")
+
+
+async def rules_of(exchange: LocalExchange) -> set[tuple[int, int]]:
+    """(active, newest) of the nodes, whose states must be equal."""
+    hashes = await verb(exchange, "hash")
+    assert hashes["equal"], hashes
+    statuses = (await exchange.statuses()).values()
+    return {(each["active_rules"], each["newest_rules"]) for each in statuses}
+
+
+def command_of(path: Path, *line: object) -> Path:
+    path.write_text(f'#!/bin/sh\nexec {shlex.join(map(str, line))} "$@"\n')
+    path.chmod(0o755)
+    return path
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_an_upgrade_under_load_loses_and_doubles_nothing(tmp_path, capsys, monkeypatch):
+    program = next_release.install(tmp_path / "next")
+    earlier = command_of(tmp_path / "earlier", *run_module("exchange"))
+
+    def read_with_the_next_release(folders: list[Path]) -> Any:
+        code = (
+            "import pathlib, pickle, sys; from exchange.journals import read_journals;"
+            "pickle.dump(read_journals([*map(pathlib.Path, sys.argv[1:])]), sys.stdout.buffer)"
+        )
+        line = [sys.executable, "-c", code, *folders]
+        return pickle.loads(subprocess.check_output(line, cwd=tmp_path / "next"))  # noqa: S301
+
+    async def story(drill: Drill) -> None:
+        exchange = drill.exchange
+        await measured(drill, "upgrade")
+        await measured(drill, "roll", "--program", program)
+        await measured(drill, "upgrade")
+        assert await rules_of(exchange) == {(RULES_VERSION, NEXT_RULES)}
+        with pytest.raises(ExitWith, match=f"gateway-fix knows rules up to {RULES_VERSION}"):
+            await verb(exchange, "upgrade", "--finish", "--yes")
+        others = [each.name for each in exchange.config.processes() if each.kind is not NODE]
+        await measured(drill, "roll", *others, "--program", program)
+        await measured(drill, "upgrade", "--finish", "--yes", "--reason", "release day")
+        assert await rules_of(exchange) == {(NEXT_RULES, NEXT_RULES)}
+        assert "release day" in str(await verb(exchange, "audit", "list"))
+        with pytest.raises(ExitWith, match="node-2 has ended after its start") as refusal:
+            await verb(exchange, "roll", "node-2", "--program", earlier)
+        print(refusal.value)
+        await verb(exchange, "roll", "node-2", "--program", program)
+        assert await rules_of(exchange) == {(NEXT_RULES, NEXT_RULES)}
+
+    monkeypatch.setattr("harness.report.read_journals", read_with_the_next_release)
+    with capsys.disabled():
+        exchange = new_local_exchange(tmp_path / "exchange", WITH_OBSERVER, tls=True)
+        drill = under_load(exchange, story)
+        print(f"{drill.requests:,} requests, none lost or doubled")
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_each_release_takes_the_snapshots_of_the_other_and_all_go_back(tmp_path, monkeypatch):
+    program = next_release.install(tmp_path / "next")
+    earlier = command_of(tmp_path / "earlier", *run_module("exchange"))
+
+    async def with_an_empty_folder(drill: Drill, node: int, command: Path) -> None:
+        exchange, name = drill.exchange, f"node-{node}"
+        await verb(exchange, "roll", "--prepare", name)
+        await exchange.terminate(name)
+        (exchange.config.data_dir / name).rename(tmp_path / name)
+        for _ in range(2):  # the journal is trimmed to the older of two snapshots
+            await drill.more_reports(2_000)
+            for other in {1, 2, 3} - {node}:
+                await verb(exchange, "snapshot", "--node", other)
+        await verb(exchange, "roll", name, "--program", command)
+        assert "restarting on it" in (exchange.config.data_dir / "log" / f"{name}.log").read_text()
+        assert len(await rules_of(exchange)) == 2
+
+    async def story(drill: Drill) -> None:
+        await with_an_empty_folder(drill, 3, program)
+        await verb(drill.exchange, "roll", "node-2", "--program", program)
+        await with_an_empty_folder(drill, 1, earlier)
+        # The command stands for a service manager.
+        source = drill.exchange.config.source
+        command = f"{earlier} roll {{name}} --program {earlier} --config {source}"
+        await verb(drill.exchange, "roll", "node-2", "node-3", "--command", command)
+        assert await rules_of(drill.exchange) == {(RULES_VERSION, RULES_VERSION)}
+
+    def verified(exchange: LocalExchange, ledgers: object) -> dict[str, list[str]]:
+        """Trimmed journals cannot be replayed from the first order."""
+        found = verify(ExchangeService, sorted(exchange.config.data_dir.glob("node-?")))
+        return {"journals": [] if found.ok else [*found.lines()]}
+
+    monkeypatch.setattr("harness.drill.check_stopped", verified)
+    changes = {"cluster.segment_bytes": "65536"}
+    under_load(new_local_exchange(tmp_path / "exchange", changes), story)
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_the_pause_of_an_upgrade_from_d73f73d(tmp_path, capsys):
+    """The steps of the runbook, with the program of that commit from the repository."""
+    source = subprocess.run(
+        ["git", "archive", "d73f73d"], cwd=next_release.ROOT, capture_output=True, check=False
+    )
+    if source.returncode:
+        pytest.skip("this copy of the repository lacks commit d73f73d")
+    (folder := tmp_path / "d73f73d").mkdir()
+    subprocess.run(["tar", "-xC", folder], input=source.stdout, check=True)
+    words = ("env", f"PYTHONPATH={folder}", "EXCHANGE_PYTHON_ONLY=1", sys.executable, "-P", "-m")
+    released = command_of(tmp_path / "released", *words, "exchange")
+
+    async def story(drill: Drill) -> None:
+        exchange = drill.exchange
+        with pytest.raises(ExitWith, match="runs release d73f73d"):
+            await verb(exchange, "roll", "--command", "false {name}")
+        leader, exchange.program = await exchange.leader(), None
+        first, second = (node for node in (1, 2, 3) if node != leader)
+        await exchange.terminate(f"node-{first}")
+        await exchange.restart(f"node-{first}")
+
+        async def is_refused() -> bool:
+            return bool((await exchange.statuses()).get(first, {}).get("peers_refused"))
+
+        await wait_for(is_refused, "the first new node waits", 30)
+        begun_ns = time.perf_counter_ns()
+        await exchange.terminate(f"node-{second}")
+        await exchange.restart(f"node-{second}")
+        await verb(exchange, "roll", "--wait-for", "gateway-fix")
+        await exchange.terminate(f"node-{leader}")
+        await exchange.restart(f"node-{leader}")
+        await exchange.wait_until_whole()
+        await drill.more_reports(100)
+        print(f"\npause: {longest_gap_ms(drill, begun_ns, time.perf_counter_ns()):.0f} ms")
+        assert await rules_of(exchange) == {(RULES_VERSION, RULES_VERSION)}
+
+    init = [released, "init", tmp_path / "exchange", "--base-port", str(free_base_port())]
+    subprocess.run(init, check=True, capture_output=True)
+    config = load(tmp_path / "exchange" / "exchange.toml")
+    config.data_dir.mkdir(exist_ok=True)
+    with capsys.disabled():
+        under_load(SeparateExchange(config, released), story)

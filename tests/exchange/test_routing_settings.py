@@ -1,0 +1,93 @@
+"""[routing] and [[venues]] of exchange.toml, and who may speak for the router."""
+
+from __future__ import annotations
+
+import tomllib
+
+import pytest
+
+from cluster.access import Denied, Grant, Role, check_submission
+from exchange.config.exposure import findings
+from exchange.config.file import parse
+from exchange.config.keys import ConfigError
+from exchange.config.routing import routing_command
+from exchange.config.settings import first_grants
+from exchange.user_access import UserAccess
+from oms.commands import CommandKind
+from oms.events import EventKind
+from oms.events.routing import OF_THE_ROUTER
+from oms.state.exchange_state import ExchangeState
+from oms.state_machine import ExchangeStateMachine
+
+FILE = """
+[addresses]
+router_http = "127.0.0.1:9206"
+[routing]
+protection = true
+[[venues]]
+name = "B"
+address = "127.0.0.1:9001"
+fee = "-0.002"
+"""
+
+
+def config_of(text: str):
+    return parse(tomllib.loads(text))
+
+
+def test_the_exchange_accepts_the_venues_of_a_file():
+    config = config_of(FILE)
+    events = ExchangeStateMachine().apply(routing_command(config.routing, config.venues), 1)
+    assert events == [(EventKind.ROUTING_SET, "", True, 5_000, (("B", -2_000, 0),))]
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong", "key"),
+    [
+        ('router_http = "127.0.0.1:9206"', "", "addresses.router_http"),
+        ('"B"', '"b/.."', "name"),
+        ('address = "127.0.0.1:9001"', "", "venues.B.address"),
+        ('"-0.002"', '"0,002"', "fee"),
+        ('"-0.002"', '"6%"', "fee"),
+        ('fee = "-0.002"', 'tls_certificate = "own.pem"', "venues.B.tls_authority"),
+    ],
+)
+def test_a_wrong_venue_is_refused_with_its_key(right, wrong, key):
+    with pytest.raises(ConfigError, match=f"{key}: "):
+        config_of(FILE.replace(right, wrong))
+
+
+def test_a_venue_on_another_machine_needs_tls():
+    found = findings(config_of(FILE.replace("127.0.0.1:9001", "venue.example:9001")))
+    assert ["venues.B.tls_authority" in each.text for each in found if each.is_unsafe] == [True]
+
+
+def test_only_a_grant_that_names_the_router_may_report_fills():
+    access = UserAccess(ExchangeState())
+    check_submission("router", first_grants(config_of(FILE))["router"], {OF_THE_ROUTER}, access)
+    for role in (Role.GATEWAY, Role.RECORDER, Role.WEB, Role.OPERATOR):
+        with pytest.raises(Denied):
+            check_submission("other", Grant(role, ("*",)), {OF_THE_ROUTER}, access)
+
+
+def test_the_end_of_a_child_takes_two_operators():
+    machine, router = ExchangeStateMachine(), (OF_THE_ROUTER, "B")
+    routable = 0, 0, 0, 0, 0, 32
+    listed = (("AAPL", 1, 100, 1, 100_0000, 1_000, 999),)
+    for command in (
+        (CommandKind.LOAD_REFERENCE_DATA, listed, (("A", "F", 999, 10**15),), (("S", "A"),)),
+        (CommandKind.SET_ROUTING, False, 100, (("B", 0, 0),)),
+        (CommandKind.RESUME_TRADING, "", ""),
+        (CommandKind.SET_APPROVALS, 2),
+        (CommandKind.REPORT_VENUE, *router, True, 0, (("AAPL", 0, 0, 100_0000, 10),)),
+        (CommandKind.ENTER_ORDER, "S", 1, "", "A1", "AAPL", 1, 2, 3, 10, 100_0000, routable),
+    ):
+        machine.apply(command, 1)
+    for operator, command, open_children in (
+        ("ann", (CommandKind.RESOLVE_CHILD, 2, 4, 100_0000), [2]),
+        ("ann", (CommandKind.APPROVE_CHANGE, 1, True), [2]),
+        ("bob", (CommandKind.APPROVE_CHANGE, 1, True), []),
+    ):
+        machine.state.operator = operator
+        machine.apply(command, 10**9)
+        assert list(machine.state.routing.children) == open_children
