@@ -1,4 +1,4 @@
-"""A receiver of the multicast feed as a member runs one: both lines, re-requests, its own books."""
+"""A receiver of the feed as a member runs one: both lines, re-requests, its own books."""
 
 from __future__ import annotations
 
@@ -66,5 +66,8 @@ class FeedCapture:
 
 
 def capture_of(config: Config) -> FeedCapture:
-    """A capture of the feed of an exchange on this machine."""
-    return FeedCapture(line_settings(config), config.addresses.rerequest)
+    """A capture of the feed of an exchange on this machine. Without multicast it listens as the
+    first of addresses.feed_receivers."""
+    addresses = config.addresses
+    listen = None if addresses.multicast else addresses.feed_receivers[0]
+    return FeedCapture(line_settings(config, listen), addresses.rerequest)

@@ -15,7 +15,7 @@ from typing import Any
 
 from exchange.output import print_table, program, say
 from harness.drill import Drill
-from harness.local import WITH_WEB, new_local_exchange, wait_for
+from harness.local import WITH_POST_TRADE, WITH_WEB, new_local_exchange, wait_for
 from harness.market.live.past import write_past
 from harness.report import check_stopped, settle
 from harness.trading.reconcile import fills, shortened
@@ -34,7 +34,7 @@ ORDERS_WANTED = 2_400
 BEFORE_FAULT = 1_000
 LONGEST_TRADING_S = 40.0
 GAP_TIMEOUT_S = 10.0
-_PAGES = WITH_WEB | {"addresses.operations": '["127.0.0.1:8090"]'}
+_PAGES = WITH_WEB | WITH_POST_TRADE | {"addresses.operations": '["127.0.0.1:8090"]'}
 OPERATOR = "operator"
 GUEST = "guest"
 """The user of the page that `keep` leaves."""
@@ -192,7 +192,7 @@ async def run_demo(folder: Path | None, seed: int, keep: bool) -> dict[str, Any]
     """
     task = asyncio.current_task()
     assert task is not None
-    _on_interrupt(task.cancel)
+    on_interrupt(task.cancel)
     with contextlib.ExitStack() as files:
         if folder is None:
             temporary = tempfile.TemporaryDirectory(prefix="exchange-demo-")
@@ -205,14 +205,15 @@ async def run_demo(folder: Path | None, seed: int, keep: bool) -> dict[str, Any]
                 say(f"contradictions so far: {wrong or 'none'}; journals are read at the end")
                 await demo.go_on()
                 interrupted = asyncio.Event()
-                _on_interrupt(interrupted.set)
+                on_interrupt(interrupted.set)
                 await interrupted.wait()
         demo.say("everything has stopped; reading the journals")
         demo.finish()
         return demo.facts
 
 
-def _on_interrupt(callback: Callable[[], object]) -> None:
+def on_interrupt(callback: Callable[[], object]) -> None:
+    """Call back at SIGINT and SIGTERM."""
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, callback)
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 import signal
 import subprocess
 from collections.abc import AsyncIterator, Callable
@@ -25,13 +26,13 @@ from exchange.http_client import is_ready, leader_of, node_statuses
 from exchange.new_folder import RETENTIONS, write_exchange_folder
 from exchange.processes import (
     command_line,
-    environment_of,
     find_process,
     has_started,
     running_pid,
     traders_line,
 )
 from exchange.traders_status import NAME as TRADERS
+from exchange.tuning import environment_of
 from harness.deadlines import scaled
 from harness.ports import NoFreePorts, free_base_port
 from harness.trading.tasks import wait_until_set
@@ -44,6 +45,11 @@ WITH_WEB = {
     "addresses.web_http": '["127.0.0.1:8091"]',
 }
 """Changes for an exchange with a web gateway."""
+WITH_POST_TRADE = {
+    "addresses.posttrade": '"127.0.0.1:8095"',
+    "addresses.posttrade_web": '"127.0.0.1:8096"',
+}
+"""Changes for an exchange with a post-trade process."""
 WITH_ITCH = {"addresses.itch": '"127.0.0.1:5301"'}
 """Changes for an exchange that serves its feed over TCP."""
 WITH_FIX_MARKET_DATA = {
@@ -51,8 +57,20 @@ WITH_FIX_MARKET_DATA = {
     "addresses.fix_market_data_http": '["127.0.0.1:9204"]',
 }
 """Changes for an exchange with a market-data gateway. Its sessions go into `more`."""
+WITH_ROUTER = {"addresses.router_http": '"127.0.0.1:9206"'}
+"""Changes for an exchange with a router. Its venues go into `more`."""
+WITH_OBSERVER = {
+    "cluster.observers": "[4]",
+    **{
+        f"addresses.{key}": json.dumps([f"127.0.0.1:{port + node}" for node in (1, 2, 3, 4)])
+        for key, port in (("node_raft", 7000), ("node_client", 7100), ("node_http", 7200))
+    },
+}
+"""Changes for an exchange whose fourth node is an observer."""
 COMMON_CHANGES: dict[str, str] = {}
 """Changes for all local exchanges of this process. The tests set small journal segments here."""
+UP_COMMAND: list[str] = []
+"""What runs `up` instead of `exchange`, if not empty. The tests set one that starts sooner."""
 CLOSE_BEHIND = 50
 """Log entries that a follower may be behind and still count as caught up."""
 
@@ -99,6 +117,8 @@ class LocalExchange:
         """The line {"event": "ready", ...}."""
         self.exited: list[dict[str, Any]] = []
         """Lines {"event": "exited", ...} so far."""
+        self.restarted: list[dict[str, Any]] = []
+        """Lines {"event": "restarted", ...} so far."""
         self.up: asyncio.subprocess.Process | None = None
         """The process of `exchange up` itself."""
         self._reader: asyncio.Task[None] | None = None
@@ -108,13 +128,14 @@ class LocalExchange:
     @property
     def node_http(self) -> dict[int, Address]:
         """HTTP address of each node."""
-        return dict(enumerate(self.config.addresses.node_http, 1))
+        return self.config.node_addresses("node_http")
 
     async def start(self) -> dict[str, Any]:
         """Start every process and wait for all; returns the ready line. Raises
         LocalExchangeError."""
         assert self.config.source is not None, "a local exchange needs its own exchange.toml"
-        line = [*self._command(), "up", "--config", str(self.config.source), *self.up_options]
+        command = UP_COMMAND if UP_COMMAND and self.program is None else self._command()
+        line = [*command, "up", "--config", str(self.config.source), *self.up_options]
         line += ["--supervised", str(os.getpid())]  # ends when this process is killed
         self.up = await asyncio.create_subprocess_exec(
             *line,
@@ -152,6 +173,8 @@ class LocalExchange:
                 late.discard(event["process"])
             elif event["event"] == "exited":
                 self.exited.append(event)
+            elif event["event"] == "restarted":
+                self.restarted.append(event)
             if self.ready and not late:
                 all_ready.set()
 
@@ -195,7 +218,8 @@ class LocalExchange:
 
     async def spawn(self, name: str) -> asyncio.subprocess.Process:
         """Start a process, as an operator would, without waiting for it."""
-        options: dict[str, Any] = {"env": environment_of(find_process(self.config, name))}
+        process = find_process(self.config, name)
+        options: dict[str, Any] = {"env": environment_of(self.config.tuning, process)}
         options |= self._surroundings()
         child = await asyncio.create_subprocess_exec(
             *self.command_line(name), stdin=asyncio.subprocess.DEVNULL, **options
@@ -276,16 +300,16 @@ class LocalExchange:
         await self._led(lambda statuses: _follows_closely(statuses, node_id), what, timeout_s)
 
     async def wait_until_whole(self, timeout_s: float = 30.0) -> None:
-        """Return once one node leads and every node is connected to every other one, may vote, and
-        follows closely (traffic may continue)."""
-        node_ids = self.config.node_ids
+        """Return once one node leads and every node is connected to every voter, has its vote if
+        it is a voter, and follows closely (traffic may continue)."""
+        voters = self.config.voter_ids
 
         def is_whole(statuses: Statuses) -> bool:
             return all(
                 _follows_closely(statuses, node_id)
-                and len(statuses[node_id]["peers_connected"]) == len(node_ids) - 1
-                and statuses[node_id]["may_vote"]
-                for node_id in node_ids
+                and len(statuses[node_id]["peers_connected"]) == len({*voters} - {node_id})
+                and (statuses[node_id]["may_vote"] or node_id not in voters)
+                for node_id in self.config.node_ids
             )
 
         await self._led(is_whole, "the cluster is whole again", timeout_s)
@@ -381,8 +405,9 @@ def new_local_exchange(
     `program`: as for LocalExchange. `with_prices`: those of `exchange init`, not 100.00 for all.
     """
     changes = COMMON_CHANGES | (changes or {})
+    named = " ".join(text for key, text in changes.items() if key.startswith("addresses."))
     try:
-        base_port = free_base_port()
+        base_port = free_base_port(map(int, re.findall(r'"127\.0\.0\.1:(\d{4})"', named)))
     except NoFreePorts as error:
         raise LocalExchangeError(str(error)) from error
     path = write_exchange_folder(
@@ -398,7 +423,12 @@ def _omit_newer_keys(path: Path, program: Path) -> None:
     known = subprocess.run([program, "settings"], capture_output=True, text=True, check=False)
     unknown = [key for key in keys_of(Risk) if key not in known.stdout]
     unknown += [key.partition(".")[2] for key in RETENTIONS]
-    lines = path.read_text().splitlines(keepends=True)
+    unknown += [] if "checkpoint_s" in known.stdout else ["[audit]\n", "checkpoint_s"]
+    unknown += [] if "one_in" in known.stdout else ["[trace]\n", "one_in"]
+    text = path.read_text()
+    if "[surveillance]" not in known.stdout:
+        text = re.sub(r"(?m)^\[surveillance\]\n.*\n", "", text)
+    lines = text.splitlines(keepends=True)
     path.write_text("".join(line for line in lines if line.partition(" = ")[0] not in unknown))
 
 

@@ -163,13 +163,13 @@ RESENT_TIMEOUT_S = 120.0
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
-def _call(name: str, *arguments: int) -> None:
+def call_libc(name: str, *arguments: int) -> None:
     if getattr(_LIBC, name)(*arguments) != 0:
         number = ctypes.get_errno()
         raise NoMachines(f"{name}: {os.strerror(number)}")
 
 
-def _namespace_of_this_thread() -> int:
+def namespace_of_this_thread() -> int:
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
 
@@ -183,13 +183,13 @@ def machines(count: int = 3) -> Iterator[Machines]:
     if problem is not None:
         raise NoMachines(problem)
     with contextlib.ExitStack() as stack:
-        home = _namespace_of_this_thread()
+        home = namespace_of_this_thread()
         stack.callback(os.close, home)
-        stack.callback(_call, "setns", home, CLONE_NEWNET)
+        stack.callback(call_libc, "setns", home, CLONE_NEWNET)
         namespaces: dict[int, int] = {}
         for machine in (SWITCH, *range(1, count + 1), EDGE):  # the edge last: there we stay
-            _call("unshare", CLONE_NEWNET)
-            namespaces[machine] = _namespace_of_this_thread()
+            call_libc("unshare", CLONE_NEWNET)
+            namespaces[machine] = namespace_of_this_thread()
             stack.callback(os.close, namespaces[machine])
         yield Machines(namespaces)
 

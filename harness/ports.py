@@ -15,7 +15,7 @@ import os
 import random
 import socket
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -28,7 +28,14 @@ LOWEST_SHIFT, HIGHEST_SHIFT = 6_000, 23_500
 WEB_PORTS: Final = (8080, 8082, 8090, 8091, 8092)
 """The usual ports of two web gateways and the operations page, which have no defaults."""
 FIX_MARKET_DATA_PORTS: Final = (9003, 9204)
-RESERVED_MAX: Final = 500
+ROUTER_PORT: Final = 9206
+POST_TRADE_PORT: Final = 8095
+POST_TRADE_WEB_PORT: Final = 8096
+LAST_NODE: Final = 8
+"""Nodes that are added while the exchange runs continue the ports of the first three."""
+LOCK_PATH: Final = Path(tempfile.gettempdir()) / "exchange-ports"
+"""Chosen on import, because a test may name another temporary folder."""
+RESERVED_MAX: Final = 600
 """A process keeps only its latest reservations, so that a long run does not use up all ports."""
 TRIES: Final = 1_000
 
@@ -40,9 +47,9 @@ class NoFreePorts(OSError):
     """All ports that were tried are in use or reserved."""
 
 
-def free_base_port() -> int:
-    """Reserve every port of an exchange with the usual addresses, and return its base_port."""
-    return _reserve_shifted(usual_ports())
+def free_base_port(more: Iterable[int] = ()) -> int:
+    """Reserve the usual ports of an exchange and `more`, and return its base_port."""
+    return _reserve_shifted(sorted({*usual_ports(), *more}))
 
 
 def free_port() -> int:
@@ -54,13 +61,17 @@ def free_port() -> int:
 def usual_ports() -> list[int]:
     """The ports of an exchange with base_port 0."""
     ports = {*WEB_PORTS, *FIX_MARKET_DATA_PORTS}
-    ports.add(ITCH.port)
+    ports |= {ITCH.port, POST_TRADE_PORT, ROUTER_PORT}
+    ports.add(POST_TRADE_WEB_PORT)
     for item in dataclasses.fields(Addresses):
         value = item.default
         if isinstance(value, Address):
             ports.add(value.port)
         elif isinstance(value, tuple):
             ports.update(address.port for address in value)
+    usual = Addresses()
+    for first, *_ in (usual.node_raft, usual.node_client, usual.node_http):
+        ports.update(range(first.port, first.port + LAST_NODE))
     return sorted(ports)
 
 
@@ -94,9 +105,8 @@ def _reserve_shifted(ports: Sequence[int]) -> int:
 @functools.cache
 def _lock_file() -> int | None:
     """The descriptor of the shared file; None if the file belongs to another user."""
-    path = Path(tempfile.gettempdir()) / "exchange-ports"
     try:
-        return os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        return os.open(LOCK_PATH, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
     except OSError:
         return None
 

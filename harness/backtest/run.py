@@ -175,7 +175,7 @@ def _recorded(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, i
     if settings.minutes is not None:
         end_ns = min(end_ns, start_ns + round(settings.minutes * 60 * SECOND_NS))
     instruments = [
-        _admitting(symbol, locate, profile)
+        admitting(symbol, locate, profile)
         for locate, (symbol, profile) in enumerate(survey.profiles.items(), 1)
     ]
     market = _market(instruments, settings, MIDNIGHT_NS + min(survey.first_ns, start_ns))
@@ -183,7 +183,7 @@ def _recorded(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, i
     return market, flow, MIDNIGHT_NS + start_ns, MIDNIGHT_NS + end_ns
 
 
-def _admitting(symbol: str, locate: int, profile: Profile) -> Instrument:
+def admitting(symbol: str, locate: int, profile: Profile) -> Instrument:
     """An instrument whose rules admit all requests of the file."""
     band_bps = min(max(profile.safe_band_bps, 1_000), _WIDEST_BAND_BPS)
     tick_size = gcd(profile.price_step, _CENT)

@@ -63,6 +63,10 @@ class Market:
     """One drop copy session reads the reports of all clients."""
     fees: bool = False
     """Each execution has a fee or a rebate."""
+    checkpoint_s: int | None = None
+    """audit.checkpoint_s; None: its default."""
+    trace_one_in: int | None = None
+    """trace.one_in; None: its default."""
     program: Path | None = None
     """The `exchange` command of another installation, which is measured instead of this one."""
 
@@ -106,6 +110,10 @@ class Market:
         for key in (self.entry, f"{self.entry}_http"):
             addresses = [f"127.0.0.1:{port}" for port in _PORTS[key][: self.gateways]]
             changes[f"addresses.{key}"] = toml_text(addresses)
+        if self.checkpoint_s is not None:
+            changes["audit.checkpoint_s"] = str(self.checkpoint_s)
+        if self.trace_one_in is not None:
+            changes["trace.one_in"] = str(self.trace_one_in)
         if self.tls:
             folder = Config().tls.certificates
             changes[f"{self.entry}.tls_certificate"] = toml_text(folder / f"{SERVER_NAME}.pem")

@@ -44,7 +44,8 @@ async def run_reader(commands: int, per_entry: int, seconds: float, durability: 
                 await exchange.spawn(f"node-{node_id}")
             await exchange.wait_until_whole()
             say(f"entering {commands:,} commands")
-            await _fill(exchange.config, commands, per_entry)
+            sessions = [session.comp_id for session in exchange.config.fix_sessions][:-1]
+            await fill(exchange.config, sessions, commands, per_entry)
             leader, term = await exchange.leader(), await exchange.term()
             caught_up = await _catch_up(exchange, leader)
             say(f"trading for {seconds:g} s in each condition")
@@ -65,8 +66,8 @@ async def run_reader(commands: int, per_entry: int, seconds: float, durability: 
             await exchange.stop()
 
 
-async def _fill(config: Config, commands: int, per_entry: int) -> None:
-    sessions = [session.comp_id for session in config.fix_sessions][:-1]
+async def fill(config: Config, sessions: list[str], commands: int, per_entry: int) -> None:
+    """Enter a mixed flow of these sessions directly at the nodes."""
     flow = OrderFlow(sessions, [instrument.symbol for instrument in config.instruments])
     answered = asyncio.Event()
     client = ClusterClient(

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from random import Random
+from typing import Any, Final, NamedTuple, TypeAlias
 from zlib import crc32
 
 import native
@@ -32,6 +33,7 @@ from oms.accounts.fee_rates import RateRow
 from oms.accounts.limits import AccountType
 from oms.commands import CHANNEL_BITS, Command, CommandKind
 from oms.events import Event, EventKind, Liquidity, OrderExecuted, TradingState
+from oms.handlers.fair_commands import next_release_ns
 from oms.handlers.market_commands import clock_is_due
 from oms.state.reference_data import HIGHEST_QUANTITY, Instrument, reference_data_problems
 from oms.state_machine import ExchangeStateMachine
@@ -49,6 +51,8 @@ _REDUCE: Final = int(CommandKind.REDUCE_NUMBERED_ORDER)
 _REPLACE: Final = int(CommandKind.REPLACE_NUMBERED_ORDER)
 _FEE: Final = OrderExecuted._fields.index("fee")
 _TAKING: Final = (Liquidity.REMOVED, Liquidity.REMOVED_AT_MIDPOINT)
+
+Observer: TypeAlias = Callable[[int, Sequence[Event]], None]
 
 
 class SetupError(ValueError):
@@ -91,9 +95,10 @@ class _Open:
 class OfflineMarket:
     """An exchange in continuous trading, with a `floor` that agents join.
 
-    Every account is a firm with one session of the same name. An account without `funds` is a house
-    account. `fee_rates` are those of SetFees. The `setup` commands run before the instruments open.
-    Each of the `observers` gets the time and the events of every entry. Raises SetupError.
+    Every account has one session of the same name, and is a firm unless `add_account` names one.
+    An account without `funds` is a house account. `fee_rates` are those of SetFees. The `setup`
+    commands run before the instruments open. Each of the `observers` gets the time and the events
+    of every entry. Raises SetupError.
     """
 
     def __init__(
@@ -103,10 +108,11 @@ class OfflineMarket:
         fee_rates: Iterable[RateRow] = (),
         setup: Iterable[Command] = (),
         start_ns: int = START_NS,
+        observers: Iterable[Observer] = (),
     ) -> None:
         self.floor = Floor(instruments, start_ns)
         self.machine = ExchangeStateMachine()
-        self.observers: list[Callable[[int, Sequence[Event]], None]] = []
+        self.observers = list(observers)
         self.request_count = 0
         self._event_seq = 1
         self._last_number = 0
@@ -116,6 +122,9 @@ class OfflineMarket:
         self._symbols = {each.stock_locate: each.symbol for each in instruments}
         self._changed: dict[int, None] = {}  # the books that an entry has touched
         self._is_continuing = False
+        self._release_ns = 0  # for which a release of delayed orders is scheduled
+        self._draws = Random(start_ns)
+        self._memos: dict[str, bytes] = {}
         self._senders: dict[type, Callable[[Any], None]] = {
             Enter: self._enter,
             Cancel: self._change,
@@ -138,8 +147,29 @@ class OfflineMarket:
                 senders[type(request)](request)
         floor.run(until_ns)
 
+    def skip_to(self, time_ns: int) -> None:
+        """Let a night pass at no cost. All that falls due until then happens at its end."""
+        self.floor.now_ns = max(time_ns, self.floor.now_ns)
+
+    def add_account(self, name: str, firm: str = "", memo: bytes = b"") -> None:
+        """Add a house account. Its new orders carry `memo`, which may state their capacity."""
+        added = (_account(name, firm),), ((name, name),)
+        self.command(commands.AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), *added))
+        self._memos[name] = memo
+
     def command(self, command: Command) -> Sequence[Event]:
-        """Apply any command now, pass its events to agents and observers, and return them."""
+        """Apply any command now, pass its events to agents and observers, and return them.
+        Delayed orders whose time has come go first, as in a leader's entry."""
+        self._release_due()
+        return self._apply(command)
+
+    def _release_due(self) -> None:
+        state = self.machine.state
+        if state.fair_access.waiting and (next_release_ns(state) or 0) <= self.floor.now_ns:
+            number = self._draws.randbytes(16)
+            self._apply(commands.ReleaseOrders(CommandKind.RELEASE_ORDERS, number, False))
+
+    def _apply(self, command: Command) -> Sequence[Event]:
         machine, floor = self.machine, self.floor
         events: Sequence[Event]
         if native.IS_COMPILED:
@@ -160,6 +190,12 @@ class OfflineMarket:
         if not self._is_continuing and machine.continuation() is not None:
             self._is_continuing = True
             floor.schedule(floor.now_ns + _CONTINUE_NS, self._continue, ())
+        if machine.state.fair_access.waiting:
+            due_ns = next_release_ns(machine.state) or 0
+            due_ns = due_ns if due_ns > floor.now_ns else floor.now_ns + _CONTINUE_NS
+            if due_ns != self._release_ns:
+                self._release_ns = due_ns
+                floor.schedule(due_ns, self._release_due, ())
         return events
 
     def _set_up(self, command: Command) -> None:
@@ -186,14 +222,14 @@ class OfflineMarket:
         account, order, symbol, side, quantity, price, time_in_force, order_type, terms = request
         state = self.machine.state
         if account not in state.sessions:
-            added = (_account(account),), ((account, account),)
-            self.command(commands.AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), *added))
+            self.add_account(account)
         self._last_number = number = self._last_number + 1
         channel = state.days_before << CHANNEL_BITS
         self._by_order[order] = self._by_number[number] = _Open(request, channel, number)
         command: Command = (
             *(_ENTER, account, channel, number, symbol),
-            *(int(side), int(order_type), int(time_in_force), quantity, price, 0, 0, "", b""),
+            *(int(side), int(order_type), int(time_in_force), quantity, price, 0, 0, ""),
+            self._memos.get(account, b""),
         )
         if terms is not None:
             if time_in_force == TimeInForce.GTD:  # a numbered order states a duration
@@ -368,8 +404,8 @@ class OfflineMarket:
             floor.set_book(floor.now_ns, symbol, best)
 
 
-def _account(name: str) -> tuple[str, str, int, int]:
-    return name, name, HIGHEST_QUANTITY, _LARGEST_VALUE
+def _account(name: str, firm: str = "") -> tuple[str, str, int, int]:
+    return name, firm or name, HIGHEST_QUANTITY, _LARGEST_VALUE
 
 
 def _first_commands(

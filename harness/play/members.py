@@ -183,7 +183,7 @@ async def _login(
 
 def _read_passwords(config: Config, wishes: Wishes) -> dict[str, str]:
     """By name, from the file of the option, or else the one that `exchange init --tls` wrote."""
-    path = wishes.passwords or (config.source and config.source.parent / PASSWORDS)
+    path = wishes.passwords or (config.source and config.source.resolve().parent / PASSWORDS)
     if not path or not (wishes.passwords or path.exists()):
         return {}
     rows = csv.reader(read_text_file(path, _PASSWORDS_EXAMPLE).splitlines())

@@ -10,6 +10,7 @@ from typing import Any
 
 from harness.simulation.mutations import MUTATIONS, notice
 from harness.simulation.run import Outcome, run_seed
+from harness.simulation.sites import has_sites
 
 _VIOLATIONS_SHOWN = 20
 _SEEDS_AT_A_TIME = 8
@@ -80,10 +81,11 @@ def run_mutations(
             started_s = time.monotonic()
             found: tuple[int, str] | None = None
             tried = 0
-            while found is None and tried < len(seeds):
+            own = [*filter(has_sites, seeds)] if mutation.needs_sites else seeds
+            while found is None and tried < len(own):
                 if seconds_max is not None and time.monotonic() - started_s > seconds_max:
                     break
-                wave = seeds[tried : tried + jobs * _SEEDS_AT_A_TIME]
+                wave = own[tried : tried + jobs * _SEEDS_AT_A_TIME]
                 notices = pool.starmap(_notice, [(number, seed) for seed in wave], chunksize=1)
                 noticed = [(seed, text) for seed, text in zip(wave, notices, strict=True) if text]
                 found = noticed[0] if noticed else None
@@ -94,7 +96,7 @@ def run_mutations(
                     "rule": mutation.rule,
                     "without it": mutation.story,
                     "noticed at seed": seed,
-                    "seeds tried": tried if seed is None else seed - seeds.start + 1,
+                    "seeds tried": tried if seed is None else own.index(seed) + 1,
                     "violation": violation[:100],
                     "unneeded": mutation.unneeded,
                 }

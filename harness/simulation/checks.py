@@ -7,6 +7,7 @@ from typing import Any
 
 from cluster.consensus import disk_gate, raft
 from cluster.consensus.raft import RaftCore
+from cluster.core import NodeCore
 from cluster.interface import AppliedBatch
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.storage.journal import FlushJob
@@ -22,20 +23,24 @@ from oms.state.invariants import check_invariants
 
 _RECORDS_BYTES = 1_000
 """Journal bytes of one message besides its entries, plus some votes."""
+_OF_VOTERS = ("append_entries", "next_node_idx", "pre_vote", "request_vote", "response_vote")
 
 
 class Checks(Watch):
     """Watches all members."""
 
-    def __init__(self, world: World, members: tuple[int, ...]) -> None:
+    def __init__(
+        self, world: World, members: tuple[int, ...], observers: tuple[int, ...] = ()
+    ) -> None:
         self._world = world
+        self._observers = self._non_voters = observers
         self._majority = len(members) // 2 + 1
         self._leaders: dict[int, int] = {0: 0}
         self._votes: dict[tuple[int, int], int] = {}
         """By node and term."""
         self._forgotten: set[tuple[int, int]] = set()
         """Votes of lost disks."""
-        self._disks = {member: DiskLog() for member in members}
+        self._disks = {member: DiskLog() for member in (*members, *observers)}
         self._unfinished: dict[int, FlushJob] = {}
         self._lost: dict[int, tuple[DiskLog, dict[int, int]]] = {}
         self._committed: list[tuple[int, int]] = [(0, 0)]
@@ -102,12 +107,23 @@ class Checks(Watch):
         raise Violation(f"node {node} had {before} on its disk and finds {found}")
 
     def flushed(self, member: Member, job: FlushJob) -> None:
-        *_, self._disks[member.node_id] = self._disks[member.node_id].on_the_way(job.data)
+        before = self._disks[member.node_id]
+        *_, self._disks[member.node_id] = before.on_the_way(job.data)
+        if member.observes:
+            self._keeps_committed(member.node_id, before)
+
+    def _keeps_committed(self, node: int, before: DiskLog) -> None:
+        """O3: a voter that observes loses no committed entry, even if it is not aware of it."""
+        index = min(before.first_index + len(before.terms) - 1, self.newest_committed)
+        term, now = self._committed[index][0], self._disks[node]
+        if before.holds(index, term) and index >= now.first_index and not now.holds(index, term):
+            raise Violation(f"node {node} observes, and has removed the committed entry {index}")
 
     def publishes_snapshot(self, member: Member, index: int) -> None:
         """A node's own snapshot is never ahead of the log on its disk."""
         disk = self._disks[member.node_id]
-        if not disk.holds(index, self._committed[index][0]):
+        term = self._committed[index][0] if index > 1 else 0  # every log starts with entry 1
+        if not disk.holds(index, term):
             raise Violation(f"node {member.node_id} has a snapshot after {index} and {disk}")
 
     def crashed(self, member: Member, unfinished: FlushJob | None) -> None:
@@ -150,8 +166,17 @@ class Checks(Watch):
                 f"{self._commit_positions[node]} to {index}"
             )
         self._commit_positions[node] = index
+        if member.observes and index > 1:
+            self._observed(member, index)
         while self.newest_committed < index:
             self._commit_next(member)
+
+    def _observed(self, member: Member, index: int) -> None:
+        """O1, O2: an observer commits only what a leader has committed."""
+        node, journal = member.node_id, member.journal
+        assert journal is not None
+        if index > self.newest_committed or journal.term_at(index) != self._committed[index][0]:
+            raise Violation(f"node {node} observes an entry {index} that is not committed")
 
     def _commit_next(self, member: Member) -> None:
         """Check a newly committed entry: a majority has it on disk, and so has every leader of a
@@ -163,20 +188,24 @@ class Checks(Watch):
         holders = [
             node
             for node, disk in self._disks.items()
-            if disk.holds(index, term) or self._held_before_loss(member, node, index, term)
+            if node not in self._non_voters
+            and (disk.holds(index, term) or self._held_before_loss(member, node, index, term))
         ]
         if len(holders) < self._majority and index > 1:  # each node makes entry 1 itself
             raise Violation(f"entry {index} of term {term} counts, but only {holders} have it")
         assert member.core is not None
-        self._committed.append((term, member.core.term))
-        self._newest_leader_holds(index, term, member.core.term)
+        self._committed.append((term, self._term_of(member.core)))
+        self._newest_leader_holds(index, term, self._term_of(member.core))
+
+    def _term_of(self, core: NodeCore) -> int:
+        return core.term
 
     def _newest_leader_holds(self, index: int, term: int, in_term: int) -> None:
         leader = self._newest_leader
         if leader is None or leader.core is None or not leader.core.raft.is_leader:
             return
         journal = leader.core.raft.journal
-        if leader.core.term > in_term and journal.term_at(index) not in (term, None):
+        if self._term_of(leader.core) > in_term and journal.term_at(index) not in (term, None):
             raise Violation(
                 f"entry {index} of term {term} is committed in term {in_term}; node "
                 f"{leader.node_id} leads in term {leader.core.term} with another one"
@@ -220,7 +249,11 @@ class Checks(Watch):
     def sent(self, member: Member, peer_id: int, message: dict[str, Any]) -> None:
         """One vote per node and term, whatever crashed in between; one leader per term."""
         node, kind = member.node_id, message["type"]
-        if kind == "append_entries":
+        if kind in _OF_VOTERS and (member.observes or peer_id in self._observers):
+            raise Violation(f"{kind} from node {node} to node {peer_id}, one of which observes")
+        if kind == "observer_position":
+            self._is_on_disk(node, message["durable_index"])
+        elif kind == "append_entries":
             leader = self._leaders.get(message["term"])
             if leader is None:
                 self._elected(member, message["term"])
@@ -240,6 +273,11 @@ class Checks(Watch):
         elif kind == "next_node_idx":
             self._bound_resets(member, message)
             self._bound_waiting(member)
+
+    def _is_on_disk(self, node: int, index: int) -> None:
+        """O4: an observer reports only committed entries that are on its disk."""
+        if index > 1 and not self._disks[node].holds(index, self._committed[index][0]):
+            raise Violation(f"node {node} reports entry {index} and has {self._disks[node]}")
 
     def _elected(self, member: Member, term: int) -> None:
         """A leader has everything that leaders of earlier terms have committed."""

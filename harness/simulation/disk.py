@@ -61,6 +61,15 @@ class _File:
         self.sync_has_failed = False
         self.unsynced.clear()
 
+    def tear(self, lost_bytes: int) -> None:
+        """Keep the unsynced writes, except for the end of the last one."""
+        if self.unsynced:
+            offset, data = self.unsynced[-1]
+            if kept := data.rstrip(b"\0")[:-lost_bytes]:
+                self.unsynced[-1] = offset, kept
+                self.sync()
+                self.seen = bytearray(self.synced)
+
     def lose_power(self, random: Random) -> None:
         """Each sector of each unsynced write is there, is not, or is there in part."""
         if not self.unsynced:
@@ -170,6 +179,8 @@ class SimulatedDisk:
         self.unsynced_names.clear()
         self._rename_pairs.clear()
         for file in self.synced_names.values():
+            if self.torn_bytes:
+                file.tear(self.torn_bytes)
             file.lose_power(self.random)
         self.names = dict(self.synced_names)
         self.locked = False
@@ -205,6 +216,8 @@ class SimulatedDisk:
         self.fail_in: int | None = None
         self.failing_call: str | None = None
         self.fails_once = False
+        self.torn_bytes = 0
+        """If set, a power loss takes exactly so many bytes from the end of each file's writes."""
         self.failure: Exception = PowerLoss()
 
     def begin(self, call: str) -> Exception | None:

@@ -472,14 +472,14 @@ class ScenarioRunner:
         self.begin_with(self._nemesis.world.rng.choices(SCENARIO_NAMES, self._weights)[0])
         return True
 
-    def begin_with(self, name: str) -> None:
-        """Start this scenario, unless another is running."""
+    def begin_with(self, name: str, steps: Steps | None = None) -> None:
+        """Start this scenario, unless another is running. One of another file brings its steps."""
         if self._steps is not None:
             return
         world = self._nemesis.world
         self._name = name
         world.note("plot: %s", self._name)
-        self._steps = SCENARIOS[self._name](self._nemesis)
+        self._steps = steps or SCENARIOS[name](self._nemesis)
         self._wait = self._is_quiet
         self._until_s = world.now_s + _PATIENCE_S
         self._look(self._steps)

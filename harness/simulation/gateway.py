@@ -166,26 +166,25 @@ class Gateway:
             else:
                 self.enter()
 
-    def enter(self) -> str:
-        """Enter one order and return its name."""
+    def enter(self, *more: object) -> str:
+        """Enter one order, with these further fields, and return its name."""
         rng = self.world.rng
         self.sent += 1
         cl_ord_id = f"{self._prefix}{self.sent}"
-        self.client.submit(
-            EnterOrder(
-                CommandKind.ENTER_ORDER,
-                self.session,
-                self.sent,
-                "",
-                cl_ord_id,
-                rng.choice(_SYMBOLS),
-                rng.choice((1, 2)),
-                2,
-                rng.choice((0, 0, 0, 3, 4)),
-                rng.randrange(1, 50),
-                1_000_000 + 100 * rng.randrange(-5, 6),
-            )
+        order = EnterOrder(
+            CommandKind.ENTER_ORDER,
+            self.session,
+            self.sent,
+            "",
+            cl_ord_id,
+            rng.choice(_SYMBOLS),
+            rng.choice((1, 2)),
+            2,
+            rng.choice((0, 0, 0, 3, 4)),
+            rng.randrange(1, 50),
+            1_000_000 + 100 * rng.randrange(-5, 6),
         )
+        self.client.submit((*order, *more))
         return cl_ord_id
 
     def _cancel(self) -> None:

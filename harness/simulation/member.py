@@ -5,13 +5,17 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from cluster.clients.port import ClientPort
+from cluster.codec import ClientFrame, CodecError
 from cluster.consensus.guard import SafetyViolation
-from cluster.core import NodeCore
+from cluster.consensus.member import Consensus
+from cluster.consensus.raft import RaftCore
+from cluster.core import NodeCore, SitePart
 from cluster.forks import ChildFailed, Done
-from cluster.identity import Membership
+from cluster.identity import Introductions
 from cluster.interface import AppliedBatch
 from cluster.settings import NodeSettings
 from cluster.snapshots.node_storage import NodeStorage
@@ -41,6 +45,9 @@ class Watch:
 
     def stands(self, member: Member) -> None:
         """The member is going to ask for votes."""
+
+    def takes_part(self, member: Member) -> None:
+        """The member has started, or has changed its epoch or its part."""
 
     def committed(self, member: Member, index: int) -> None:
         """The member's commit index; reported repeatedly."""
@@ -90,7 +97,13 @@ class Member:
         """Whether it is replaying committed entries, before it connects to the others."""
         self.flipped = ""
         """A file in which a bit flipped while the node was down."""
-        self.settings = with_members(replace(options.nodes, node_id=node_id), options.members)
+        own = replace(options.nodes, node_id=node_id, observer_ids=options.observers)
+        self.settings = with_members(own, options.members)
+        self.service: type[ExchangeService] = ExchangeService
+        """The program of its next start."""
+        self.is_too_old: Callable[[BaseException], bool] = lambda error: False
+        """Whether this error has rightly stopped a program that does not know the log's rules."""
+        self.make_site: Callable[[NodeStorage, NodeCore], SitePart] | None = None
         self._was_interrupted = False
         self.keeps_backups = False
         self.backup: tuple[SimulatedDisk, DiskLog] | None = None
@@ -116,6 +129,16 @@ class Member:
         """Whether it leads and takes orders."""
         return self.core is not None and self.core.is_ready
 
+    @property
+    def observes(self) -> bool:
+        return self.core is not None and self.core.raft.observer is not None
+
+    def set_observing(self, observes: bool) -> None:
+        """Let a running voter observe, or vote again."""
+        if self.core is not None and observes != self.observes:
+            self._report("changes of part", " observes" if observes else " votes again")
+            self.core.raft.reconfigure(self.core.raft.voters, observes=observes)
+
     def flush_latency_s(self) -> float:
         """How long the next flush takes."""
         rng = self.world.rng
@@ -138,8 +161,10 @@ class Member:
             self._open(runtime)
         except PowerLoss:
             self.power_lost()
-        except (JournalError, EventStoreError, OSError) as error:
-            if self.flipped:  # the file is named, and the operator does what the text says
+        except (JournalError, EventStoreError, OSError, CodecError) as error:
+            if self.is_too_old(error):
+                self._end()
+            elif self.flipped:  # the file is named, and the operator does what the text says
                 if self.flipped not in str(error):
                     text = f"node {self.node_id}: a bit flipped in {self.flipped}: {error}"
                     raise Violation(text) from error
@@ -170,7 +195,7 @@ class Member:
         """As cluster/node.py does it."""
         was_interrupted, self._was_interrupted = self._was_interrupted, True
         storage = NodeStorage(
-            ExchangeService,
+            self.service,
             self.disk,
             FOLDERS,
             node_id=self.node_id,
@@ -187,6 +212,8 @@ class Member:
             self.backup = self.disk.copy(), DiskLog.of(storage.journal)
         if storage.installed is not None:
             self.world.count("snapshots installed")
+            if self.node_id in self.settings.observer_ids:
+                self.world.count("snapshots installed by observers")
         self.watch.started(self, storage, interrupted=was_interrupted)
         self._watch_commits(self.journal)
         self._watch_events(storage.events)
@@ -199,17 +226,21 @@ class Member:
             replay=self._replay,
             on_snapshot_received=self._snapshot_received,
             on_fatal=self.fatal,
+            make_site=self.make_site and partial(self.make_site, storage),
+            on_removed=lambda why: self._stop_as_removed(runtime),
             wall_clock_ns=lambda: EPOCH_NS + int(self.world.time() * 1e9) + self.clock_offset_ns,
             steady_clock_ns=lambda: int(self.world.time() * 1e9),
             rng=random.Random(self.world.rng.random()),
         )
         self._watch_leading(core)
+        self._watch_part(core.raft)
         self.port = ClientPort(core, storage.events, _no_answer, NOWHERE, runtime)
         self.core = core
         self.is_starting = True
         for _ in core.start(self.port).__await__():
             pass  # it waits for nothing but the next turn of a loop
         self.is_starting = False
+        self.watch.takes_part(self)
         self.world.note(
             "node %d started on the snapshot after %d, log %d to %d",
             self.node_id,
@@ -228,26 +259,40 @@ class Member:
         journal.setRaftCommitIndex = watched  # type: ignore[method-assign]
 
     def _watch_leading(self, core: NodeCore) -> None:
-        take_batch, campaign = core.sequencer.take_batch, core.raft._core.campaign
+        take_batch, new_core = core.sequencer.take_batch, core.raft._new_core
 
-        def watched(now_ns: int) -> bytes | None:
-            payload = take_batch(now_ns)
+        def watched(now_ns: int, head: ClientFrame | None = None) -> bytes | None:
+            payload = take_batch(now_ns, head)
             if payload is not None:
                 self.watch.stamped(self, now_ns)
             return payload
+
+        core.sequencer.take_batch = watched  # type: ignore[method-assign]
+        self._watch_raft(core.raft._core)
+        core.raft._new_core = partial(lambda **given: self._watch_raft(new_core(**given)))
+
+    def _watch_part(self, raft: Consensus) -> None:
+        reconfigure = raft.reconfigure
+
+        def watched(voters: tuple[int, ...], *, observes: bool = False) -> None:
+            reconfigure(voters, observes=observes)
+            self.watch.takes_part(self)
+
+        raft.reconfigure = watched  # type: ignore[method-assign]
+
+    def _watch_raft(self, raft: RaftCore) -> RaftCore:
+        campaign, may_take_long = raft.campaign, raft._may_take_long
 
         def watched_campaign() -> None:
             self.watch.stands(self)
             campaign()
 
-        may_take_long = core.raft._core._may_take_long
-
         def may_take_longer() -> bool:
-            return may_take_long() or any(n > core.raft.applied_index for n in self.long_entries)
+            return may_take_long() or any(n > raft.applied_index for n in self.long_entries)
 
-        core.sequencer.take_batch = watched  # type: ignore[method-assign]
-        core.raft._core.campaign = watched_campaign  # type: ignore[method-assign]
-        core.raft._core._may_take_long = may_take_longer
+        raft.campaign = watched_campaign  # type: ignore[method-assign]
+        raft._may_take_long = may_take_longer
+        return raft
 
     def _watch_events(self, events: EventStore) -> None:
         append = events.append
@@ -274,7 +319,7 @@ class Member:
 
     def _replay(self, index: int, limit_s: float) -> Replayed:
         try:
-            replayed = replay(ExchangeService, self.disk, FOLDERS.wal, FOLDERS.snapshots, index)
+            replayed = replay(self.service, self.disk, FOLDERS.wal, FOLDERS.snapshots, index)
         except JournalError as error:
             raise ChildFailed(str(error)) from error
         self._report("replay checks", f" replayed from {replayed.base_index} to {index}")
@@ -285,6 +330,10 @@ class Member:
         self.world.note("node %d received the snapshot after %d", self.node_id, index)
         self._end()
         self.start_after(0.001)
+
+    def _stop_as_removed(self, runtime: MemberRuntime) -> None:
+        self._report("removed nodes stopped", " stops, because it has been removed")
+        runtime.call_soon(self._end)
 
     def crash(self, *, power_loss: bool) -> None:
         """Kill the process. With a power loss, unsynced writes may be lost, torn or reordered."""
@@ -394,6 +443,9 @@ class Member:
         if isinstance(error, PowerLoss):
             self.power_lost()
             return
+        if self.is_too_old(error):
+            self._end()
+            return
         is_of_disk = isinstance(error, (OSError, UnsyncedDayFiles))
         if not is_of_disk and not isinstance(error.__cause__, OSError):
             kind = "safety rule" if isinstance(error, SafetyViolation) else "bug"
@@ -479,7 +531,7 @@ class MemberRuntime(Life):
         self._kills += 1
 
     def network(
-        self, settings: NodeSettings, members: Membership, **callbacks: Callable[..., None]
+        self, settings: NodeSettings, members: Introductions, **callbacks: Callable[..., None]
     ) -> SimulatedNetwork:
         member = self._member
         self.end_of_wire = SimulatedNetwork(

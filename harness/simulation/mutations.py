@@ -10,19 +10,29 @@ import contextlib
 import inspect
 import textwrap
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any, NamedTuple
 
 from cluster import core
 from cluster.clock import ClockComparison, NodeClock
 from cluster.codec import ClientFrame
-from cluster.consensus import guard
+from cluster.consensus import guard, observer
+from cluster.consensus import member as consensus
 from cluster.consensus.disk_gate import DiskGate
 from cluster.consensus.election import Elections
+from cluster.consensus.epochs import Epochs
 from cluster.consensus.guard import Delivery, VoteCount
+from cluster.consensus.log_feed import LogFeed
+from cluster.consensus.observer import Observer
 from cluster.consensus.raft import RaftCore
-from cluster.core import NodeCore
-from cluster.identity import Membership
+from cluster.identity import Introductions
+from cluster.leadership import Leadership
 from cluster.replica import Replica
+from cluster.sites import promotion, second_disks
+from cluster.sites.fence import Grantor, Lease
+from cluster.sites.member import SiteMember
+from cluster.sites.second_disks import SecondDisks
+from cluster.sites.witness import Witness
 from cluster.snapshots import node_storage
 from cluster.snapshots import receiver as snapshot_receiver
 from cluster.snapshots.keeper import SnapshotKeeper
@@ -30,6 +40,7 @@ from cluster.snapshots.store import SnapshotStore
 from cluster.storage import journal, segment
 from cluster.storage.journal import Journal
 from cluster.storage.segment import SegmentWriter
+from cluster.upgrades import Upgrades
 from harness.simulation.checks import Checks
 from harness.simulation.run import run_seed
 
@@ -41,7 +52,8 @@ class Mutation(NamedTuple):
 
     `also` lists further changes as (owner, name, replacement). `noticed_by` must occur in the
     violation; it is for rules that stop a node only after another rule is broken. `unneeded` gives
-    the reason why no seed has to detect the removal.
+    the reason why no seed has to detect the removal. With `needs_sites`, only seeds with
+    two sites are tried.
     """
 
     rule: str
@@ -52,6 +64,7 @@ class Mutation(NamedTuple):
     also: tuple[tuple[Any, str, Without], ...] = ()
     noticed_by: str = ""
     unneeded: str = ""
+    needs_sites: bool = False
 
 
 def edited(old: str, new: str = "pass") -> Without:
@@ -440,7 +453,7 @@ SNAPSHOTS = (
     ),
 )
 
-_NOBODY_HANDS_OVER = (NodeCore, "_look_for_successor", always(None))
+_NOBODY_HANDS_OVER = (Leadership, "_look_for_successor", always(None))
 _MAY_STAND = "leaderless_s >= OTHERS_GO_FIRST_S"
 
 CLOCKS = (
@@ -506,7 +519,7 @@ FOLDERS = (
     Mutation(
         "strangers",
         "a node with the folder of another exchange is accepted as a member",
-        Membership,
+        Introductions,
         "check",
         always(None),
     ),
@@ -534,7 +547,332 @@ FOLDERS = (
     ),
 )
 
-MUTATIONS = (*GUARD, *NEXT_ENTRY, *PROMISES, *JOURNAL, *SNAPSHOTS, *FOLDERS, *CLOCKS)
+OBSERVERS = (
+    Mutation(
+        "O1",
+        "an observer gets an entry that is not committed",
+        LogFeed,
+        "_entries_from",
+        edited("min(last, index", "min(journal.last_index, index"),
+    ),
+    Mutation(
+        "O2",
+        "a former leader observes, and applies its own entry in the place of the committed one",
+        Observer,
+        "_write",
+        edited("journal.term_at(index) != term", "index > journal.last_index"),
+    ),
+    Mutation(
+        "O3",
+        "a voter observes, and removes entries that it has acknowledged",
+        Observer,
+        "_write",
+        edited("journal.term_at(index) != term", "True"),
+    ),
+    Mutation(
+        "O4",
+        "an observer reports entries that are not yet on its disk",
+        Observer,
+        "durable_index",
+        lambda _: property(lambda observer: observer._core.commit_index),
+    ),
+    Mutation(
+        "O5",
+        "a vote or an acknowledgement that waited for the disk leaves a node that observes",
+        DiskGate,
+        "drop_held",
+        always(None),
+    ),
+)
+
+UPGRADES = (
+    Mutation(
+        "upgrade: active rules",
+        "a leader with the new program proposes entries that the others cannot apply",
+        Upgrades,
+        "proposed",
+        edited("return self.active", "return self.newest"),
+    ),
+    Mutation(
+        "upgrade: new exchange",
+        "a new exchange starts under rules that only its first leader knows",
+        Upgrades,
+        "proposed",
+        edited("max(known, self.oldest) if has_met_voters else self.oldest", "self.newest"),
+    ),
+    Mutation(
+        "upgrade: all know the rules",
+        "the upgrade is finished while a node runs the old program",
+        Upgrades,
+        "finish",
+        edited("if newest < rules:", "if False:"),
+    ),
+    Mutation(
+        "upgrade: all are connected",
+        "the upgrade is finished while a node with the old program is down",
+        Upgrades,
+        "finish",
+        edited('problems.append(f"node {node} is not connected to the leader")'),
+    ),
+    Mutation(
+        "upgrade: commands of clients",
+        "a new gateway's command enters the log, and stops the old programs",
+        Upgrades,
+        "admitted",
+        lambda _: lambda upgrades, commands, term: commands,
+    ),
+    Mutation(
+        "upgrade: commands of the leader",
+        "a new leader's own command enters the log, and stops the old programs",
+        Upgrades,
+        "known_among",
+        lambda _: lambda upgrades, commands, term: list(commands),
+    ),
+    Mutation(
+        "upgrade: hello",
+        "an old program joins after the finish, and counts for a majority until it stops",
+        Introductions,
+        "_check_rules",
+        always(None),
+    ),
+    Mutation(
+        "upgrade: the finish stops old programs",
+        "an old program passes the finish, and could lead under rules that it does not know",
+        Replica,
+        "_change_members",
+        edited("check_rules(new.rules, type(self.service))"),
+    ),
+    Mutation(
+        "upgrade: snapshots keep the rules",
+        "a node that starts on a snapshot forgets the finish",
+        Replica,
+        "_restore_rules",
+        always(None),
+    ),
+)
+
+EPOCHS = (
+    Mutation(
+        "E1",
+        "Raft messages of another epoch count",
+        Epochs,
+        "admits",
+        always(True),
+    ),
+    Mutation(
+        "E2",
+        "a leader that inherits a stop entry commits what follows it",
+        RaftCore,
+        "advance",
+        edited("index = min(index, self.stop_index)"),
+    ),
+    Mutation(
+        "E2 propose",
+        "the leader proposes a batch after its stop entry",
+        Leadership,
+        "_propose_next",
+        edited("self.raft.has_stopped or ", ""),
+    ),
+    Mutation(
+        "E3",
+        "void entries leave the disk before it has the commit index",
+        Journal,
+        "drop_uncommitted",
+        edited("self._note_commit_index()"),
+    ),
+    Mutation(
+        "E4",
+        "a node votes in an epoch that its own log has left",
+        Epochs,
+        "settle",
+        edited("has_backlog = raft.applied_index < raft.commit_index", "has_backlog = False"),
+    ),
+    Mutation(
+        "E4 restart",
+        "a node whose commit index was lost restarts in the epoch before",
+        consensus,
+        "proven_commit_index",
+        always(0),
+    ),
+    Mutation(
+        "E5",
+        "a void entry is taken for that of the next epoch",
+        observer,
+        "is_void",
+        always(False),
+        also=((node_storage, "is_void", always(False)), (core, "is_void", always(False))),
+        noticed_by="another log entry",
+    ),
+    Mutation(
+        "E6",
+        "a new voter that has lost its disk votes again at once",
+        Epochs,
+        "_has_new_vote",
+        always(True),
+    ),
+    Mutation(
+        "E7",
+        "the new voters reuse a term of the old ones",
+        Observer,
+        "_learn_term_of_source",
+        always(None),
+    ),
+)
+
+_of_sites = partial(Mutation, needs_sites=True)
+
+SITES = (
+    _of_sites(
+        "S1",
+        "a leader that was suspended takes orders before it looks at its lease",
+        SiteMember,
+        "may_lead",
+        edited(
+            "if not self._has_lease():",
+            "if not self._has_lease() and self._tick_due_s > self._time():",
+        ),
+    ),
+    _of_sites(
+        "S2",
+        "a sealed node goes on storing the entries of the old site",
+        SiteMember,
+        "admits",
+        edited('return is_same or message["type"] in _OF_ANY_HISTORY', "return True"),
+    ),
+    _of_sites(
+        "S3",
+        "a node of the promoted site that has more of the old log continues it",
+        SiteMember,
+        "_learn",
+        edited("or has_diverged or", "or"),
+    ),
+    _of_sites(
+        "S4",
+        "a node of the old site follows the new one without listing its entries",
+        SiteMember,
+        "_learn",
+        edited(" or is_old_site:", ":"),
+    ),
+    _of_sites(
+        "S5",
+        "a node is promoted although a power failure has shortened its log",
+        SiteMember,
+        "_promote",
+        edited(" or journal.last_index < question.last_index", ""),
+    ),
+    _of_sites(
+        "sites: the fence",
+        "a lease is granted for an epoch below the fence",
+        Grantor,
+        "grant",
+        edited("epoch < self.fence.epoch or ", ""),
+    ),
+    _of_sites(
+        "sites: the fence is stored",
+        "the witness forgets a promotion with its power",
+        Grantor,
+        "_write",
+        edited("write_fence(", "fence.epoch or write_fence("),
+    ),
+    _of_sites(
+        "sites: an epoch is given once",
+        "two operators promote two nodes in the same epoch",
+        Grantor,
+        "seal",
+        edited("epoch < self.fence.epoch + EPOCH_STEP", "epoch < self.fence.epoch"),
+    ),
+    _of_sites(
+        "sites: the promotion waits",
+        "a lease that the promoted site has granted is still valid",
+        promotion,
+        "promote",
+        edited("yield wait_s"),
+    ),
+    _of_sites(
+        "sites: leases before a restart",
+        "a grantor that has restarted forgets the leases that it has granted",
+        Grantor,
+        "__init__",
+        edited("time() + WAIT_FACTOR * lease_s", "0.0"),
+    ),
+    _of_sites(
+        "sites: an empty witness waits",
+        "a witness that has lost its disk gives the old site a lease",
+        Witness,
+        "__init__",
+        edited("Fence(cluster_id)", "Fence(cluster_id, is_settled=True)"),
+    ),
+    _of_sites(
+        "sites: a lease counts from the question",
+        "an answer that was under way for long extends a lease",
+        SiteMember,
+        "_answered",
+        edited("granted(target, asked_s,", "granted(target, self._time(),"),
+    ),
+    _of_sites(
+        "sites: one node grants no lease",
+        "a node that the promotion has not reached keeps the old site's lease valid",
+        Lease,
+        "until_s",
+        edited("quorum_of(second_site) - 1", "0"),
+    ),
+    _of_sites(
+        "sites: without a witness, ask first",
+        "the old site returns, and takes orders before it hears of the promotion",
+        SiteMember,
+        "__init__",
+        edited("_until_s = 0.0", "_until_s = 0.0 if settings.witness else math.inf"),
+    ),
+    _of_sites(
+        "sites: the longest log",
+        "a node that lacks acknowledged entries is promoted",
+        promotion,
+        "promote",
+        edited("longest = max(", "longest = min("),
+    ),
+    _of_sites(
+        "sites: wait for the disks",
+        "the leader reports an entry that the second site does not have",
+        SecondDisks,
+        "limit",
+        edited("return stored", "return agreed_index"),
+    ),
+    _of_sites(
+        "sites: one disk is not enough",
+        "the only node that has an acknowledged entry is not reached by the promotion",
+        second_disks,
+        "quorum_of",
+        always(1),
+    ),
+    _of_sites(
+        "sites: the numbers jump",
+        "the promoted site uses the numbers of lost events again",
+        SiteMember,
+        "_promote",
+        edited("(RENUMBER, int(Loss.PROMOTION)),", ""),
+    ),
+    _of_sites(
+        "sites: the auction",
+        "orders trade at once after a loss",
+        SiteMember,
+        "_promote",
+        edited("*core.service.reopening_commands(question.call_s),", ""),
+    ),
+)
+
+MUTATIONS = (
+    *SITES,
+    *EPOCHS,
+    *OBSERVERS,
+    *GUARD,
+    *NEXT_ENTRY,
+    *PROMISES,
+    *JOURNAL,
+    *SNAPSHOTS,
+    *FOLDERS,
+    *CLOCKS,
+    *UPGRADES,
+)
 
 
 @contextlib.contextmanager

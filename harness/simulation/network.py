@@ -8,14 +8,15 @@ rules must hold even then.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from itertools import combinations, permutations
 from typing import Any
 
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
 from cluster.codec import decode_raft_message, pack
-from cluster.identity import Membership, PeerMismatch
+from cluster.identity import Introductions, PeerMismatch, PeerRemoved
+from cluster.settings import Address
 from harness.simulation.world import Life, Violation, World
 
 SILENCE_S = 1.0
@@ -50,7 +51,7 @@ class SimulatedNetwork:
     fabric: Fabric
     node_id: int
     life: Life
-    members: Membership
+    members: Introductions
     on_send: Callable[[int, dict[str, Any]], None]
     on_message: Callable[[int, int, dict[str, Any]], None]
     on_connected: Callable[[int, int], None]
@@ -59,6 +60,11 @@ class SimulatedNetwork:
     def __post_init__(self) -> None:
         self.epochs: dict[int, int] = {}
         self.refusals: dict[int, str] = {}
+        self.peers: Collection[int] | None = None
+        """The nodes that it knows, once the membership has changed."""
+
+    def follow(self, addresses: dict[int, Address]) -> None:
+        self.peers = addresses.keys()
 
     async def start(self) -> None:
         self.fabric.join(self)
@@ -84,7 +90,10 @@ class SimulatedNetwork:
 
     def opened(self, peer_id: int, epoch: int) -> None:
         """The connection stands at this end, unless it broke before this end knew of it."""
-        if self.fabric.epoch_of(self.node_id, peer_id) != epoch:
+        if (
+            self.fabric.epoch_of(self.node_id, peer_id) != epoch
+            or self.epochs.get(peer_id) == epoch
+        ):
             return
         if peer_id in self.epochs:
             self.closed(peer_id, self.epochs[peer_id])
@@ -99,6 +108,8 @@ class SimulatedNetwork:
 
     def arrived(self, peer_id: int, epoch: int, body: bytes) -> None:
         """A message, if its connection still stands."""
+        if self.fabric.keeps_first_messages:
+            self.opened(peer_id, epoch)
         if self.epochs.get(peer_id) == epoch:
             self.on_message(peer_id, epoch, decode_raft_message(body))
 
@@ -132,11 +143,16 @@ class Fabric:
         self._epoch = 0
         self.blocked: dict[tuple[int, int], None] = {}
         """Directions (sender, receiver) in which nothing passes."""
+        self.keeps_first_messages = False
+        """Whether a message arrives although its receiver has not yet noticed the connection, as
+        with TCP. The rules of two sites rely on the first message."""
         self.muted: dict[int, str] = {}
         """By sender: a kind of message that is lost, and nothing else."""
         self.strangers: dict[int, bool] = {}
         """Nodes with another exchange's folder, and whether that folder has an id. No node may
         accept them."""
+        self.has_one_history = False
+        """Whether all folders are those of one exchange. No node may then refuse another's log."""
         self.echoed: dict[int, str] = {}
         """By sender: a kind of message that arrives twice."""
 
@@ -193,8 +209,17 @@ class Fabric:
         """Whether both nodes accept each other (cluster/transport.py)."""
         try:
             for end, peer in ((one, other), (other, one)):
-                end.members.check(peer.node_id, peer.members.introduction(end.node_id))
+                theirs = peer.members.introduction(end.node_id)
+                is_known = end.peers is None or peer.node_id in end.peers
+                if not end.members.is_new_node(peer.node_id, theirs) and not is_known:
+                    raise PeerMismatch(f"node {peer.node_id} is not a member")
+                end.members.check(peer.node_id, theirs)
+        except PeerRemoved as removal:
+            peer.life.run(peer.members.on_removed, str(removal))
+            return False
         except PeerMismatch as stranger:
+            if self.has_one_history and "another log entry" in str(stranger):
+                raise Violation(f"node {end.node_id} refuses {peer.node_id}: {stranger}") from None
             self._world.count("peers refused")
             self._world.note("nodes %d and %d: %s", one.node_id, other.node_id, stranger)
             return False

@@ -64,6 +64,7 @@ class Options:
     ones. Times are virtual seconds."""
 
     members: tuple[int, ...] = (1, 2, 3)
+    observers: tuple[int, ...] = ()
     links: Faults = field(default_factory=Faults)
     nodes: NodeSettings = _NODES
     """The settings that all nodes share."""
@@ -84,8 +85,8 @@ class Options:
 
 
 def with_members(settings: NodeSettings, members: tuple[int, ...]) -> NodeSettings:
-    """The settings with these members, whose addresses are never used."""
-    addresses = dict.fromkeys(members, NOWHERE)
+    """The settings with these voters beside their observers. The addresses are never used."""
+    addresses = dict.fromkeys((*members, *settings.observer_ids), NOWHERE)
     return replace(settings, raft_addresses=addresses, client_addresses=addresses)
 
 

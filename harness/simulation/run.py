@@ -10,19 +10,24 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from random import Random
 
-from cluster.consensus import disk_gate, guard, raft
+from cluster.consensus import disk_gate, guard, log_feed, raft
 from cluster.consensus.raft import RaftCore, use_clock
 from cluster.snapshots import keeper
-from harness.simulation import fault_scenarios
+from harness.simulation import epoch_scenarios, fault_scenarios, node_changes
 from harness.simulation.auditor import Auditor
 from harness.simulation.checks import Checks
 from harness.simulation.clocks import WrongClock, has_wrong_clocks, with_limit
+from harness.simulation.epoch_checks import EpochChecks
 from harness.simulation.faults import FAULT_KINDS, Nemesis
 from harness.simulation.gateway import Gateway
 from harness.simulation.member import Member
 from harness.simulation.mistakes import Operator
 from harness.simulation.network import Fabric
+from harness.simulation.node_changes import ChangingNemesis, NodeChanger, spares_of
+from harness.simulation.observers import ObserverFaults, observers_of
 from harness.simulation.options import SAME_LEADER_AGAIN, Options, draw_options
+from harness.simulation.sites import SiteRun, has_sites
+from harness.simulation.upgrades import Upgrader, has_upgrade
 from harness.simulation.world import Violation, World
 
 LIVENESS_S = 20.0
@@ -76,37 +81,67 @@ class Run:
     def __init__(self, seed: int, options: Options | None = None) -> None:
         self.world = world = World(seed)
         self._faults_on = options is None
+        spares: tuple[int, ...] = ()
+        of_epochs = epoch_scenarios.scenario_of(seed) if options is None else None
         if options is None:
             options = draw_options(world.rng, len(FAULT_KINDS))
             options = with_limit(options) if has_wrong_clocks(seed) else options
             if Random(seed * 5 + 3).random() < _NAMED_SHARE:
                 options.nodes = replace(options.nodes, cluster_id="simulated")
+            options.observers = observers_of(seed, options.members)
+            if of_epochs or node_changes.has_changes(seed):
+                options.safety_s, options.scenario_weights = node_changes.SAFETY_S, []
+                options.pause_s = max(options.pause_s, node_changes.PAUSE_S)
+                options = epoch_scenarios.fitting(options) if of_epochs else options
+                spares = spares_of(options.members)
         self.options = options
-        self.checks = Checks(world, options.members)
-        self.fabric = Fabric(world, options.members, options.links)
+        self.checks = Checks(world, options.members, options.observers)
+        if spares:
+            self.checks = EpochChecks(world, options.members, spares)
+        self.fabric = Fabric(world, options.members + options.observers + spares, options.links)
         self.members = [
             Member(node, world, self.fabric, self.checks, options) for node in options.members
         ]
+        self.observers = [
+            Member(node, world, self.fabric, self.checks, options) for node in options.observers
+        ]
         use_clock(self.world.time)
-        RaftCore.send_bytes = options.send_bytes
+        RaftCore.send_bytes = log_feed.ANSWER_BYTES_MAX = options.send_bytes
         raft._BACKLOG_BYTES_MAX = options.backlog_bytes  # type: ignore[misc]
         keeper._RETRY_AFTER_S = _SNAPSHOT_RETRY_AFTER_S  # type: ignore[misc]
         _bound_apply(options.apply_entries)
-        for member in self.members:
+        self._upgrader: Upgrader | None = None
+        if self._faults_on and has_upgrade(seed):
+            nodes = self.members + self.observers
+            self._upgrader = Upgrader(world, nodes, self.checks, Random(seed * 11 + 5))
+        for member in self.members + self.observers:
             member.start()
         Gateway.unreachable = {}
         self.gateways = [
             Gateway(world, self.members, name, options.orders_max) for name in options.sessions
         ]
-        self.nemesis = Nemesis(world, self.fabric, self.checks, self.members, self.gateways)
+        nemesis = ChangingNemesis if spares else Nemesis
+        self.nemesis = nemesis(world, self.fabric, self.checks, self.members, self.gateways)
         self._scenarios = fault_scenarios.ScenarioRunner(self.nemesis, options.scenario_weights)
         self.checks.on_elected = self._scenarios.look_now
         self._healed_s = 0.0
         self._operator: Operator | None = None
         self._auditor: Auditor | None = None
+        self._observer_faults: ObserverFaults | None = None
         world.after(world.rng.uniform(0.1, 0.4), self._next_fault)
-        if self._faults_on:
+        self._changer: NodeChanger | None = None
+        if isinstance(self.checks, EpochChecks):
+            self.fabric.has_one_history = True
+            self._changer = NodeChanger(
+                self.nemesis, self.checks, options, spares, Random(seed), self._scenarios
+            )
+            if of_epochs:
+                steps = epoch_scenarios.SCENARIOS[of_epochs](self.nemesis, self._changer)
+                self._scenarios.begin_with(of_epochs, steps)
+        elif self._faults_on:
             self._plan(seed)
+        if self._upgrader is not None:
+            self._upgrader.begin(self.nemesis)
 
     def _plan(self, seed: int) -> None:
         """Choose the wrong clock, the first scenario and the operator. They are drawn separately,
@@ -135,11 +170,13 @@ class Run:
                 scenario = fault_scenarios.OLD_ENTRY
         if scenario is not None:
             self.world.after(0.15, self._scenarios.begin_with, scenario)
-        if apart.random() < _MISTAKES_SHARE:
+        if self.observers:
+            self._observer_faults = ObserverFaults(self.nemesis, self.observers, Random(seed * 11))
+        elif apart.random() < _MISTAKES_SHARE:
             self._operator = Operator(self.nemesis, Random(seed * 3 + 1), keeps_logs=keeps_logs)
         has_snapshots = options.nodes.snapshot_after_bytes < _NO_SNAPSHOTS_BYTES
-        if has_snapshots and apart.random() < _AUDITED_SHARE:
-            self._auditor = Auditor(self.world, self.members, Random(seed * 7 + 1))
+        if self.observers or (has_snapshots and apart.random() < _AUDITED_SHARE):
+            self._auditor = Auditor(self.world, self.members + self.observers, Random(seed * 7 + 1))
 
     def _next_fault(self) -> None:
         if not self._faults_on:
@@ -163,8 +200,12 @@ class Run:
             self._new_orders_are_answered()
             answered_s = self.world.now_s
             self._time_goes_on()
-            level = [member for member in self.members if not member.disk_hangs]
-            self.checks.at_the_end(level, self.gateways)
+            if self._upgrader is not None:
+                if self._observer_faults is None or self._observer_faults.stopped is None:
+                    self._upgrader.complete(LIVENESS_S)
+                self._new_orders_are_answered()
+                self._upgrader.check_log()
+            self.checks.at_the_end(self._healthy(), self.gateways)
         except Violation as error:
             violation = str(error)
         except Exception as error:  # a bug anywhere is a finding, with its seed
@@ -186,11 +227,17 @@ class Run:
             self._operator.end()
         if self._auditor is not None:
             self._auditor.end()
+        if self._upgrader is not None:
+            self._upgrader.end()
+        if self._observer_faults is not None:
+            self._observer_faults.end()
+        if self._changer is not None:
+            self._changer.end()
         self._healed_s = self.world.now_s
         self._scenarios.end()
         # With narrow limits, nodes would catch up too slowly.
         _bound_apply(_APPLY_ENTRIES)
-        RaftCore.send_bytes = _SEND_BYTES
+        RaftCore.send_bytes = log_feed.ANSWER_BYTES_MAX = _SEND_BYTES
         disk_gate._WAITING_BYTES_MAX = _WAITING_BYTES_MAX  # type: ignore[misc]
         if self.checks.clocks is not None:
             self.checks.clocks.end()
@@ -226,14 +273,24 @@ class Run:
         nodes = [
             f"node {member.node_id}: {member.core.role}, term {member.core.term}, "
             f"applied {member.core.raft.applied_index} of {member.core.raft.journal.last_index}"
-            for member in self.members
+            for member in self.members + self.observers
             if member.core is not None
         ]
         waiting = [f"{g.session} waits for {g.client.pending}" for g in self.gateways]
         return "; ".join(nodes + waiting)
 
+    def _healthy(self) -> list[Member]:
+        """Return the nodes that must reach the end of the log."""
+        stopped = self._observer_faults and self._observer_faults.stopped
+        nodes = self.members + self.observers
+        if self._changer is not None:
+            nodes = [*filter(self._changer.is_member, nodes)]
+        return [each for each in nodes if not each.disk_hangs and each is not stopped]
+
     def _level(self) -> bool:
-        cores = [member.core for member in self.members if not member.disk_hangs]
+        if self._changer is not None and not self._changer.is_done:
+            return False
+        cores = [member.core for member in self._healthy()]
         applied = {core.raft.applied_index for core in cores if core is not None}
         quiet = all(not gateway.client.pending for gateway in self.gateways)
         return len(applied) == 1 and None not in cores and quiet
@@ -248,7 +305,19 @@ def _bound_apply(entries: int) -> None:
 def run_seed(seed: int) -> Outcome:
     """Run one seed. The same seed gives the same run, in any process."""
     with as_it_was(), _quiet_and_quick():
-        return Run(seed).go()
+        return _run_sites(seed) if has_sites(seed) else Run(seed).go()
+
+
+def _run_sites(seed: int) -> Outcome:
+    world, violation, healing_s = World(seed), None, 0.0
+    try:
+        healing_s = SiteRun(world).go()
+    except Violation as error:
+        violation = str(error)
+    except Exception as error:  # a bug anywhere is a finding, with its seed
+        violation = f"{type(error).__name__}: {error}"
+    trace = world.trace if violation else []
+    return Outcome(seed, violation, world.statistics, world.steps, world.now_s, healing_s, trace)
 
 
 @contextlib.contextmanager
@@ -256,6 +325,7 @@ def as_it_was() -> Iterator[None]:
     """Restore the clock and limits that a Run sets for the whole process."""
     places = (
         (RaftCore, "send_bytes"),
+        (log_feed, "ANSWER_BYTES_MAX"),
         (raft, "_APPLY_ENTRIES"),
         (raft, "_BACKLOG_BYTES_MAX"),
         (disk_gate, "_WAITING_BYTES_MAX"),

@@ -88,6 +88,16 @@ def market_options(function: Function) -> Function:
     for option in (
         fees_option,
         click.option(
+            "--checkpoint-s",
+            type=click.IntRange(0, 3_600),
+            help="How often the nodes sign their events; 0: never.  [default: 60]",
+        ),
+        click.option(
+            "--trace-one-in",
+            type=click.IntRange(0, 1_000_000),
+            help="One in so many requests is traced; 0: none.  [default: 1000]",
+        ),
+        click.option(
             "--program",
             type=_PROGRAM,
             callback=_installation,
@@ -407,6 +417,25 @@ def reader(**options: Any) -> Run:
     from harness.bench.reader import run_reader
 
     return run_reader(**options)
+
+
+@_measurement("store", "--commands 3000000 --json")
+@_number("--commands", 300_000, 1_000, 30_000_000, "Commands whose events the store takes.")
+@_number("--accounts", 500, 2, 900, "Accounts among which they are spread.")
+@click.option("--postgres", default="", metavar="URL", help="An empty database.  [default: SQLite]")
+@click.option(
+    "--password-file",
+    type=click.Path(True, path_type=Path, resolve_path=True),
+    help="File with the password of that database.",
+)
+def store(**options: Any) -> Run:
+    """The speed, memory and size of the reporting store.
+
+    The post-trade process catches up on the events of an idle exchange, which are all of one day.
+    """
+    from harness.bench.store import run_store
+
+    return run_store(**options)
 
 
 @_measurement("monitoring", "--json")

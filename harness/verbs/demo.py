@@ -27,8 +27,13 @@ def register(cli: click.Group) -> None:
         is_flag=True,
         help="Then leave it running with simulated traders and both pages, until Ctrl-C.",
     )
+    @click.option(
+        "--venues",
+        is_flag=True,
+        help="Instead run three exchanges, and route an order from one to the others.",
+    )
     @json_option
-    def demo(folder: Path | None, seed: int | None, keep: bool, as_json: bool) -> int:
+    def demo(folder: Path | None, seed: int | None, keep: bool, venues: bool, as_json: bool) -> int:
         """Trade on a new exchange, kill its leader, reconcile.
 
         It uses free ports and its own folder, and takes about 20 s. Exit 0 if no acknowledged order
@@ -36,13 +41,15 @@ def register(cli: click.Group) -> None:
         """
         from harness.demo import SEED, print_summary, run_demo
         from harness.local import LocalExchangeError
+        from harness.venues_demo import print_fills, run_venues_demo
 
+        run, show = (run_venues_demo, print_fills) if venues else (run_demo, print_summary)
         try:
-            facts = asyncio.run(run_demo(folder, SEED if seed is None else seed, keep))
+            facts = asyncio.run(run(folder, SEED if seed is None else seed, keep))
         except LocalExchangeError as error:
             raise ExitWith(EXIT_PROBLEM, f"demo: {error}") from error
         if as_json:
             print_json(facts)
         else:
-            print_summary(facts)
+            show(facts)
         return EXIT_OK if facts["ok"] else EXIT_PROBLEM

@@ -147,7 +147,8 @@ def register(cli: click.Group) -> None:
             gateways = [each.addresses["ouch"] for each in set_up.local_gateways(config)]
             with processes.pid_file(config, NAME):
                 with processes.writing_to(path := config.data_dir / "log" / f"{NAME}.log"):
-                    log.set_up(path, config.log_level, to_stderr=False)
+                    as_json = config.log_format == "json"
+                    log.set_up(path, config.log_level, to_stderr=False, as_json=as_json)
                 password = set_up.patiently(
                     lambda: set_up.add_traders(config, set_up.held_by(config), add_accounts, note),
                     deadline_s,

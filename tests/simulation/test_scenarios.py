@@ -72,7 +72,7 @@ class Publisher:
         self._member = member
         self._lines = lines
         self._role = NodeRole.FOLLOWER
-        member.core._sinks["lines"] = self
+        member.core.applier.sinks["lines"] = self
         self.on_role(member.core.role)
 
     def on_batch(self, batch: AppliedBatch) -> None:
@@ -341,10 +341,10 @@ def test_time_continues_from_a_snapshot_that_no_entry_follows():
 
 
 def test_garbage_is_collected_once_per_so_many_events(quiet: Run, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("cluster.core.EVENTS_PER_COLLECTION", 100)
+    monkeypatch.setattr("cluster.applier.EVENTS_PER_COLLECTION", 100)
     core, events = leader_of(quiet).core, []
-    core._collect_at_event = 0
-    core._collect_garbage = lambda: events.append(core.replica.next_event_seq)
+    core.applier._collect_at_event = 0
+    core.applier._collect_garbage = lambda: events.append(core.replica.next_event_seq)
     quiet.world.run_until(5.0)
     assert len(events) > 2
     assert all(100 <= after - before < 130 for before, after in pairwise(events))

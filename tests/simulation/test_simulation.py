@@ -11,15 +11,33 @@ from harness.simulation.campaign import run_campaign
 from harness.simulation.fault_scenarios import SCENARIOS, TWO_CLOCKS
 from harness.simulation.faults import FAULT_KINDS
 from harness.simulation.mistakes import MISTAKES
-from harness.simulation.mutations import MUTATIONS, Mutation, notice
+from harness.simulation.mutations import EPOCHS, MUTATIONS, OBSERVERS, UPGRADES, Mutation, notice
 from harness.simulation.options import SCENARIO_NAMES
 from harness.simulation.run import run_seed
+from harness.simulation.upgrades import has_upgrade
 
 ROOT = Path(__file__).parents[2]
 SEEDS = range(1, 2_001)
 JOBS = 2
 MUTATION_SEEDS = range(1, 401)
+CHANGING_SEEDS = range(14, 16_000, 40)
+"""As many seeds, all of which change their nodes."""
+OBSERVER_SEEDS = range(4, 8_000, 20)
 NOTICED_BY = {
+    "E1": 54,
+    "E2": 134,
+    "E2 propose": 94,
+    "E3": 654,
+    "E4": 2074,
+    "E4 restart": 2114,
+    "E5": 2034,
+    "E6": 694,
+    "E7": 1334,
+    "O1": 4,
+    "O2": 44,
+    "O3": 2264,
+    "O4": 24,
+    "O5": 864,
     "copies": 396,
     "A1 cap": 716,
     "A13": 6,
@@ -53,6 +71,15 @@ NOTICED_BY = {
     "sync marks": 47,
     "sync of the folder": 22,
     "torn tail": 12,
+    "upgrade: active rules": 810,
+    "upgrade: all are connected": 847,
+    "upgrade: all know the rules": 810,
+    "upgrade: commands of clients": 827,
+    "upgrade: commands of the leader": 810,
+    "upgrade: hello": 850,
+    "upgrade: new exchange": 810,
+    "upgrade: snapshots keep the rules": 810,
+    "upgrade: the finish stops old programs": 1097,
     "written anew": 20,
 }
 """The seed that is tried first, because it was the first to notice when this was written."""
@@ -67,24 +94,31 @@ def campaign() -> dict:
 
 
 @pytest.mark.slow
+def test_a_sample_of_the_seeds_breaks_no_promise():
+    """A seed's kind of run follows from its remainder, and a step of seven meets them all."""
+    said: list[str] = []
+    assert not run_campaign(SEEDS[::7], JOBS, said.append)["violations"], "\n".join(said)
+
+
+@pytest.mark.long
 def test_no_seed_breaks_a_promise(campaign: dict):
     assert campaign["seeds"] == len(SEEDS)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_kind_of_fault_really_happened(campaign: dict):
     assert set(campaign["faults"]) == set(FAULT_KINDS)
     assert min(campaign["faults"].values()) > 200, campaign["faults"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_scenario_came_to_its_end(campaign: dict):
     ended = {name: campaign["work"].get(f"plot: {name}", 0) for name in SCENARIOS}
     assert min(ended[name] for name in (*SCENARIO_NAMES, TWO_CLOCKS)) > 20, ended
     assert min(ended.values()) > 5, ended
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_operators_made_every_mistake(campaign: dict):
     made = {kind: campaign["work"].get(f"mistake: {kind}", 0) for kind in MISTAKES}
     assert min(made.values()) > 20, made
@@ -92,14 +126,16 @@ def test_operators_made_every_mistake(campaign: dict):
     assert campaign["work"]["peers refused"] > 100
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_work_was_done_meanwhile(campaign: dict):
     work = campaign["work"]
     assert work["batches committed"] > 20_000, work
     assert work["answers"] > 50_000, work
     for what in (
         "campaigns",
+        "changes of part",
         "children killed",
+        "faults of observers",
         "clocks set",
         "disk failures",
         "disks lost",
@@ -117,8 +153,21 @@ def test_work_was_done_meanwhile(campaign: dict):
         "torn writes",
         "transfers",
         "unruly messages",
+        "upgrades finished",
     ):
         assert work.get(what, 0) > 100, f"hardly any {what} in {len(SEEDS)} seeds: {work}"
+
+
+@pytest.mark.long
+def test_nodes_were_changed(campaign: dict):
+    for what in ("epochs ended", "leaders removed", "removed nodes started"):
+        assert campaign["work"].get(what, 0) > 10, campaign["work"]
+
+
+@pytest.mark.long
+def test_many_seeds_that_change_their_nodes():
+    said: list[str] = []
+    assert not run_campaign(range(14, 40_000, 40), JOBS, said.append)["violations"], said
 
 
 def test_a_seed_gives_the_same_run_in_every_process():
@@ -150,11 +199,14 @@ def test_a_seed_gives_the_same_run_after_others():
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "mutation",
-    [mutation for mutation in MUTATIONS if not mutation.unneeded],
+    [mutation for mutation in MUTATIONS if not (mutation.unneeded or mutation.needs_sites)],
     ids=lambda mutation: mutation.rule,
 )
 def test_a_rule_that_is_taken_out_is_noticed(mutation: Mutation):
-    seeds = [NOTICED_BY.get(mutation.rule, 1), *MUTATION_SEEDS]
+    others = CHANGING_SEEDS if mutation in EPOCHS else MUTATION_SEEDS
+    others = OBSERVER_SEEDS if mutation in OBSERVERS else others
+    others = filter(has_upgrade, range(5_000)) if mutation in UPGRADES else others
+    seeds = [NOTICED_BY.get(mutation.rule, 1), *others]
     seed = next((seed for seed in seeds if notice(mutation, seed)), None)
     assert seed is not None, (
         f"{mutation.rule} taken out, {len(MUTATION_SEEDS)} seeds notice nothing"
@@ -163,10 +215,12 @@ def test_a_rule_that_is_taken_out_is_noticed(mutation: Mutation):
 
 
 @pytest.mark.parametrize(
-    "seed", [25693, 32502, 60386, 63862, 91168, 95055, 1104219, 1164466, 1210275, 2024205, 5025311]
+    "seed",
+    [2784, 25693, 32502, 60386, 63862, 91168, 95055, 1104219, 1164466, 1210275, 2024205, 5025311],
 )
 def test_seeds_that_found_something_find_it_no_more(seed: int):
-    """Two lists of one snapshot (twice), a power loss in a call of the simulator's own, a failed
+    """A snapshot before the first commit (the simulator knew no term for it), two lists of one
+    snapshot (twice), a power loss in a call of the simulator's own, a failed
     disk told by an error without its cause, acknowledgements of a member that lost its disk, a log
     begun anew with a snapshot while a flush was under way that would have reached it, a start whose
     only sync fails (the simulator took the disk for a good one), a vote in a term that only two

@@ -10,12 +10,21 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Final, TypeVar
 
 from cluster import admin
 from cluster.access import EVERYBODY, Role
 from cluster.codec import GRANT
-from exchange.commands.nodes import act, act_or_fail, ask, end_if_waiting, on_nodes, proposals_in
+from exchange.commands.nodes import (
+    act,
+    act_in_parts,
+    act_or_fail,
+    ask,
+    end_if_waiting,
+    on_nodes,
+    proposals_in,
+)
 from exchange.commands.sessions import reload_lines
 from exchange.config import simulated_traders
 from exchange.config.file import Config
@@ -23,19 +32,22 @@ from exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE
 from exchange.config.process_table import OUCH, Process
 from exchange.config.simulated_traders import ACCOUNTS, PASSWORD_FILE, SESSIONS
 from exchange.http_client import CONNECT_ERRORS, get_json, is_ready, reload_gateway
-from exchange.output import listed
+from exchange.output import counted, listed
 from exchange.processes import writing_to
 from exchange.traders_status import guard_of
 from gateway.control import Refused
 from harness.market.live.blotter import CannotTrade
 from oms.accounts.limits import AccountType
-from oms.commands import AddReferenceData, CommandKind, RemoveSessions
+from oms.commands import AddReferenceData, AdjustPositions, CommandKind, RemoveSessions
 from oms.price import format_cents
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.users import web_session
 
 CASH: Final = 100_000_000 * 10_000
 """Of each account, in 1/10,000."""
+SHARES: Final = 1_000_000
+_STOCKED_MAX: Final = 200
+"""The instruments of which the accounts get SHARES: the first of the exchange's list."""
 _AGAIN_S: Final = 0.5
 _Result = TypeVar("_Result")
 _USERS: Final = tuple(each.session for each in SESSIONS)
@@ -121,6 +133,8 @@ def add_traders(
         waiting = proposals_in(act(config, (*add, funds)))
         if accounts and not waiting:
             say(f"added the house accounts {listed(accounts)}, each with {format_cents(CASH)}")
+            if config.trading_day.enabled and config.has_store and config.risk.enabled:
+                waiting += _give_shares(config, held, accounts, say)
     if config.tls.roles:
         waiting += _grant(config, gateways)
     end_if_waiting(waiting, "; then start the traders again")
@@ -134,6 +148,23 @@ def add_traders(
         if has != password or not asyncio.run(_serves_traders(gateway)):
             _reload(config, gateway, say)
     return password
+
+
+def _give_shares(
+    config: Config, held: ReplicatedConfiguration, accounts: list[str], say: Callable[[str], None]
+) -> list[int]:
+    """A schedule settles each day. Traders without shares would fail, and then be restricted."""
+    instruments = held.instruments[:_STOCKED_MAX]
+    rows = [
+        (name, each.symbol, SHARES, SHARES * each.reference_price)
+        for name in accounts
+        for each in instruments
+    ]
+    command = partial(AdjustPositions, CommandKind.ADJUST_POSITIONS)
+    waiting = act_in_parts(config, rows, _STOCKED_MAX, command)
+    if rows and not waiting:
+        say(f"each has {SHARES:,} shares of {counted(len(instruments), 'instrument')} to deliver")
+    return waiting
 
 
 def _refuse_if_guarded(config: Config) -> None:

@@ -1,0 +1,1 @@
+"""Abusive traders in the simulated market, and how well surveillance finds them."""

@@ -1,0 +1,57 @@
+"""Recorded order flow has no accounts, so its orders are dealt out to some at random."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from random import Random
+from typing import Final
+
+from harness.abuse.days import Entry, Recorder, close
+from harness.backtest.recorded import RecordedFlow
+from harness.backtest.run import admitting
+from harness.backtest.views import MIDNIGHT_NS
+from harness.market.offline import OfflineMarket
+from harness.play.files import FlowFile
+from harness.play.run import survey_of
+from oms.events import EventKind
+
+_OF_ORDERS: Final = frozenset(
+    int(kind)
+    for kind in (
+        *(EventKind.ORDER_ACCEPTED, EventKind.ORDER_EXECUTED, EventKind.ORDER_CANCELED),
+        *(EventKind.ORDER_REDUCED, EventKind.ORDER_MODIFIED, EventKind.ORDER_REPLACED),
+    )
+)
+_ORDER_ID, _ACCOUNT = 3, 4
+
+
+def recorded_day(path: Path) -> list[Entry]:
+    """Play a LOBSTER or ITCH file. The day closes where the file ends. Raises FlowError."""
+    survey, recorder = survey_of(FlowFile(path)), Recorder()
+    instruments = [
+        admitting(symbol or "FLOW", locate, profile)
+        for locate, (symbol, profile) in enumerate(survey.profiles.items(), 1)
+    ]
+    market = OfflineMarket(
+        instruments, start_ns=MIDNIGHT_NS + survey.first_ns, observers=[recorder]
+    )
+    RecordedFlow(market.floor, FlowFile(path, [each.symbol for each in instruments]).pieces())
+    market.run(MIDNIGHT_NS + survey.last_ns + 1)
+    close(market)
+    return recorder.drain()
+
+
+def dealt(entries: Iterable[Entry], accounts: int, seed: int) -> Iterator[Entry]:
+    """Give each order, with all its events, to one of so many accounts."""
+    random, owners = Random(seed), dict[int, str]()
+    for time_ns, events in entries:
+        changed = []
+        for event_seq, event in events:
+            if event[0] in _OF_ORDERS:
+                if (owner := owners.get(event[_ORDER_ID])) is None:
+                    owner = owners[event[_ORDER_ID]] = f"A{random.randrange(accounts)}"
+                changed.append((event_seq, (*event[:_ACCOUNT], owner, *event[_ACCOUNT + 1 :])))
+            else:
+                changed.append((event_seq, event))
+        yield time_ns, changed

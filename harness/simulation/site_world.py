@@ -1,0 +1,293 @@
+"""Two simulated sites and their witness: their parts, and what must hold. sites.py acts."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from cluster.client import ConnectionState
+from cluster.codec import Refusal, pack, unpack
+from cluster.core import NodeCore
+from cluster.errors import Superseded, Unreachable
+from cluster.interface import AppliedBatch
+from cluster.settings import WaitForDisk
+from cluster.sites.fence import WITNESS, Fence, write_fence
+from cluster.sites.link import Answer, name_of
+from cluster.sites.losses import Loss, LostEvent, read_loss
+from cluster.sites.member import SiteMember
+from cluster.sites.messages import Question, facts_of, question_of
+from cluster.sites.witness import Witness
+from cluster.snapshots.node_storage import NodeStorage
+from harness.simulation.disk import PowerLoss, SimulatedDisk
+from harness.simulation.gateway import Gateway
+from harness.simulation.member import Member, Watch
+from harness.simulation.network import Fabric
+from harness.simulation.options import FOLDERS
+from harness.simulation.world import Life, Violation, World
+from oms.events import Event, EventKind, TradingState
+from oms.events.table import decode
+
+CLUSTER_ID: Final = "simulated"
+LEASE_S: Final = 1
+OPERATOR: Final = -1
+"""The sender of the questions of `exchange promote`; further operators have lower numbers."""
+_FOLDER: Final = Path("witness")
+_TIMEOUT_S: Final = 0.3
+_ANSWERS: Final = (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REJECTED)
+
+
+class SiteNode(Member):
+    """A node that stays down once it is superseded, or while its site has no power."""
+
+    is_off = False
+    site: SiteMember
+    """That of its latest start."""
+
+    def new_site(self, links: NodeLinks, storage: NodeStorage, core: NodeCore) -> SiteMember:
+        assert self.runtime is not None
+        self.site = SiteMember(
+            core, storage, self.runtime, links, lambda: int(self.world.time() * 1e9)
+        )
+        return self.site
+
+    @property
+    def loss(self) -> tuple[Loss, list[LostEvent]] | None:
+        found = read_loss(self.disk, FOLDERS.wal.parent)
+        return None if found is None else (found[0], list(found[1]))
+
+    def start(self) -> None:
+        if not self.is_off:
+            try:
+                super().start()
+            except Superseded:
+                self._end()
+
+    def fatal(self, error: BaseException) -> None:
+        if not isinstance(error, Superseded):
+            super().fatal(error)
+            return
+        self._report("nodes superseded", f" stops: {error}")
+        self._end()
+
+    def rejoin(self, loss: Loss) -> None:
+        """As `exchange rejoin` does it."""
+        self.wipe()
+        self.disk.make_directory(FOLDERS.wal)
+        write_fence(self.disk, FOLDERS.wal, Fence(CLUSTER_ID, loss.by.epoch, loss.by.site))
+        self.start()
+
+
+class SiteGateway(Gateway):
+    """A gateway that starts again with an empty folder when it is ahead of the nodes."""
+
+    def _on_state(self, state: ConnectionState) -> None:
+        if state is ConnectionState.REFUSED and self.client.refusal_code is Refusal.OTHER_HISTORY:
+            self.life.call_soon(self.crash)
+        else:
+            super()._on_state(state)
+
+
+class SimulatedWitness:
+    """The real witness on a simulated disk."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.process: Witness | None = None
+        self.disk = SimulatedDisk(random.Random(world.rng.random()))
+        self.disk.make_directory(_FOLDER)
+        write_fence(self.disk, _FOLDER, Fence(CLUSTER_ID, is_settled=True))
+        self.start()
+
+    def start(self) -> None:
+        if self.process is None:
+            self.process = Witness(self.disk, _FOLDER, CLUSTER_ID, LEASE_S, self._world.time)
+
+    def lose_power(self, for_s: float) -> None:
+        self._world.note("the witness loses its power")
+        self._world.count("failures of the witness")
+        self.process = None
+        self.disk.lose_power()
+        self._world.after(for_s, self.start)
+
+    def lose_disk(self) -> None:
+        self.process = None
+        self.disk = SimulatedDisk(random.Random(self._world.rng.random()))
+        self.start()
+
+
+@dataclass
+class Questions:
+    """Carries questions between nodes, witness and operator, over the links of `fabric`."""
+
+    world: World
+    fabric: Fabric
+    witness: SimulatedWitness
+    nodes: dict[int, SiteNode] = field(default_factory=dict)
+    cut: set[tuple[int, int]] = field(default_factory=set)
+    """Further pairs (sender, target) that do not reach each other."""
+    late_s: dict[int, float] = field(default_factory=dict)
+    """How much longer the answers to some nodes take."""
+    ignores_fabric: bool = False
+    """Whether questions pass between nodes whose Raft link is cut."""
+    first: int | None = None
+    """A node that answers before all others."""
+
+    def ask(
+        self,
+        sender: int,
+        life: Life,
+        target: int,
+        question: Question,
+        done: Callable[[Answer], None],
+    ) -> None:
+        world, is_open = self.world, [True]
+        late_s = self.late_s.get(sender, 0.0)
+
+        def finish(answer: Answer) -> None:
+            if is_open:
+                is_open.clear()
+                done(answer)
+
+        def respond() -> None:
+            answer = self._answer(target, question)
+            if answer is not None and self._passes(sender, target):
+                world.after(self._delay_s(target) + late_s, finish, answer, life=life)
+
+        def arrive() -> None:
+            if not self._passes(sender, target):
+                return
+            if target == WITNESS:
+                respond()
+            elif (node := self.nodes[target]).is_up and node.runtime is not None:
+                node.runtime.run(respond)
+
+        world.after(self._delay_s(target), arrive)
+        silence = Unreachable(f"{name_of(target)}: no answer")
+        world.after(_TIMEOUT_S + late_s, finish, silence, life=life)
+
+    def _delay_s(self, target: int) -> float:
+        return 0.0 if target == self.first else self.world.rng.uniform(0.001, 0.015)
+
+    def _passes(self, sender: int, target: int) -> bool:
+        blocked = {} if self.ignores_fabric else self.fabric.blocked
+        is_blocked = (sender, target) in blocked or (target, sender) in blocked
+        return not is_blocked and (sender, target) not in self.cut
+
+    def _answer(self, target: int, question: Question) -> Answer | None:
+        node = self.nodes.get(target)
+        host = self.witness.process if node is None else (node.site if node.is_up else None)
+        if host is None:
+            return None
+        try:
+            return facts_of(unpack(pack(host.answer(question_of(unpack(pack(question)))))))
+        except ValueError as error:
+            return error
+        except PowerLoss:
+            assert node is not None, "the witness loses its power between calls"
+            node.power_lost()
+            return None
+
+
+@dataclass
+class NodeLinks:
+    """cluster.sites.member.Asker of one life of a node."""
+
+    questions: Questions
+    node: Member
+
+    def ask_later(self, target: int, question: Question, done: Callable[[Answer], None]) -> None:
+        assert self.node.runtime is not None
+        self.questions.ask(self.node.node_id, self.node.runtime, target, question, done)
+
+    def close(self) -> None:
+        pass
+
+
+class SiteChecks(Watch):
+    """The promises of docs/second-site.md."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._newest_promotion = 0
+        self._events: dict[int, Event] = {}
+        """All that any node has applied, by number."""
+        self._promised: set[int] = set()
+        """Those that a leader has reported while it was set to wait for the second site."""
+        self.listed: dict[int, Event] = {}
+        """All that `exchange lost` has listed."""
+
+    def stamped(self, member: Member, time_ns: int) -> None:
+        """Once a promoted site has taken an order, no node of an older history takes one."""
+        assert member.core is not None
+        promotions = member.core.members.current.promotions
+        epoch = promotions[-1].epoch if promotions else 0
+        if epoch < self._newest_promotion:
+            raise Violation(
+                f"node {member.node_id} takes orders after the promotion {self._newest_promotion}"
+            )
+        self._newest_promotion = epoch
+
+    def applied(self, member: Member, batch: AppliedBatch) -> None:
+        """No number has a second meaning."""
+        core, waits = member.core, member.settings.site_rules.wait_for_disk is WaitForDisk.ALWAYS
+        is_promised = waits and core is not None and core.is_ready and core.members.current.is_level
+        for event_seq, event in enumerate(batch.events, batch.first_event_seq):
+            if self._events.setdefault(event_seq, event) != event:
+                raise Violation(f"event {event_seq} is another one on node {member.node_id}")
+            if is_promised:
+                self._promised.add(event_seq)
+
+    def at_the_end(self, nodes: list[SiteNode], gateways: list[SiteGateway]) -> None:
+        """Each event is either in the history of all nodes or in a list of losses."""
+        cores = [node.core for node in nodes if node.core is not None]
+        states = {(core.replica.next_event_seq, core.service.state_hash()) for core in cores}
+        if len(states) != 1:
+            raise Violation(f"replicas differ: {states}")
+        kept = {
+            event_seq: event
+            for batch in cores[0].events.read_from(1)
+            for event_seq, event in enumerate(batch.events, batch.first_event_seq)
+        }
+        if both := kept.keys() & self.listed.keys():
+            raise Violation(f"event {min(both)} is listed as lost, and was kept")
+        for event_seq, event in self._events.items():
+            if kept.get(event_seq, self.listed.get(event_seq)) != event:
+                raise Violation(f"event {event_seq} is lost, and no list has it")
+        if broken := self._promised - kept.keys():
+            raise Violation(f"event {min(broken)} is lost, although the leader had to wait")
+        self._world.statistics["events lost with a site"] += len(self.listed)
+        _check_orders(kept, self.listed, gateways)
+        _check_calls(kept)
+
+
+def _check_orders(
+    kept: dict[int, Event], listed: dict[int, Event], gateways: list[SiteGateway]
+) -> None:
+    names = [decode(event).cl_ord_id for event in kept.values() if event[0] in _ANSWERS]
+    if len(names) != len(set(names)):
+        raise Violation("an order is in the log twice")
+    for gateway in gateways:
+        for cl_ord_id, event_seq in gateway.answers.items():
+            event = kept.get(event_seq) or listed.get(event_seq)
+            if event is None or decode(event).cl_ord_id != cl_ord_id:
+                raise Violation(f"order {cl_ord_id} was acknowledged, and is not kept or listed")
+
+
+def _check_calls(kept: dict[int, Event]) -> None:
+    """After a loss no instrument trades before it has been in a call."""
+    must_wait: set[str] = set()
+    trading: set[str] = set()
+    for event in kept.values():
+        if event[0] == EventKind.EXCHANGE_RESTORED:
+            must_wait = set(trading)
+        elif event[0] == EventKind.TRADING_ACTION:
+            action = decode(event)
+            must_wait.discard(action.symbol)
+            (trading.add if action.trading_state == TradingState.TRADING else trading.discard)(
+                action.symbol
+            )
+        elif event[0] == EventKind.ORDER_EXECUTED and decode(event).symbol in must_wait:
+            raise Violation(f"{decode(event).symbol} trades after a loss, without an auction")

@@ -1,0 +1,493 @@
+"""A run with two sites: hand-overs and disasters follow each other, among faults of single nodes.
+
+The operator is the real procedure of `exchange promote`. It is interrupted, repeated, and run twice
+at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterator
+from dataclasses import replace
+from functools import partial
+from itertools import permutations, product
+from typing import Final, NamedTuple, TypeAlias
+
+from cluster.consensus.raft import use_clock
+from cluster.settings import SiteRules, WaitForDisk
+from cluster.sites import promotion
+from cluster.sites.fence import WITNESS
+from cluster.sites.link import Answer
+from cluster.sites.losses import is_complete, most_complete
+from harness.simulation.gateway import Gateway
+from harness.simulation.network import Fabric, Faults
+from harness.simulation.options import NOWHERE, SESSIONS, Options
+from harness.simulation.site_world import (
+    CLUSTER_ID,
+    LEASE_S,
+    OPERATOR,
+    NodeLinks,
+    Questions,
+    SimulatedWitness,
+    SiteChecks,
+    SiteGateway,
+    SiteNode,
+)
+from harness.simulation.world import Life, Violation, World
+from oms.state.invariants import check_invariants
+
+SITES: Final = {1: "east", 2: "east", 3: "east", 4: "west", 5: "west", 6: "west"}
+_FIRST_SEED: Final = 2_009
+_EVERY: Final = 20
+"""Such a run takes ten times as long as others, so a short campaign has none."""
+_PATIENCE_S: Final = 20.0
+_ATTEMPTS_MAX: Final = 12
+_STEPS_MAX: Final = 12
+_POLL_S: Final = 0.02
+_ALL_EXPIRED_S: Final = 1.3 * LEASE_S
+_SECOND_OPERATOR: Final = OPERATOR - 1
+
+Steps: TypeAlias = Generator[promotion.Step, promotion.Answers, promotion.Result]
+Script: TypeAlias = Iterator[float]
+"""Yields the seconds to wait."""
+
+
+def has_sites(seed: int) -> bool:
+    return seed >= _FIRST_SEED and seed % _EVERY == _FIRST_SEED % _EVERY
+
+
+def site_seeds(count: int) -> range:
+    """The first seeds with two sites."""
+    return range(_FIRST_SEED, _FIRST_SEED + count * _EVERY, _EVERY)
+
+
+class SiteRun:
+    """One seed. `go` raises Violation."""
+
+    def __init__(self, world: World) -> None:
+        self.world, self._rng = world, (rng := world.rng)
+        turn, number = divmod((world.seed - _FIRST_SEED) // _EVERY, len(PLOTS))
+        self._plot, self._is_plain = PLOTS[number], turn == 0
+        self._has_witness, mode = self._plot.has_witness, self._plot.mode
+        if not self._is_plain and rng.random() < 0.4:
+            mode = rng.choice(list(WaitForDisk))
+        options = Options(observers=(4, 5, 6))
+        options.nodes = replace(
+            options.nodes,
+            cluster_id=CLUSTER_ID,
+            heartbeat_ms=50,
+            suspect_after_ms=150,
+            clock_tick_ms=250,
+            snapshot_after_bytes=rng.choice((8_000, 1 << 30, 1 << 30)),
+            sites=SITES,
+            site_rules=SiteRules(LEASE_S, mode),
+            witness=NOWHERE if self._has_witness else None,
+        )
+        use_clock(world.time)
+        self._checks = SiteChecks(world)
+        self._fabric = Fabric(world, tuple(SITES), Faults(rng.choice((0.0005, 0.005)), 0.002))
+        self._fabric.keeps_first_messages = True
+        self._witness = SimulatedWitness(world)
+        self._questions = Questions(world, self._fabric, self._witness)
+        self._nodes = [SiteNode(node, world, self._fabric, self._checks, options) for node in SITES]
+        self._questions.nodes = {node.node_id: node for node in self._nodes}
+        for node in self._nodes:
+            node.make_site = partial(node.new_site, NodeLinks(self._questions, node))
+            node.start()
+        Gateway.unreachable = {}
+        self._gateways = {
+            site: SiteGateway(world, [*self._at(site)], session, orders_max=2)
+            for site, session in zip(("east", "west"), SESSIONS, strict=False)
+        }
+        for gateway in self._gateways.values():
+            gateway.pause_s = rng.uniform(0.02, 0.06)
+        self._active, self._other = "east", "west"
+        self._has_faults = False
+        self._operators = 0
+        self._old: list[SiteNode] = []
+        self._new: list[SiteNode] = []
+        self._forces = False
+        self._afterwards: Callable[[], Script]
+        self._at_return: Callable[[], Script]
+        self._healed_s = 0.0
+
+    def go(self) -> float:
+        """Return the time from the end of the faults until all nodes were level."""
+        for wait_s in self._script():
+            self.world.run_until(self.world.now_s + wait_s)
+        for node in self._nodes:
+            assert node.core is not None
+            check_invariants(node.core.service.state)
+        self._checks.at_the_end(self._nodes, list(self._gateways.values()))
+        return self.world.now_s - self._healed_s
+
+    def _script(self) -> Script:
+        self.world.after(0.3, self._fault)
+        rng = self._rng
+        steps: list[Plot | None] = [self._plot]
+        if not self._is_plain:
+            another = rng.choice(PLOTS[3:]) if self._has_witness else _WITHOUT_WITNESS
+            steps.insert(rng.randrange(2), rng.choice((None, None, another)))
+        for plot in steps:
+            yield from self._until(self._is_whole, "both sites have the log")
+            self._has_faults = not self._is_plain and rng.random() < 0.7
+            yield rng.uniform(0.3, 0.6)
+            yield from self._hand_over() if plot is None else self._disaster(plot)
+            self._active, self._other = self._other, self._active
+        self._has_faults, self._healed_s = False, self.world.now_s
+        yield from self._until(self._is_whole, "both sites have the log")
+        gateway = self._gateways[self._active]
+        yield from self._until(lambda: gateway.client.is_level, "the gateway is connected")
+        for each in self._gateways.values():
+            each.trading = False
+        name = gateway.enter()
+        yield from self._until(lambda: name in gateway.answers, "a new order is answered")
+        yield from self._until(self._is_level, "all nodes are level")
+
+    # --- conditions ---
+
+    def _at(self, site: str) -> list[SiteNode]:
+        return [node for node in self._nodes if SITES[node.node_id] == site]
+
+    def _leads(self, site: str) -> bool:
+        return any(node.is_leader for node in self._at(site))
+
+    def _is_whole(self) -> bool:
+        """The operator lets each superseded node rejoin."""
+        self._rejoin([node for node in self._nodes if not node.is_up], needs_majority=False)
+        cores = [node.core for node in self._nodes]
+        return self._leads(self._active) and all(
+            core and core.behind_leader == 0 and core.site and not core.site.is_sealed
+            for core in cores
+        )
+
+    def _is_level(self) -> bool:
+        return (
+            self._is_whole()
+            and len({n.core and n.core.raft.applied_index for n in self._nodes}) == 1
+        )
+
+    def _until(self, holds: Callable[[], object], what: str) -> Script:
+        end_s = self.world.now_s + _PATIENCE_S
+        while not holds():
+            if self.world.now_s > end_s:
+                states = (
+                    f"node {node.node_id}: {core.role}, epoch {core.members.current.epoch}, "
+                    f"applied {core.raft.applied_index} {core.site and core.site.warnings()}"
+                    for node in self._nodes
+                    if (core := node.core) is not None
+                )
+                raise Violation(f"not live: after {_PATIENCE_S} s not true: {what}; {[*states]}")
+            yield _POLL_S
+
+    # --- faults of single parts ---
+
+    def _fault(self) -> None:
+        rng, world = self._rng, self.world
+        world.after(rng.expovariate(1 / 0.3), self._fault)
+        node, chance = rng.choice(self._nodes), rng.random()
+        if not self._has_faults or node.runtime is None or not node.is_up:
+            return
+        if chance < 0.4:
+            node.crash(power_loss=chance < 0.25)
+            node.start_after(rng.uniform(0.01, 0.4))
+        elif chance < 0.5:
+            node.runtime.pause(rng.choice((0.1, 0.5)))
+        elif chance < 0.65:
+            node.slow_disk_until_s = world.now_s + rng.uniform(0.1, 0.7)
+        elif chance < 0.8:
+            peer = rng.choice([other for other in SITES if other != node.node_id])
+            self._fabric.break_link(node.node_id, peer)
+        elif self._witness.process is not None:
+            self._witness.lose_power(rng.choice((0.01, 0.3, 1.5)))
+
+    def _cut_link(self, nodes: list[SiteNode], to: list[SiteNode]) -> None:
+        for one, other in product(nodes, to):
+            self._fabric.block(one.node_id, other.node_id)
+            self._fabric.block(other.node_id, one.node_id)
+
+    def _cut(self, senders: list[int], nodes: list[SiteNode]) -> None:
+        self._questions.cut |= set(product(senders, (node.node_id for node in nodes)))
+
+    # --- the operator ---
+
+    def _request(self, *, forces: bool = False) -> promotion.Request:
+        return promotion.Request(
+            CLUSTER_ID, self._other, SITES, self._has_witness, 1, forces=forces
+        )
+
+    def _operate(self, operator: int, steps: Steps, steps_max: int) -> None:
+        """Run a procedure in the background. It is killed after `steps_max` steps."""
+        self._operators += 1
+        life = Life(self.world)
+
+        def proceed(answers: dict[int, Answer] | None, left: int) -> None:
+            try:
+                step = next(steps) if answers is None else steps.send(answers)
+            except (StopIteration, promotion.NotPromoted) as end:
+                self.world.note("operator: %r", end)
+                left = 0
+            if not left:
+                self._operators -= 1
+            elif isinstance(step, float):
+                self.world.after(step, proceed, {}, left - 1)
+            else:
+                found: dict[int, Answer] = {}
+                for target, question in step.items():
+                    done = partial(collect, found, len(step), left, target)
+                    self._questions.ask(operator, life, target, question, done)
+
+        def collect(
+            found: dict[int, Answer], count: int, left: int, target: int, one: Answer
+        ) -> None:
+            found[target] = one
+            if len(found) == count:
+                self.world.after(self._rng.choice((0.0, 0.0, 0.05)), proceed, found, left - 1)
+
+        proceed(None, steps_max)
+
+    def _promote(self, operator: int, forces: bool, steps_max: int) -> None:
+        note, request = partial(self.world.note, "operator: %s"), self._request(forces=forces)
+        steps = promotion.promote(request, lambda _: None, note, self._rng.randrange)
+        self._operate(operator, steps, steps_max)
+
+    def _repeat(self, attempt: Callable[[int], None]) -> Script:
+        """Run the command again until the other site takes orders. Faults end meanwhile."""
+        for number in range(_ATTEMPTS_MAX):
+            self._has_faults = self._has_faults and number < 3
+            attempt(number)
+            yield from self._until(lambda: not self._operators, "the command ends")
+            if self._leads(self._other):
+                return
+            self._rejoin([n for n in self._at(self._other) if not n.is_up], needs_majority=False)
+            yield 0.3
+        raise Violation(f"not live: site {self._other} cannot be promoted")
+
+    def _hand_over(self) -> Script:
+        self.world.note("planned: %s takes over", self._other)
+        self.world.count("hand-overs of a site")
+        yield from self._repeat(
+            lambda _: self._operate(OPERATOR, promotion.hand_over(self._request()), _STEPS_MAX)
+        )
+
+    def _disaster(self, plot: Plot) -> Script:
+        rng, world = self._rng, self.world
+        self._old, self._new = self._at(self._active), rng.sample(self._at(self._other), 3)
+        self._forces = False
+        self._afterwards = self._at_return = lambda: iter(())
+        world.note("disaster at %s: %s", self._active, plot.name)
+        world.count(f"disaster: {plot.name}")
+        yield from plot.strike(self)
+        if not self._forces:
+            self._cut([OPERATOR, _SECOND_OPERATOR], self._old)
+
+        def attempt(number: int) -> None:
+            forces = self._forces or number > 3
+            is_killed = self._has_faults and number == 0 and rng.random() < 0.4
+            world.statistics["promotions interrupted"] += is_killed
+            self._promote(OPERATOR, forces, rng.randint(1, 5) if is_killed else _STEPS_MAX)
+
+        yield from self._repeat(attempt)
+        world.count("promotions")
+        self._has_faults = False
+        yield from self._until(lambda: all(n.is_up or n.loss for n in self._new), "nodes start")
+        yield rng.uniform(0.2, 0.4)
+        yield from self._afterwards()
+        world.note("site %s returns", self._active)
+        self._questions.cut.clear()
+        self._questions.late_s = {}
+        yield from self._at_return()
+        self._fabric.heal()
+        self._switch_on()
+        yield from self._until(lambda: all(node.loss for node in self._old), "the old site stops")
+        self._questions.late_s, self._questions.ignores_fabric = {}, False
+        self._rejoin(self._old, needs_majority=True)
+
+    # --- disasters ---
+
+    def _cut_sites(self, apart_s: float = 0.0) -> Script:
+        """The new nodes lose the link in their order, so the last has the longest log."""
+        for node in self._new:
+            self._cut_link(self._old, [node])
+            yield apart_s
+
+    def _cut_witness(self, nodes: list[SiteNode]) -> None:
+        self._questions.cut |= {(node.node_id, WITNESS) for node in nodes}
+
+    def _switch_on(self) -> None:
+        for node in self._old:
+            node.is_off = False
+            node.start()
+
+    def _part_new_site(self, for_s: float) -> None:
+        """Its nodes would copy the missing entries from each other."""
+
+        def join() -> None:
+            for one, other in permutations(self._new, 2):
+                self._fabric.blocked.pop((one.node_id, other.node_id), None)
+                self._fabric.break_link(one.node_id, other.node_id)
+
+        self._cut_link(self._new[:1], self._new[1:])
+        self._cut_link(self._new[1:2], self._new[2:])
+        self.world.after(for_s, join)
+
+    def _power(self) -> Script:
+        self._part_new_site(1.0)
+        yield from self._cut_sites(self._rng.choice((0.0, 0.15)) if self._has_faults else 0.15)
+        for node in self._old:
+            node.is_off = True
+            node.crash(power_loss=True)
+
+    def _power_and_slow_return(self) -> Script:
+        def at_return() -> Script:
+            self._questions.ignores_fabric = True
+            self._questions.late_s = dict.fromkeys((node.node_id for node in self._old), 0.8)
+            self._switch_on()
+            yield 0.8
+
+        self._at_return = at_return
+        yield from self._power()
+
+    def _longest_is_away(self) -> Script:
+        yield from self._power()
+        self._cut([OPERATOR], self._new[-1:])
+
+    def _longest_loses_power(self) -> Script:
+        """Its disk hangs, so the end of its log is only in memory when it is sealed."""
+        node = self._new[-1]
+        node.disk_hangs = True
+        yield 0.2
+        yield from self._cut_sites()
+        self._cut([OPERATOR], self._new[:1])
+        self._questions.first = node.node_id
+
+        def lose_power() -> None:
+            node.crash(power_loss=True)
+            node.disk_hangs = False
+            node.start()
+
+        self.world.after(0.6, lose_power)
+
+    def _two_operators(self) -> Script:
+        """Each reaches another majority, with another longest log."""
+        yield from self._power()
+        self._cut([OPERATOR], self._new[2:])
+        self._cut([_SECOND_OPERATOR], self._new[1:2])
+        self._promote(_SECOND_OPERATOR, False, _STEPS_MAX)
+
+    def _link_returns(self) -> Script:
+        """It returns while the promotion waits, except at the node that will continue the log."""
+        yield from self._cut_sites()
+        chosen = self._new[0]
+        self._questions.first = chosen.node_id
+
+        def link_returns() -> None:
+            self._fabric.heal()
+            self._cut_link([chosen], [node for node in self._nodes if node is not chosen])
+
+        self.world.after(self._rng.uniform(0.4, 0.6), link_returns)
+        self.world.after(1.8 * LEASE_S, self._fabric.heal)
+
+    def _witness_fails_afterwards(self, *, loses_disk: bool) -> Script:
+        """The old site reaches it first when it is back."""
+
+        def afterwards() -> Script:
+            yield from self._until(lambda: self._witness.process, "the witness is up")
+            yield from self._until(lambda: self._leads(self._other), "the new site leads")
+            self._cut_witness(self._new)
+            self._witness.lose_disk() if loses_disk else self._witness.lose_power(0.001)
+            yield 0.5
+            self._questions.cut.clear()
+
+        self._afterwards = afterwards
+        yield from self._cut_sites()
+
+    def _witness_restarts_before(self) -> Script:
+        yield from self._cut_sites()
+        yield _ALL_EXPIRED_S
+        self._cut_witness(self._old)
+        self._witness.lose_power(0.001)
+
+    def _late_witness(self) -> Script:
+        yield from self._cut_sites()
+        self._questions.late_s = dict.fromkeys((node.node_id for node in self._old), 0.8 * LEASE_S)
+        yield _ALL_EXPIRED_S
+
+    def _witness_then_link(self) -> Script:
+        self._cut_witness(self._old)
+        yield _ALL_EXPIRED_S
+        yield from self._cut_sites()
+
+    def _one_node_keeps_the_link(self) -> Script:
+        self._cut_witness(self._old)
+        self._cut_link([*self._old, self._new[2]], self._new[:2])
+        self._cut([OPERATOR], self._new[2:])
+        yield 0.0
+
+    def _suspended(self) -> Script:
+        """The leader wakes up with a batch in flight, and further orders in its queue."""
+        yield from self._cut_sites()
+        gateway = self._gateways[self._active]
+        for _ in range(200):
+            leader = next((node for node in self._old if node.is_leader), None)
+            if leader and leader.core and leader.core.sequencer.pending_bytes:
+                break
+            if gateway.client.is_level:
+                gateway.enter()
+            yield 0.0003
+        for node in sorted(self._old, key=lambda node: not node.is_leader):
+            if node.runtime is not None:
+                node.runtime.pause(2.5 * LEASE_S)
+            yield 0.02
+        self._afterwards = lambda: iter((LEASE_S,))
+
+    def _nothing(self) -> Script:
+        self._forces = True
+        yield 0.0
+
+    def _rejoin(self, nodes: list[SiteNode], *, needs_majority: bool) -> None:
+        """List the losses as `exchange lost` does, for the old site from only two of its nodes."""
+        found = {node: loss for node in nodes if (loss := node.loss) is not None}
+        sources = [[each] for each in found.values()]
+        if needs_majority:
+            sources = [self._rng.sample(list(found.values()), 2)]
+        for records in sources:
+            losses = [loss for loss, _ in records]
+            assert is_complete(losses) or not needs_majority, losses
+            best = most_complete(losses)
+            rows = next(rows for loss, rows in records if loss is best)
+            self._checks.listed |= {row.event_seq: row.event for row in rows}
+        for node, (record, _) in found.items():
+            node.rejoin(record)
+
+
+class Plot(NamedTuple):
+    """A disaster, and the setting under which it is most dangerous."""
+
+    name: str
+    strike: Callable[[SiteRun], Script]
+    mode: WaitForDisk = WaitForDisk.NEVER
+    has_witness: bool = True
+
+
+_ALWAYS: Final = WaitForDisk.ALWAYS
+_WITHOUT_WITNESS: Final = Plot(
+    "power, no witness", SiteRun._power_and_slow_return, has_witness=False
+)
+PLOTS: Final = (
+    Plot("power", SiteRun._power),
+    Plot("power, orders wait", SiteRun._power, _ALWAYS),
+    _WITHOUT_WITNESS,
+    Plot("the longest log is away", SiteRun._longest_is_away, _ALWAYS),
+    Plot("the longest log loses power", SiteRun._longest_loses_power, _ALWAYS),
+    Plot("two operators", SiteRun._two_operators),
+    Plot("the link returns", SiteRun._link_returns, _ALWAYS),
+    Plot("the witness loses its disk", partial(SiteRun._witness_fails_afterwards, loses_disk=True)),
+    Plot("the witness loses power", partial(SiteRun._witness_fails_afterwards, loses_disk=False)),
+    Plot("the witness restarts", SiteRun._witness_restarts_before),
+    Plot("the witness answers late", SiteRun._late_witness),
+    Plot("the witness is cut off first", SiteRun._witness_then_link),
+    Plot("one node keeps the link", SiteRun._one_node_keeps_the_link),
+    Plot("suspended", SiteRun._suspended),
+    Plot("none, but forced", SiteRun._nothing, WaitForDisk.WHILE_CONNECTED),
+)
+"""The seeds take them in turn. In the first turn a run has nothing else."""
