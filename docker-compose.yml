@@ -1,4 +1,4 @@
-# Three nodes, a FIX, an OUCH, a web and a market-data gateway, the market-data process and the operations page on one network with multicast.
+# Three nodes, a FIX, an OUCH, a web and a market-data gateway, the market-data and post-trade processes and the operations page on one network with multicast.
 #
 #   docker compose up -d --build      (docker-compose 1.29 works as well)
 #   FIX client to 127.0.0.1:9001, SenderCompID CLIENT1 .. CLIENT9, TargetCompID EXCH
@@ -8,6 +8,8 @@
 #   Page at http://localhost:8080 for: docker compose exec node1 exchange users add ann --account ACC1
 #   Operations at http://localhost:8090 for: docker compose exec node1 exchange users add eve --role operator
 #   Simulated traders, with simulated money (docs/traders.md): docker compose --profile traders up -d --build
+#   The store in PostgreSQL (docs/guides/containers.md): docker compose --profile postgres up -d --build
+#   Prometheus, Alertmanager and Grafana at http://localhost:3000 (docs/monitoring.md): docker compose --profile monitoring up -d --build
 #   docker kill the leader's container: trading goes on. docker start brings it back.
 #
 # The configuration is deploy/exchange.toml, which the containers read where it is: after a change, restart.
@@ -37,6 +39,13 @@ x-process: &process
   depends_on:
     certificates: {condition: service_completed_successfully}
 
+x-monitor: &monitor
+  profiles: [monitoring]
+  networks: [exchange]
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  mem_limit: 1g
+
 services:
   certificates:  # makes those with which the others meet each other, and ends
     <<: *container
@@ -54,6 +63,7 @@ services:
       - gateway-web-tls:/tls/gateway-web-1
       - marketdata-tls:/tls/marketdata
       - gateway-market-data-tls:/tls/gateway-market-data
+      - posttrade-tls:/tls/posttrade
       - operations-tls:/tls/operations
       - traders-tls:/tls/operator
 
@@ -116,6 +126,26 @@ services:
     volumes: ["gateway-market-data:/data", "gateway-market-data-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:9003:9003", "127.0.0.1:9204:9204"]
 
+  posttrade:
+    <<: *process
+    command: [posttrade]
+    environment: {PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}  # used if store.postgres is set
+    volumes: ["posttrade:/data", "posttrade-tls:/etc/exchange/tls:ro", *configuration]
+    ports: ["127.0.0.1:8095:8095"]
+
+  postgres:  # for [store] postgres = "postgresql://exchange@postgres/records"
+    image: postgres:15
+    profiles: [postgres]
+    networks: [exchange]
+    security_opt: ["no-new-privileges:true"]
+    shm_size: 256m
+    environment:
+      POSTGRES_USER: exchange
+      POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:-password}"
+      POSTGRES_DB: records
+    healthcheck: {test: [CMD, pg_isready, --username, exchange, --dbname, records], interval: 10s}
+    volumes: ["postgres:/var/lib/postgresql/data"]
+
   operations:
     <<: *process
     command: [operations]
@@ -131,11 +161,66 @@ services:
     healthcheck: {disable: true}  # it has no port
     volumes: ["gateway-ouch:/data", "traders-tls:/etc/exchange/tls:ro", *configuration]
 
+  kafka:  # one broker for trials (docs/kafka.md), for [kafka] brokers = ["kafka:19092"]
+    image: apache/kafka:4.1.2
+    profiles: [kafka]
+    networks: [exchange]
+    security_opt: ["no-new-privileges:true"]
+    mem_limit: 1g
+    environment:
+      KAFKA_HEAP_OPTS: -Xms256m -Xmx512m
+      KAFKA_NODE_ID: "1"
+      KAFKA_PROCESS_ROLES: broker,controller
+      KAFKA_LISTENERS: HOST://:9092,INSIDE://:19092,CONTROLLER://127.0.0.1:9093
+      KAFKA_ADVERTISED_LISTENERS: HOST://127.0.0.1:9092,INSIDE://kafka:19092
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT
+      KAFKA_INTER_BROKER_LISTENER_NAME: INSIDE
+      KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
+      KAFKA_CONTROLLER_QUORUM_VOTERS: 1@127.0.0.1:9093
+      KAFKA_LOG_DIRS: /var/lib/kafka/data
+      KAFKA_AUTO_CREATE_TOPICS_ENABLE: "false"
+      KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: "1"
+      KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR: "1"
+      KAFKA_TRANSACTION_STATE_LOG_MIN_ISR: "1"
+    volumes: ["kafka:/var/lib/kafka/data"]
+    ports: ["127.0.0.1:9092:9092"]
+
+  prometheus:
+    <<: *monitor
+    image: prom/prometheus:v3.5.0
+    volumes: ["prometheus:/prometheus", "./deploy/monitoring:/etc/prometheus:ro"]
+    ports: ["127.0.0.1:9090:9090"]
+
+  alertmanager:  # sends nothing until deploy/monitoring/alertmanager.yml has a destination
+    <<: *monitor
+    image: prom/alertmanager:v0.28.1
+    volumes: ["alertmanager:/alertmanager", "./deploy/monitoring:/etc/alertmanager:ro"]
+    ports: ["127.0.0.1:9093:9093"]
+
+  grafana:
+    <<: *monitor
+    image: grafana/grafana:11.6.0
+    environment:
+      GF_SECURITY_ADMIN_PASSWORD: "${GRAFANA_PASSWORD:-password}"
+      GF_PATHS_PROVISIONING: /etc/exchange/grafana/provisioning
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/exchange/grafana/dashboards/objectives.json
+      GF_ANALYTICS_REPORTING_ENABLED: "false"
+      GF_ANALYTICS_CHECK_FOR_UPDATES: "false"
+      GF_ANALYTICS_CHECK_FOR_PLUGIN_UPDATES: "false"
+      GF_PLUGINS_PREINSTALL_DISABLED: "true"
+      GF_NEWS_NEWS_FEED_ENABLED: "false"
+    volumes: ["grafana:/var/lib/grafana", "./deploy/monitoring/grafana:/etc/exchange/grafana:ro"]
+    ports: ["127.0.0.1:3000:3000"]
+
 networks:
   exchange:
     driver: bridge
 
 volumes:
+  prometheus:
+  alertmanager:
+  grafana:
+  kafka:
   node1:
   node2:
   node3:
@@ -144,6 +229,8 @@ volumes:
   gateway-web:
   marketdata:
   gateway-market-data:
+  posttrade:
+  postgres:
   operations:
   authority:
   node1-tls:
@@ -154,5 +241,6 @@ volumes:
   gateway-web-tls:
   marketdata-tls:
   gateway-market-data-tls:
+  posttrade-tls:
   operations-tls:
   traders-tls:

@@ -41,6 +41,7 @@ COPY protocols protocols
 COPY cluster cluster
 COPY gateway gateway
 COPY marketdata marketdata
+COPY posttrade posttrade
 COPY exchange exchange
 COPY harness harness
 RUN if [ -z "$COMPILED" ]; then echo "as asked: no compiler is fetched"; \

@@ -20,6 +20,8 @@ from packaging.utils import canonicalize_name
 from packaging.version import Version
 
 ROOT: Final = Path(__file__).resolve().parent.parent
+IMAGE_EXTRAS: Final = ("encrypt", "postgres", "kafka", "s3", "parquet", "top", "trace")
+"""The extras that `make lock` puts into the image."""
 LOCK_FILES: Final = {
     "project": ROOT / "deploy/requirements.txt",
     "image-build": ROOT / "deploy/build-requirements.txt",
@@ -39,7 +41,8 @@ def requirements(project: Mapping[str, Any], group: str) -> list[Requirement]:
     """What pyproject.toml asks for under a key of LOCK_FILES."""
     if group == "project":
         lines = project["project"]["dependencies"]
-        lines = [*lines, *project["project"].get("optional-dependencies", {}).get("encrypt", ())]
+        extras = project["project"].get("optional-dependencies", {})
+        lines = [*lines, *(line for name in IMAGE_EXTRAS for line in extras.get(name, ()))]
     else:
         lines = project["dependency-groups"][group]
     return [Requirement(line) for line in lines]

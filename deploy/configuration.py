@@ -1,20 +1,24 @@
 """Writes deploy/exchange.toml: the file of `exchange init`, with the addresses of the containers.
+Also writes deploy/monitoring: the files of `exchange monitoring` for these addresses.
 
 python -m deploy.configuration
 """
 
 from __future__ import annotations
 
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import Any, Final
 
 from cluster.server.small_files import write_file
+from exchange.config.file import load
 from exchange.config.keys import toml_text
 from exchange.config.process_table import NODE
 from exchange.config.text import default_text
+from exchange.monitoring.files import File, Setup, files
 from exchange.new_folder import RETENTIONS, new_config
 
 PATH: Final = Path(__file__).with_name("exchange.toml")
+MONITORING: Final = PATH.with_name("monitoring")
 _HEADER: Final = """\
 # The containers of docker-compose.yml read this file. `python -m deploy.configuration` wrote it
 # from the defaults of `exchange init`; change it as you need.
@@ -54,5 +58,14 @@ def container_text() -> str:
     return _HEADER + default_text(changes=changes, config=config)
 
 
+def monitoring_files() -> list[File]:
+    """The content of deploy/monitoring."""
+    setup = Setup("containers", PurePath("/etc/exchange"), "prometheus:9090", "alertmanager:9093")
+    return list(files(load(PATH), setup))
+
+
 if __name__ == "__main__":
     write_file(PATH, container_text().encode())
+    for file in monitoring_files():
+        (MONITORING / file.path).parent.mkdir(parents=True, exist_ok=True)
+        write_file(MONITORING / file.path, file.text.encode())

@@ -14,7 +14,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from containers import NODES, Containers, CutOff, Killed, Paused, engine_is_there, run
+from containers import (
+    NODES,
+    Containers,
+    CutOff,
+    Killed,
+    Paused,
+    compose_command,
+    engine_is_there,
+    run,
+)
 from guide_reader import GUIDES, ROOT, Reader
 
 from cluster import admin
@@ -45,7 +54,7 @@ BOOKS = Address("127.0.0.1", 8081)
 GLIMPSE, ITCH = Address("127.0.0.1", 5201), Address("127.0.0.1", 5301)
 NODE_HTTP = {number: Address("127.0.0.1", 7200 + number) for number in (1, 2, 3)}
 LONGEST_GAP_S = 2.0
-SERVICES = (*NODES, "gateway-fix", "gateway-ouch", "gateway-market-data", "marketdata")
+SERVICES = (*NODES, "gateway-fix", "gateway-ouch", "gateway-market-data", "marketdata", "posttrade")
 CLIENTS = 4
 PRICES = {symbol: price * 10_000 for symbol, price in SAMPLE_PRICES.items()}
 FAULTS = {"killed": Killed, "paused": Paused, "cut off from the network": CutOff}
@@ -210,6 +219,7 @@ def test_gateways_have_their_own_certificate_only(containers: Containers) -> Non
         "gateway-ouch": {"ca.pem", *pair("client-ouch-1")},
         "marketdata": {"ca.pem", *pair("client-md-1")},
         "gateway-market-data": {"ca.pem", *pair("client-fix-md")},
+        "posttrade": {"ca.pem", *pair("client-posttrade")},
     }
 
 
@@ -229,6 +239,57 @@ def test_every_container_becomes_healthy(containers: Containers) -> None:
         return {containers.health(service) for service in SERVICES} == {"healthy"}
 
     asyncio.run(wait_for(all_healthy, "every container is healthy", 60.0, poll_s=0.5))
+
+
+def test_the_store_follows_the_nodes(containers: Containers) -> None:
+    asyncio.run(wait_for_leader())
+    end = containers.exchange("node1", "events", "range")["last"]
+
+    def has_caught_up() -> bool:
+        parts = containers.exchange("node1", "status")["posttrade"]["parts"]
+        return bool(parts) and parts["store"]["event_seq"] >= end
+
+    asyncio.run(wait_for(has_caught_up, "the store has caught up", 60.0, poll_s=0.5))
+    assert containers.exchange("posttrade", "store", "status")["first_event_seq"] == 1
+
+
+def test_the_image_has_the_libraries_of_each_destination(containers: Containers) -> None:
+    program = "import boto3, confluent_kafka, psycopg, pyarrow.parquet; print('found')"
+    line = "docker", "exec", containers.container("posttrade"), "python", "-c", program
+    assert run(*line).strip() == "found"
+
+
+def test_top_and_trace_run_in_a_nodes_container(containers: Containers) -> None:
+    program = (
+        "import exchange.top.screen, exchange.tracing.export as export\n"
+        "for protocol in ('otlp', 'zipkin'): export.exporter_for(protocol, 'http://127.0.0.1:1')"
+    )
+    run("docker", "exec", containers.container("node1"), "python", "-c", program)
+
+    def both_answer() -> bool:
+        try:
+            book = containers.exchange("node1", "top", "--once", "--interval", "0.5")["book"]
+            return book is not None and not containers.exchange("node1", "trace")["problems"]
+        except AssertionError:  # the exchange is still starting
+            return False
+
+    asyncio.run(wait_for(both_answer, "top and trace reach every process", 60.0, poll_s=0.5))
+
+
+def test_the_profile_postgres_adds_a_server() -> None:
+    """Only the file is checked, since the server's image may not be available."""
+    assert "postgres" in run(*compose_command(), "config", "--profiles").split()
+    services = run(*compose_command(), "--profile", "postgres", "config", "--services").split()
+    assert {"postgres", "posttrade"} <= set(services)
+
+
+def test_each_container_signs_with_a_key_on_its_volume(containers: Containers) -> None:
+    asyncio.run(wait_for_leader())
+    keys = containers.exchange("node1", "audit", "keys")["keys"]
+    signed_by = containers.exchange("node2", "audit", "checkpoint")["signed_by"]
+    assert len(signed_by) >= 2
+    assert set(signed_by) <= {key.partition("+")[0] for key in keys.values()}
+    assert "key" in containers.names("node3", "/data/audit-3")
 
 
 def test_the_host_subscribes_to_market_data_over_fix(containers: Containers) -> None:

@@ -1,0 +1,95 @@
+# The machines, their processes, and the exchange.toml that all of them read.
+
+locals {
+  operator      = nonsensitive(try(regex("(?m)^operator\\s*=\\s*\"([\\w-]+)\"", var.exchange_toml)[0], "operator"))
+  has_drop_copy = nonsensitive(can(regex("(?m)^\\s*\\[\\[drop_copy_sessions\\]\\]", var.exchange_toml)))
+
+  # `processes` has the name in the certificate of each process.
+  roles = concat(
+    [for n in range(1, var.node_count + 1) : {
+      name      = "node-${n}", role = "node", place = n - 1, host = 10 + n
+      processes = tomap({ "node-${n}" = "node-${n}" })
+      secrets   = tolist([])
+    }],
+    [for n in range(1, var.gateway_count + 1) : {
+      name = "gateway-${n}", role = "gateway", place = n - 1, host = 20 + n
+      processes = tomap({
+        (n == 1 ? "gateway-fix" : "gateway-fix-${n}")                 = "client-fix-${n}"
+        "gateway-ouch-${n}"                                           = "client-ouch-${n}"
+        "gateway-web-${n}"                                            = "client-web-${n}"
+        (n == 1 ? "gateway-market-data" : "gateway-market-data-${n}") = n == 1 ? "client-fix-md" : "client-fix-md-${n}"
+      })
+      secrets = tolist(["members.pem", "members.key", "web-logins.key", "web-factors.key"])
+    }],
+    [{
+      name = "services", role = "services", place = 2, host = 31
+      processes = tomap(merge(
+        { marketdata = "client-md-1", posttrade = "client-posttrade", operations = "client-operations" },
+        local.has_drop_copy ? { gateway-drop-copy = "client-drop-copy" } : {},
+      ))
+      secrets = tolist(["members.pem", "members.key", "operations-factors.key", "client-${local.operator}.pem", "client-${local.operator}.key"])
+    }],
+  )
+
+  node_disk = coalesce(var.node_disk, var.layout == "cluster" ? "local" : "ebs")
+
+  machines = { for machine in local.roles : machine.name => {
+    role       = machine.role
+    subnet     = machine.place % length(var.subnets)
+    zone       = element(var.subnets, machine.place).zone
+    address    = cidrhost(element(var.subnets, machine.place).cidr, machine.host)
+    has_volume = machine.role != "node" || local.node_disk == "ebs"
+    processes  = keys(machine.processes)
+    # The keys in the bucket that the machine may read. They are also its paths in /etc/exchange.
+    objects = concat(
+      ["exchange.toml", "tls/ca.pem"],
+      keys(var.files),
+      formatlist("tls/%s.pem", values(machine.processes)),
+      formatlist("tls/%s.key", values(machine.processes)),
+      formatlist("tls/%s", machine.secrets),
+    )
+  } }
+
+  # The port of each key of [addresses], and the sources that may reach it.
+  inside = ["node", "gateway", "services"]
+  ports = {
+    node_raft            = { role = "node", port = 7001, from = ["node"] }
+    node_client          = { role = "node", port = 7101, from = concat(local.inside, ["operators"]) }
+    node_http            = { role = "node", port = 7201, from = concat(local.inside, ["operators", "monitoring"]) }
+    fix                  = { role = "gateway", port = 9001, from = ["members"] }
+    fix_market_data      = { role = "gateway", port = 9003, from = ["members"] }
+    ouch                 = { role = "gateway", port = 9101, from = ["members"] }
+    web                  = { role = "gateway", port = 8080, from = ["members"] }
+    fix_http             = { role = "gateway", port = 9201, from = concat(local.inside, ["operators", "monitoring"]) }
+    ouch_http            = { role = "gateway", port = 9202, from = concat(local.inside, ["operators", "monitoring"]) }
+    fix_market_data_http = { role = "gateway", port = 9204, from = concat(local.inside, ["operators", "monitoring"]) }
+    web_http             = { role = "gateway", port = 8091, from = concat(local.inside, ["operators", "monitoring"]) }
+    fix_market_data_feed = { role = "gateway", port = 5003, from = ["node"], udp_ports = 2 }
+    marketdata_feed      = { role = "services", port = 5001, from = ["node"], udp_ports = 2 }
+    rerequest            = { role = "services", port = 5101, from = ["members"], udp_ports = 1 }
+    glimpse              = { role = "services", port = 5201, from = ["members"] }
+    itch                 = { role = "services", port = 5301, from = ["members", "operators"] }
+    drop_copy            = { role = "services", port = 9002, from = ["members"] }
+    drop_copy_http       = { role = "services", port = 9203, from = concat(local.inside, ["operators", "monitoring"]) }
+    marketdata_http      = { role = "services", port = 8081, from = concat(local.inside, ["members", "operators", "monitoring"]) }
+    operations           = { role = "services", port = 8090, from = concat(local.inside, ["operators", "monitoring"]) }
+    posttrade            = { role = "services", port = 8095, from = concat(local.inside, ["operators", "monitoring"]) }
+    posttrade_web        = { role = "services", port = 8096, from = ["gateway", "operators"] }
+  }
+
+  addresses = { for key, entry in local.ports : key => [
+    for machine in local.roles : "${local.machines[machine.name].address}:${entry.port}" if machine.role == entry.role
+  ] }
+
+  # A table reaches to the next line that starts with "[".
+  without_addresses = replace(var.exchange_toml, "/(?ms)^\\[addresses\\].*?(^\\[|\\z)/", "$1")
+  without_tables    = replace(local.without_addresses, "/(?ms)^\\[tuning\\].*?(^\\[|\\z)/", "$1")
+
+  configuration = templatefile("${path.module}/exchange.toml.tftpl", {
+    market         = replace(local.without_tables, "/(?m)^(data_dir|base_port)\\s*=.*\\n/", "")
+    addresses      = { for key, entry in local.ports : key => entry.role == "services" ? jsonencode(local.addresses[key][0]) : jsonencode(local.addresses[key]) }
+    feed_receivers = var.feed_receivers
+    host_names     = var.host_names
+    pin_cores      = var.pin_cores
+  })
+}

@@ -1,0 +1,133 @@
+{{/*
+The kinds that run, as JSON: each entry of processes.yaml with its values, and with
+  component  gateway-fix
+  name       RELEASE-gateway-fix, the StatefulSet
+  pods       for each pod: number, name, host, and the name in its certificate
+*/}}
+{{- define "exchange.kinds" -}}
+{{- $file := include "exchange.given" . | fromToml -}}
+{{- $kinds := dict -}}
+{{- range $key, $kind := .Files.Get "processes.yaml" | fromYaml -}}
+  {{- $values := deepCopy $.Values.defaults -}}
+  {{- range $name, $own := get $.Values $key -}}
+    {{- if has $name (list "storage" "service" "resources") -}}
+      {{- $own = mergeOverwrite (get $values $name) (deepCopy $own) -}}
+    {{- end -}}
+    {{- $_ := set $values $name $own -}}
+  {{- end -}}
+  {{- $count := int (dig "replicas" 1 $values) -}}
+  {{- if and (eq $key "dropCopy") (not $file.drop_copy_sessions) }}{{ $count = 0 }}{{ end -}}
+  {{- $component := join "-" $kind.verb -}}
+  {{- $name := printf "%s-%s" $.Release.Name $component -}}
+  {{- $pods := list -}}
+  {{- range $number := untilStep 1 (int (add1 $count)) 1 -}}
+    {{- $certificate := printf "node-%d" $number -}}
+    {{- with $kind.clientId -}}
+      {{- $id := dig .table .key .default $file -}}
+      {{- if .alwaysNumbered }}{{ $id = printf "%s-%d" $id $number -}}
+      {{- else if gt $number 1 }}{{ $id = printf "%s-%d" (trimSuffix "-1" $id) $number }}{{ end -}}
+      {{- $certificate = printf "client-%s" $id -}}
+    {{- end -}}
+    {{- $pod := printf "%s-%d" $name $number -}}
+    {{- $host := printf "%s.%s.%s.svc.%s" $pod $.Release.Name $.Release.Namespace $.Values.clusterDomain -}}
+    {{- $pods = append $pods (dict "number" $number "name" $pod "host" $host "certificate" $certificate) -}}
+  {{- end -}}
+  {{- if $pods -}}
+    {{- $_ := set $kinds $key (merge (dict "values" $values "component" $component "name" $name "pods" $pods) $kind) -}}
+  {{- end -}}
+{{- end -}}
+{{- toJson $kinds -}}
+{{- end -}}
+
+{{/* The text of the user's exchange.toml. Rendering fails if it is missing or is not TOML. */}}
+{{- define "exchange.given" -}}
+{{- if not .Values.configuration -}}
+  {{- fail "configuration is empty: run `exchange init DIR --tls`, and add --set-file configuration=DIR/exchange.toml" -}}
+{{- end -}}
+{{- with (fromToml .Values.configuration).Error -}}
+  {{- fail (printf "configuration is not TOML in UTF-8: %s" .) -}}
+{{- end -}}
+{{- .Values.configuration -}}
+{{- end -}}
+
+{{/* The operator whose certificate the nodes' pods have. */}}
+{{- define "exchange.firstOperator" -}}
+{{- dig "tls" "operator" "operator" (include "exchange.given" . | fromToml) -}}
+{{- end -}}
+
+{{/*
+The pods that only wait for commands, as JSON: the name of the StatefulSet and of the Secret with
+its exchange.toml -> its operator, and whether it holds the personal data.
+*/}}
+{{- define "exchange.operatorPods" -}}
+{{- $pods := dict -}}
+{{- range .Values.operators -}}
+  {{- $_ := set $pods (printf "%s-operator-%s" $.Release.Name .) (dict "operator" .) -}}
+{{- end -}}
+{{- if .Values.kyc.personalData.enabled -}}
+  {{- $operator := .Values.kyc.personalData.operator | default (include "exchange.firstOperator" .) -}}
+  {{- $_ := set $pods (print .Release.Name "-personal-data") (dict "operator" $operator "hasPersonalData" true) -}}
+{{- end -}}
+{{- toJson $pods -}}
+{{- end -}}
+
+{{/* The names of the Services of one kind, as JSON: name -> its pod, or "" for all. */}}
+{{- define "exchange.services" -}}
+{{- $services := dict -}}
+{{- if eq .component "gateway-fix" -}}
+  {{- range .pods }}{{ $_ := set $services .name .name }}{{ end -}}
+{{- else if ne .component "node" -}}
+  {{- $_ := set $services .name "" -}}
+{{- end -}}
+{{- toJson $services -}}
+{{- end -}}
+
+{{/* The names under which clients reach the Services, as JSON. */}}
+{{- define "exchange.clientHosts" -}}
+{{- $hosts := append .Values.clientTls.hosts "localhost" -}}
+{{- range include "exchange.kinds" . | fromJson -}}
+  {{- range $name, $_ := include "exchange.services" . | fromJson -}}
+    {{- $short := printf "%s.%s" $name $.Release.Namespace -}}
+    {{- $hosts = concat $hosts (list $name $short (printf "%s.svc" $short) (printf "%s.svc.%s" $short $.Values.clusterDomain)) -}}
+  {{- end -}}
+{{- end -}}
+{{- $hosts | uniq | toJson -}}
+{{- end -}}
+
+{{/* exchange.toml for the pods. Arguments: root, the operator in whose name commands run, and hasPersonalData. */}}
+{{- define "exchange.configuration" -}}
+{{- $root := .root -}}
+{{- $file := include "exchange.given" $root | fromToml -}}
+{{- $given := $file.addresses | default dict -}}
+{{- $addresses := merge (dict "bind_host" "0.0.0.0") (pick $given "feed_receivers") -}}
+{{- $_ := set $addresses "multicast" false -}}
+{{- $hosts := concat ($given.monitoring_hosts | default list) (include "exchange.clientHosts" $root | fromJsonArray) -}}
+{{- $_ = set $addresses "monitoring_hosts" (uniq $hosts) -}}
+{{- range $kind := include "exchange.kinds" $root | fromJson -}}
+  {{- range $port := $kind.ports -}}
+    {{- $all := list -}}
+    {{- range $kind.pods }}{{ $all = append $all (printf "%s:%d" .host (int $port.port)) }}{{ end -}}
+    {{- $_ = set $addresses $port.key (ternary (first $all) $all (eq $kind.single true)) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $root.Files.Get "processes.yaml" | fromYaml -}}
+  {{- with .listener -}}
+    {{- $table := get $file .table | default dict -}}
+    {{- $has := $root.Values.clientTls.enabled -}}
+    {{- $_ = set $table (print .prefix "certificate") (ternary "/run/exchange/tls/members.pem" "" $has) -}}
+    {{- $_ = set $table (print .prefix "key") (ternary "/run/exchange/tls/members.key" "" $has) -}}
+    {{- $_ = set $file .table $table -}}
+  {{- end -}}
+{{- end -}}
+{{- /* Without a mirror, the other pods refuse to store personal data. */ -}}
+{{- $kyc := omit ($file.kyc | default dict) "mirrors" -}}
+{{- if .hasPersonalData }}{{ $_ = set $kyc "mirrors" (list "/mirror") }}{{ end -}}
+{{- if $root.Values.kyc.webhookSecretName }}{{ $_ = set $kyc "webhook_secret_file" "/run/kyc/kyc.secret" }}{{ end -}}
+{{- $_ = set $file "kyc" $kyc -}}
+{{- $_ = set $file "addresses" $addresses -}}
+{{- with $file.tuning }}{{ $_ = set $file "tuning" (omit . "cores" "other_cores") }}{{ end -}}
+{{- $_ = set $file "data_dir" "/data" -}}
+{{- $_ = set $file "base_port" 0 -}}
+{{- $_ = set $file "tls" (dict "authority" "/run/exchange/tls/ca.pem" "certificates" "/run/exchange/tls" "operator" .operator "roles" true) -}}
+{{- toToml $file -}}
+{{- end -}}

@@ -1,0 +1,198 @@
+{{- $operator := include "exchange.firstOperator" . }}
+{{- /* Changes of these need `exchange apply`, not a restart. */}}
+{{- $settings := omit (include "exchange.configuration" (dict "root" . "operator" $operator) | fromToml) "instruments" "accounts" "fix_sessions" "drop_copy_sessions" "market_data_sessions" "ouch_users" }}
+{{- range $key, $kind := include "exchange.kinds" . | fromJson }}
+{{- $isNode := eq $key "node" }}
+{{- $values := $kind.values }}
+{{- $kycSecret := and (eq $key "web") $.Values.kyc.webhookSecretName }}
+{{- $selector := printf "%s\napp.kubernetes.io/component: %s" (include "exchange.selector" $) $kind.component | fromYaml | toJson }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "exchange.metadata" (dict "root" $ "name" $kind.name) | nindent 2 }}
+    app.kubernetes.io/component: {{ $kind.component }}
+  {{- if $isNode }}
+  annotations:
+    exchange/nodes: {{ len $kind.pods | quote }}
+  {{- end }}
+spec:
+  replicas: {{ len $kind.pods }}
+  serviceName: {{ $.Release.Name | quote }}
+  ordinals: {start: 1}
+  # A new exchange waits for all its nodes, so an ordered start would never end.
+  podManagementPolicy: Parallel
+  # An upgrade disconnects no client by itself: `exchange roll` restarts the pods in order.
+  updateStrategy: {type: OnDelete}
+  selector:
+    matchLabels: {{ $selector }}
+  template:
+    metadata:
+      labels: {{ $selector }}
+      annotations:
+        {{- toYaml (merge (dict "exchange/settings" (toToml $settings | sha256sum)) $values.podAnnotations) | nindent 8 }}
+    spec:
+      {{- include "exchange.pod" (dict "root" $ "values" $values) | nindent 6 }}
+      terminationGracePeriodSeconds: 60
+      {{- if $values.hostNetwork }}
+      hostNetwork: true
+      dnsPolicy: ClusterFirstWithHostNet
+      {{- end }}
+      affinity:
+        podAntiAffinity:
+          {{- if $isNode }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: {{ $values.topologyKey }}
+              labelSelector: {matchLabels: {{ $selector }}}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ $.Values.node.topologyKey }}
+                labelSelector: {matchLabels: {{ $selector }}}
+          {{- end }}
+      initContainers:
+        # All pods of a StatefulSet mount the same Secrets. The process gets only its own keys.
+        - name: keys
+          {{- include "exchange.container" $ | nindent 10 }}
+          command:
+            - sh
+            - -euc
+            - |
+              umask 077
+              mkdir -p /run/exchange/tls /run/exchange/secrets
+              cp -fL /mnt/tls/"$POD_NUMBER"/* /run/exchange/tls
+              {{- if or $isNode (and $kind.listener $.Values.clientTls.enabled) }}
+              cp -fL /mnt/tls/all/* /run/exchange/tls
+              {{- end }}
+              {{- if $values.secrets }}
+              cp -fL /mnt/secrets/* /run/exchange/secrets
+              {{- end }}
+              {{- if $kind.keys }}
+              cp -fL /mnt/keys/* /data
+              {{- end }}
+          env:
+            - {{- include "exchange.podNumber" . | nindent 14 }}
+          resources: {{ toJson $values.resources }}
+          volumeMounts:
+            - {name: private, mountPath: /run/exchange}
+            - {name: tls, mountPath: /mnt/tls, readOnly: true}
+            {{- if $values.secrets }}
+            - {name: secrets, mountPath: /mnt/secrets, readOnly: true}
+            {{- end }}
+            {{- if $kind.keys }}
+            - {name: keys, mountPath: /mnt/keys, readOnly: true}
+            - {name: data, mountPath: /data}
+            {{- end }}
+      containers:
+        - name: exchange
+          {{- include "exchange.container" $ | nindent 10 }}
+          workingDir: /etc/exchange
+          env:
+            - {{- include "exchange.podNumber" . | nindent 14 }}
+            {{- if $isNode }}
+            - {name: GLIBC_TUNABLES, value: glibc.malloc.hugetlb=1}  # shortens the forks
+            {{- end }}
+            {{- range $values.env }}
+            - {{ toJson . }}
+            {{- end }}
+          ports:
+            {{- range $kind.ports }}
+            {{- if eq .name "lines" }}
+            - {name: line-a, containerPort: {{ .port }}, protocol: UDP}
+            - {name: line-b, containerPort: {{ add1 .port }}, protocol: UDP}
+            {{- else }}
+            - {name: {{ .name }}, containerPort: {{ .port }}, protocol: {{ if .udp }}UDP{{ else }}TCP{{ end }}}
+            {{- end }}
+            {{- end }}
+          {{- if $.Values.maintenance }}
+          command: {{ include "exchange.idle" . }}
+          {{- else }}
+          command: [exchange]
+          args: {{ concat $kind.verb (eq $kind.single true | ternary list (list "--id" "$(POD_NUMBER)")) | toJson }}
+          {{- $scheme := and (eq $key "operations") $.Values.clientTls.enabled | ternary "HTTPS" "HTTP" }}
+          startupProbe:  # 15 minutes to read a snapshot and the journal
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 450
+          livenessProbe:  # a long log entry may keep a node busy for 30 s
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:  # a failover is shorter than two periods
+            httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 2
+          {{- if $isNode }}
+          lifecycle:
+            preStop:
+              exec:
+                command: [sh, -c, 'exec exchange transfer --from "$POD_NUMBER"']
+          {{- end }}
+          {{- end }}
+          resources: {{ toJson $values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: configuration, mountPath: /etc/exchange, readOnly: true}
+            - {name: private, mountPath: /run/exchange, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- if $kycSecret }}
+            - {name: kyc, mountPath: /run/kyc, readOnly: true}  # no copy: a change needs no restart
+            {{- end }}
+      volumes:
+        {{- with $kycSecret }}
+        - name: kyc
+          secret: {secretName: {{ quote . }}, defaultMode: 288, items: [{key: kyc.secret, path: kyc.secret}]}
+        {{- end }}
+        - name: configuration
+          secret: {secretName: {{ $.Release.Name }}-configuration, defaultMode: 288}  # 0440
+        - {name: private, emptyDir: {medium: Memory, sizeLimit: 8Mi}}
+        - {name: tmp, emptyDir: {}}
+        - name: tls
+          projected:
+            defaultMode: 288
+            sources:
+              {{- range $kind.pods }}
+              - {{- include "exchange.pair" (dict "secret" (print .name "-tls") "path" (printf "%d/%s" (int .number) .certificate) "withAuthority" true) | nindent 16 }}
+              {{- end }}
+              {{- if $isNode }}
+              - {{- include "exchange.pair" (dict "secret" (include "exchange.operatorSecret" (dict "root" $ "operator" $operator)) "path" (print "all/client-" $operator)) | nindent 16 }}
+              {{- else if and $kind.listener $.Values.clientTls.enabled }}
+              - {{- include "exchange.pair" (dict "secret" (include "exchange.clientTlsSecret" $) "path" "all/members") | nindent 16 }}
+              {{- end }}
+        {{- with $values.secrets }}
+        - name: secrets
+          projected:
+            defaultMode: 288
+            sources:
+              {{- range . }}
+              - secret: {name: {{ quote . }}}
+              {{- end }}
+        {{- end }}
+        {{- with $kind.keys }}
+        - name: keys
+          secret:
+            secretName: {{ $.Values.keysSecretName | default (print $.Release.Name "-keys") | quote }}
+            defaultMode: 288
+            items:
+              {{- range . }}
+              - {key: {{ . }}, path: {{ . }}}
+              {{- end }}
+        {{- end }}
+  volumeClaimTemplates:
+    - {{- include "exchange.claim" (dict "name" "data" "storage" $values.storage) | nindent 6 }}
+{{- if gt (len $kind.pods) 1 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "exchange.metadata" (dict "root" $ "name" $kind.name) | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{ $selector }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,57 @@
+"""The files of deploy/monitoring, and what promtool and amtool say about them."""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pytest
+from alert_cases import CASES, promtool_tests
+from services.monitors import check
+from test_docs import ROOT, anchors
+
+from deploy.configuration import MONITORING, monitoring_files
+from exchange.monitoring.files import RULES
+from exchange.monitoring.rules import ALERTS, SUPERSEDED
+
+NAMES = {alert.name for alert in ALERTS}
+
+
+def test_the_folder_has_what_its_generator_writes():
+    found = {
+        str(path.relative_to(MONITORING)): path.read_text() for path in MONITORING.rglob("*.*")
+    }
+    wanted = {file.path: file.text for file in monitoring_files()}
+    assert found == wanted, "run python -m deploy.configuration"
+
+
+def test_each_alert_links_to_a_heading_of_the_runbooks():
+    links = re.findall(r'runbook_url: "(.*)#(.*)"', (MONITORING / RULES).read_text())
+    assert len(links) == len(ALERTS)
+    for page, anchor in links:
+        assert anchor in anchors(ROOT / page)
+
+
+def test_the_manual_has_the_severity_and_the_runbook_of_each_alert():
+    row = r"^\| \[(\w+)\]\(runbooks\.md#([\w-]+)\) \| (\w+) \|.* (\w+) \|$"
+    rows = re.findall(row, (ROOT / "docs" / "monitoring.md").read_text(), re.MULTILINE)
+    assert set(rows) == {(each.name, each.runbook, each.severity, each.holds) for each in ALERTS}
+
+
+def test_each_alert_fires_in_a_case():
+    firing = (names.split() for case in CASES for names in case.firing.values())
+    assert {f"Exchange{name}" for names in firing for name in names} == NAMES
+    assert {*SUPERSEDED, *(name for names in SUPERSEDED.values() for name in names)} <= NAMES
+
+
+@pytest.mark.services
+def test_promtool_and_amtool_accept_the_files():
+    check("promtool", "check", "config", "--lint-fatal", MONITORING / "prometheus.yml")
+    check("promtool", "check", "rules", "--lint-fatal", MONITORING / RULES)
+    check("amtool", "check-config", MONITORING / "alertmanager.yml")
+
+
+@pytest.mark.services
+def test_promtool_passes_the_unit_tests(tmp_path):
+    (path := tmp_path / "tests.yml").write_text(json.dumps(promtool_tests(str(MONITORING / RULES))))
+    assert "SUCCESS" in check("promtool", "test", "rules", path)

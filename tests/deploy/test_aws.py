@@ -1,0 +1,248 @@
+"""The AWS module: OpenTofu plans it, its user data boots, and the result trades."""
+
+from __future__ import annotations
+
+import asyncio
+import csv
+import ssl
+import subprocess
+import tarfile
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from aws_lab import Instance, fill_bucket, tofu_test
+from click.testing import CliRunner
+
+from deploy.aws.certificates import complete
+from exchange.cli import cli
+from exchange.config.file import load, unicast_addresses
+from exchange.config.settings import certificate_names, has_https
+from exchange.http_client import get_json, is_ready
+from exchange.new_folder import write_exchange_folder
+from exchange.processes import command_line, find_process
+from harness import machines
+from harness.deadlines import scaled
+from harness.local import wait_for
+from harness.report import settle
+from harness.trading.fix_client import FixClient
+from harness.trading.ledger import Ledger
+
+pytestmark = [pytest.mark.services, pytest.mark.xdist_group("aws")]
+
+MEMBERS, OPERATORS = "10.1.0.0/16", "10.2.0.0/24"
+USER_DATA_BYTES_MAX = 16_384
+KEYS = {
+    "node": [],
+    "gateway": ["web-logins.key", "web-factors.key"],
+    "services": ["operations-factors.key"],
+}
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("aws")
+    (folder / "list.csv").write_text("symbol,reference_price\nAAPL,100.00\n")
+    path = write_exchange_folder(
+        folder / "venue",
+        10_000,
+        {"tls.operator": '"olga"', "tuning.other_cores": '"77"'},
+        tls=True,
+        for_members=True,
+        with_pages=True,
+        symbols=folder / "list.csv",
+    )
+    with tarfile.open(folder / "program.tar", "w") as archive:
+        archive.add(path.with_name("symbols.csv"), "program.whl")
+    variables = {
+        "exchange_toml": path.read_text(),
+        "program_archive": str(folder / "program.tar"),
+        "files": {"symbols.csv": str(path.with_name("symbols.csv"))},
+    }
+    return SimpleNamespace(venue=path.parent, plans=tofu_test(folder, variables))
+
+
+def rendered(lab, run: str) -> Path:
+    """The steps of the manual between `tofu apply` and the upload."""
+    path = lab.venue / f"{run}.toml"
+    path.write_text(lab.plans[run].outputs["configuration"])
+    path.chmod(0o600)
+    list(complete(path))
+    return path
+
+
+def check_config(path: Path, *words: str) -> None:
+    result = CliRunner().invoke(cli, ["check-config", "--config", str(path), *words])
+    assert result.exit_code == 0, (result.output, result.exception)
+
+
+@pytest.mark.parametrize("run", ["cluster", "zones"])
+def test_machines_rules_and_rights_fit_the_rendered_configuration(lab, run):
+    plan, path = lab.plans[run], rendered(lab, run)
+    check_config(path)
+    config, planned = load(path), plan.outputs["machines"]
+    assert (config.base_port, config.tuning.other_cores) == (0, "")
+    assert bool(config.tuning.cores) == (run == "cluster")
+    machine_of = {process: name for name, one in planned.items() for process in one["processes"]}
+    assert sorted(machine_of) == sorted(each.name for each in config.processes())
+    roles = {one["address"]: name.partition("-")[0] for name, one in planned.items()}
+    policies = {
+        name: one["policy"] for name, one in plan.all("aws_iam_role_policy.machine").items()
+    }
+    for process in config.processes():
+        machine = machine_of[process.name]
+        role, key = machine.partition("-")[0], f"/{certificate_names(config)[process.name]}.key"
+        assert {each.host for each in process.addresses.values()} == {planned[machine]["address"]}
+        assert [name for name, policy in policies.items() if key in policy] == [machine]
+        assert plan.allows(OPERATORS, role, "tcp", process.http.port)
+        for name, address in process.addresses.items():
+            is_public = name in ("fix", "ouch", "web", "fix_market_data", "glimpse", "itch")
+            is_public = is_public or name == "marketdata_http"
+            assert plan.allows(MEMBERS, role, "tcp", address.port) == is_public, name
+    for address, name in unicast_addresses(config):
+        if name != "feed_receivers":
+            assert plan.allows("node", roles[address.host], "udp", address.port)
+    assert not plan.allows("gateway", "node", "tcp", config.addresses.node_raft[0].port)
+    assert not any("ca.key" in policy or "*" in policy for policy in policies.values())
+    for instance in plan.all("aws_instance.machine").values():
+        assert len(instance["user_data"].encode()) < USER_DATA_BYTES_MAX
+        assert "scrypt" not in instance["user_data"]
+
+
+def started(calls: list[str]) -> list[str]:
+    return [call.partition("@")[2] for call in calls if call.startswith("systemctl start")]
+
+
+def formatted(calls: list[str]) -> bool:
+    return any(call.startswith("mkfs") for call in calls)
+
+
+def test_a_node_waits_for_disk_and_keys_and_formats_only_a_blank_disk(lab, tmp_path):
+    plan = lab.plans["cluster"]
+    bucket = fill_bucket(tmp_path, plan, rendered(lab, "cluster").with_name("tls"))
+    node, key = Instance(tmp_path, plan, "node-5"), bucket / "tls" / "node-5.key"
+    assert "no disk" in node.run()[0]
+    assert (
+        "CPUAffinity=0 1 4 5 6 7"
+        in (node.root / "etc/systemd/system.conf.d/exchange.conf").read_text()
+    )
+
+    node.attach("nvme-Amazon_EC2_NVMe_Instance_Storage_B")
+    key.rename(tmp_path / "key")
+    complaint, calls = node.run()
+    assert "node-5.key cannot be read" in complaint
+    assert (formatted(calls), started(calls)) == (True, [])
+
+    (tmp_path / "key").rename(key)
+    complaint, calls = node.run()
+    assert (complaint, formatted(calls), started(calls)) == ("", False, ["node-5"])
+
+    (bucket / "exchange.toml").write_text("wrong")
+    node.write("refuse", "")
+    assert node.run("update")[0]
+    assert (node.root / "etc/exchange/exchange.toml").read_text() == plan.outputs["configuration"]
+
+    (node.root / "mounted").unlink()  # a reboot, after which a blank disk comes first
+    node.attach("nvme-Amazon_EC2_NVMe_Instance_Storage_A")
+    complaint, calls = node.run()
+    assert (complaint, formatted(calls), started(calls)) == ("", False, ["node-5"])
+    assert any(call.startswith("mount -t") and "Storage_B " in call for call in calls)
+    assert not any(call.startswith(("aws", "apt-get")) for call in calls)
+
+
+def booted(lab, folder: Path) -> dict[str, tuple[Path, list[str]]]:
+    """The exchange.toml of each machine after its boot, and the units that it has started."""
+    plan, found = lab.plans["zones"], {}
+    fill_bucket(folder, plan, rendered(lab, "zones").with_name("tls"))
+    for name in plan.outputs["machines"]:
+        instance = Instance(folder, plan, name)
+        instance.attach()
+        complaint, calls = instance.run()
+        assert not complaint
+        path = instance.root / "etc/exchange/exchange.toml"
+        path.write_text(path.read_text().replace('"/var/lib/', f'"{instance.root}/var/lib/'))
+        (checked,) = (call.split() for call in calls if call.startswith("exchange check-config"))
+        check_config(path, *checked[4:])
+        keys = (instance.root / "var/lib/exchange").glob("*.key")
+        assert {key.name: key.read_bytes() for key in keys} == {
+            key: (lab.venue / "tls" / key).read_bytes() for key in KEYS[name.partition("-")[0]]
+        }
+        found[name] = path, started(calls)
+    return found
+
+
+def connections(net: machines.Machines, place: int) -> list[tuple[int, str]]:
+    """Port and peer of each TCP connection that a machine has accepted."""
+    line = net.line(place, ["ss", "-Htn", "state", "established"])
+    rows = [row.split() for row in subprocess.check_output(line, text=True).splitlines()]
+    pairs = [(int(row[2].rpartition(":")[2]), row[3].rpartition(":")[0]) for row in rows]
+    return [(port, peer) for port, peer in pairs if port < 32_768]
+
+
+def give_address(net: machines.Machines, place: int, address: str) -> None:
+    for words in ("flush dev eth0", f"add {address}/24 dev eth0"):
+        subprocess.run(net.line(place, ["ip", "address", *words.split()]), check=True)
+
+
+def password_of(venue: Path, client: str) -> str:
+    with (venue / "passwords.csv").open() as file:
+        return next(row["password"] for row in csv.DictReader(file) if row["name"] == client)
+
+
+async def trade(lab, config, children) -> None:
+    for process in config.processes():
+        await wait_for(
+            lambda p=process: is_ready(p.http, has_https=has_https(config, p)), process.name, 90
+        )
+    tls = ssl.create_default_context(cafile=lab.venue / "tls" / "ca.pem")
+    ledger, password = Ledger("CLIENT1"), password_of(lab.venue, "CLIENT1")
+    client = FixClient(
+        config.addresses.fix[0], "CLIENT1", ledger.receive, password=password, tls=tls
+    )
+    ledger.attach(client)
+    await client.start(scaled(30))
+    try:
+        ledger.enter("one", "AAPL", "1", 100, "99.00")
+        await settle([ledger], 30)
+        status = await get_json(config.addresses.node_http[0], "/status", 30)
+        children[f"node-{status['leader_id'] or 1}"].kill()
+        ledger.enter("two", "AAPL", "1", 50, "99.00")
+        await settle([ledger], 30)
+    finally:
+        await client.stop()
+
+    async def has_both() -> bool:
+        book = await get_json(config.addresses.marketdata_http, "/book/AAPL", 30)
+        return [level["quantity"] for level in book["bids"]] == [150]
+
+    await wait_for(has_both, "market data has both orders", 30)
+
+
+@pytest.mark.processes
+@pytest.mark.skipif(machines.missing() is not None, reason=str(machines.missing()))
+async def test_the_booted_machines_trade_through_the_loss_of_the_leader(lab, tmp_path):
+    plan, units, children = lab.plans["zones"], booted(lab, tmp_path), {}
+    addresses = {name: one["address"] for name, one in plan.outputs["machines"].items()}
+    roles = {address: name.partition("-")[0] for name, address in addresses.items()}
+    with machines.machines(len(units)) as net:
+        try:
+            for place, (name, (path, processes)) in enumerate(units.items(), 1):
+                give_address(net, place, addresses[name])
+                config = load(path)
+                for each in processes:
+                    line = command_line(config, find_process(config, each), supervised=True)
+                    children[each] = await asyncio.create_subprocess_exec(*net.line(place, line))
+            await trade(lab, config, children)
+            used = {
+                (roles[peer], roles[addresses[name]], "tcp", port)
+                for place, name in enumerate(units, 1)
+                for port, peer in connections(net, place)
+                if peer in roles
+            }
+        finally:
+            for child in children.values():
+                if child.returncode is None:
+                    child.terminate()
+            await asyncio.gather(*(child.wait() for child in children.values()))
+    assert ("gateway", "node", "tcp", 7101) in used
+    assert [each for each in used if not plan.allows(*each)] == []

@@ -1,0 +1,174 @@
+"""What Helm renders from the chart, and the values that it refuses."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+import tomllib
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+from kubernetes_lab import CHART, ROOT, run
+from services.monitors import check
+
+from deploy.configuration import MONITORING
+from exchange.config.file import load
+from exchange.config.process_table import LISTENERS, PROCESSES, WITNESS
+from exchange.config.settings import certificate_names
+from exchange.monitoring.files import RULES, targets
+from exchange.new_folder import write_exchange_folder
+
+pytestmark = pytest.mark.services
+
+UP = 'up{{job="exchange", exchange="{exchange}", kind="{kind}", process="{process}"}}'
+MORE = """
+[[drop_copy_sessions]]
+comp_id = "RISK1"
+sessions = ["*"]
+"""
+
+
+@pytest.fixture(scope="module")
+def text(tmp_path_factory: pytest.TempPathFactory) -> str:
+    changes = {
+        "marketdata.glimpse_password": '"a\\"b\\\\c"',
+        "fix.session_end": "17:30:00",
+        "fix.gateway_id": '"orders-1"',
+        "trading_day.holidays": "[2030-12-25]",
+        "addresses.feed_receivers": '["10.0.9.5:6000"]',
+        "risk.min_equity": "2000.50",
+        "tuning.cores": '["node=2"]',
+        "tuning.other_cores": '"0-1"',
+        "tuning.huge_pages": '["marketdata"]',
+    }
+    folder = tmp_path_factory.mktemp("venue")
+    return write_exchange_folder(folder, 0, changes, with_pages=True, more=MORE).read_text()
+
+
+def render(folder: Path, text: str, *words: str, release: str = "venue"):
+    (folder / "given.toml").write_text(text)
+    given = f"--set-file=configuration={folder / 'given.toml'}"
+    return run(folder, "helm", "template", release, CHART, "--kube-version=1.34.0", given, *words)
+
+
+def test_the_pods_get_the_users_file_with_other_places(tmp_path: Path, text: str) -> None:
+    counts = "fix.replicas=2,fixMarketData.replicas=2,operations.replicas=2,node.replicas=5"
+    counts += ",router.replicas=1"
+    done = render(tmp_path, text, "--set", counts, "--set", "certificates.source=existing")
+    assert done.returncode == 0, done.stderr
+    encoded = re.search(r"exchange\.toml: (\S+)", done.stdout)[1]
+    (tmp_path / "exchange.toml").write_bytes(base64.b64decode(encoded))
+    given, found = load(tmp_path / "given.toml"), load(tmp_path / "exchange.toml")
+
+    assert {each.kind for each in found.processes()} == set(PROCESSES) - {WITNESS}
+    for kind in set(PROCESSES) - {WITNESS}:  # the chart has one site
+        assert all(found.addresses_of(key) for key in kind.optional_ports), kind
+    assert found.addresses.feed_receivers == given.addresses.feed_receivers != ()
+    mounted = set(re.findall(r'path: "\w+/([\w-]+)\.key"', done.stdout))
+    assert mounted == {*certificate_names(found).values(), "members"}
+
+    for listener in LISTENERS:
+        table, _, prefix = listener.partition(".")
+        assert found.value(f"{listener}key") == Path("/run/exchange/tls/members.key")
+        plain = replace(
+            getattr(found, table), **{f"{prefix}key": None, f"{prefix}certificate": None}
+        )
+        found = replace(found, **{table: plain})
+    given = replace(given, tuning=replace(given.tuning, cores=(), other_cores=""))
+    places = ("data_dir", "source", "addresses", "tls")
+    assert replace(found, **{name: getattr(given, name) for name in places}) == given
+
+
+def test_the_alerts_see_only_this_exchange_and_count_missing_pods(
+    tmp_path: Path, text: str
+) -> None:
+    values = "fix.replicas=2,certificates.source=existing"
+    done = render(
+        tmp_path, text, f"--set-file=monitoring.rules={MONITORING / RULES}", "--set", values
+    )
+    assert done.returncode == 0, done.stderr
+    groups = json.loads(re.search(r"groups: (.*)", done.stdout)[1])
+    (rules := tmp_path / "rules.yml").write_text(json.dumps({"groups": groups}))
+
+    encoded = re.search(r"exchange\.toml: (\S+)", done.stdout)[1]
+    (tmp_path / "exchange.toml").write_bytes(base64.b64decode(encoded))
+    wanted = [each["labels"] for each in targets(load(tmp_path / "exchange.toml"), "venue")]
+
+    def case(missing: set[str], firing: str, other: str = "1") -> dict:
+        series = [
+            {"series": UP.format_map(one | {"exchange": name}), "values": f"{value}x3"}
+            for name, value in (("venue", "1"), ("other", other))
+            for one in wanted
+            if name != "venue" or one["process"] not in missing
+        ]
+        expected = [{"labels": f'{{alertname="Exchange{n}"}}', "value": 1} for n in firing.split()]
+        question = 'group by (alertname) (ALERTS{alertstate="firing"})'
+        test = {"expr": question, "eval_time": "2m", "exp_samples": expected}
+        return {"interval": "1m", "input_series": series, "promql_expr_test": [test]}
+
+    cases = [
+        case(set(), "", other="0"),
+        case({"node-1", "gateway-fix-2"}, "NodeDown ProcessDown"),
+        case({"node-1", "node-3"}, "NodeDown MajorityLost"),
+    ]
+    tests = {"rule_files": [str(rules)], "evaluation_interval": "1m", "tests": cases}
+    (tmp_path / "tests.yml").write_text(json.dumps(tests))
+    assert "SUCCESS" in check("promtool", "test", "rules", tmp_path / "tests.yml")
+
+
+def test_clients_can_verify_the_address_of_a_load_balancer(tmp_path: Path, text: str) -> None:
+    hosts = "--set=clientTls.hosts={10.1.2.3,venue.example}"
+    output = render(tmp_path, text, hosts).stdout
+    encoded = re.search(r'(?s)\n  name: "venue-members-tls".*?tls\.crt: (\S+)', output)[1]
+    extensions = x509.load_pem_x509_certificate(base64.b64decode(encoded)).extensions
+    names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert [str(each) for each in names.get_values_for_type(x509.IPAddress)] == ["10.1.2.3"]
+    assert names.get_values_for_type(x509.DNSName)[0] == "venue.example"
+
+    source = "--set=certificates.source=cert-manager,certificates.issuer.name=own"
+    output = render(tmp_path, text, hosts, source).stdout
+    assert re.findall(r".*10\.1\.2\.3.*", output) == ['  ipAddresses: ["10.1.2.3"]']
+
+
+def test_the_chart_passes_lint_and_has_the_version_of_the_program(
+    tmp_path: Path, text: str
+) -> None:
+    (tmp_path / "given.toml").write_text(text)
+    given = f"--set-file=configuration={tmp_path / 'given.toml'}"
+    done = run(tmp_path, "helm", "lint", "--strict", "--kube-version=1.34.0", CHART, given)
+    assert done.returncode == 0, done.stdout
+    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    assert f'appVersion: "{version}"' in (CHART / "Chart.yaml").read_text()
+
+
+@pytest.mark.parametrize(
+    ("change", "values", "sentence"),
+    [
+        (lambda text: "", "", "configuration is empty"),
+        (lambda text: text + "[[", "", "is not TOML"),
+        (lambda text: re.sub("glimpse_password.*", "", text), "", "has the default passwords"),
+        (lambda text: 'accounts = "a.csv"\n' + text.split("[[")[0], "", "files.a\\.csv=DIR/a.csv"),
+        (lambda text: text + '[[fix_sessions]]\ncomp_id = "X"\ngateway = 2', "", "fix.replicas"),
+        (lambda text: text + '[archive]\nfolder = "a"', "", "use archive.s3"),
+        (lambda text: text.replace("base_port = 0", "base_port = 9"), "", "real ports"),
+        (str, "clientTls.enabled=false", "allow_plaintext_on_network"),
+        (str, "certificates.source=cert-manager", "issuer.name is empty"),
+        (str, "node.hostNetwork=true", "networkPolicy.hosts"),
+        (str, "operators={operator}", "remove that name"),
+        (lambda text: text + '[kyc]\nwebhook_secret_file = "a"', "", "kyc.webhookSecretName"),
+        (lambda text: text + '[kyc]\nmirrors = ["a"]', "", "kyc.personalData.enabled=true"),
+        (str, "kyc.webhookSecretName=kyc,web.replicas=0", "raise web.replicas"),
+        (str, "kyc.personalData.operator=eve", "add that name to operators"),
+        (str, "monitoring.podMonitor=true", "networkPolicy.monitoring"),
+        (str, "monitoring.rules=rules.yml", "--set-file monitoring.rules"),
+        (str, "node.replicas=4", "/node/replicas"),
+        (str, "web.replica=4", "replica"),
+    ],
+)
+def test_wrong_values_are_refused(tmp_path: Path, text: str, change, values, sentence) -> None:
+    done = render(tmp_path, change(text), *(["--set", values] if values else []))
+    assert done.returncode != 0
+    assert sentence in done.stderr

@@ -1,0 +1,33 @@
+"""The drill of docs/guides/second-site.md, with the containers of deploy/two-sites."""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing
+
+import pytest
+from containers import compose_command, engine_is_there, run
+from guide_reader import GUIDES, ROOT, Reader
+
+pytestmark = [
+    pytest.mark.docker,
+    pytest.mark.long,
+    pytest.mark.skipif(not engine_is_there(), reason="no Docker engine answers"),
+]
+
+
+def test_the_guide(request: pytest.FixtureRequest) -> None:
+    reader = Reader(ROOT, rewrites=request.config.getoption("--rewrite"), timeout_s=600.0)
+    words = [*compose_command(), "-p", f"two-sites-{os.getpid()}"]
+    compose = " ".join(words)
+    # Without -T, docker-compose 1.29 demands a terminal.
+    reader.replacements = {
+        "docker compose exec": f"{compose} exec -T",
+        "docker compose run": f"{compose} run -T",
+        "docker compose": compose,
+    }
+    try:
+        with closing(reader):
+            reader.follow(GUIDES / "second-site.md")
+    finally:
+        run(*words, "-f", "deploy/two-sites/docker-compose.yml", "down", "-v", timeout_s=120.0)
