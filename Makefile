@@ -6,7 +6,7 @@ PYTHON ?= python3
 COMPILED ?=
 VENV   := $(if $(COMPILED),.venv-compiled,.venv)
 BIN    := $(VENV)/bin
-PACKAGES := native matching oms protocols cluster gateway marketdata exchange harness
+PACKAGES := native matching oms protocols cluster gateway marketdata posttrade exchange harness
 INSTALL := EXCHANGE_COMPILED=$(COMPILED) $(BIN)/python -m pip install --quiet $(if $(COMPILED),,--editable)
 INSTALL_LISTED = $(BIN)/python -c 'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["project"]$(1), sep="\n")' | \
   $(BIN)/python -m pip install --quiet --disable-pip-version-check --requirement /dev/stdin
@@ -17,7 +17,7 @@ PYTEST := $(BIN)/python $(if $(COMPILED),-P) -m pytest $(if $(COMPILED),-o pytho
 WORKERS := -n auto --maxprocesses 4 --dist loadgroup
 # Tests of exchanges wait for much of their time, so the whole suite has one more worker than cores.
 MORE_WORKERS = -n $(shell $(PYTHON) -c 'import os; print(min(4, (os.cpu_count() or 1) + 1))') --dist loadgroup
-LOCAL := not docker and not chaos and not interop
+LOCAL := not docker and not chaos and not interop and not services
 # The tests start hundreds of processes, which must not compile every module again.
 unexport PYTHONDONTWRITEBYTECODE
 TWINNED := tests/oms tests/protocols tests/gateway/test_ouch_*.py tests/gateway/test_fix_*.py tests/marketdata tests/cluster/test_build.py tests/cluster/test_compiled_*.py
@@ -25,6 +25,9 @@ TWINNED := tests/oms tests/protocols tests/gateway/test_ouch_*.py tests/gateway/
 # Arguments for a single run: make demo KEEP=1, make test ARGS="-k session", make bench TRIALS=5
 KEEP   ?=
 ARGS   ?=
+# A further condition on the markers of tests: make test MARKS="not long"
+MARKS  ?=
+AND_MARKS = $(if $(MARKS), and ($(MARKS)))
 TRIALS ?= 20
 SEED   ?= 1
 SEEDS  ?= 2000
@@ -40,7 +43,7 @@ HEADERS := import sysconfig; print(sysconfig.get_path("include"))
 SANITIZED_CORE := build/sanitized/native/core.so
 SANITIZED := LD_PRELOAD=$$(cc -print-file-name=libasan.so) ASAN_OPTIONS=detect_leaks=0 \
   UBSAN_OPTIONS=print_stacktrace=1 PYTHONMALLOC=malloc \
-  PYTHONPATH=$(CURDIR)/build/sanitized:tests:tests/gateway $(BIN)/python -P
+  PYTHONPATH=$(CURDIR)/build/sanitized:$(CURDIR):tests:tests/gateway $(BIN)/python -P
 JSPUREFIX := jspurefix@5.11.4
 ALPACA_NPM := alpaca-3@npm:@alpacahq/alpaca-trade-api@3.1.3 alpaca-5@npm:@alpacahq/alpaca-trade-api@5.0.0
 # For every platform and every Python that we support; what is locked stays until ARGS=--upgrade.
@@ -85,9 +88,11 @@ $(VENV)/.guides: $(SOURCES) | $(BIN)/python
 	$(INSTALL) '.[test,guides]'
 	@touch $(VENV)/.runtime $(VENV)/.test $@
 
-$(VENV)/.browser: $(SOURCES) | $(BIN)/python
-	$(INSTALL) '.[test,browser]'
-	@touch $(VENV)/.runtime $(VENV)/.test $@
+$(VENV)/.browser: $(VENV)/.test
+	@$(call INSTALL_LISTED,["optional-dependencies"]["browser"]) && touch $@
+
+$(VENV)/.services: $(VENV)/.test
+	@$(foreach extra,browser postgres kafka s3 parquet trace,$(call INSTALL_LISTED,["optional-dependencies"]["$(extra)"]) &&) touch $@
 
 # pip takes many minutes to resolve lumibot's dependencies. Those of alpaca-trade-api conflict with them.
 $(VENV)/.interop: $(SOURCES) | $(BIN)/python
@@ -101,9 +106,8 @@ $(VENV)/.interop: $(SOURCES) | $(BIN)/python
 	else echo "make: npm is missing, so jspurefix and Alpaca's npm package will not run" >&2; fi
 	@touch $(VENV)/.runtime $(VENV)/.test $@
 
-$(VENV)/.audit: $(SOURCES) | $(BIN)/python
-	$(INSTALL) '.[audit]'
-	@touch $(VENV)/.runtime $@
+$(VENV)/.audit: $(VENV)/.runtime
+	@$(call INSTALL_LISTED,["optional-dependencies"]["audit"]) && touch $@
 
 $(VENV)/.bench: $(SOURCES) | $(BIN)/python
 	$(INSTALL) '.[bench]'
@@ -135,10 +139,14 @@ demo: $(VENV)/.runtime  ## a real exchange; its leader is killed (KEEP=1: then a
 	$(BIN)/exchange demo $(if $(KEEP),--keep) $(ARGS)
 
 test-quick: $(VENV)/.test  ## the suite for each commit: minutes
-	$(PYTEST) $(WORKERS) -m "$(LOCAL) and (quick or not (slow or processes))" $(ARGS)
+	$(PYTEST) $(WORKERS) -m "$(LOCAL) and (quick or not (slow or long or processes))" $(ARGS)
 
 test: $(VENV)/.test  ## the whole suite that needs nothing but this machine
-	$(PYTEST) $(MORE_WORKERS) -m "$(LOCAL)" $(ARGS)
+	$(PYTEST) $(MORE_WORKERS) -m "$(LOCAL)$(AND_MARKS)" $(ARGS)
+
+.PHONY: test-long
+test-long: $(VENV)/.test  ## only the part of the whole suite that CI leaves out
+	$(PYTEST) $(WORKERS) -m "$(LOCAL) and long" $(ARGS)
 
 test-python: $(VENV)/.test  ## the tests of what has a compiled twin, without the core
 	EXCHANGE_PYTHON_ONLY=1 $(PYTEST) $(WORKERS) $(TWINNED) $(ARGS)
@@ -167,6 +175,10 @@ test-backups: $(VENV)/.test  ## backups under load, and every view of each (BACK
 test-guides: $(VENV)/.guides  ## the commands of the guides, also the installation with pipx and uv
 	GUIDES_INSTALL=1 $(PYTEST) tests/guides $(ARGS)
 
+.PHONY: test-routing
+test-routing: $(VENV)/.test  ## three exchanges and QuickFIX/J route orders while processes are killed
+	$(PYTEST) -s tests/interop/test_routing_among_venues.py $(ARGS)
+
 test-money: $(VENV)/.test  ## the search for free money: 100 seeds of 5,000 commands (SEED=1)
 	PYTHONPATH=. $(BIN)/python tests/money/free_money.py $(or $(ARGS),$(SEED) 100)
 
@@ -177,13 +189,60 @@ fuzz: .sanitized  ## the gateways' core against Python, with the same checks (20
 test-browser: $(VENV)/.browser  ## both pages in Chromium; from then on also part of make test
 	$(PYTEST) tests/web/test_page.py tests/web/test_page_outages.py tests/web/test_page_restore.py tests/web/test_page_scale.py tests/web/test_operations_page.py $(ARGS)
 
+.PHONY: services test-services test-records bench-kafka
+services:  ## install PostgreSQL, Kafka, MinIO, Mailpit, Prometheus, Jaeger and an OpenID provider for test-services
+	$(PYTHON) tests/services/installation.py
+
+test-services: services $(VENV)/.services  ## the tests against these servers
+	$(PYTEST) -n 2 --dist loadgroup -m "services$(AND_MARKS)" tests/deploy tests/exchange/test_alerts_fire.py tests/exchange/test_spans_in_jaeger.py tests/posttrade tests/marketdata/test_history_days.py tests/web/test_login_in_a_browser.py $(ARGS)
+
+.PHONY: test-kubernetes
+test-kubernetes: services $(VENV)/.test  ## the Helm chart, also with new certificates and a restore (as root)
+	KUBERNETES_LONG=1 $(PYTEST) -n0 tests/deploy/test_helm_chart.py tests/deploy/test_kubernetes.py $(ARGS)
+
+test-records: services $(VENV)/.services  ## a day with kills: store and Kafka equal the events (ORDERS=300000)
+	DAY_ORDERS=$(or $(ORDERS),300000) $(PYTEST) -s tests/posttrade/test_records_day.py $(ARGS)
+
+bench-kafka: services $(VENV)/.services  ## the events that the bridge publishes in a second
+	PYTHONPATH=. $(BIN)/python tests/measure_kafka_bridge.py
+
+.PHONY: test-alerts
+test-alerts: services $(VENV)/.test  ## Prometheus on a healthy exchange, then faults and recovery: 12 minutes
+	ALERTS_HEALTHY_SECONDS=$(or $(HEALTHY_SECONDS),360) $(PYTEST) -n0 -s tests/exchange/test_alerts_fire.py $(ARGS)
+
+.PHONY: test-settlement
+test-settlement: services $(VENV)/.services  ## five days with traders and kills during settlement, on SQLite and PostgreSQL
+	SETTLEMENT_DAYS=5 SETTLEMENT_TRADES=$(or $(TRADES),300) $(PYTEST) -n0 -s tests/posttrade/test_settlement_days.py $(ARGS)
+
+.PHONY: test-clearing bench-clearing
+test-clearing: $(VENV)/.test  ## seeded runs of 12 days against a model of plain sums (RUNS=200)
+	CLEARING_SEEDS=$(or $(RUNS),200) $(PYTEST) -n0 tests/posttrade/test_clearing_runs.py $(ARGS)
+
+bench-clearing: $(VENV)/.runtime  ## net and settle a day of 1,000,000 trades among 10,000 accounts
+	$(BIN)/python -m bench.clearing $(ARGS)
+
+.PHONY: test-surveillance bench-surveillance
+test-surveillance: $(VENV)/.runtime  ## precision and recall of each rule for injected abuse (DAYS=30, SEED=1)
+	$(BIN)/python -m harness.abuse injected --days $(or $(DAYS),30) --seed $(SEED) $(ARGS)
+
+bench-surveillance: $(VENV)/.runtime  ## speed and memory of surveillance while its tables overflow
+	$(BIN)/python -m bench.surveillance $(ARGS)
+
 .PHONY: trading-pictures
-trading-pictures: $(VENV)/.browser  ## take docs/images/trading-page*.png again, in the demo's market
+trading-pictures: $(VENV)/.browser  ## take docs/images/trading-page*.png and index.png again, in the demo's market
 	$(BIN)/python tests/take_trading_pictures.py
+
+.PHONY: top-picture
+top-picture: $(VENV)/.test  ## take the manual's picture of `exchange top`
+	$(BIN)/python tests/take_top_picture.py 30 80 24
 
 .PHONY: operations-picture
 operations-picture: $(VENV)/.browser  ## take the manual's picture of the operations page: 5 minutes
 	$(BIN)/python tests/take_operations_picture.py
+
+.PHONY: compliance-picture
+compliance-picture: $(VENV)/.browser  ## take the manual's picture of an alert
+	$(BIN)/python tests/take_compliance_picture.py
 
 check: $(VENV)/.dev  ## ruff, mypy --strict, warnings of cc, the layer rules: seconds
 	$(BIN)/ruff check .
@@ -219,11 +278,16 @@ mutation: $(VENV)/.runtime  ## each safety rule taken out: is it noticed? (minut
 chaos: $(VENV)/.test  ## processes, cables, disks broken under load (CHAOS_SECONDS=90)
 	CHAOS_SECONDS=$(CHAOS_SECONDS) $(PYTEST) -m chaos -v tests/chaos $(ARGS)
 
+.PHONY: site-drill
+site-drill: TRIALS = 10
+site-drill: $(VENV)/.test  ## lose one of two sites that are 30 ms apart (TRIALS=10; as root)
+	SITE_TRIALS=$(TRIALS) $(PYTEST) -s -m "not services" tests/sites/test_site_drill.py $(ARGS)
+
 soak: $(VENV)/.runtime  ## full load, no fault, no election (SOAK_SECONDS=1800)
 	$(BIN)/exchange bench soak --seconds $(SOAK_SECONDS) --json
 
 docker-test: $(VENV)/.test  ## containers: leader killed, paused, cut off (needs Docker)
-	$(PYTEST) -m docker tests/docker $(ARGS)
+	$(PYTEST) -m "docker$(AND_MARKS)" tests/docker $(ARGS)
 
 interop: $(VENV)/.interop  ## other people's programs read what we send
 	$(PYTEST) -m interop tests/interop $(ARGS)
@@ -231,7 +295,8 @@ interop: $(VENV)/.interop  ## other people's programs read what we send
 	  echo "make: tshark is missing, so NOBODY JUDGED MoldUDP64; Debian: apt-get install tshark" >&2; }
 
 lock: $(VENV)/.audit  ## deploy/*requirements.txt: versions and hashes (ARGS=--upgrade)
-	$(BIN)/$(LOCK) pyproject.toml --extra encrypt --output-file deploy/requirements.txt $(ARGS)
+	$(BIN)/$(LOCK) pyproject.toml $(addprefix --extra ,encrypt postgres kafka s3 parquet top trace) \
+	  --output-file deploy/requirements.txt $(ARGS)
 	$(BIN)/$(LOCK) --group image-build --constraint deploy/requirements.txt \
 	  --output-file deploy/build-requirements.txt $(ARGS)
 

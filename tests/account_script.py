@@ -18,6 +18,8 @@ from __future__ import annotations
 
 import re
 
+from routing_script import ROUTING_COMMANDS, RoutingLines
+
 from oms.accounts.calls import CallReason
 from oms.accounts.entitlements import ActionKind, ActionTerms
 from oms.accounts.limits import IN_MONEY, AccountType, BreachAction, Limits, Scope, Setter, Status
@@ -29,6 +31,7 @@ from oms.commands import (
     LocateShares,
     QueryAccount,
     QueryPositions,
+    ReopenMarket,
     SetAccountTypes,
     SetLimits,
     SetSecurities,
@@ -39,6 +42,7 @@ from oms.commands import (
 )
 from oms.events import AccountBooked, BookingReason, EventKind, Occasion
 from oms.events.codes import ChangeEnding
+from oms.events.indices import IndexCause
 from oms.price import format_amount, format_price
 
 SECOND_NS = 1_000_000_000
@@ -67,6 +71,7 @@ ACCOUNT_COMMANDS = {
         r"(?: volume (?P<volume>\d+),?)?(?P<hard> hard to borrow)?"
     ),
     "locate": re.compile(r"locate (?P<quantity>\d+) (?P<symbol>\w+) for (?P<name>\w+)"),
+    "site": re.compile(r"site lost, call (?P<seconds>\d+)"),
     "disks": re.compile(r"nearly full disks: (?P<nodes>none|[\d ]+)"),
     "split": re.compile(r"split (?P<symbol>\w+) (?P<new>\d+) for (?P<old>\d+)"),
     "account": re.compile(r"(?P<session>\w+) account as (?P<request>\w+)"),
@@ -92,15 +97,16 @@ def start_of(line: str) -> StartLedger:
 
 
 def operator_command(line: str) -> Command:
-    """The command of one of the lines above that is no client's."""
+    """The command of one of the lines above, or of routing_script.py, that is no client's."""
     if line.startswith(COUNTED):
         return start_of(line)
     name, match = next(
         (name, match)
-        for name, pattern in ACCOUNT_COMMANDS.items()
+        for name, pattern in (ACCOUNT_COMMANDS | ROUTING_COMMANDS).items()
         if (match := pattern.fullmatch(line))
     )
-    return getattr(AccountLines(), f"_{name}")(**match.groupdict())
+    lines = RoutingLines() if name in ROUTING_COMMANDS else AccountLines()
+    return getattr(lines, f"_{name}")(**match.groupdict())
 
 
 class AccountLines:
@@ -108,6 +114,9 @@ class AccountLines:
 
     def _next_msg_seq_num(self, session: str) -> int:
         raise NotImplementedError
+
+    def _site(self, seconds) -> ReopenMarket:
+        return ReopenMarket(CommandKind.REOPEN_MARKET, int(seconds) * 10**9)
 
     def _disks(self, nodes) -> SetShortDisks:
         numbers = () if nodes == "none" else tuple(map(int, nodes.split()))
@@ -268,6 +277,30 @@ def describe_call(owner, account, reason, equity, maintenance, amount, _since, d
 
 
 ACCOUNT_DESCRIPTIONS = {
+    EventKind.SETTLEMENT_ORDERED: lambda _, date: f"{date} is settled",
+    EventKind.SETTLEMENT_CYCLE_SET: lambda _, symbol, date, days: (
+        f"{symbol or 'all'}: T+{days} from {date} on"
+    ),
+    EventKind.SETTLEMENT_HOLIDAYS_SET: lambda _, added, gone: f"holidays {added}, and not {gone}",
+    EventKind.SETTLEMENT_WEEKEND_SET: lambda _, days: f"nothing settles on the weekdays {days}",
+    EventKind.PENALTY_RATE_SET: lambda _, symbol, ppm: f"{symbol or 'all'}: a fail costs {ppm} ppm",
+    EventKind.SETTLEMENT_CREDIT_SET: lambda _, name, n: f"{name} has {format_amount(n)} of credit",
+    EventKind.MARKET_MAKER_SET: lambda _, name, is_maker: f"{name} makes markets: {is_maker}",
+    EventKind.ALLOCATOR_SET: lambda _, name, allocates: f"{name} allocates: {allocates}",
+    EventKind.CLEARING_SWITCHES_SET: lambda _, *switches: f"clearing has the switches {switches}",
+    EventKind.DIVIDEND_ANNOUNCED: lambda _, symbol, *dates: f"the dividend of {symbol} has {dates}",
+    EventKind.SHARES_LENT: lambda _, a, b, symbol, n: f"{a} lends {n} {symbol} to {b}",
+    EventKind.SHARES_BOUGHT_IN: lambda _, name, symbol, n, __: f"{name} buys in {n} {symbol}",
+    EventKind.PENALTY_COLLECTED: lambda _, name, n: f"{name} gets {format_amount(n)} of penalties",
+    EventKind.SHARES_ALLOCATED: lambda _, alloc_id, name, *__: f"{name} allocates {alloc_id}",
+    EventKind.ALLOCATION_ANSWERED: lambda owner, alloc_id, _, text, *__: (
+        f"{owner} {alloc_id}: {text or 'allocated'}"
+    ),
+    EventKind.SURVEILLANCE_NOTED: lambda _, topic, subject, text, operator: (
+        f"{operator} notes for surveillance: {topic} {subject} {text}"
+    ),
+    EventKind.CLEARING_NOTED: lambda _, subject, *__: f"a note on {subject}",
+    EventKind.FAILS_STATED: lambda _, fails: f"{len(fails)} fails have changed",
     EventKind.ACCOUNT_CALLED: describe_call,
     EventKind.CALL_ENDED: lambda owner, account: (
         f"{owner or 'everyone'} is told: the call of {account} has ended"
@@ -282,6 +315,11 @@ ACCOUNT_DESCRIPTIONS = {
         f"{owner} {name} provoked: {problem or shares}"
     ),
     EventKind.MARK_RULES_SET: lambda _, value: f"marks move from {value}",
+    EventKind.INDEX_SET: lambda _, name, cause, symbol, level, divisor, members: (
+        f"index {name}, {IndexCause(cause).name}{f' of {symbol}' if symbol else ''}: "
+        f"level {format_price(level)}, divisor {divisor}, {members} members"
+    ),
+    EventKind.IDENTIFIERS_SET: lambda _, date, rows: f"from {date}: {rows}",
     EventKind.MARGIN_RULES_SET: lambda _, *rules: f"margin rules: {rules}",
     EventKind.MARGIN_RATES_SET: lambda _, symbol, initial, short: (
         f"{symbol} has the initial rate {initial} and the short rate {short}"
@@ -301,6 +339,9 @@ ACCOUNT_DESCRIPTIONS = {
     EventKind.PAYOUTS_BLOCKED: lambda _, account, is_blocked, note: (
         f"payouts of {account} are {'blocked' if is_blocked else 'allowed'}"
     ),
+    EventKind.KYC_STATE_SET: lambda _, account, state, *__: f"{account} has KYC state {state}",
+    EventKind.KYC_RULES_SET: lambda _, *rules: f"the KYC rules are {rules}",
+    EventKind.KYC_REPORT_ANSWERED: lambda _, request, refusal: f"{request} has refusal {refusal}",
     EventKind.ACCOUNT_BOOKED: describe_booked,
     EventKind.BOOKING_REPORTED: lambda owner, number, *_: f"{owner} is told of booking {number}",
     EventKind.ACCOUNT_REPORTED: describe_account,
@@ -332,5 +373,8 @@ ACCOUNT_DESCRIPTIONS = {
     ),
     EventKind.ROLE_GRANTED: lambda _, name, role, sessions: f"{name} has the role {role}",
     EventKind.OPENING_HELD: lambda _, symbol, number: f"{symbol} waits for change {number}",
+    EventKind.NODES_CHANGE_STARTED: lambda _, added, removed, vote: (
+        f"nodes: add {[row[0] for row in added]}, remove {list(removed)}"
+    ),
     EventKind.APPROVALS_SET: lambda _, approvals: f"a change takes {approvals} operators",
 }

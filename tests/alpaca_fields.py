@@ -28,6 +28,7 @@ class Case(NamedTuple):
 
 PAST, FUTURE = "2020-01-02T00:00:00Z", "2200-01-02T00:00:00Z"
 _ORDER = {"symbol": "NVDA", "side": "buy", "qty": 1, "time_in_force": "day"}
+_EXITS = {"stop_loss": {"stop_price": 90}, "take_profit": {"limit_price": 110}}
 _SOURCE = {"feed": "delayed_sip", "currency": "EUR"}
 _BARS = Case(
     "GET",
@@ -68,6 +69,19 @@ CASES = [
         followed={"trail_price": 2},
     ),
     Case(
+        "POST",
+        "/v2/orders",
+        _ORDER | {"type": "trailing_stop", "trail_percent": 1, "qty": None, "notional": 500},
+        followed={"trail_percent": 2, "notional": 700},
+    ),
+    Case(
+        "POST",
+        "/v2/orders",
+        _ORDER | {"type": "limit", "limit_price": 95, "order_class": "bracket"} | _EXITS,
+        followed={"stop_loss": {"stop_price": 91}, "take_profit": {"limit_price": 111}},
+        refused={"order_class": "mleg"},
+    ),
+    Case(
         "PATCH",
         "/v2/orders/{order_id}",
         {"qty": 2},
@@ -81,8 +95,7 @@ CASES = [
         {"status": "all"},
         followed={"status": "open", "limit": 1, "after": FUTURE, "until": PAST, "side": "sell"}
         | {"direction": "asc", "symbols": "MSFT", "asset_class": "crypto"}
-        | {"before_order_id": "{filled_id}", "after_order_id": "{filled_id}"},
-        ignored={"nested": "true"},
+        | {"before_order_id": "{filled_id}", "after_order_id": "{filled_id}", "nested": "true"},
     ),
     Case("GET", "/v2/orders/{order_id}", ignored={"nested": "true"}),
     Case(
@@ -135,9 +148,17 @@ CASES = [
 ]
 NEED_SEVERAL_MINUTES = {"/v2/stocks/bars": {"sort"}, "/v2/stocks/{symbol}/bars": {"sort", "limit"}}
 """These change an answer only if an instrument has several bars: test_alpaca_market.py."""
+_OF_TICKS = {"start", "end", "limit", "sort", "page_token", "asof", *_SOURCE}
+NEED_HISTORY = {
+    f"/v2/stocks/{middle}{kind}": _OF_TICKS | more
+    for kind in ("trades", "quotes")
+    for middle, more in (("", {"symbols"}), ("{symbol}/", set()))
+}
+"""These routes need the post-trade process: tests/posttrade/test_history_served.py."""
 
 
 def defined(method: str, path: str) -> set[str]:
     """The names that the table has for a route."""
     cases = (case for case in CASES if (case.method, case.path) == (method, path))
-    return set().union(*(case.names for case in cases), NEED_SEVERAL_MINUTES.get(path, ()))
+    elsewhere = NEED_SEVERAL_MINUTES | NEED_HISTORY
+    return set().union(*(case.names for case in cases), elsewhere.get(path, ()))

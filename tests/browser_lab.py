@@ -42,7 +42,9 @@ async def opened(url: str) -> AsyncIterator[Any]:
     async with playwright.async_playwright() as started:
         browser = await started.chromium.launch(executable_path=BROWSER, args=OPTIONS)
         try:
-            page = await browser.new_page(viewport={"width": 1440, "height": 900})
+            size = {"width": 1440, "height": 900}
+            # The certificates of the tests are those of a development authority.
+            page = await browser.new_page(viewport=size, ignore_https_errors=True)
             page.set_default_timeout(PATIENCE_MS)
             errors: list[str] = []
             page.on("pageerror", lambda error: errors.append(str(error)))

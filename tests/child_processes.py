@@ -14,7 +14,17 @@ from harness.deadlines import scaled
 
 OWNER = "EXCHANGE_TEST_OWNER"
 """A variable that all descendants of one pytest process inherit, also after their parent's end."""
-SERVING_VERBS = {"up", "node", "gateway", "marketdata", "operations", "demo", "traders", "bench"}
+SERVING_VERBS = {
+    "up",
+    "node",
+    "gateway",
+    "marketdata",
+    "posttrade",
+    "operations",
+    "demo",
+    "traders",
+    "bench",
+}
 ENDING_S = 10.0
 """Time for a process to notice that its parent has ended."""
 
@@ -32,7 +42,7 @@ def starts_an_exchange(arguments: Sequence[object]) -> bool:
     words = [Path(str(argument)).name for argument in arguments]
     if "exchange" in words:
         return not SERVING_VERBS.isdisjoint(words[words.index("exchange") + 1 :][:1])
-    return "node_process.py" in words or "clock_lab.py" in words
+    return not {"node_process.py", "clock_lab.py", "forking_up.py"}.isdisjoint(words)
 
 
 def descendants(owner: str) -> list[Leftover]:

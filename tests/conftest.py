@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import forking_up
 import pytest
 import uvloop
 from child_processes import OWNER, end_leftovers, starts_an_exchange
@@ -26,9 +27,11 @@ import native
 if TYPE_CHECKING:
     from client_certificates import ClientCertificates
 
+pytest_plugins = ["services.fixtures"]
+
 PROCESSES = "processes"
-WEB = {"web", "views", "cluster"}
-MAY_START_AN_EXCHANGE = {PROCESSES, "chaos", "docker", "interop"}
+MAY_START_AN_EXCHANGE = {PROCESSES, "chaos", "docker", "interop", "services"}
+NO_FORKS = {"no_forks", "chaos", "interop"}
 DESCRIPTORS_NEEDED = 4_096
 """Some tests open more than the 1,024 that many systems allow by default."""
 DESCRIPTORS_LEFT_MAX = 100
@@ -48,30 +51,40 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="replace the expected output of stories by that of the program",
     )
+    parser.addoption("--seeds", type=int, help="run each random test with only so many seeds")
+    parser.addoption("--no-forks", action="store_true", help="start each process as a new one")
     parser.addoption("--core", type=Path, help="fail unless this file is the compiled core in use")
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects and pytest-xdist reads the groups
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Add the markers that follow from a test's fixtures and parameters, and its group.
 
-    One worker runs all tests of a group. Tests that start exchanges are two groups of about the
-    same length, because more exchanges at once would test the machine. The other tests of
-    each file are a group. A test whose exchange is idle most of the time names a group itself."""
-    first_seeds: dict[str, object] = {}
+    One worker runs all tests of a group. The tests of a file are a group, because they share
+    fixtures, unless they name a group themselves."""
+    seeds_of: dict[str, list[object]] = {}
+    with_variants: set[str] = set()
+    most_seeds, left_out = config.getoption("--seeds"), set()
     for item in items:
         if PROCESSES in getattr(item, "fixturenames", ()):
             item.add_marker(PROCESSES)
         parameters = item.callspec.params if hasattr(item, "callspec") else {}
         if "seed" in parameters:
-            function = item.nodeid.partition("[")[0]
-            if first_seeds.setdefault(function, parameters["seed"]) != parameters["seed"]:
+            seeds = seeds_of.setdefault(item.nodeid.partition("[")[0], [])
+            if parameters["seed"] not in seeds:
+                seeds.append(parameters["seed"])
+            if place := seeds.index(parameters["seed"]):
                 item.add_marker("slow")
+            if most_seeds and place >= most_seeds:
+                left_out.add(item)
+        if item.get_closest_marker("long_variants"):
+            if (name := item.nodeid.partition("[")[0]) in with_variants:
+                item.add_marker("long")
+            with_variants.add(name)
         if not item.get_closest_marker("xdist_group"):
-            group = str(item.path)
-            if item.get_closest_marker(PROCESSES):
-                group = f"{PROCESSES} of the web" if item.path.parent.name in WEB else PROCESSES
-            item.add_marker(pytest.mark.xdist_group(group))
+            item.add_marker(pytest.mark.xdist_group(str(item.path)))
+    config.hook.pytest_deselected(items=list(left_out))
+    items[:] = [item for item in items if item not in left_out]
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -175,6 +188,25 @@ def small_journal_segments() -> None:
     """Applies to the exchanges of harness/local.py, if a collected test has imported it."""
     if local := sys.modules.get("harness.local"):
         local.COMMON_CHANGES["cluster.segment_bytes"] = str(SEGMENT_BYTES)
+        local.COMMON_CHANGES["audit.checkpoint_s"] = "0"  # no signers unless a test wants them
+
+
+@pytest.fixture(scope="session", autouse=True)
+def priority_stays() -> Iterator[None]:
+    """A verb that runs inside a test must not lower the priority of all later tests."""
+    nice, worker = os.nice, os.getpid()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "nice", lambda more: nice(0 if os.getpid() == worker else more))
+        yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def forked_processes(request: pytest.FixtureRequest) -> None:
+    """Chooses for each file how the exchanges of harness/local.py start (forking_up.py)."""
+    if local := sys.modules.get("harness.local"):
+        is_new = request.config.getoption("--no-forks") or sys.platform != "linux"
+        is_new = is_new or any(each.name in NO_FORKS for each in request.node.iter_markers())
+        local.UP_COMMAND[:] = [] if is_new else forking_up.COMMAND
 
 
 @pytest.fixture(scope="session")

@@ -17,7 +17,7 @@ from exchange.commands.users import ROLES
 from harness.local import wait_for
 from oms.commands import AddUser, CommandKind
 
-PEOPLE = {"olga": "operator", "otto": "operator", "vera": "viewer"}
+PEOPLE = {"olga": "operator", "otto": "operator", "cleo": "compliance", "vera": "viewer"}
 ADDRESS = {"addresses.operations": '["127.0.0.1:8090"]'}
 
 

@@ -24,6 +24,8 @@ ASK = """async ([path, order]) => {
 }"""
 PHONE = {"width": 390, "height": 844}
 GAP_PX = 24
+CONFIG = re.compile(r"status --config (\S+)")
+INDEX_CANDLES = 8
 SETTLE_S = 8
 """Notices have gone by then."""
 
@@ -73,6 +75,29 @@ async def take_pictures(page: Any) -> None:
     await sheet.locator("div").screenshot(path=IMAGES / "trading-page-phone.png")
 
 
+async def take_index_picture(page: Any, config: str) -> None:
+    """Add three indices, and show one when it has some candles. That takes as many minutes."""
+    symbols = [
+        each["symbol"] for each in (await page.evaluate(ASK, ["/v1/quotes", None]))["quotes"]
+    ]
+    members = [
+        f"{each}={(9 - n % 7) * 10**8}@{100 - 5 * (n % 4)}%" for n, each in enumerate(symbols)
+    ]
+    for words in (
+        ("ALL", *members, "--by", "value", "--title", "All shares"),
+        ("ALL-TR", *members, "--by", "value", "--total-return", "--title", "With dividends"),
+        ("TOP3", *symbols[:3], "--by", "price", "--level", "100"),
+    ):
+        verb = "-m", "exchange", "indices", "add", *words, "--config", config
+        assert await (await asyncio.create_subprocess_exec(sys.executable, *verb)).wait() == 0
+    await asyncio.sleep(60 * INDEX_CANDLES)
+    await page.set_viewport_size({"width": 1280, "height": 560})
+    await page.get_by_title("All shares").click()
+    await expect(page.locator(".index-view tbody tr").first).to_be_visible()
+    await asyncio.sleep(2)
+    await page.screenshot(path=IMAGES / "index.png")
+
+
 async def main() -> None:
     demo = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "exchange", "demo", "--keep"),
@@ -92,6 +117,7 @@ async def main() -> None:
             await expect(page.locator(".sides .sell small")).to_have_text(re.compile(r"\d"))
             await trade(page)
             await take_pictures(page)
+            await take_index_picture(page, CONFIG.findall(said)[0])
     finally:
         if demo.returncode is None:
             demo.send_signal(signal.SIGINT)

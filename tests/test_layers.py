@@ -18,12 +18,11 @@ _LAYERS = {
     "cluster": set[str](),
     "gateway": {"cluster", "protocols", "oms", "matching"},
     "marketdata": {"cluster", "protocols", "oms", "matching"},
-    "exchange": {"gateway", "marketdata", "cluster", "protocols", "oms", "matching"},
-    "harness": {"exchange", "gateway", "marketdata", "cluster", "protocols", "oms", "matching"},
-    "bench": {
-        "harness", "exchange", "gateway", "marketdata", "cluster", "protocols", "oms", "matching",
-    },
-}  # fmt: skip
+    "posttrade": {"cluster", "protocols", "oms", "matching"},
+}
+_LAYERS["exchange"] = set(_LAYERS) - {"native"}
+_LAYERS["harness"] = set(_LAYERS) - {"native"}
+_LAYERS["bench"] = set(_LAYERS) - {"native"}
 MAY_IMPORT = {
     package: below if package in ("native", "matching") else below | {"native"}
     for package, below in _LAYERS.items()
@@ -45,7 +44,10 @@ HOMES = {
     "msgpack": {"cluster.codec", "native.events"},
     "msgspec": {
         "cluster.codec",
+        "cluster.membership",
         "cluster.submissions",
+        "cluster.sites",
+        "harness.simulation.upgrades",
         "native.events",
         "oms.submissions",
         "oms.state.name_parts",
@@ -56,12 +58,17 @@ HOMES = {
         "gateway.fix.session_layer.settings",
         "gateway.ouch.settings",
         "gateway.http",
+        "gateway.login",
         "gateway.web",
         "gateway.operations",
         "marketdata.nodes",
         "marketdata.settings",
+        "posttrade.bus",
+        "posttrade.notifications.settings",
         "exchange.config",
+        "exchange.personal_data",
     },
+    "confluent_kafka": {"posttrade.bus.broker"},
     "simplefix": {"protocols", "bench.peers.codecs"},
     "pysyncobj": {"cluster.consensus.raft", "bench.peers.pysyncobj_node"},
     "aiohttp": {"cluster.server.http_library"},

@@ -43,12 +43,19 @@ def test_first_trade_and_the_guides_that_continue_it(reader):
         reader.follow(GUIDES / name)
 
 
+@pytest.mark.long
 def test_fix_engine(reader):
     reader.follow(GUIDES / "fix-engine.md")
 
 
+@pytest.mark.long
 def test_own_market(reader):
     reader.follow(GUIDES / "own-market.md")
+
+
+@pytest.mark.skipif("GUIDES_INSTALL" not in os.environ, reason="make test-guides runs it")
+def test_settlement(reader):
+    reader.follow(GUIDES / "settlement.md")
 
 
 SCP = """#!/bin/sh
@@ -57,6 +64,7 @@ exec cp -p $(echo "$@" | sed "s|\\([0-9.]*\\):|$(dirname "$0")/../\\1/|")
 """
 
 
+@pytest.mark.long
 def test_three_machines(network, reader, monkeypatch):
     """Each terminal is named after a machine, and has that machine's network and own folder."""
     scp = reader.folder / "bin" / "scp"

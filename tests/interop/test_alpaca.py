@@ -12,6 +12,7 @@ import pytest
 from web_lab import Key, WebLab, web_lab
 
 from harness.deadlines import scaled
+from oms.commands import CommandKind
 
 pytestmark = pytest.mark.interop
 pytest.importorskip("alpaca")
@@ -27,13 +28,21 @@ from alpaca.data.requests import (  # noqa: E402
 )
 from alpaca.data.timeframe import TimeFrame  # noqa: E402
 from alpaca.trading.client import TradingClient  # noqa: E402
-from alpaca.trading.enums import OrderSide, OrderStatus, QueryOrderStatus, TimeInForce  # noqa: E402
+from alpaca.trading.enums import (  # noqa: E402
+    OrderClass,
+    OrderSide,
+    OrderStatus,
+    QueryOrderStatus,
+    TimeInForce,
+)
 from alpaca.trading.requests import (  # noqa: E402
     GetOrdersRequest,
     LimitOrderRequest,
     MarketOrderRequest,
     ReplaceOrderRequest,
     StopLimitOrderRequest,
+    StopLossRequest,
+    TakeProfitRequest,
     TrailingStopOrderRequest,
 )
 from alpaca.trading.stream import TradingStream  # noqa: E402
@@ -42,8 +51,8 @@ from alpaca.trading.stream import TradingStream  # noqa: E402
 class Venue:
     """A running exchange and two clients of alpaca-py."""
 
-    def __init__(self, lab: WebLab, ann: Key, bob: Key) -> None:
-        self.lab = lab
+    def __init__(self, lab: WebLab, ann: Key, bob: Key, run: Callable[[Any], Any]) -> None:
+        self.lab, self.run = lab, run
         self.ann_key = ann
         self.ann, self.bob = self.client(ann), self.client(bob)
         self.data = StockHistoricalDataClient(ann.key_id, ann.secret, url_override=lab.url(""))
@@ -76,7 +85,7 @@ def venue(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Venue]:
     context = web_lab(tmp_path_factory.mktemp("alpaca"), {"web.burst": "10000"})
     lab = run(context.__aenter__())
     try:
-        yield Venue(lab, run(lab.add_user("ann")), run(lab.add_user("bob", "ACC2")))
+        yield Venue(lab, run(lab.add_user("ann")), run(lab.add_user("bob", "ACC2")), run)
     finally:
         run(context.__aexit__(None, None, None))
         loop.call_soon_threadsafe(loop.stop)
@@ -143,8 +152,8 @@ def test_errors_are_those_that_alpaca_py_reads(venue: Venue) -> None:
         (limit(limit_price=90.0501), 42210003),
         (limit(symbol="NOPE"), 42210003),
         (
-            MarketOrderRequest(symbol="AAPL", notional=100, side="buy", time_in_force="day"),
-            40010001,
+            MarketOrderRequest(symbol="AAPL", notional=1, side="buy", time_in_force="day"),
+            42210003,
         ),
     ):
         with pytest.raises(APIError) as refusal:
@@ -258,3 +267,32 @@ def test_market_data_comes_over_rest_and_stream(venue: Venue) -> None:
     stream.stop()
     running.join(10)
     assert trades[0].price == 100.01
+
+
+def test_a_bracket_and_an_oto_as_alpacas_guide_enters_them(venue: Venue) -> None:
+    """The requests have the values of "Submitting Bracket Orders", with SPY at 350.00."""
+    ann, bob, buy = venue.ann, venue.bob, {"symbol": "SPY", "qty": 5, "side": OrderSide.BUY}
+    spy = "SPY", 100, 1, 350_0000, 2_000, 999
+    venue.run(venue.lab.act((CommandKind.ADD_REFERENCE_DATA, (spy,), (), ())))
+    venue.run(venue.lab.act((CommandKind.RESUME_TRADING, "SPY", "")))
+    eventually(lambda: any(asset.symbol == "SPY" for asset in ann.get_all_assets()))
+    bob.submit_order(limit(symbol="SPY", qty=5, side=OrderSide.SELL, limit_price=351))
+    stop_loss = StopLossRequest(stop_price=300)
+    request = MarketOrderRequest(
+        **buy,
+        time_in_force=TimeInForce.DAY,
+        order_class=OrderClass.BRACKET,
+        take_profit=TakeProfitRequest(limit_price=400),
+        stop_loss=stop_loss,
+    )
+    bracket = ann.submit_order(order_data=request)
+    assert [leg.status for leg in bracket.legs] == [OrderStatus.HELD] * 2
+    oto = ann.submit_order(limit(**buy, limit_price=350, order_class="oto", stop_loss=stop_loss))
+    assert (oto.order_class, oto.legs[0].stop_price) == (OrderClass.OTO, "300.00")
+    ann.cancel_order_by_id(oto.id)
+    bob.submit_order(limit(**buy, limit_price=400))
+    nested = ann.get_orders(GetOrdersRequest(status="all", nested=True, symbols=["SPY"]))
+    assert [[leg.status for leg in order.legs] for order in nested] == [
+        [OrderStatus.CANCELED],
+        [OrderStatus.FILLED, OrderStatus.CANCELED],
+    ]

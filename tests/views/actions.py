@@ -11,6 +11,7 @@ from world import PATIENCE_S, SYMBOLS
 
 from exchange.commands.options import ExitWith
 from harness.local import wait_for
+from oms.events import OrderReleased
 
 OPERATIONS, FAILURES = [], []
 BETWEEN_S = 0.4
@@ -37,6 +38,8 @@ async def night(world):
     for condition in world.before_night:
         await wait_for(condition, condition.__name__, PATIENCE_S)
     await world.operate("market end-day")
+    await world.catch_up()
+    await wait_for(lambda: not world.truth.children, "the venues have answered", PATIENCE_S)
     yield
     await asyncio.sleep(BETWEEN_S)
     world.mornings += 1
@@ -117,6 +120,15 @@ async def halt_and_reopen(world, chance):
 
 
 @operation
+async def change_fair_access(world, chance):
+    """The rules outlast the round. They are long enough for cancels to meet delayed orders."""
+    delayed, batched = chance.sample(SYMBOLS, 2)
+    await world.operate(f"fair-access set {delayed} --delay-ms 60")
+    await world.operate(f"fair-access set {batched} --batch-ms 40")
+    await wait_for(lambda: world.truth.records_of(OrderReleased), "a delayed order", PATIENCE_S)
+
+
+@operation
 async def stop_an_account(world, chance):
     account = chance.choice(sorted(world.keys))
     for status in ("halted", "active"):
@@ -154,8 +166,8 @@ async def kill_the_ouch_gateway(world, chance):
 
 
 @failure
-async def kill_market_data(world, chance):
-    await _kill(world, "marketdata")
+async def kill_market_data_and_post_trade(world, chance):
+    await asyncio.gather(_kill(world, "marketdata"), _kill(world, "posttrade"))
 
 
 async def delete_old_events(world):

@@ -9,7 +9,7 @@ from contextlib import suppress
 from decimal import Decimal
 
 from traders import expected_fix_reports, fix_reports, is_duplicate
-from truth import OF_AN_ORDER, average, money
+from truth import OF_AN_ORDER, average, money, repeats_a_rejection
 from views import V1_STATUSES, Gateway, expected_levels, expected_quotes, number, v1_pages
 from world import NO_ANSWER, PATIENCE_S, USERS
 
@@ -18,6 +18,8 @@ from gateway.http.amounts import average_text
 from harness.deadlines import scaled
 from harness.trading.fix_client import FixClient
 from oms import events as e
+from oms.commands import CommandKind
+from oms.events.routing import OF_THE_ROUTER
 
 TEXTS = (aiohttp.WSMsgType.TEXT, aiohttp.WSMsgType.BINARY)
 
@@ -67,6 +69,7 @@ class OrderStream(Follower):
     """/v1/stream. It changes the gateway now and then, and continues after its last event."""
 
     EVENTS = {e.OrderCanceled: "CANCELLED", e.ExecutionBusted: "BUSTED"}
+    EVENTS |= {e.OrderExecutedAway: "EXECUTED"}
 
     def __init__(self, world, account):
         super().__init__(world, f"/v1/stream of {account}")
@@ -101,7 +104,7 @@ class OrderStream(Follower):
         expected, names = [], {}
         records = self.world.truth.records_of(*OF_AN_ORDER, e.OrderRejected, account=self._account)
         for seq, time_ns, _, event in records:
-            if is_duplicate(event):
+            if is_duplicate(event) or repeats_a_rejection(event):
                 continue
             if isinstance(event, e.OrderAccepted | e.OrderReplaced):
                 names[event.order_id] = event.cl_ord_id
@@ -163,13 +166,13 @@ class TradeUpdates(_Socket):
             if one["event"] in ("fill", "partial_fill", "canceled", "expired")
         ]
         expected = []
-        kinds = (e.OrderExecuted, e.OrderCanceled, e.OrderReplaced)
+        kinds = (e.OrderExecuted, e.OrderExecutedAway, e.OrderCanceled, e.OrderReplaced)
         for *_, event in self.world.truth.records_of(*kinds, account=self._account):
             if isinstance(event, e.OrderReplaced):
                 if event.ord_status != e.OrdStatus.FILLED:
                     continue
                 kind, last = "fill", (0, number(average_text(event.cum_value, event.cum_qty)))
-            elif isinstance(event, e.OrderExecuted):
+            elif isinstance(event, e.OrderExecuted | e.OrderExecutedAway):
                 kind = "partial_fill" if event.leaves_qty else "fill"
                 last = (event.last_qty, money(event.last_price))
             else:
@@ -241,10 +244,48 @@ class ListReader(Follower):
         return self._missed, []
 
 
+class Venues(Follower):
+    """Stands in for the router and two venues. They quote around the last trade, fill all, some or
+    none of a child, and repeat their reports until the child has ended."""
+
+    def __init__(self, world):
+        super().__init__(world, "venues")
+        self._filled = {}
+
+    async def start(self):
+        fees = ("NORTH", 3_000, 0), ("SOUTH", -1_000, 0)
+        self.world.nodes.submit((CommandKind.SET_ROUTING, False, 600_000, fees))
+
+    async def step(self):
+        world, chance, submit = self.world, self.chance, self.world.nodes.submit
+        await asyncio.sleep(chance.uniform(0.02, 0.15))
+        for child in world.truth.children.values():
+            shares = chance.choice((0, child.quantity // 2, child.quantity, child.quantity))
+            shares = self._filled.setdefault(child.child_id, shares)
+            head = OF_THE_ROUTER, child.venue, child.child_id
+            if shares:
+                submit((CommandKind.FILL_CHILD, *head, "E1", shares, child.price))
+            submit((CommandKind.END_CHILD, *head, shares, 0))
+        rows = []
+        for symbol in world.symbols:
+            bid = (world.truth.prices.get(symbol, 100_0000) // 100 + chance.randint(-2, 1)) * 100
+            rows.append((symbol, bid, 60, bid + 100, 60))
+        venue = chance.choice(("NORTH", "SOUTH"))
+        submit((CommandKind.REPORT_VENUE, OF_THE_ROUTER, venue, True, 300, tuple(rows)))
+
+    async def told(self):
+        """Each venue's fills are booked once, and no child stays open."""
+        fills = self.world.truth.records_of(e.OrderExecutedAway)
+        booked = sorted((each.event.child_id, each.event.last_qty) for each in fills)
+        filled = sorted(each for each in self._filled.items() if each[1])
+        return [*booked, *self.world.truth.children], filled
+
+
 def followers(world):
     of_accounts = (OrderStream, TradeUpdates, ListReader)
     return [
         DropCopy(world),
         Ticks(world),
+        Venues(world),
         *(one(world, name) for one in of_accounts for name in USERS),
     ]

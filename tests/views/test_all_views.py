@@ -14,10 +14,11 @@ import pytest
 from actions import FAILURES, OPERATIONS, delete_old_events
 from followers import DropCopy, followers
 from traders import traders
-from views import MARKET_VIEWS, WEB_VIEWS, Gateway, MarketData, volumes_of_the_model
+from views import MARKET_VIEWS, WEB_VIEWS, Gateway, MarketData, store_rows, volumes_of_the_model
 from world import NO_ANSWER, USERS, a_world
 
 from harness.deadlines import scaled
+from oms.events import OrderActivated, OrderExecutedAway
 
 SEED = int(os.environ.get("VIEWS_SEED", "1"))
 ROUNDS = int(os.environ.get("VIEWS_ROUNDS", "2"))
@@ -130,6 +131,7 @@ async def play_rounds(world, trading, following):
     }
     views = views_of(gateways, market_data)
     views["the model"] = partial(volumes_of_the_model, world)
+    views["the store"] = partial(store_rows, world)
     views |= {part.name: part.told for part in (*trading, *following)}
     for number in range(ROUNDS):
         if number % 2:
@@ -193,5 +195,7 @@ def test_every_view_equals_what_the_nodes_have(tmp_path, seed):
     assert len(replaced) >= 5, f"only {replaced} have replaced orders"
     assert len(truth.trades) > 100
     assert truth.busted
+    assert truth.records_of(OrderActivated), "no exit was activated"
+    assert truth.records_of(OrderExecutedAway), "no order was filled at another venue"
     assert world.counts["lists read during trading"] > 10
     assert world.first_kept > 1

@@ -7,9 +7,10 @@ import asyncio
 import json
 import os
 import shutil
+import sqlite3
 import subprocess
 import time
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from functools import partial
 from itertools import cycle
 
@@ -18,13 +19,14 @@ from actions import OPERATIONS, delete_old_events
 from followers import OrderStream, Ticks
 from test_all_views import check, first_error, running, views_of
 from traders import OuchTrader, expected_fix_reports, fix_reports, traders
-from views import Gateway, MarketData, volumes_of_the_model
+from views import Gateway, MarketData, store_rows, volumes_of_the_model
 from world import CHANGES, DROP_COPY, FEES, USERS, World, a_world
 
 from cluster.build import run_module
 from cluster.server.http_library import aiohttp
-from exchange.config.process_table import PROCESSES
+from exchange.config.process_table import PROCESSES, WITNESS
 from exchange.data_files import unknown_files
+from exchange.store_location import store_location
 from gateway.fix.session_layer.store import SessionStore
 from harness.deadlines import scaled
 from harness.local import WITH_FIX_MARKET_DATA, new_local_exchange, wait_for
@@ -35,7 +37,10 @@ BACKUPS = int(os.environ.get("VIEWS_BACKUPS", "2"))
 """Every second one is encrypted. The nodes lose their old events before the second, and then
 before every eighth."""
 TRADING_S = 0.5
-OTHER_PROCESSES = WITH_FIX_MARKET_DATA | {"addresses.operations": '["127.0.0.1:8090"]'}
+OTHER_PROCESSES = WITH_FIX_MARKET_DATA | {
+    "addresses.operations": '["127.0.0.1:8090"]',
+    "addresses.router_http": '"127.0.0.1:9206"',
+}
 
 
 class Copy(World):
@@ -47,6 +52,7 @@ class Copy(World):
         for seq, time_ns, event in original.events:
             if seq <= position:
                 self.truth.take(seq, time_ns, event)
+                self.events.append((seq, time_ns, event))
         assert self.truth.last_seq == position
 
     async def catch_up(self):
@@ -119,6 +125,7 @@ async def make_backups(world, trading, folder):
         assert (facts["unknown"], facts["elsewhere"]) == ([], [])
         print(f"{time.strftime('%X')} {operation.__name__}, backup at event {facts['event_seq']}")
         made.append(([target, *["--key", key] * (number % 2)], facts))
+        await check(world, {"the store": partial(store_rows, world)})  # before events are deleted
         world.symbols += world.resting
         world.resting.clear()
     return made
@@ -129,6 +136,11 @@ async def check_copy(original, folder, backup, facts):
     assert verified["ok"]
     exchange = new_local_exchange(folder, CHANGES, more=DROP_COPY + FEES)
     await typed("restore", *backup, "--as-copy", "--yes", "--config", exchange.config.source)
+    # The original's store is ahead of the backup, as after a restore in place, and must undo that.
+    location = store_location(exchange.config)
+    shutil.copytree(store_location(original.config).path.parent, location.path.parent)
+    with closing(sqlite3.connect(location.path)) as store, store:
+        store.execute("UPDATE store SET exchange_id = ?", (location.exchange_id,))
     async with AsyncExitStack() as stack:
         stack.push_async_callback(exchange.stop)
         await exchange.start()
@@ -138,6 +150,7 @@ async def check_copy(original, folder, backup, facts):
             {"market data": MarketData(copy, copy.config.addresses)},
         )
         views["the model"] = partial(volumes_of_the_model, copy)
+        views["the store"] = partial(store_rows, copy)
         owners = sorted({record.event.owner for record in copy.truth.records})
         views["drop copy"] = partial(stored_reports, copy, "gateway-drop-copy", "RISK1", owners)
         for name in (owner for owner in owners if owner.startswith("CLIENT")):
@@ -161,7 +174,9 @@ async def play(folder, seed):
     async with AsyncExitStack() as clients:
         async with a_world(folder, seed, OTHER_PROCESSES) as world, AsyncExitStack() as stack:
             data = world.config.data_dir
-            assert {process.kind for process in world.config.processes()} == set(PROCESSES)
+            assert {process.kind for process in world.config.processes()} == {*PROCESSES} - {
+                WITNESS
+            }
             stack.callback(asyncio.create_task(watch_files(data, unknown)).cancel)
             trading = traders(world)
             for part in trading:
@@ -175,6 +190,7 @@ async def play(folder, seed):
         return [await check_copy(world, folder / "copy", *backup) for backup in made]
 
 
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.parametrize("seed", [SEED])
 def test_every_view_of_a_restored_backup_equals_the_original(tmp_path, seed):

@@ -27,8 +27,8 @@ REMEMBERED = 12
 
 @dataclass
 class Ticket:
-    """An order as its trader believes it to be. `kind` is day, gtc, ioc, market, hidden or stop;
-    `key` is what the interface needs to find the order."""
+    """An order as its trader believes it to be. `kind` is day, gtc, ioc, market, hidden, stop,
+    bracket or routable; `key` is what the interface needs to find the order."""
 
     name: str
     symbol: str
@@ -41,6 +41,9 @@ class Ticket:
     @property
     def price_text(self):
         return f"{money(self.price):.2f}"
+
+    def exit_text(self, ticks_gained):
+        return f"{money(self.price + ticks_gained * (TICK if self.is_buy else -TICK)):.2f}"
 
 
 class Trader:
@@ -87,7 +90,7 @@ class Trader:
         kind, price = chance.choice(self.kinds), self._price(symbol, is_buy)
         ticket = Ticket(self.new_name(), symbol, is_buy, kind, quantity, price)
         await self.enter(ticket, copies)
-        if kind in ("day", "gtc", "hidden") and ticket.key is not None:
+        if kind in ("day", "gtc", "hidden", "routable") and ticket.key is not None:
             self._tickets = [*tickets[-REMEMBERED:], ticket]
 
 
@@ -96,11 +99,15 @@ class Trader:
 _EXEC_TYPES = {
     e.OrderAccepted: "0",
     e.OrderExecuted: "F",
+    e.OrderExecutedAway: "F",
     e.OrderReplaced: "5",
     e.OrderReduced: "5",
     e.OrderModified: "5",
     e.OrderTriggered: "D",
+    e.OrderActivated: "D",
     e.OrderRestated: "D",
+    e.OrderDelayed: "D",
+    e.OrderReleased: "D",
     e.OrderRejected: "8",
     e.ExecutionBusted: "H",
 }
@@ -115,24 +122,31 @@ def fix_reports(messages):
             rows.append((get(11), get(41), get(39)))
         elif get(35) == "8" and get(17).isdigit() and get(150) != "I" and get(103) != "6":
             numbers = (Decimal(get(tag) or 0) for tag in (17, 38, 44, 14, 151, 6, 32, 31, 12))
-            rows.append((*(get(tag) for tag in (11, 37, 1, 55, 54, 59, 150, 39)), *numbers))
+            texts = (get(tag) for tag in (11, 37, 1, 55, 54, 59, 150, 39))
+            rows.append((*texts, *numbers, get(30) or ""))
     return rows
 
 
 def expected_fix_reports(truth, owner=None, since=0):
     rows = []
-    kinds = (*OF_AN_ORDER, e.OrderRejected, e.CancelRejected)
+    kinds = (*OF_AN_ORDER, e.OrderRejected, e.CancelRejected, e.CancelPending)
     for seq, _, _, event in truth.records_of(*kinds, owner=owner, since=since):
         status = "C" if event.ord_status == e.OrdStatus.EXPIRED else str(event.ord_status)
+        name = event.cl_ord_id
+        if isinstance(event, e.CancelPending):
+            status, name = "6", event.request or name
         if isinstance(event, e.CancelRejected):
             rows.append((event.cl_ord_id, event.orig_cl_ord_id, status))
         elif not is_duplicate(event):
-            order = (event.cl_ord_id, str(event.order_id or "NONE"), event.account, event.symbol)
-            kind = (str(event.side), str(event.time_in_force), _EXEC_TYPES.get(type(event), status))
+            order = (name, str(event.order_id or "NONE"), event.account, event.symbol)
+            follows = isinstance(event, e.OrderReduced) and event.link
+            exec_type = "D" if follows else _EXEC_TYPES.get(type(event), status)
+            kind = (str(event.side), str(event.time_in_force), exec_type)
             sums = (event.quantity, money(event.price), event.cum_qty, event.leaves_qty)
             last = (getattr(event, "last_qty", 0), money(getattr(event, "last_price", 0)))
             fee = money(getattr(event, "fee", 0))
-            rows.append((*order, *kind, status, seq, *sums, average(event), *last, fee))
+            venue = getattr(event, "venue", "")
+            rows.append((*order, *kind, status, seq, *sums, average(event), *last, fee, venue))
     return rows
 
 
@@ -143,7 +157,7 @@ def is_duplicate(event):
 class FixTrader(Trader):
     """Its replaces leave out TimeInForce(59), and its copies have PossResend(97)."""
 
-    kinds = (*Trader.kinds, "hidden")
+    kinds = (*Trader.kinds, "hidden", "routable", "routable")
 
     async def start(self):
         self._messages = []
@@ -161,6 +175,7 @@ class FixTrader(Trader):
         order = (ticket.name, ticket.symbol, ticket.key, ticket.quantity, price)
         fields = fix_client.new_order_single(*order, time_in_force=time)
         fields += [(111, 0)] * (ticket.kind == "hidden")
+        fields += [(100, "SMART")] * (ticket.kind == "routable")
         for copy in range(copies):
             self.client.send("D", [(97, "Y")] * copy + fields)
 
@@ -275,7 +290,7 @@ class WebTrader(Trader):
     Ids are free again on the next day, so a request that meets the start of a day proves nothing.
     """
 
-    kinds = (*Trader.kinds, "stop")
+    kinds = (*Trader.kinds, "stop", "bracket", "bracket")
 
     def __init__(self, world, name, account):
         super().__init__(world, name)
@@ -352,11 +367,18 @@ class WebTrader(Trader):
 
 class V1Trader(WebTrader):
     path, id_field, name_field = "/v1/orders", "orderId", "clientOrderId"
+    kinds = (*WebTrader.kinds, "routable", "routable")
 
     def new_order(self, ticket):
         kind = {
             "market": {"type": "MARKET", "timeInForce": "IOC"},
+            "routable": {"price": ticket.price_text, "routable": True},
             "stop": {"type": "STOP", "stopPrice": ticket.price_text},
+            "bracket": {
+                "price": ticket.price_text,
+                "takeProfit": {"price": ticket.exit_text(3)},
+                "stopLoss": {"stopPrice": ticket.exit_text(-6)},
+            },
         }.get(ticket.kind) or {"price": ticket.price_text, "timeInForce": ticket.kind.upper()}
         order = {"symbol": ticket.symbol, "side": "BUY" if ticket.is_buy else "SELL"}
         return order | kind | {"quantity": ticket.quantity, "clientOrderId": ticket.name}
@@ -373,6 +395,14 @@ class V2Trader(WebTrader):
         kind = {
             "market": {"type": "market", "time_in_force": "ioc"},
             "stop": {"type": "stop", "stop_price": ticket.price_text, "time_in_force": "day"},
+            "bracket": {
+                "type": "limit",
+                "limit_price": ticket.price_text,
+                "time_in_force": "gtc",
+                "order_class": "bracket",
+                "take_profit": {"limit_price": ticket.exit_text(3)},
+                "stop_loss": {"stop_price": ticket.exit_text(-6)},
+            },
         }.get(ticket.kind)
         kind = kind or {
             "type": "limit",

@@ -11,7 +11,9 @@ from itertools import groupby
 from typing import Any, NamedTuple
 
 from oms import events as e
+from oms.events.routing import ChildEnded, OrderRouted
 from oms.events.table import decode
+from oms.links import Link
 from oms.terms import Instruction, Terms
 
 SECOND_NS = 1_000_000_000
@@ -19,12 +21,16 @@ BUY = 1
 OF_AN_ORDER = (
     e.OrderAccepted,
     e.OrderExecuted,
+    e.OrderExecutedAway,
     e.OrderCanceled,
     e.OrderReplaced,
     e.OrderReduced,
     e.OrderModified,
     e.OrderTriggered,
+    e.OrderActivated,
     e.OrderRestated,
+    e.OrderDelayed,
+    e.OrderReleased,
     e.ExecutionBusted,
 )
 IN_AUCTIONS = (e.Liquidity.AUCTION, e.Liquidity.OPENING_AUCTION, e.Liquidity.CLOSING_AUCTION)
@@ -90,6 +96,10 @@ class Truth:
         """The trades of auctions in which neither order displayed all the shares."""
         self.prices: dict[str, int] = {}
         """The last traded price of each symbol, which the traders follow."""
+        self.children: dict[int, OrderRouted] = {}
+        """Those that are open at other venues."""
+        self.returned: set[int] = set()
+        """The orders of which a child has ended."""
         self._auction_of: dict[int, int] = {}
         self._in_auction: dict[str, list[int]] = {}
 
@@ -97,7 +107,7 @@ class Truth:
         assert seq > self.last_seq, f"event {seq} follows {self.last_seq}"
         self.last_seq, event = seq, decode(values)
         record = Record(seq, time_ns, self.day, event)
-        if isinstance(event, (*OF_AN_ORDER, e.OrderRejected, e.CancelRejected)):
+        if isinstance(event, (*OF_AN_ORDER, e.OrderRejected, e.CancelRejected, e.CancelPending)):
             self.records.append(record)
         if isinstance(event, OF_AN_ORDER):
             order = self.orders.setdefault(event.order_id, Order())
@@ -118,6 +128,10 @@ class Truth:
             case e.AuctionExecuted():
                 parts = self._in_auction.pop(event.symbol, ())
                 self._auction_of |= dict.fromkeys(parts, event.match_number)
+            case OrderRouted():
+                self.children[event.child_id] = event
+            case ChildEnded():
+                self.returned.add(self.children.pop(event.child_id).order_id)
             case e.TradeBusted():
                 self.busted.add(event.match_number)
             case e.SystemEvent(code=e.SystemEventCode.START_OF_MESSAGES):
@@ -140,14 +154,14 @@ class Truth:
 
     def fills(self, account, since=0):
         """The executions of an account that are not busted."""
-        found = self.records_of(e.OrderExecuted, account=account, since=since)
+        found = self.records_of(e.OrderExecuted, e.OrderExecutedAway, account=account, since=since)
         return [each for each in found if each.event.match_number not in self.busted]
 
     def displayed(self):
         """The orders that the books show in continuous trading. The traders use no icebergs, and
         their stop orders become market orders."""
         orders = (one for one in self.orders.values() if one.now.leaves_qty and one.now.price)
-        return [order.now for order in orders if not _is_hidden(order)]
+        return [order.now for order in orders if not (_is_hidden(order) or is_held(order.now))]
 
     def levels(self, symbol, *, is_buy):
         """(price, shares, orders) of a side, the best first."""
@@ -185,6 +199,15 @@ class Truth:
 def _account_of(event):
     """A rejection has the account as it was sent, and a web gateway sends none."""
     return event.account or event.owner.removeprefix("web-")
+
+
+def is_held(event):
+    return bool(getattr(event, "link", ()) and event.leaves_qty and Link(*event.link).is_held)
+
+
+def repeats_a_rejection(event):
+    """The web shows the rejection of a list once, for its first order."""
+    return isinstance(event, e.OrderRejected) and event.link and not Link(*event.link).is_first
 
 
 def _is_hidden(order):

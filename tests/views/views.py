@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass, field
 from datetime import datetime
 from decimal import Decimal
 from typing import Any
 from urllib.parse import quote
 
+from store_check import rows_and_expected
 from traders import is_duplicate
-from truth import BUY, average, money
+from truth import BUY, average, is_held, money, repeats_a_rejection
 
 from exchange.http_client import get_json
+from exchange.store_location import store_location
 from harness.deadlines import scaled
 from marketdata.glimpse_client import fetch_snapshot
 from oms import events as e
+from posttrade.store.connect import NoStore
 from protocols import itch50
 
 WEB_VIEWS, MARKET_VIEWS = [], []
@@ -158,7 +162,7 @@ async def v1_rejected_orders(gateway, account):
     return [(row["sequence"], row["clientOrderId"], row["reason"]) for row in rows], [
         (seq, event.cl_ord_id, e.RejectReason(event.reason).name)
         for seq, _, _, event in reversed(records)
-        if not is_duplicate(event)
+        if not (is_duplicate(event) or repeats_a_rejection(event))
     ]
 
 
@@ -174,15 +178,17 @@ async def v1_trades(gateway, account):
     rows = await v1_pages(gateway, account, "/v1/portfolio/history", "trades")
     names = ("sequence", "tradeId", "orderId", "symbol", "quantity")
     seen = [(*map(row.get, names), number(row["price"]), number(row["fee"])) for row in rows]
+    seen = [(*one, row.get("venue", "")) for one, row in zip(seen, rows, strict=True)]
     return seen, [
         (
             seq,
-            str(one.match_number),
+            str(one.match_number or ""),
             str(one.order_id),
             one.symbol,
             one.last_qty,
             money(one.last_price),
             money(one.fee),
+            getattr(one, "venue", ""),
         )
         for seq, _, _, one in reversed(gateway.world.truth.fills(account, gateway.since))
     ]
@@ -262,7 +268,8 @@ async def v2_orders(gateway, account):
         ):
             if end is None or last_seq >= gateway.since:
                 head = (version.event.cl_ord_id, now.symbol, "buy" if now.side == BUY else "sell")
-                status = "replaced" if end else V2_STATUSES[now.ord_status]
+                status = "held" if is_held(now) else V2_STATUSES[now.ord_status]
+                status = "replaced" if end else status
                 expected[version.seq] = (*head, status, now.quantity, now.cum_qty, money(now.price))
     return gateway.comparable(seen, [expected[seq] for seq in sorted(expected, reverse=True)])
 
@@ -364,14 +371,17 @@ async def books(at):
 
 @market_view
 async def snapshot(at):
-    """GLIMPSE has each displayed order."""
+    """GLIMPSE has each displayed order. One that has returned from another venue rests under a new
+    reference number, which no event of the order has."""
     messages = (await fetch_snapshot(at.addresses.glimpse, "GLIMPS", "password")).messages
     added = [itch50.decode(message) for message in messages if message[:1] == b"A"]
     seen = [(one.order_reference_number, one.stock, one.price, one.shares) for one in added]
-    return sorted(seen), sorted(
-        (now.order_reference_number, now.symbol, now.price, now.leaves_qty)
-        for now in at.world.truth.displayed()
-    )
+    shown, returned = at.world.truth.displayed(), at.world.truth.returned
+    known = {now.order_reference_number for now in shown if now.order_id not in returned}
+    expected = [
+        (now.order_reference_number, now.symbol, now.price, now.leaves_qty) for now in shown
+    ]
+    return [sorted((n * (n in known), *rest) for n, *rest in rows) for rows in (seen, expected)]
 
 
 @market_view
@@ -398,3 +408,12 @@ async def candles(at):
             ]
             expected += at.world.truth.candles(symbol, interval_s, at.first_day)
     return seen, expected
+
+
+async def store_rows(world):
+    """All tables of the reporting store. It may be behind, or not exist yet."""
+    try:
+        location = store_location(world.config)
+        return await asyncio.to_thread(rows_and_expected, location, list(world.events))
+    except NoStore as error:
+        raise ConnectionError(str(error)) from error

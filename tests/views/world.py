@@ -28,7 +28,7 @@ from exchange.http_client import is_ready
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import find_process
 from harness.deadlines import scaled
-from harness.local import LocalExchange, local_exchange, wait_for
+from harness.local import WITH_POST_TRADE, LocalExchange, local_exchange, wait_for
 from harness.ports import free_port
 
 SYMBOLS = ("AAPL", "MSFT", "NVDA")
@@ -36,11 +36,15 @@ USERS = {"ACC1": "ann", "ACC2": "bob"}
 """The web user of each account. ACC1 also trades over FIX, and ACC2 over OUCH."""
 DROP_COPY = '\n[[drop_copy_sessions]]\ncomp_id = "RISK1"\nsessions = ["*", "web-*"]\n'
 FEES = '\n[[fees]]\ntier = "standard"\nrates = { add = "-0.00205", remove = "0.0030+0.001%" }\n'
-CHANGES = TWO_GATEWAYS | {
-    "web.requests_per_minute": "60000",
-    "web.burst": "10000",
-    "trading_day.time_zone": '"UTC"',
-}
+CHANGES = (
+    TWO_GATEWAYS
+    | WITH_POST_TRADE
+    | {
+        "web.requests_per_minute": "60000",
+        "web.burst": "10000",
+        "trading_day.time_zone": '"UTC"',
+    }
+)
 PATIENCE_S = 60
 NO_ANSWER = (aiohttp.ClientError, OSError)
 """The errors of a request to a process that is down."""

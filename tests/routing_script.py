@@ -1,0 +1,87 @@
+"""What stories say about other venues (tests/oms/exchange_script.py has all other commands).
+
+    venues B, C fee 0.003[; protected]             venues none
+    B quotes AAPL: [bid 100 at 9.99][ ask 200 at 10.01][ in 300 us]       B is down
+    B fills child 3: 50 at 10.01 as E1             B ends child 3 with 50[ worth 500.50]
+    resolve child 3: 50[ at 10.01]
+
+An order may be `routable`, or an `intermarket-sweep`. A child is overdue after 5 seconds.
+"""
+
+from __future__ import annotations
+
+import re
+
+from oms.accounts.fee_rates import Rate, parse_rate
+from oms.commands import CommandKind, EndChild, FillChild, ReportVenue, ResolveChild, SetRouting
+from oms.events import EventKind
+from oms.events.routing import OF_THE_ROUTER
+from oms.price import format_price, parse_price
+
+ROUTING_COMMANDS = {
+    "venues": re.compile(r"venues (?P<venues>[^;]+)(?P<protected>; protected)?"),
+    "quotes": re.compile(
+        r"(?P<venue>\w+) quotes (?P<symbol>\w+):(?: bid (?P<bid_qty>\d+) at (?P<bid>\S+))?"
+        r"(?: ask (?P<ask_qty>\d+) at (?P<ask>\S+))?(?: in (?P<latency>\d+) us)?"
+    ),
+    "down": re.compile(r"(?P<venue>\w+) is down"),
+    "fills": re.compile(
+        r"(?P<venue>\w+) fills child (?P<child>\d+): (?P<quantity>\d+) at (?P<price>\S+)"
+        r" as (?P<exec_id>\S+)"
+    ),
+    "ends": re.compile(
+        r"(?P<venue>\w+) ends child (?P<child>\d+) with (?P<filled>\d+)(?: worth (?P<value>\S+))?"
+    ),
+    "resolve": re.compile(r"resolve child (?P<child>\d+): (?P<filled>\d+)(?: at (?P<price>\S+))?"),
+}
+
+
+def _price(text):
+    return parse_price(text) if text else 0
+
+
+class RoutingLines:
+    def _venues(self, venues, protected):
+        said = [] if venues == "none" else [each.split(" fee ") for each in venues.split(", ")]
+        rows = tuple((name, *parse_rate(fee[0] if fee else "0")) for name, *fee in said)
+        return SetRouting(CommandKind.SET_ROUTING, bool(protected), 5_000, rows)
+
+    def _quotes(self, venue, symbol, bid_qty, bid, ask_qty, ask, latency):
+        row = symbol, _price(bid), int(bid_qty or 0), _price(ask), int(ask_qty or 0)
+        head = CommandKind.REPORT_VENUE, OF_THE_ROUTER, venue
+        return ReportVenue(*head, True, int(latency or 0), (row,))
+
+    def _down(self, venue):
+        return ReportVenue(CommandKind.REPORT_VENUE, OF_THE_ROUTER, venue, False, 0, ())
+
+    def _fills(self, venue, child, quantity, price, exec_id):
+        head = CommandKind.FILL_CHILD, OF_THE_ROUTER, venue, int(child)
+        return FillChild(*head, exec_id, int(quantity), _price(price))
+
+    def _ends(self, venue, child, filled, value):
+        head = CommandKind.END_CHILD, OF_THE_ROUTER, venue, int(child)
+        return EndChild(*head, int(filled), _price(value))
+
+    def _resolve(self, child, filled, price):
+        return ResolveChild(CommandKind.RESOLVE_CHILD, int(child), int(filled), _price(price))
+
+
+def _describe_routing(_, protects, answer_ms, venues):
+    named = ", ".join(f"{name} with the fee {Rate(*fee)}" for name, *fee in venues)
+    return f"the venues are {named or 'none'}{'; protected' if protects else ''}"
+
+
+ROUTING_DESCRIPTIONS = {
+    EventKind.ROUTING_SET: _describe_routing,
+    EventKind.ORDER_ROUTED: lambda _, child, venue, owner, order_id, account, *asked: (
+        f"router: child {child} of order {order_id} goes to {venue}:"
+        f" {'BUY' if asked[1] == 1 else 'SELL'} {asked[2]} {asked[0]} at {format_price(asked[3])}"
+    ),
+    EventKind.CHILD_RECALLED: lambda _, child, venue: f"router: recall child {child} from {venue}",
+    EventKind.CHILD_ENDED: lambda _, child, venue, order_id, filled, returned: (
+        f"router: child {child} has ended at {venue}: {filled} filled, {returned} return"
+    ),
+    EventKind.VENUE_REPORT_REFUSED: lambda _, child, venue, exec_id, quantity, price, problem: (
+        f"router: the report of {venue} about child {child} is refused: {problem}"
+    ),
+}
