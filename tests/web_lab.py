@@ -50,6 +50,15 @@ class Reply(NamedTuple):
     headers: Any
 
 
+async def next_answer(socket: aiohttp.ClientWebSocketResponse) -> aiohttp.WSMessage:
+    """The next frame of /v1/stream that is not a heartbeat, which can come at any moment."""
+    async with asyncio.timeout(scaled(20)):
+        while True:
+            frame = await socket.receive()
+            if frame.type != aiohttp.WSMsgType.TEXT or frame.json()["type"] != "HEARTBEAT":
+                return frame
+
+
 class OrderStream:
     """A subscription to /v1/stream that is read all the time. aiohttp answers a ping only while it
     reads, and the gateway closes a stream whose ping has no answer after 15 s."""

@@ -8,7 +8,7 @@ import time
 from typing import Any
 
 import pytest
-from web_lab import Reply, Site
+from web_lab import Reply, Site, next_answer
 
 from cluster.server.http_library import aiohttp
 from harness.deadlines import scaled
@@ -218,7 +218,7 @@ def test_too_many_streams_are_refused_and_end_none(site: Site) -> None:
             assert "10 streams are open" in (await socket.receive_json())["data"]["message"]
         for socket in open_ones:
             await socket.send_json({"action": "subscribe"})
-            assert "SUBSCRIBED" in await socket.receive_str()
+            assert (await next_answer(socket)).json()["type"] == "SUBSCRIBED"
             await socket.close()
 
     site.run(run())

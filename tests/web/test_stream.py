@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from web_lab import Key, Site, WebLab
+from web_lab import Key, Site, WebLab, next_answer
 
 from cluster.server.http_library import aiohttp
 from harness.deadlines import scaled
@@ -20,7 +20,7 @@ from harness.deadlines import scaled
 async def stream(
     lab: WebLab, key: Key, request: dict[str, Any], gateway: int = 1
 ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
-    """A reader that has sent its request and has its answer."""
+    """A reader that has sent its request."""
     url = lab.url("/v1/stream", gateway)
     async with lab.http.ws_connect(url, headers=key.headers) as socket:
         await socket.send_json({"action": "subscribe"} | request)
@@ -63,7 +63,7 @@ def test_a_stream_goes_on_from_any_number_at_any_gateway(site: Site) -> None:
     async def run() -> None:
         lab, ann = site.lab, site.ann
         async with stream(lab, ann, {"orders": {}}) as live:
-            assert json.loads(await live.receive_str())["type"] == "SUBSCRIBED"
+            assert (await next_answer(live)).json()["type"] == "SUBSCRIBED"
             for price in ("100.01", "100.02", "100.03"):
                 await trade(lab, site.bob, ann, price)
             seen = await updates(live, 6)
@@ -120,10 +120,7 @@ def test_a_reader_resumes_from_its_confirmation_and_not_from_the_future(site: Si
         )
         for future in (second["sequence"] + 1_000, 2**63 - 1):
             async with stream(lab, ann, {"orders": {"after": future}}) as socket:
-                async with asyncio.timeout(scaled(10)):
-                    while (message := await socket.receive()).type == aiohttp.WSMsgType.TEXT:
-                        assert json.loads(message.data)["type"] == "HEARTBEAT"
-                assert message.data == 4410
+                assert (await next_answer(socket)).data == 4410
 
     site.run(run())
 
@@ -171,7 +168,7 @@ def test_who_is_revoked_loses_the_stream_and_the_key_everywhere(site: Site) -> N
         lab = site.lab
         tom = await lab.add_user("tom", "ACC3")
         async with stream(lab, tom, {"orders": {}}, gateway=2) as socket:
-            await socket.receive_str()
+            await next_of(socket, "SUBSCRIBED")
             await lab.verb("users", "revoke", "tom")
             async with asyncio.timeout(scaled(10)):
                 while (message := await socket.receive()).type == aiohttp.WSMsgType.TEXT:
@@ -186,7 +183,7 @@ def test_who_is_revoked_loses_the_stream_and_the_key_everywhere(site: Site) -> N
 def test_wrong_requests_are_answered_and_change_nothing(site: Site) -> None:
     async def run() -> None:
         async with stream(site.lab, site.eve, {"symbols": []}) as socket:
-            await socket.receive_str()
+            await next_of(socket, "SUBSCRIBED")
             for text in (
                 "",
                 "{",
@@ -195,10 +192,10 @@ def test_wrong_requests_are_answered_and_change_nothing(site: Site) -> None:
                 '{"action":"subscribe","symbols":7}',
             ):
                 await socket.send_str(text)
-                answer = json.loads(await socket.receive_str())
+                answer = (await next_answer(socket)).json()
                 assert answer["type"] == "ERROR", text
             await socket.send_str("[" * 100_000)
-            assert (await socket.receive()).data == aiohttp.WSCloseCode.MESSAGE_TOO_BIG
+            assert (await next_answer(socket)).data == aiohttp.WSCloseCode.MESSAGE_TOO_BIG
 
     site.run(run())
 
