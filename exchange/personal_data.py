@@ -132,10 +132,15 @@ class PersonalData:
             return self._person(*self._newest(_name(account)))
 
     def change(
-        self, account: str, changes: Mapping[str, str], *, replaces: bool = False
+        self,
+        account: str,
+        changes: Mapping[str, str],
+        *,
+        replaces: bool = False,
+        announce: Callable[[], object] = lambda: None,
     ) -> dict[str, str]:
         """Set fields in all folders, and return all fields. "" removes one. `replaces` starts
-        without fields and with a new key."""
+        without fields and with a new key. `announce` runs as in `erase`."""
         if len(self.folders) == 1:
             raise PersonalDataError(
                 "personal data needs a second copy, because no backup has its keys: name a folder "
@@ -155,6 +160,7 @@ class PersonalData:
             rank = key.generation, record.revision + 1 if record else 1
             nonce, plain = secrets.token_bytes(_NONCE_BYTES), msgspec.json.encode(fields)
             sealed = AESGCM(key.secret).encrypt(nonce, plain, _bound_to(account, *rank))
+            announce()
             self._spread(_name(account), key, Record(account, *rank, nonce + sealed))
             return fields
 

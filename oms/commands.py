@@ -167,7 +167,7 @@ class CommandKind(IntEnum):
     SET_KYC_STATES = 170
     SET_KYC_RULES = 171
     REPORT_KYC = 172
-    NOTE_ERASURE = 173
+    NOTE_PERSONAL_DATA = 173
     SET_ACCESS_RULES = 200
     RELEASE_ORDERS = 201
     ENTER_LINKED_ORDERS = 180
@@ -902,12 +902,14 @@ class SetKycRules(NamedTuple):
     has_provider: bool | None
 
 
-class NoteErasure(NamedTuple):
+class NotePersonalData(NamedTuple):
     """Operator command: record in the audit list that the personal data of an account is being
-    erased. It changes no state. Refused for an account that is neither closed nor rejected."""
+    changed. `change` is a DataChange. The command changes no state. An erasure is refused for an
+    account that is neither closed nor rejected."""
 
     kind: int
     account: str
+    change: int
 
 
 class ReportKyc(NamedTuple):

@@ -29,7 +29,6 @@ from exchange.commands.options import (
     PATH,
     Failed,
     acting_verb,
-    changing_verb,
     cli,
     config_verb,
     confirm,
@@ -40,9 +39,9 @@ from exchange.commands.options import (
 )
 from exchange.config.file import Config
 from exchange.output import Table, counted, listed, report, warn
-from oms.commands import CommandKind, NoteErasure, SetKycStates
+from oms.commands import CommandKind, NotePersonalData, SetKycStates
 from oms.events import EventKind
-from oms.events.kyc import ROWS_MAX, STATE_NAMES, KycState, KycStateSet
+from oms.events.kyc import ROWS_MAX, STATE_NAMES, DataChange, KycState, KycStateSet
 
 if TYPE_CHECKING:
     from exchange.personal_data import PersonalData
@@ -156,6 +155,10 @@ def _personal_data(config: Config) -> Iterator[PersonalData]:
         yield PersonalData(config.data_dir, config.kyc.mirrors)
 
 
+def _note(config: Config, account: str, change: DataChange) -> None:
+    act_or_fail(config, NotePersonalData(CommandKind.NOTE_PERSONAL_DATA, account, int(change)))
+
+
 def _warn_of_one_disk(data: PersonalData) -> None:
     if data.disks() == 1:
         warn("all copies of the personal data are on one disk: name another in kyc.mirrors")
@@ -180,7 +183,7 @@ def _fields_in(file: BinaryIO) -> dict[str, str]:
     return fields
 
 
-@changing_verb(kyc, "store", "exchange kyc store ACC1 person.json")
+@acting_verb(kyc, "store", "exchange kyc store ACC1 person.json")
 @click.argument("account")
 @click.argument("file", type=click.File("rb"))
 @click.option("--replace", is_flag=True, help="Erase the earlier fields, also in all backups.")
@@ -188,11 +191,13 @@ def store(config: Config, account: str, file: BinaryIO, replace: bool) -> None:
     """Store personal data of the owner of ACCOUNT, encrypted and outside the log.
 
     FILE, or - for stdin, is a JSON object of texts. Fields that it lacks stay, and "" removes one.
+    The audit list shows the command, without the fields.
     """
     changes = _fields_in(file)
     _facts_of(config, account)
+    announce = partial(_note, config, account, DataChange.REPLACE if replace else DataChange.STORE)
     with _personal_data(config) as data:
-        fields = sorted(data.change(account, changes, replaces=replace))
+        fields = sorted(data.change(account, changes, replaces=replace, announce=announce))
         _warn_of_one_disk(data)
     sentence = f"{account} has {counted(len(fields), 'field')} in {len(data.folders)} folders"
     report({"account": account, "fields": fields, "copies": len(data.folders)}, sentence)
@@ -228,7 +233,7 @@ def erase(config: Config, account: str, yes: bool) -> None:
             f"`exchange kyc set {account} account-closed` comes first"
         )
     confirm(yes, f"Erase the personal data of {account} for good?", "nothing was erased")
-    announce = partial(act_or_fail, config, NoteErasure(CommandKind.NOTE_ERASURE, account))
+    announce = partial(_note, config, account, DataChange.ERASE)
     with _personal_data(config) as data:
         if not data.erase(account, operator_name(config), _time_text(time.time_ns()), announce):
             raise Failed(f"these folders have no personal data of {account!r}")

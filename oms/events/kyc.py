@@ -28,6 +28,14 @@ STATE_NAMES: Final = {int(each): each.name.lower().replace("_", "-") for each in
 """As they are typed."""
 
 
+class DataChange(IntEnum):
+    """A change of the personal data of an account."""
+
+    STORE = 1
+    REPLACE = 2  # also erases the earlier fields
+    ERASE = 3
+
+
 class KycRefusal(IntEnum):
     """Why the report of a provider has had no effect."""
 

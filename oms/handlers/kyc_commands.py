@@ -9,7 +9,14 @@ from oms.accounts.limits import Scope, Status
 from oms.accounts.statuses import Party
 from oms.commands import Command, ReportKyc
 from oms.events import Event, EventKind
-from oms.events.kyc import CLOCK_TOLERANCE_S, LONGEST_DELIVERY_ID, ROWS_MAX, KycRefusal, KycState
+from oms.events.kyc import (
+    CLOCK_TOLERANCE_S,
+    LONGEST_DELIVERY_ID,
+    ROWS_MAX,
+    DataChange,
+    KycRefusal,
+    KycState,
+)
 from oms.events.users import TO_WEB_GATEWAYS
 from oms.handlers.account_commands import RefusedError, find
 from oms.state.exchange_state import ExchangeState
@@ -48,10 +55,13 @@ def set_kyc_rules(state: ExchangeState, command: Command) -> list[Event]:
     return [(int(EventKind.KYC_RULES_SET), "", kyc.is_required, kyc.has_provider)]
 
 
-def note_erasure(state: ExchangeState, command: Command) -> list[Event]:
+def note_personal_data(state: ExchangeState, command: Command) -> list[Event]:
     """An unknown account passes, because personal data outlasts a reset of the exchange."""
-    _, name = command
-    if name in state.accounts and (kyc_state := state.kyc.of(name).state) not in ENDED_STATES:
+    _, name, change = command
+    if change not in tuple(DataChange):
+        raise RefusedError(f"there is no change {change} of personal data")
+    kyc_state = state.kyc.of(name).state
+    if change == DataChange.ERASE and name in state.accounts and kyc_state not in ENDED_STATES:
         raise RefusedError(
             f"{name} is {KycState(kyc_state).name}, and its owner must stay known: "
             f"`exchange kyc set {name} account-closed` comes first"

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from oms.commands import Command, CommandKind
-from oms.events.kyc import STATE_NAMES, KycState
+from oms.events.kyc import STATE_NAMES, DataChange, KycState
 from oms.handlers import kyc_commands
 from oms.handlers.account_commands import find
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
@@ -29,6 +29,12 @@ ACCOUNTS_PER_PAGE: Final = 500
 
 def _state_text(kyc_state: int) -> str:
     return STATE_NAMES.get(kyc_state, str(kyc_state))
+
+
+def _change_text(name: str, change: int) -> str:
+    if change == DataChange.ERASE:
+        return f"kyc erase {name}"
+    return f"kyc store {name}{' --replace' if change == DataChange.REPLACE else ''}"
 
 
 def _is_safer(old: int, new: int) -> bool:
@@ -80,10 +86,10 @@ COMMANDS: Final = (
         settings=_rules,
     ),
     OperatorCommand(
-        kind=CommandKind.NOTE_ERASURE,
-        handler=kyc_commands.note_erasure,
-        text=lambda name: f"kyc erase {name}",
-        alone=True,  # the end of the account has taken two operators
+        kind=CommandKind.NOTE_PERSONAL_DATA,
+        handler=kyc_commands.note_personal_data,
+        text=_change_text,
+        alone=True,  # an erasure follows the end of the account, which takes two operators
     ),
 )
 

@@ -99,7 +99,7 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.BLOCK_PAYOUTS: "operator",
     CommandKind.SET_KYC_STATES: "operator",
     CommandKind.SET_KYC_RULES: "operator",
-    CommandKind.NOTE_ERASURE: "operator",
+    CommandKind.NOTE_PERSONAL_DATA: "operator",
     CommandKind.SET_ROUTING: "operator",
     CommandKind.RESOLVE_CHILD: "operator",
     CommandKind.REPORT_VENUE: "gateway",  # these three: only under the session OF_THE_ROUTER

@@ -95,11 +95,13 @@ def test_a_newer_format_is_refused(data: PersonalData, tmp_path: Path):
         data.repair()
 
 
-def test_an_erasure_that_cannot_be_announced_erases_nothing(data: PersonalData):
+def test_a_change_that_cannot_be_announced_changes_nothing(data: PersonalData):
     def refuse() -> None:
         raise Unreachable
 
     assert not data.erase("C", "ann", "now", refuse)
     with pytest.raises(Unreachable):
         data.erase("A/1", "ann", "now", refuse)
+    with pytest.raises(Unreachable):
+        data.change("A/1", {"city": "Basel"}, replaces=True, announce=refuse)
     assert fields(data) == OWNER

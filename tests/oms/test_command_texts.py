@@ -60,7 +60,7 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
         "apply [routing]: 1 venues, protection on, answers in 5000 ms",
     ),
     CommandKind.RESOLVE_CHILD: ((7, 50, 10_0100), "routes resolve 7 --filled 50 --price 10.01"),
-    CommandKind.NOTE_ERASURE: (("A",), "kyc erase A"),
+    CommandKind.NOTE_PERSONAL_DATA: (("A", 2), "kyc store A --replace"),
     CommandKind.END_DAY: ((), "market end-day"),
     CommandKind.POSTPONE_PHASES: ((20260102, 1, False), "market postpone-close"),
     CommandKind.RESUME_TRADING: (("", ""), "market resume"),

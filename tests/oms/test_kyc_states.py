@@ -11,7 +11,7 @@ from exchange.user_access import UserAccess
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, OrderRejected, RejectReason, TradingState
-from oms.events.kyc import KycRefusal, KycState
+from oms.events.kyc import DataChange, KycRefusal, KycState
 from oms.events.users import TO_WEB_GATEWAYS, UserRole
 from oms.handlers.kyc_commands import DELIVERIES_AT_ONE_TIME_MAX
 from oms.trading.entry_status import entry_status
@@ -219,12 +219,17 @@ def test_one_of_two_operators_can_only_restrict(old, new, passes_alone):
 
 
 def test_an_erasure_is_refused_until_two_operators_have_ended_the_account():
+    def note(change, account):
+        return market.act("ann", Kind.NOTE_PERSONAL_DATA, account, int(change))
+
     market = Market(approvals=2)
+    assert note(DataChange.REPLACE, "LONG").has_effect
+    assert "no change 4" in note(4, "LONG").problem
     change = market.act("ann", *kyc(KycState.ACCOUNT_CLOSED)).change
-    assert "must stay known" in market.act("ann", Kind.NOTE_ERASURE, "LONG").problem
+    assert "must stay known" in note(DataChange.ERASE, "LONG").problem
     market.approve("bob", change)
-    assert market.act("ann", Kind.NOTE_ERASURE, "LONG").has_effect
-    assert market.act("ann", Kind.NOTE_ERASURE, "OF-BEFORE-A-RESET").has_effect
+    assert note(DataChange.ERASE, "LONG").has_effect
+    assert note(DataChange.ERASE, "OF-BEFORE-A-RESET").has_effect
 
 
 def test_an_approval_that_waits_does_not_end_a_later_review():

@@ -164,6 +164,8 @@ def test_personal_data_outlasts_the_data_folder_but_not_its_erasure(broker: Brok
     for account in ("ACC3", "ACC4"):
         broker.verb("kyc", "store", account, "-", stdin=json.dumps({"name": NAME}))
     assert NAME not in broker.verb("kyc", "store", "ACC3", "-", stdin=f'["{NAME}"]', code=2)
+    stored = [each["action"] for each in broker.verb("audit", "list", "--last", "2")]
+    assert stored == ["kyc store ACC3", "kyc store ACC4"]
     broker.verb("backup", backup)
     broker.verb("verify", backup)
     assert len([*(backup / RECORDS).iterdir()]) == 2
