@@ -183,8 +183,10 @@ def routing_facts(state: ExchangeState, symbol: str) -> dict[str, Any]:
 
 def routing_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
     """(name, help, type, value) of each metric. A node has them, so that the alerts also
-    work without a router."""
+    work without a router. There are none while routing is off."""
     routing, now_ns = state.routing, state.last_time_ns
+    if not routing.venues:
+        return []
     overdue = sum(routing.is_overdue(child, now_ns) for child in routing.children.values())
     unusable = sum(not routing.is_usable(venue, now_ns) for venue in routing.venues.values())
     refused = sum(venue.refused for venue in routing.venues.values())

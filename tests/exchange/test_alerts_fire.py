@@ -58,6 +58,8 @@ OF_ELECTIONS = {"ExchangeFailoverSlow", "ExchangeLeaderChangesOften"}
 NEEDS_KAFKA = {"exchange_posttrade_dead_letters"}
 NEEDS_OBSERVERS = re.compile(r"exchange_node_(observer|site|witness|lease)_\w+")
 """tests/cluster/test_topology.py checks these names."""
+NEEDS_VENUES = re.compile(r"exchange_node_\w*(children|venue)\w*")
+"""tests/exchange/test_routing_settings.py checks these names."""
 
 
 class Lab:
@@ -152,7 +154,7 @@ async def every_metric_exists(lab):
     """A wrong name in one side of an `or` would not leave an answer empty."""
     paths = [lab.folder / RULES, *(lab.folder / "grafana" / "dashboards").iterdir()]
     used = {name for path in paths for name in re.findall(r"exchange_\w+", path.read_text())}
-    used = {name for name in used if not NEEDS_OBSERVERS.match(name)}
+    used = {name for name in used if not (NEEDS_OBSERVERS.match(name) or NEEDS_VENUES.match(name))}
 
     async def exist():
         found = await lab.query('group by (__name__) ({job="exchange"})')

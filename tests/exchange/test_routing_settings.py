@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import tomllib
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +18,7 @@ from exchange.user_access import UserAccess
 from oms.commands import CommandKind
 from oms.events import EventKind
 from oms.events.routing import OF_THE_ROUTER
+from oms.operators.routing import routing_metrics
 from oms.state.exchange_state import ExchangeState
 from oms.state_machine import ExchangeStateMachine
 
@@ -91,3 +94,12 @@ def test_the_end_of_a_child_takes_two_operators():
         machine.state.operator = operator
         machine.apply(command, 10**9)
         assert list(machine.state.routing.children) == open_children
+
+
+def test_the_nodes_have_the_metrics_of_the_alerts_only_while_there_are_venues():
+    rules = (Path(__file__).parents[2] / "deploy/monitoring/exchange-rules.yml").read_text()
+    used = set(re.findall(r"exchange_node_(\w*(?:children|venue)\w*)", rules))
+    machine = ExchangeStateMachine()
+    for venues, names in (((), set()), ((("B", 0, 0),), {"open_children", *used}), ((), set())):
+        machine.apply((CommandKind.SET_ROUTING, False, 5_000, venues), 1)
+        assert {name for name, *_ in routing_metrics(machine.state)} == names
